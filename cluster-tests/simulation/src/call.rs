@@ -8,16 +8,19 @@ use aerodb_engine::json::Value;
 use aerodb_engine::order::SortOrder;
 use aerodb_engine::view::{AccessPath, CountMode, FeedEvent, ListQuery, QueryError};
 use aerodb_proto as proto;
-use aerodb_raft::{Error, Handle, ReadConsistency};
+use aerodb_raft::{Error, Handle, ReadConsistency, TransactionError};
 use bytes::Bytes;
 
 use crate::check::model::query::OracleQuery;
+use crate::connection::SimTransaction;
 
 /// A request.
 #[derive(Clone, Debug)]
 pub enum SimRequest {
     /// Have a command decided.
     Write(Box<proto::Command>, Duration),
+    /// Run an interactive transaction.
+    Transact(Box<SimTransaction>),
     /// Read something.
     Read(SimReadSubject, ReadConsistency, Duration),
     /// Make a node the leader.
@@ -81,6 +84,8 @@ impl SimReadSubject {
 pub enum SimReply {
     /// A write was decided.
     Outcome(proto::Outcome),
+    /// An interactive transaction ended without an outcome.
+    Aborted(TransactionError),
     /// A read was answered.
     Seen(SimReadResult),
     /// A node was made the leader, or not.
@@ -149,6 +154,9 @@ pub async fn answer(handle: &Handle, ask: SimRequest) -> SimReply {
             Ok(outcome) => SimReply::Outcome(outcome),
             Err(error) => SimReply::Failed(error),
         },
+        SimRequest::Transact(transaction) => {
+            transaction.run(handle).await.map_or_else(SimReply::Aborted, SimReply::Outcome)
+        }
         SimRequest::Read(wanted, consistency, timeout) => {
             match handle.read(consistency, timeout).await {
                 Ok(read) => {

@@ -5,6 +5,7 @@ mod append;
 mod command;
 mod indexes;
 mod large_writes;
+mod locks;
 mod queries;
 mod seats;
 mod unique;
@@ -153,6 +154,7 @@ impl SimClient {
             SimWorkload::Indexes => self.index().await,
             SimWorkload::Queries => self.query().await,
             SimWorkload::Sql => self.book_seats().await,
+            SimWorkload::Locks => self.contend_for_locks().await,
             SimWorkload::Large => self.write_families().await,
         }
     }
@@ -751,6 +753,7 @@ fn attempt(reply: Option<SimReply>) -> ObservedWriteEnd {
             | Error::DeadlineExceeded(_)
             | Error::TooLarge(_),
         )) => ObservedWriteEnd::Nothing,
+        Some(SimReply::Aborted(error)) if !error.is_fatal() => ObservedWriteEnd::Nothing,
         _ => ObservedWriteEnd::Unknown,
     }
 }

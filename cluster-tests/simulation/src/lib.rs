@@ -17,6 +17,7 @@ pub mod call;
 pub mod check;
 pub mod client;
 mod clocks;
+pub mod connection;
 pub mod echo;
 mod finale;
 pub mod nemesis;

@@ -56,13 +56,15 @@ pub enum SimWorkload {
     /// Cascading deletes and writes by filter run as large transactions. Like `sql`, it runs only
     /// on request.
     Large,
+    /// Interactive transactions contend for locks. It also runs only on request.
+    Locks,
 }
 
 impl SimWorkload {
     /// Where it works, if that is nowhere else.
     fn collection(self) -> Option<&'static str> {
         match self {
-            Self::Documents | Self::Queries | Self::Sql | Self::Large => None,
+            Self::Documents | Self::Queries | Self::Sql | Self::Large | Self::Locks => None,
             Self::Append => Some(APPEND),
             Self::Unique => Some(UNIQUE),
             Self::Indexes => Some(INDEXED),
@@ -76,7 +78,7 @@ impl SimWorkload {
             index,
         };
         match self {
-            Self::Documents | Self::Sql | Self::Large => Vec::new(),
+            Self::Documents | Self::Sql | Self::Large | Self::Locks => Vec::new(),
             Self::Append => {
                 let empty = || {
                     SimStepAction::Insert(OracleFields::from([(

@@ -20,6 +20,15 @@ const fn corrupted(name: &'static str, models: &'static str, within_s: u64) -> P
     }
 }
 
+const fn locking(name: &'static str, models: &'static str) -> PlantedBug {
+    PlantedBug {
+        name,
+        models,
+        caught_by: BugTrap::Simulation { from: 1, corruption: false, workload: Some("locks") },
+        within_s: 300,
+    }
+}
+
 const fn run(
     name: &'static str,
     models: &'static str,
@@ -127,6 +136,10 @@ pub const BUGS: &[PlantedBug] = &[
         caught_by: BugTrap::Simulation { from: 1, corruption: false, workload: Some("large") },
         within_s: 300,
     },
+    locking("constraint-unlocked", "an exclusion constraint is checked without a lock"),
+    locking("release-not-journaled", "a statement keeps a snapshot that is older than its lock"),
+    locking("commit-unchecked", "a write passes a lock, and the commit does not notice"),
+    locking("outbox-id-shared", "transactions on one snapshot give their jobs the same IDs"),
     corrupted(
         "torn-log-votes",
         "a node that dropped the tail of its log votes as if it had lost nothing",

@@ -7,6 +7,7 @@ use aerodb_proto as proto;
 use bytes::Bytes;
 use prost::Message;
 use proto::effect::Kind;
+use serde_json::Value;
 
 use super::SimLogId;
 
@@ -63,6 +64,35 @@ impl CommittedHistory {
     /// Effects of `revision`.
     pub fn effects(&self, revision: u64) -> Option<&proto::Effects> {
         self.revisions.get(usize::try_from(revision.checked_sub(1)?).ok()?)
+    }
+
+    /// The documents that each revision has written to `collections`. A deleted one is null.
+    pub fn list_documents(
+        &self,
+        collections: &[&'static str],
+    ) -> BTreeMap<u64, Vec<(&'static str, Value)>> {
+        let mut names = BTreeMap::new();
+        let mut written: BTreeMap<u64, Vec<_>> = BTreeMap::new();
+        for effects in &self.revisions {
+            for effect in &effects.effects {
+                let (collection, body) = match &effect.kind {
+                    Some(Kind::CreateCollection(created)) => {
+                        if let Some(name) = collections.iter().find(|name| **name == created.name) {
+                            names.insert(created.id, *name);
+                        }
+                        continue;
+                    }
+                    Some(Kind::PutDoc(put)) => (put.collection_id, &put.body[..]),
+                    Some(Kind::DeleteDoc(delete)) => (delete.collection_id, &b"null"[..]),
+                    _ => continue,
+                };
+                if let Some(name) = names.get(&collection) {
+                    let document = serde_json::from_slice::<Value>(body).unwrap_or_default();
+                    written.entry(effects.revision).or_default().push((*name, document));
+                }
+            }
+        }
+        written
     }
 
     /// Whether the history of `collection` was given up below `revision`.

@@ -8,6 +8,7 @@ pub mod append;
 pub mod canon;
 mod commit;
 pub mod large_writes;
+pub mod locks;
 mod log;
 mod members;
 pub mod model;
@@ -135,6 +136,12 @@ pub struct SimCoverage {
     pub seats_by_call: u64,
     pub seats_by_insert: u64,
     pub sold_out: u64,
+    pub transactions_committed: u64,
+    pub transactions_lost: u64,
+    pub deadlocks: u64,
+    pub overlaps_refused: u64,
+    /// A function found its slot taken after it had locked the row that guards it.
+    pub guards_held: u64,
     /// Large writes that were applied, and those among them that needed a second or a third run.
     pub large_writes: u64,
     pub large_writes_in_run_2: u64,

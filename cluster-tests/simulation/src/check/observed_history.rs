@@ -7,6 +7,7 @@ use aerodb_proto as proto;
 
 use super::append::ObservedTransaction as Appended;
 use super::large_writes::ObservedFamilyWrite;
+use super::locks::ObservedLocking;
 use super::model::SimOperation;
 use super::model::query::OracleQuery;
 use super::seats::ObservedBooking;
@@ -152,4 +153,6 @@ pub struct ObservedHistory {
     pub bookings: Vec<ObservedBooking>,
     /// The requests of the `large` workload.
     pub family_writes: Vec<ObservedFamilyWrite>,
+    /// The requests of the `locks` workload.
+    pub lockings: Vec<ObservedLocking>,
 }

@@ -19,7 +19,7 @@ use super::observed_history::{
     ObservedFeedPage, ObservedHistory, ObservedKeyUse, ObservedRead, ObservedReadSubject,
     ObservedRefusal, ObservedWrite, ObservedWriteEnd,
 };
-use super::{append, large_writes, seats};
+use super::{append, large_writes, locks, seats};
 use crate::call::SimRefusalReason;
 use crate::clocks::{self, EXPIRING};
 
@@ -47,6 +47,7 @@ pub fn judge(
     judge.said.wrong.extend(append::judge(&history.appended));
     judge.said.wrong.extend(seats::find_violation(canon, &history.bookings));
     judge.said.wrong.extend(large_writes::find_violation(canon, &history.family_writes));
+    judge.said.wrong.extend(locks::find_violation(canon, &history.lockings));
     judge.replay(canon, history);
     if canon.forgotten > 0 {
         // They are remembered for a day, and a run lasts some minutes.
@@ -84,9 +85,10 @@ struct LoggedEffects {
     system: bool,
 }
 
-/// The model ignores system collections, and those that [`seats`] and [`large_writes`] check.
+/// The model ignores system collections, and those of workloads with their own checkers.
 fn is_unmodeled(collection: &str) -> bool {
     collection.starts_with('_')
+        || locks::COLLECTIONS.contains(&collection)
         || seats::COLLECTIONS.contains(&collection)
         || large_writes::COLLECTIONS.contains(&collection)
 }

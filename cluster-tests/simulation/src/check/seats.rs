@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use aerodb_proto as proto;
-use proto::effect::Kind;
 use proto::outcome::Result as OutcomeResult;
 use serde_json::Value;
 
@@ -40,25 +39,8 @@ pub fn is_sold_out(outcome: &proto::Outcome) -> bool {
 /// Returns the first violation.
 pub fn find_violation(canon: &CommittedHistory, requests: &[ObservedBooking]) -> Option<String> {
     let mut ledger = SeatLedger::default();
-    let mut names = BTreeMap::new();
-    for revision in 1..=canon.revision() {
-        let mut written = Vec::new();
-        for effect in canon.effects(revision).iter().flat_map(|effects| &effects.effects) {
-            let (collection, document) = match &effect.kind {
-                Some(Kind::CreateCollection(created)) if COLLECTIONS.contains(&&*created.name) => {
-                    names.insert(created.id, created.name.as_str());
-                    continue;
-                }
-                Some(Kind::PutDoc(put)) => (put.collection_id, &put.body[..]),
-                Some(Kind::DeleteDoc(delete)) => (delete.collection_id, &b"null"[..]),
-                _ => continue,
-            };
-            let parse = || serde_json::from_slice::<Value>(document).unwrap_or_default();
-            written.extend(names.get(&collection).map(|name| (*name, parse())));
-        }
-        if !written.is_empty()
-            && let Err(problem) = ledger.add_revision(revision, written)
-        {
+    for (revision, written) in canon.list_documents(&COLLECTIONS) {
+        if let Err(problem) = ledger.add_revision(revision, written) {
             return Some(format!("revision {revision}: {problem}"));
         }
     }

@@ -107,31 +107,32 @@ fn build_insert(concert: &str, token: &str) -> Op {
 impl SimClient {
     /// Books seats until the world is healed.
     pub(super) async fn book_seats(mut self) {
-        self.define_sql().await;
+        self.define_sql(BOOKINGS, build_definitions).await;
         while !self.is_over() {
             self.book_seat().await;
             self.pause().await;
         }
     }
 
-    /// Waits until the definitions are committed. Clients race to create them, and the cluster
-    /// refuses them until it has reached the feature level of SQL.
-    async fn define_sql(&mut self) {
+    /// Waits until the definitions that create `collection` are committed. Clients race to send
+    /// them, and the cluster refuses them until it has reached the feature level of SQL.
+    pub(super) async fn define_sql(&mut self, collection: &str, build: fn(u64) -> Op) {
         while !self.is_over() {
             let node = self.draw_node();
             let handle = self.world.places.get(&node).and_then(|host| host.handle.lock().clone());
             let view = handle.and_then(|handle| handle.local_view().ok());
-            match view.map(|view| (view.collection(BOOKINGS).is_some(), view.catalog_revision())) {
+            match view.map(|view| (view.collection(collection).is_some(), view.catalog_revision()))
+            {
                 Some((true, _)) => return,
-                Some((false, revision)) => self.send_definitions(revision).await,
+                Some((false, revision)) => self.send_definitions(build(revision)).await,
                 None => {}
             }
             sleep(DEFINITION_RETRY_PAUSE).await;
         }
     }
 
-    async fn send_definitions(&mut self, catalog_revision: u64) {
-        let command = wrap_operation(build_definitions(catalog_revision), None);
+    async fn send_definitions(&mut self, definitions: Op) {
+        let command = wrap_operation(definitions, None);
         if let (ObservedWriteEnd::Answered(outcome), _) = self.send_command(&command, 1).await
             && let Some(proto::outcome::Result::Refusal(refusal)) = outcome.result
             && !["conflict", "collection_exists", "upgrade_unfinished"].contains(&&*refusal.code)

@@ -109,12 +109,21 @@ fn damaged_snapshots_are_not_sent() {
 /// Each workload, and what it must go through to be worth anything.
 #[test]
 fn each_workload_holds() {
-    let workloads: [(&str, &[(&str, u64)]); 5] = [
+    let workloads: [(&str, &[(&str, u64)]); 6] = [
         ("append", &[("appends", 100), ("conflicts", 3)]),
         ("unique", &[("unique_refused", 50)]),
         ("indexes", &[("indexes_ready", 10), ("by_index", 3), ("indexes_verified", 250)]),
         ("queries", &[("queries", 100), ("by_index", 25)]),
         ("sql", &[("seats_by_call", 10), ("seats_by_insert", 10), ("sold_out", 10)]),
+        (
+            "locks",
+            &[
+                ("transactions_committed", 30),
+                ("transactions_lost", 1),
+                ("overlaps_refused", 1),
+                ("guards_held", 1),
+            ],
+        ),
     ];
     for (workload, places) in workloads {
         let summary = run(1_041, 6, &[&format!("--workload={workload}")]);

@@ -133,9 +133,12 @@ impl Decider {
         let table = self.locks().clone();
         let requests = self.overlay.locks.requests.take();
         let mut state = table.state();
-        let Some(blocked) =
-            requests.keys().find(|it| state.is_held_against(FIRST_COMMAND_OWNER, it))
-        else {
+        // The planted bug needs a gap in locking, which only the check at the commit would cover.
+        let is_held = |request: &&LockRequest| {
+            state.is_held_against(FIRST_COMMAND_OWNER, request)
+                && !crate::planted!("commit-unchecked")
+        };
+        let Some(blocked) = requests.keys().find(is_held) else {
             if let Some(effects) = effects {
                 state.record_commit(self.revision + 1, effects, requests.keys());
             }

@@ -1,0 +1,65 @@
+//! Runs an interactive transaction on a node, as a database connection does.
+
+use std::time::Duration;
+
+use aerodb_proto as proto;
+use aerodb_raft::{Handle, StatementControl, TransactionError};
+use proto::transaction_step::Action;
+use tokio::time::sleep;
+
+/// What a client does after its last statement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SimTransactionEnd {
+    /// It commits.
+    Commit,
+    /// It rolls back.
+    RollBack,
+    /// It closes its connection.
+    Disconnect,
+}
+
+/// A transaction of a connection.
+#[derive(Clone, Debug)]
+pub struct SimTransaction {
+    /// Who runs it.
+    pub caller: Option<proto::Caller>,
+    /// Its isolation level.
+    pub isolation: proto::IsolationLevel,
+    /// One statement for each step.
+    pub statements: Vec<String>,
+    /// The client's delay after each statement.
+    pub pause: Duration,
+    /// The timeouts of each statement.
+    pub control: StatementControl,
+    /// How it ends.
+    pub end: SimTransactionEnd,
+}
+
+impl SimTransaction {
+    /// Returns the outcome of the commit or the first refusal. A rollback counts as cancelled.
+    pub(crate) async fn run(self, handle: &Handle) -> Result<proto::Outcome, TransactionError> {
+        let mut connection = handle.open_connection(1);
+        for statement in self.statements {
+            let run = proto::RunSql { statements: vec![statement], ..Default::default() };
+            let step = proto::TransactionStep {
+                caller: self.caller.clone(),
+                action: Some(Action::Run(run)),
+                ..Default::default()
+            };
+            let outcome = connection.step(step, self.isolation, &self.control).await?;
+            if matches!(outcome.result, Some(proto::outcome::Result::Refusal(_))) {
+                return Ok(outcome);
+            }
+            sleep(self.pause).await;
+        }
+        match self.end {
+            SimTransactionEnd::Commit => {
+                let command = proto::Command { caller: self.caller, ..Default::default() };
+                return connection.commit(command, &self.control).await;
+            }
+            SimTransactionEnd::RollBack => connection.roll_back().await,
+            SimTransactionEnd::Disconnect => {}
+        }
+        Err(TransactionError::Cancelled)
+    }
+}

@@ -2,6 +2,7 @@
 
 mod bulk;
 mod clocks;
+mod connections;
 mod forward;
 mod group;
 mod hazards;

@@ -1,0 +1,208 @@
+//! Interactive transactions: waits for locks, promotions, failovers and leases.
+
+use std::time::Duration;
+
+use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::view::api_key_id;
+use aerodb_proto as proto;
+use proto::command::Op;
+
+use super::group::{GroupMember, RaftGroup, until};
+use super::{KEY, Outcome, PATIENCE, create, insert};
+use crate::{Error, LeaderConnection, Options, StatementControl, TransactionError};
+
+const INCREMENT: &str = "update notes set n = n::int + 1 returning n";
+
+/// Starts a cluster with one document, whose `n` is 1.
+async fn start_group(nodes: u64, tweak: impl Fn(&mut Options)) -> RaftGroup {
+    let group = RaftGroup::start(nodes, |options| {
+        // An election on a busy machine would abort the transactions.
+        options.election_min = Duration::from_millis(800);
+        options.election_max = Duration::from_millis(1_200);
+        tweak(options);
+    })
+    .await;
+    let member = group.node(1);
+    let has_level = || (member.handle.feature_level() >= proto::FEATURE_LEVEL_10).then_some(());
+    until("the feature level", has_level).await;
+    member.write(create()).await;
+    member.write(insert("a")).await;
+    group
+}
+
+fn build_caller() -> Option<proto::Caller> {
+    Some(proto::Caller { key_id: api_key_id(KEY), ..Default::default() })
+}
+
+fn build_run(sql: &str) -> proto::RunSql {
+    proto::RunSql { statements: vec![sql.to_owned()], ..Default::default() }
+}
+
+/// The rows as JSON, or the SQLSTATE of a refusal.
+fn describe(outcome: proto::Outcome) -> String {
+    match outcome.result {
+        Some(Outcome::Sql(sql)) => {
+            sql.results.iter().map(|result| String::from_utf8_lossy(&result.json)).collect()
+        }
+        Some(Outcome::Refusal(proto::Refusal { sql: Some(failure), .. })) => failure.sqlstate,
+        other => panic!("{other:?}"),
+    }
+}
+
+async fn run_with(
+    connection: &mut LeaderConnection,
+    sql: &str,
+    control: &StatementControl,
+) -> Result<String, TransactionError> {
+    let action = Some(proto::transaction_step::Action::Run(build_run(sql)));
+    let step = proto::TransactionStep { caller: build_caller(), action, ..Default::default() };
+    connection.step(step, proto::IsolationLevel::ReadCommitted, control).await.map(describe)
+}
+
+async fn run(connection: &mut LeaderConnection, sql: &str) -> Result<String, TransactionError> {
+    let control = StatementControl { statement_timeout: Some(PATIENCE), ..Default::default() };
+    run_with(connection, sql, &control).await
+}
+
+async fn commit(connection: &mut LeaderConnection) {
+    let command = proto::Command { caller: build_caller(), ..Default::default() };
+    let outcome = connection.commit(command, &StatementControl::default()).await.unwrap();
+    assert_eq!(describe(outcome), "");
+}
+
+async fn increment_inline(member: &GroupMember, timeout: Duration) -> Result<String, Error> {
+    member.try_write(Op::RunSql(build_run(INCREMENT)), timeout).await.map(describe)
+}
+
+async fn wait_for_waiters(leader: &GroupMember, count: i64) {
+    let waiters = &leader.node.upkeep.metrics.transactions.lock_waiters;
+    until("the waiters", || (waiters.get() == count).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_wait_within_their_deadline_and_cannot_starve_the_commit() {
+    let group = start_group(1, |options| options.session_window_max = 1).await;
+    let member = group.node(1);
+    let mut holder = member.handle.open_connection(1);
+    assert_eq!(run(&mut holder, INCREMENT).await.unwrap(), "[[2]]");
+    let refused = increment_inline(member, Duration::from_millis(1_900)).await;
+    assert_eq!(refused.unwrap(), sqlstate::LOCK_NOT_AVAILABLE);
+
+    // A request that is given up leaves the queue, and has no effect.
+    tokio::select! {
+        result = increment_inline(member, PATIENCE) => panic!("it did not wait: {result:?}"),
+        () = wait_for_waiters(member, 1) => {}
+    }
+    wait_for_waiters(member, 0).await;
+
+    let committing = async {
+        wait_for_waiters(member, 1).await;
+        assert!(!member.handle.has_room());
+        commit(&mut holder).await;
+    };
+    let (waited, ()) = tokio::join!(increment_inline(member, PATIENCE), committing);
+    assert_eq!(waited.unwrap(), "[[3]]");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waits_are_listed_and_interrupted_and_end_with_the_holder() {
+    let group = start_group(1, |_| {}).await;
+    let member = group.node(1);
+    let mut holder = member.handle.open_connection(1);
+    let mut waiter = member.handle.open_connection(2);
+    run(&mut holder, INCREMENT).await.unwrap();
+    let short = Some(Duration::from_millis(20));
+    let lock_limit = StatementControl { lock_timeout: short, ..Default::default() };
+    let time_limit = StatementControl { statement_timeout: short, ..Default::default() };
+    for (control, error) in [
+        (lock_limit, TransactionError::LockTimeout),
+        (time_limit, TransactionError::StatementTimeout),
+    ] {
+        assert_eq!(run_with(&mut waiter, INCREMENT, &control).await, Err(error));
+        waiter.roll_back().await;
+    }
+
+    let control = StatementControl::default();
+    let cancelling = async {
+        wait_for_waiters(member, 1).await;
+        let locks = member.handle.list_locks(PATIENCE).await.unwrap();
+        assert_eq!(locks[0].process_id, 2);
+        assert_eq!(locks[0].blocking_process_ids, [1]);
+        control.cancel.cancel();
+    };
+    let (cancelled, ()) = tokio::join!(run_with(&mut waiter, INCREMENT, &control), cancelling);
+    assert_eq!(cancelled, Err(TransactionError::Cancelled));
+    waiter.roll_back().await;
+
+    drop(holder);
+    assert_eq!(run(&mut waiter, INCREMENT).await.unwrap(), "[[2]]");
+    let paged = run(&mut waiter, "select repeat('x', 10000) from generate_series(1, 300)").await;
+    assert_eq!(paged.unwrap().matches('x').count(), 3_000_000);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_transaction_fails_across_promotions() {
+    let group = &start_group(3, |_| {}).await;
+    let promoted = &tokio_util::sync::CancellationToken::new();
+    let clients = (0..6).map(|client: u32| async move {
+        let mut connection = group.node(u64::from(client % 3 + 1)).handle.open_connection(client);
+        let mut commits: u64 = 0;
+        while !promoted.is_cancelled() {
+            run(&mut connection, "select 1").await.unwrap();
+            run(&mut connection, INCREMENT).await.unwrap();
+            commit(&mut connection).await;
+            commits += 1;
+        }
+        commits
+    });
+    let promoting = async {
+        for _ in 0..3 {
+            let id = group.leader().await.leader.unwrap();
+            let leader = group.node(id);
+            let metrics = &leader.node.upkeep.metrics.transactions;
+            let enough = metrics.committed.get() + 3;
+            until("commits", || (metrics.committed.get() >= enough).then_some(())).await;
+            leader.handle.promote(id % 3 + 1, PATIENCE).await.unwrap();
+        }
+        promoted.cancel();
+    };
+    let (commits, ()) = tokio::join!(futures::future::join_all(clients), promoting);
+    let expected = format!("[[{}]]", commits.iter().sum::<u64>() + 2);
+    assert_eq!(increment_inline(group.node(1), PATIENCE).await.unwrap(), expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failover_aborts_transactions_and_never_grants_a_session_lock_twice() {
+    let group = start_group(3, |_| {}).await;
+    let leader = group.leader().await.leader.unwrap();
+    let mut locker = group.node(leader).handle.open_connection(1);
+    run(&mut locker, "select pg_advisory_lock(7)").await.unwrap();
+    commit(&mut locker).await;
+    assert!(locker.holds_session_locks());
+    let mut survivor = group.node(leader % 3 + 1).handle.open_connection(2);
+    run(&mut survivor, INCREMENT).await.unwrap();
+
+    group.isolate(leader);
+    for _ in 0..2 {
+        assert_eq!(run(&mut survivor, INCREMENT).await, Err(TransactionError::Lost));
+    }
+    survivor.roll_back().await;
+    assert_eq!(run(&mut survivor, INCREMENT).await.unwrap(), "[[2]]");
+    assert_eq!(run(&mut survivor, "select pg_try_advisory_lock(7)").await.unwrap(), "[[true]]");
+    assert!(futures::FutureExt::now_or_never(locker.wait_for_lock_loss()).is_some());
+    assert_eq!(run(&mut locker, "select 1").await, Err(TransactionError::LocksLost));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_locks_of_an_unreachable_node_expire() {
+    let group = start_group(3, |_| {}).await;
+    let leader = group.leader().await.leader.unwrap();
+    let follower = leader % 3 + 1;
+    let mut holder = group.node(follower).handle.open_connection(1);
+    run(&mut holder, INCREMENT).await.unwrap();
+    group.isolate(follower);
+    // The command is resent several times while it waits.
+    let waited = increment_inline(group.node(follower % 3 + 1), PATIENCE).await;
+    assert_eq!(waited.unwrap(), "[[2]]");
+    assert_eq!(run(&mut holder, INCREMENT).await, Err(TransactionError::Lost));
+}

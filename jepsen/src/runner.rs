@@ -24,7 +24,7 @@ use crate::checker::{FinalClusterState, RecordedRun};
 use crate::client::JepsenClient;
 use crate::history::{HistoryRecorder, RecordedHistory};
 use crate::workload::{self, Workload, WorkloadClient};
-use crate::world::{JepsenCluster, JepsenClusterSpec};
+use crate::world::{FaultRequirements, JepsenCluster, JepsenClusterSpec};
 use crate::{nemesis, planted, report};
 use folder::RunFolder;
 
@@ -136,13 +136,13 @@ impl FaultRunConfig {
         if let Some(bug) = &self.planted {
             planted::named(bug)?;
         }
-        workload::named(&self.workload)?;
+        let postgres = workload::named(&self.workload)?.uses_connections();
         let spec = JepsenClusterSpec {
             nodes: self.nodes,
             seed: self.seed,
             folder: std::path::absolute(self.folder())?,
             binary: self.binary.clone(),
-            needs: nemesis::needs(&self.nemesis)?,
+            needs: FaultRequirements { postgres, ..nemesis::needs(&self.nemesis)? },
             args: self.args.clone(),
             planted: self.planted.clone(),
         };
@@ -164,7 +164,8 @@ pub async fn run(mut config: FaultRunConfig) -> Result<RunResults> {
     let folder = RunFolder::create(&config)?;
     let world = JepsenCluster::start(spec).await.context("starting the machines")?;
     let recorder = HistoryRecorder::new();
-    let client = JepsenClient::new(&world.endpoints(), world.service_key())?;
+    let mut client = JepsenClient::new(&world.endpoints(), world.service_key())?;
+    client.postgres = world.postgres_ports();
     let done = drive(&config, &workload, &world, &recorder, &client).await;
     // Whatever happened is kept, also when the run itself failed.
     let events = recorder.events();

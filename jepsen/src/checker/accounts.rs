@@ -14,6 +14,8 @@ pub const ACCOUNTS: u64 = FEE_PAYERS + 5;
 pub const OPENING_BALANCE: u64 = 1_000;
 /// The function that is a large transaction.
 pub const COLLECT_FEES: &str = "collect_fees";
+/// The name under which the transfer of a PostgreSQL connection is recorded. It leaves a token too.
+pub const CONNECTION_TRANSFER: &str = "connection_transfer";
 /// The function that counts the accounts and adds up their balances.
 pub const AUDIT: &str = "audit_accounts";
 /// The function that lists the tokens of the large transactions that have taken effect.
@@ -48,7 +50,14 @@ impl Checker for AccountChecker {
         };
         let tokens = list.answer["result"]["tokens"].as_array().map_or(&[][..], Vec::as_slice);
         for call in find_calls(run, COLLECT_FEES) {
-            check_large_transaction(call, tokens, &mut finding);
+            check_effect(call, tokens, "large transactions", &mut finding);
+        }
+        let transfers = find_calls(run, CONNECTION_TRANSFER);
+        for call in &transfers {
+            check_effect(call, tokens, "transfers over connections", &mut finding);
+        }
+        if !transfers.is_empty() {
+            finding.require_checked("transfers over connections");
         }
         finding.require_checked("totals read");
         finding.require_checked("large transactions");
@@ -56,10 +65,15 @@ impl Checker for AccountChecker {
     }
 }
 
-fn check_large_transaction(call: &RecordedCall, tokens: &[Value], finding: &mut Finding) {
+fn check_effect(
+    call: &RecordedCall,
+    tokens: &[Value],
+    counter: &'static str,
+    finding: &mut Finding,
+) {
     let token = &call.asked["arguments"]["ticket"];
     let count = tokens.iter().filter(|it| *it == token).count();
-    finding.add("large transactions", count as u64);
+    finding.add(counter, count as u64);
     if call.error.as_deref() == Some("rate_limited") {
         finding.count("large transactions that got 429");
     }

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use tokio_postgres::error::SqlState;
+
 use super::{Checker, CheckerVerdict, Finding, RecordedRun};
 use crate::client::is_definite;
 use crate::history::{JepsenEventKind, RecordedCall};
@@ -121,7 +123,10 @@ fn failures(run: &RecordedRun, finding: &mut Finding) {
 
 /// Whether an error answers what was asked for, rather than that no node could answer it.
 fn is_about_the_request(code: &str) -> bool {
-    is_definite(code) || matches!(code, "revision_ahead" | "too_stale")
+    let conflicts = [SqlState::T_R_SERIALIZATION_FAILURE, SqlState::T_R_DEADLOCK_DETECTED];
+    is_definite(code)
+        || matches!(code, "revision_ahead" | "too_stale")
+        || conflicts.contains(&SqlState::from_code(code))
 }
 
 /// Stalls of the whole machine. They excuse nothing, but help to read the verdict.

@@ -75,7 +75,7 @@ impl JepsenAnswer {
 
     /// No answer: the connection was refused, broke, or nothing came in time. `sent` tells whether
     /// the request may have reached a node.
-    pub(super) fn broken(op: &JepsenOperation, node: u64, error: String, sent: bool) -> Self {
+    pub(crate) fn broken(op: &JepsenOperation, node: u64, error: String, sent: bool) -> Self {
         // A read that fails has had no effect, whatever became of it.
         let kind =
             if sent && op.is_write() { JepsenEventKind::Info } else { JepsenEventKind::Fail };

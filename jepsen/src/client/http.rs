@@ -15,6 +15,7 @@ use super::op::{
     JepsenOperation, OperationCondition, OperationConsistency, OperationFreshness, OperationQuery,
 };
 use crate::history::JepsenEventKind;
+use crate::world::PostgresPorts;
 
 /// How long a connection may take to come about.
 pub(super) const CONNECT: Duration = Duration::from_millis(1_000);
@@ -30,6 +31,8 @@ pub struct JepsenClient {
     http: reqwest::Client,
     endpoints: Arc<Vec<(u64, Url)>>,
     pub(super) key: Arc<str>,
+    /// For workloads that open database connections.
+    pub(crate) postgres: PostgresPorts,
 }
 
 impl JepsenClient {
@@ -50,7 +53,12 @@ impl JepsenClient {
             Ok((*node, Url::parse(url).with_context(|| url.clone())?))
         };
         let endpoints: Result<Vec<_>> = endpoints.iter().map(parse).collect();
-        Ok(Self { http, endpoints: Arc::new(endpoints?), key: service_key.into() })
+        Ok(Self {
+            http,
+            endpoints: Arc::new(endpoints?),
+            key: service_key.into(),
+            postgres: PostgresPorts::default(),
+        })
     }
 
     /// The nodes.

@@ -56,11 +56,11 @@ const SCHEMA: &str = "
       select jsonb_build_object('tokens', jsonb_agg(token)) from fee_runs
     $$;";
 
-fn build_call(function: &str, arguments: Value, writes: bool) -> JepsenOperation {
+pub(super) fn build_call(function: &str, arguments: Value, writes: bool) -> JepsenOperation {
     JepsenOperation::Rpc { function: function.to_owned(), arguments, writes, key: None }
 }
 
-fn draw_busy_account(worker: &mut WorkloadClient) -> u64 {
+pub(super) fn draw_busy_account(worker: &mut WorkloadClient) -> u64 {
     worker.rng.random_range(FIRST_BUSY_ACCOUNT..=ACCOUNTS)
 }
 

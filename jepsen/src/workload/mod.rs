@@ -13,6 +13,7 @@
 mod accounts;
 mod append;
 mod bank;
+mod connections;
 mod counter;
 mod feed;
 mod files;
@@ -41,6 +42,11 @@ use crate::client::JepsenTransport;
 pub trait Workload: Send + Sync {
     /// The collections that it works in; the runner makes them first.
     fn collections(&self) -> Vec<String>;
+
+    /// Whether the nodes must accept PostgreSQL connections.
+    fn uses_connections(&self) -> bool {
+        false
+    }
 
     /// Preparation before the first step, by one worker.
     async fn setup(&self, _worker: &mut WorkloadClient) -> Result<()> {
@@ -88,6 +94,11 @@ pub const ALL: &[NamedWorkload] = &[
         name: "bank",
         about: "conditional writes, batches, and large transactions among small ones; totals never change",
         make: || Arc::new(bank::BankWorkload::default()),
+    },
+    NamedWorkload {
+        name: "bank-postgres",
+        about: "the same, while PostgreSQL connections transfer money between the same rows",
+        make: || Arc::new(connections::ConnectionBankWorkload::default()),
     },
     NamedWorkload {
         name: "seats",

@@ -20,6 +20,7 @@ mod look;
 pub mod network;
 mod node;
 mod packages;
+mod postgres;
 mod setup;
 mod slot;
 mod sync;
@@ -40,6 +41,7 @@ pub use look::{JepsenLeader, ObservedNode};
 pub use network::{FaultyNetwork, LinkParty, NetworkFaults, NetworkToll};
 pub use node::{JepsenNode, UnexpectedExit};
 pub use packages::{MissingRequirement, advice, is_root, missing};
+pub use postgres::PostgresPorts;
 pub use setup::{FaultRequirements, JepsenClusterSpec};
 pub(crate) use slot::unmount_under;
 
@@ -81,6 +83,7 @@ pub struct JepsenCluster {
     tally: UnpoisonedMutex<FaultTally>,
     http: reqwest::Client,
     spec: JepsenClusterSpec,
+    postgres_addresses: BTreeMap<u64, std::net::SocketAddr>,
     _ports: Vec<PortLease>,
     _slot: Arc<RunSlot>,
 }

@@ -62,6 +62,8 @@ pub struct FaultRequirements {
     pub repairs: bool,
     /// Nodes with leader leases, whose clocks drift as far as leases allow.
     pub leases: bool,
+    /// Nodes that accept PostgreSQL connections.
+    pub postgres: bool,
 }
 
 impl FaultRequirements {
@@ -76,6 +78,7 @@ impl FaultRequirements {
             snapshots: self.snapshots || other.snapshots,
             repairs: self.repairs || other.repairs,
             leases: self.leases || other.leases,
+            postgres: self.postgres || other.postgres,
         }
     }
 }
@@ -130,7 +133,15 @@ impl JepsenCluster {
             None
         };
         let (mut places, mut ports) = (Vec::new(), Vec::new());
+        let mut postgres_addresses = BTreeMap::new();
         for &id in &ids {
+            let mut postgres = None;
+            if spec.needs.postgres {
+                let port = PortLease::take()?;
+                postgres_addresses.insert(id, port.addr().parse::<std::net::SocketAddr>()?);
+                postgres = Some(port.addr());
+                ports.push(port);
+            }
             let place = match (&kernel, &proxy) {
                 (Some(kernel), proxy) => {
                     if let Some(proxy) = proxy {
@@ -138,7 +149,7 @@ impl JepsenCluster {
                     }
                     let peer = format!("{}:{}", kernel::peer_address(id), kernel::PEER_PORT);
                     let http = format!("{}:{}", kernel.addr(id), kernel::HTTP_PORT);
-                    JepsenNodeAddresses { http, listen: peer.clone(), peer }
+                    JepsenNodeAddresses { http, listen: peer.clone(), peer, postgres }
                 }
                 (None, Some(proxy)) => {
                     let (http, peer) = (PortLease::take()?, PortLease::take()?);
@@ -147,6 +158,7 @@ impl JepsenCluster {
                         http: http.addr(),
                         listen: peer.addr(),
                         peer: known.to_string(),
+                        postgres,
                     };
                     ports.extend([http, peer]);
                     place
@@ -188,6 +200,7 @@ impl JepsenCluster {
             tally: UnpoisonedMutex::default(),
             http,
             spec,
+            postgres_addresses,
             _ports: ports,
             _slot: slot,
         })
@@ -202,6 +215,8 @@ struct JepsenNodeAddresses {
     listen: String,
     /// Where members find it.
     peer: String,
+    /// For PostgreSQL connections, if it accepts them.
+    postgres: Option<String>,
 }
 
 fn setup(
@@ -219,6 +234,9 @@ fn setup(
     ];
     let mut shared: Vec<String> =
         flags.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
+    if let Some(address) = &place.postgres {
+        shared.extend(["--postgres-addr".to_owned(), address.clone()]);
+    }
     if spec.needs.snapshots {
         let limits =
             SMALL_LIMITS.iter().flat_map(|limit| ["--limit".to_owned(), (*limit).to_owned()]);

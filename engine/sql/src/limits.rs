@@ -123,6 +123,12 @@ pub struct SqlLimits {
 }
 
 impl SqlLimits {
+    /// Whether these limits are for a call that can write. Those of a read can allow one write, so
+    /// that the host gets to refuse it.
+    pub(crate) fn allows_writes(&self) -> bool {
+        self.written_rows_max > 1
+    }
+
     /// The memory of a statement up to which it buffers rows that it could also read again.
     pub(crate) fn cache_bytes_max(&self) -> usize {
         self.memory_bytes_max / if self.is_timed { 2 } else { 8 }

@@ -93,7 +93,7 @@ impl<'a> SqlSession<'a> {
         frame: &mut QueryFrame<'_>,
         candidate: &JoinCandidate,
     ) -> SqlResult<bool> {
-        let can_write = self.meter.limits.written_rows_max > 0;
+        let can_write = self.meter.limits.allows_writes();
         if candidate.can_multiply_table() && !can_write {
             return Ok(true);
         }

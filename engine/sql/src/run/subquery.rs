@@ -172,13 +172,14 @@ impl SqlSession<'_> {
     ) -> SqlResult<Option<LoadedPartitions>> {
         let bytes_before = self.meter.statement_bytes;
         let mut partitions = LoadedPartitions::default();
-        if self
+        match self
             .try_buffering(frame, |it, frame| it.load_partitions(frame, source, &mut partitions))?
-            == Some(true)
         {
-            return Ok(Some(partitions));
+            Some(true) => return Ok(Some(partitions)),
+            Some(false) => self.meter.release(partitions.bytes),
+            // Operators that fail do not release their memory.
+            None => self.meter.statement_bytes = bytes_before,
         }
-        self.meter.statement_bytes = bytes_before;
         Ok(None)
     }
 

@@ -222,9 +222,12 @@ impl LeaderConnection {
                 self.lease = LeaderLink::find(self.handle.node()).map(ConnectionLease::start);
             }
             let began = Instant::now();
-            match self.send_step(request, interrupt).await {
-                Err(TransactionError::Lost) => self.stage = TransactionStage::Idle,
-                result => return result,
+            let result = self.send_step(request, interrupt).await;
+            if self.stage == TransactionStage::Aborted {
+                self.stage = TransactionStage::Idle;
+            }
+            if !matches!(result, Err(TransactionError::Lost)) {
+                return result;
             }
             if tokio::time::timeout(RETRY_DELAY, interrupt.wait()).await.is_ok() {
                 return Err(interrupt.to_error());

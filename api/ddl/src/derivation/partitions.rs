@@ -59,7 +59,11 @@ fn evaluate_bound(compiled: &SqlSchema, source: &str, key: &SqlType) -> SqlResul
     if source.eq_ignore_ascii_case("maxvalue") {
         return Ok(BoundValue::Maximum);
     }
-    let query = format!("select ({source})::text");
+    // A fraction is rounded by a cast, but is not valid input for an integer.
+    let query = match key {
+        SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => format!("select ({source})::{key}::text"),
+        _ => format!("select ({source})::text"),
+    };
     let text = evaluate_constant(compiled, &query, 0);
     if text.is_none() || text != evaluate_constant(compiled, &query, LATER_MICROS) {
         return Err(refuse("a partition bound that is not constant", "Use a literal."));

@@ -170,15 +170,18 @@ fn choose_comparison(symbol: &str, left: &BoundExpr) -> Option<ValueComparison> 
     Some(comparison)
 }
 
+/// `char` ignores trailing spaces when it is compared with `varchar`, but not with `text`.
+fn ignores_padding(a: &BoundExpr, b: &BoundExpr) -> bool {
+    let is_padded =
+        |it: &BoundExpr| it.result.element().unwrap_or(&it.result).base() == SqlType::PADDED;
+    let is_varchar = |it: &BoundExpr| it.declared.string_type == Some(crate::StringType::Varchar);
+    (is_padded(a) && is_varchar(b)) || (is_varchar(a) && is_padded(b))
+}
+
 pub(super) fn compare(symbol: &str, a: BoundExpr, b: BoundExpr) -> SqlResult<BoundExpr> {
     let comparison = choose_comparison(symbol, &a).unwrap_or(ValueComparison::EQUAL);
     let mut common = require_comparison_type(symbol, &a.result, &b.result)?;
-    // `char` ignores trailing spaces when it is compared with `varchar`, but not with `text`.
-    let is_padded = |it: &BoundExpr| it.result.base() == SqlType::PADDED;
-    let is_varchar = |it: &BoundExpr| it.declared.string_type == Some(crate::StringType::Varchar);
-    if common == SqlType::Text
-        && ((is_padded(&a) && is_varchar(&b)) || (is_varchar(&a) && is_padded(&b)))
-    {
+    if common == SqlType::Text && ignores_padding(&a, &b) {
         common = SqlType::PADDED;
     }
     Ok(BoundExpr::new(
@@ -235,6 +238,10 @@ fn bind_in_list(mut operands: Vec<BoundExpr>, items_min: usize) -> SqlResult<Bou
         Some(SqlType::Dynamic)
     } else if subject.result == SqlType::OID && unified.is_some() {
         Some(SqlType::OID)
+    } else if unified == Some(SqlType::Text)
+        && operands.iter().all(|it| ignores_padding(&subject, it))
+    {
+        Some(SqlType::PADDED)
     } else {
         unified.filter(can_be_element)
     };
@@ -603,19 +610,21 @@ impl QueryBinder<'_> {
         let left = self.bind_expr(left)?;
         let is_lenient = self.is_lenient();
         // Returns the test for one element, and the types to which the two sides are cast.
-        let choose_test = |element: &SqlType| {
+        let choose_test = |right: &BoundExpr, element: &SqlType| {
             let Some(comparison) = choose_comparison(symbol, &left) else {
                 return super::call::find_predicate(symbol, &left.result, element);
             };
             let common = match require_comparison_type(symbol, &left.result, element) {
                 Err(_) if is_lenient => SqlType::Text,
+                Ok(SqlType::Text) if ignores_padding(&left, right) => SqlType::PADDED,
                 other => other?,
             };
             Ok((ElementTest::Compare(comparison), [common.clone(), common]))
         };
         let (test, common, array) = if let SyntaxExpr::Subquery(SubqueryKind::Rows, query) = right {
             let mut subquery = self.bind_subquery(SubqueryKind::Rows, query)?;
-            let (test, [left_type, common]) = choose_test(&subquery.output.result)?;
+            let (test, [left_type, common]) =
+                choose_test(&subquery.output, &subquery.output.result)?;
             subquery.output = convert(subquery.output, &common)?;
             // `= ANY (subquery)` is a membership test, which can look up one key (a probe) instead
             // of comparing with every row.
@@ -632,9 +641,12 @@ impl QueryBinder<'_> {
             } else {
                 array.result.element()
             };
-            let (test, [left_type, common]) = choose_test(element.ok_or_else(|| {
-                error!("42809", "ANY and ALL require an array on the right side")
-            })?)?;
+            let (test, [left_type, common]) = choose_test(
+                &array,
+                element.ok_or_else(|| {
+                    error!("42809", "ANY and ALL require an array on the right side")
+                })?,
+            )?;
             let array = convert(array, &common.to_array())?;
             (test, left_type, array)
         };

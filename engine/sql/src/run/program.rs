@@ -269,10 +269,11 @@ impl SqlSession<'_> {
         is_strict: bool,
         discards_rows: bool,
     ) -> SqlResult<()> {
+        let counts_rows = self.catalog.has_postgres_rules && run.program.reads_row_count;
         let rows_max = match query {
             _ if into.is_empty() => 0,
             // `EXECUTE` runs its query to the end, and counts all rows.
-            RowCommand::Dynamic(..) if self.catalog.has_postgres_rules => usize::MAX,
+            RowCommand::Dynamic(..) if counts_rows => usize::MAX,
             // `INTO STRICT` must detect a second row.
             _ => 1 + usize::from(is_strict),
         };

@@ -70,6 +70,8 @@ pub(crate) struct ProgramSyntax {
     pub(crate) lines_before: u64,
     /// Whether it reads `PG_EXCEPTION_CONTEXT`.
     pub(crate) reads_error_context: bool,
+    /// Whether it reads `ROW_COUNT`.
+    pub(crate) reads_row_count: bool,
     /// The value of a leading `SET LOCAL search_path`.
     pub(crate) search_path: Option<Vec<String>>,
 }

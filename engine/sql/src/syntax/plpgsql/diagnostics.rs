@@ -83,6 +83,7 @@ impl ProgramParser<'_> {
                 refuse!("this diagnostics item", &format!("Use {}.", known.join(", ")));
             };
             self.program.reads_error_context |= item == "pg_exception_context";
+            self.program.reads_row_count |= item == "row_count";
             items.push((target, item));
         }
         Ok(StatementKind::Diagnostics(items))

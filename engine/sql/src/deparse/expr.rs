@@ -140,12 +140,12 @@ impl DefinitionPrinter<'_> {
             Expr::IsDistinctFrom(operand, null) | Expr::IsDistinctFrom(null, operand)
                 if is_null(null) =>
             {
-                self.print_is(operand, "NOT NULL")
+                self.print_is(operand, "DISTINCT FROM NULL")
             }
             Expr::IsNotDistinctFrom(operand, null) | Expr::IsNotDistinctFrom(null, operand)
                 if is_null(null) =>
             {
-                self.print_is(operand, "NULL")
+                self.print_is(operand, "NOT DISTINCT FROM NULL")
             }
             Expr::IsDistinctFrom(left, right) => self.print_distinct(left, right),
             Expr::IsNotDistinctFrom(left, right) => {

@@ -200,10 +200,17 @@ impl DefinitionPrinter<'_> {
 
     /// Prints `operand IS predicate`.
     pub(super) fn print_is(&mut self, operand: &Expr, predicate: &str) -> SqlResult<PrintedExpr> {
-        let operand = if matches!(predicate, "NULL" | "NOT NULL") {
+        let operand = if predicate.ends_with("NULL") {
             self.print_expr(operand)?
         } else {
             self.print_as(operand, "bool")?
+        };
+        let predicate = match predicate {
+            // For a row, `IS NULL` would test its fields.
+            _ if operand.result.base().is_row() => predicate,
+            "DISTINCT FROM NULL" => "NOT NULL",
+            "NOT DISTINCT FROM NULL" => "NULL",
+            _ => predicate,
         };
         let text = layout![self.enclose_uncast(&operand, OperandOf::Other), " IS ", predicate];
         Ok(self.finish_test(&text, ExprForm::Operator))

@@ -6,7 +6,7 @@
 //!   newest one; `retention`: removes old ones; `protection`: which cannot be deleted by hand.
 //! - `routes`: `/admin/backups`.
 //!
-//! `api/backup-target` has the format. A node that does not lead does the work, if there is one. A
+//! `api/support/backup-target` has the format. A node that does not lead does the work, if there is one. A
 //! cluster that was restored does nothing before it is released, and has a place of its own in the
 //! target then.
 

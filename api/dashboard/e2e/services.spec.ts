@@ -103,7 +103,7 @@ test('a function is deployed from a file and called', async ({ signedIn: page })
   await page.getByRole('button', { name: 'New function' }).click();
   const form = page.getByRole('dialog', { name: 'New function' });
   await form.getByLabel('Name').fill('echo');
-  await form.locator('input[type=file]').setInputFiles('../wasm/tests/guest.wasm');
+  await form.locator('input[type=file]').setInputFiles('../support/wasm/tests/guest.wasm');
   await form.getByRole('button', { name: 'Create' }).click();
   await expect(page.getByRole('heading', { name: 'echo' })).toBeVisible({ timeout: 30_000 });
   await page.getByLabel('Path').fill('echo/echo');

@@ -14,7 +14,7 @@ use aerodb_api_http::panics;
 
 /// The output of `deploy/functions`; empty without it.
 #[derive(Embed)]
-#[folder = "../wasm/dist"]
+#[folder = "../support/wasm/dist"]
 struct BuiltFiles;
 
 /// The component.

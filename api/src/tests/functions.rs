@@ -10,8 +10,8 @@ use aerodb_api_functions as functions;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::view::ListQuery;
 
-/// `api/wasm/tests/guest.c`: its path says what it does.
-const GUEST: &[u8] = include_bytes!("../../wasm/tests/guest.wasm");
+/// `api/support/wasm/tests/guest.c`: its path says what it does.
+const GUEST: &[u8] = include_bytes!("../../support/wasm/tests/guest.wasm");
 
 /// Options of a node that runs functions, and keeps them in `dir`.
 pub(super) fn with_functions(dir: &TempDir) -> ApiOptions {

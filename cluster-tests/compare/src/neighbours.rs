@@ -18,7 +18,7 @@ use crate::product::Aerodb;
 use crate::table::{ComparisonReport, ComparisonTable, MedianSpread};
 
 /// A small component, which says hello.
-const FUNCTION: &[u8] = include_bytes!("../../../api/wasm/tests/guest.wasm");
+const FUNCTION: &[u8] = include_bytes!("../../../api/support/wasm/tests/guest.wasm");
 /// Documents that are inserted at once.
 const BATCH: u64 = 1_000;
 /// The size of the picture that is previewed, in pixels.

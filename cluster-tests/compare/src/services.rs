@@ -22,7 +22,7 @@ const OWNED_EVERY: u64 = 10;
 const AUTHORS: u64 = 100;
 const WITH_AUTHORS: &str = "/rest/v1/notes?limit=50&select=*,authors(name)";
 /// A small component, which says hello.
-const FUNCTION: &[u8] = include_bytes!("../../../api/wasm/tests/guest.wasm");
+const FUNCTION: &[u8] = include_bytes!("../../../api/support/wasm/tests/guest.wasm");
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ServiceComparisonArgs {

@@ -23,7 +23,7 @@ pub const USER_APP_SCHEMA: &str = "
     grant all on counters to authenticated";
 
 /// A function that requests the path after `/fetch` from its node, as its caller.
-const RELAY: &[u8] = include_bytes!("../../../api/wasm/tests/guest.wasm");
+const RELAY: &[u8] = include_bytes!("../../../api/support/wasm/tests/guest.wasm");
 
 /// Creates the app's bucket, with its policy, and deploys its function.
 pub async fn install_user_services(admin: &TestClient) -> Result<()> {

@@ -23,7 +23,7 @@ const SOON: Duration = Duration::from_secs(60);
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// Writes to each service.
 const WRITES_MIN: usize = 5;
-const GUEST: &[u8] = include_bytes!("../../../api/wasm/tests/guest.wasm");
+const GUEST: &[u8] = include_bytes!("../../../api/support/wasm/tests/guest.wasm");
 
 /// A service that is written to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

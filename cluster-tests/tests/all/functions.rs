@@ -11,7 +11,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 /// Answers with its version, and writes each event of a trigger into `effects`.
-const GUEST: &[u8] = include_bytes!("../../../api/wasm/tests/guest.wasm");
+const GUEST: &[u8] = include_bytes!("../../../api/support/wasm/tests/guest.wasm");
 const SOON: Duration = Duration::from_secs(60);
 /// How old the version may be that a node calls.
 const AGE_MAX: Duration = Duration::from_secs(1);

@@ -9,7 +9,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-const GUEST: &[u8] = include_bytes!("../../../api/wasm/tests/guest.wasm");
+const GUEST: &[u8] = include_bytes!("../../../api/support/wasm/tests/guest.wasm");
 /// Secrets of the setup, as the machine has them that pushes.
 const SECRETS: [(&str, &str); 4] = [
     ("AERODB_SECRET_AUTH_GITHUB", "hush"),

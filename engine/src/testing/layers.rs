@@ -53,7 +53,7 @@ fn list_imports(code: &str, depth: usize) -> Vec<&str> {
 #[test]
 fn layers_import_only_lower_layers() {
     check_layers("src", &ENGINE_LAYERS, &["lib.rs", "fuzzing.rs", "testing"]);
-    check_layers("../api/ddl/src", &DDL_LAYERS, &["lib.rs", "tests"]);
+    check_layers("ddl/src", &DDL_LAYERS, &["lib.rs", "tests"]);
 }
 
 fn check_layers(directory: &str, layers: &[&str], other_entries: &[&str]) {

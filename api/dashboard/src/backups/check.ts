@@ -1,5 +1,5 @@
 /**
- * Checks the checksums of a backup while it passes by. `api/backup-format` describes the format: records,
+ * Checks the checksums of a backup while it passes by. `api/support/backup-format` describes the format: records,
  * each with its kind, its length and a CRC-32C over both and its body.
  */
 

@@ -16,7 +16,7 @@ use super::sql_functions::{SQL_ABUSES, define_functions, define_large_transactio
 use crate::product::{Aerodb, READY_WITHIN};
 
 /// A small component: `/echo` returns its body, `/flood` writes without an end.
-const FUNCTION: &[u8] = include_bytes!("../../../../api/wasm/tests/guest.wasm");
+const FUNCTION: &[u8] = include_bytes!("../../../../api/support/wasm/tests/guest.wasm");
 /// The abusing user's storage quota, which is used up.
 const QUOTA_BYTES: usize = 100_000;
 /// Documents of 1 MB that together are just below the embedding limit of 256 MiB.

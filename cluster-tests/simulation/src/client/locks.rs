@@ -27,7 +27,7 @@ const PHASE_MS: u128 = 400;
 /// How long they compete for one slot.
 const SLOT_MS: u128 = 50;
 
-/// An exclusion constraint, in the form to which `api/ddl` translates one.
+/// An exclusion constraint, in the form to which `engine/ddl` translates one.
 const REFUSE_OVERLAP: &str =
     "create function refuse_overlap() returns trigger language plpgsql as $$
     begin

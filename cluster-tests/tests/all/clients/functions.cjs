@@ -9,7 +9,7 @@ const source = require("./source.cjs")
 
 const nodes = process.env.NODES.split(",")
 const key = process.env.SERVICE_KEY
-const guest = readFileSync(join(__dirname, "../../../../api/wasm/tests/guest.wasm"))
+const guest = readFileSync(join(__dirname, "../../../../api/support/wasm/tests/guest.wasm"))
 let calls = 0
 
 async function admin(method, path, body, type = "application/json") {

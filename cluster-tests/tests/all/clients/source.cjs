@@ -8,7 +8,7 @@ const { readFileSync } = require("node:fs")
 const { join } = require("node:path")
 const vm = require("node:vm")
 
-const folder = join(__dirname, "../../../../api/wasm/javascript")
+const folder = join(__dirname, "../../../../api/support/wasm/javascript")
 const LOCALES = ["en", "en-GB", "de", "fr", "nb", "pl", "ja", "hi", "th", "fa"]
 // As `deploy/functions` puts them together.
 const files = /javascript\/\{(.*)\}\.js/.exec(readFileSync(join(folder, "../../../deploy/functions"), "utf8"))[1].split(",")

@@ -1,5 +1,5 @@
 //! `aerodb backup`: the whole state of a cluster as one file, and back. The file's format is in
-//! `api/backup-format`. [`target`] has the backups that a cluster makes by itself.
+//! `api/support/backup-format`. [`target`] has the backups that a cluster makes by itself.
 
 mod create;
 mod download;

@@ -6,9 +6,9 @@
 //!   newest one; `retention`: removes old ones; `protection`: which cannot be deleted by hand.
 //! - `routes`: `/admin/backups`.
 //!
-//! `api/support/backup-target` has the format. A node that does not lead does the work, if there is one. A
-//! cluster that was restored does nothing before it is released, and has a place of its own in the
-//! target then.
+//! `api/support/backup-target` has the format. A node that does not lead does the work, if there is
+//! one. A cluster that was restored does nothing before it is released, and has a place of its own
+//! in the target then.
 
 // This crate is not part of the replicated state machine, so it may read the clock and generate
 // random values.

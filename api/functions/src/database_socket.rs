@@ -1,8 +1,9 @@
 //! The PostgreSQL connections that a function opens to `SUPABASE_DB_URL`. They are in-memory
 //! streams to this node, so they work while its port is closed.
 //!
-//! A connection is two requests of the guest (`api/support/wasm/javascript/sockets.js`). A GET opens it and
-//! returns the server's bytes. A POST to that response's `Location` carries the client's bytes.
+//! A connection is two requests of the guest (`api/support/wasm/javascript/sockets.js`). A GET
+//! opens it and returns the server's bytes. A POST to that response's `Location` carries the
+//! client's bytes.
 
 use std::collections::HashMap;
 use std::sync::OnceLock;

@@ -53,7 +53,7 @@ impl ConnectionMetrics {
     }
 
     pub(crate) fn count_error(&self, error: &SqlError) {
-        let class = ERROR_CLASSES.into_iter().find(|class| error.code.starts_with(*class));
+        let class = ERROR_CLASSES.into_iter().find(|class| error.code.as_str().starts_with(*class));
         self.errors.with_label_values(&[class.unwrap_or("other")]).inc();
     }
 }

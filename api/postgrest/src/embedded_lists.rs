@@ -7,6 +7,7 @@ use super::error::{RestError, RestFailure};
 use super::json_text::{JsonText, TextBuilder, split_array, split_object};
 use super::rows::{DocumentRow, NULL_TEXT, write_name};
 use aerodb_api_core::postgrest_query::{EmbeddedResource, SelectItem, TableSchema};
+use aerodb_engine::sql::interpreter::sqlstate;
 
 /// Nulls that one spread may insert for rows that lack a column that other rows have.
 const SPREAD_NULLS_MAX: usize = 10_000_000;
@@ -221,7 +222,8 @@ impl ColumnArray {
         let nulls = length.saturating_sub(self.length);
         *nulls_left = nulls_left.checked_sub(nulls).ok_or_else(|| {
             let message = format!("the spread has more than {SPREAD_NULLS_MAX} missing values");
-            RestError::new(400, "54000", message).hint("list the columns to spread")
+            RestError::new(400, sqlstate::PROGRAM_LIMIT_EXCEEDED.as_str(), message)
+                .hint("list the columns to spread")
         })?;
         (0..nulls).for_each(|_| self.push(NULL_TEXT));
         Ok(())

@@ -3,6 +3,7 @@
 use aerodb_engine::InCollection;
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::order::{Error as OrderError, SortOrder};
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_proto::SqlColumn;
 
 use super::embed::Embedder;
@@ -22,7 +23,7 @@ pub(super) const SORTED_ROWS_MAX: usize = 10_000;
 pub(super) fn too_many_to_sort() -> RestError {
     let most =
         format!("ordering by an embedded column is limited to {SORTED_ROWS_MAX} rows and 32 MiB");
-    RestError::new(400, "54000", most)
+    RestError::new(400, sqlstate::PROGRAM_LIMIT_EXCEEDED.as_str(), most)
         .hint("narrow the filter, or order by the table's own columns")
 }
 

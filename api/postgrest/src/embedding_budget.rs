@@ -1,5 +1,6 @@
 //! Limits of what one answer embeds.
 
+use aerodb_engine::sql::interpreter::sqlstate;
 use bytes::Bytes;
 
 use super::error::RestError;
@@ -45,7 +46,7 @@ impl EmbeddingBudget {
         let too_much = |limit: String| {
             RestError::new(
                 400,
-                "54000",
+                sqlstate::PROGRAM_LIMIT_EXCEEDED.as_str(),
                 format!("the embedded resources exceed the limit of {limit}"),
             )
             .hint("request fewer rows or columns, or query the embedded collection separately")

@@ -14,6 +14,7 @@ use aerodb_api_core::postgrest_query::QuerySyntaxError;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response;
 use aerodb_api_http::route::record_error_code;
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_proto::refusal_reason::Kind as ReasonKind;
 
 /// A refusal that this service gives by itself.
@@ -45,7 +46,7 @@ impl RestError {
     /// Without the names that the client has not given itself.
     fn without_names(self) -> Self {
         match self.code {
-            "42703" => Self { hint: None, ..self },
+            code if code == sqlstate::UNDEFINED_COLUMN => Self { hint: None, ..self },
             "PGRST201" => {
                 let hint = "specify the foreign key column, such as `users!author_id(..)`";
                 Self { details: None, ..self }.hint(hint)
@@ -65,10 +66,14 @@ impl From<QuerySyntaxError> for RestError {
     fn from(malformed: QuerySyntaxError) -> Self {
         let QuerySyntaxError { code, at, message, hint } = malformed;
         // PostgREST reports a missing operator as it does a missing function.
-        let status = if code == "42883" { 404 } else { 400 };
+        let status = if code == sqlstate::UNDEFINED_FUNCTION { 404 } else { 400 };
         let refused = Self { hint: hint.map(Cow::Owned), ..Self::new(status, code, message) };
         // The message names the column already.
-        if code == "42703" { refused } else { refused.details(format!("at `{at}`")) }
+        if code == sqlstate::UNDEFINED_COLUMN {
+            refused
+        } else {
+            refused.details(format!("at `{at}`"))
+        }
     }
 }
 
@@ -195,10 +200,12 @@ pub fn with_code(problem: &Problem) -> Value {
 /// codes of their own.
 fn violation(problem: &Problem) -> &'static str {
     match problem.mistakes().first() {
-        Some(mistake) if mistake.code == "required" => "23502",
-        _ if matches!(problem.reason(), Some(ReasonKind::NullValue(_))) => "23502",
+        Some(mistake) if mistake.code == "required" => sqlstate::NOT_NULL_VIOLATION.as_str(),
+        _ if matches!(problem.reason(), Some(ReasonKind::NullValue(_))) => {
+            sqlstate::NOT_NULL_VIOLATION.as_str()
+        }
         Some(mistake) if mistake.code == "additionalProperties" => "PGRST204",
-        _ => "23514",
+        _ => sqlstate::CHECK_VIOLATION.as_str(),
     }
 }
 
@@ -209,12 +216,12 @@ fn shown(code: &str, message: &str, details: Option<Value>, hint: Option<&str>) 
 /// The code that clients know a problem by: PostgreSQL's or PostgREST's where there is one.
 fn code(code: Code) -> &'static str {
     match code {
-        Code::UniqueViolation | Code::AlreadyExists => "23505",
-        Code::ReferenceViolation => "23503",
+        Code::UniqueViolation | Code::AlreadyExists => sqlstate::UNIQUE_VIOLATION.as_str(),
+        Code::ReferenceViolation => sqlstate::FOREIGN_KEY_VIOLATION.as_str(),
         Code::CollectionNotFound => "PGRST205",
         Code::InvalidJson | Code::NotAnObject => "PGRST102",
         Code::Unauthorized => "PGRST301",
-        Code::Forbidden => "42501",
+        Code::Forbidden => sqlstate::INSUFFICIENT_PRIVILEGE.as_str(),
         other => other.name(),
     }
 }

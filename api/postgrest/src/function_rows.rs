@@ -7,6 +7,7 @@ use aerodb_engine::filter::Filter;
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::order::SortOrder;
 use aerodb_engine::prepare::check_collection_name;
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_engine::view::{CountMode, QueryError};
 use aerodb_engine::work::{WORK_STEPS_MAX, WorkMeter};
 use axum::extract::rejection::PathRejection;
@@ -220,7 +221,7 @@ impl FunctionRowQuery {
             // Not 503: clients would call the function again.
             _ => RestError::new(
                 500,
-                "53200",
+                sqlstate::OUT_OF_MEMORY.as_str(),
                 format!("invalid function response: {}", problem.detail()),
             )
             .details(HAS_RUN),
@@ -345,9 +346,13 @@ pub(super) async fn turn(state: &ApiState, bytes: usize) -> Result<impl Sized, P
 const HAS_RUN: &str = "The function was executed";
 
 fn too_large(bound: &str) -> RestError {
-    RestError::new(400, "54000", format!("the function's response exceeds {bound}"))
-        .details(HAS_RUN)
-        .hint("filter the rows inside the function")
+    RestError::new(
+        400,
+        sqlstate::PROGRAM_LIMIT_EXCEEDED.as_str(),
+        format!("the function's response exceeds {bound}"),
+    )
+    .details(HAS_RUN)
+    .hint("filter the rows inside the function")
 }
 
 /// The bytes that the names in `items` take in each row.

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 
 use aerodb_engine::json::{self, FieldPath, Value};
 use aerodb_engine::order::SortOrder;
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_engine::view::{AGGREGATES_MAX, Aggregate, CountMode, GROUP_PATHS_MAX, Grouping};
 use bytes::Bytes;
 
@@ -305,7 +306,7 @@ impl Embedder<'_> {
         if group_by.len() > GROUP_PATHS_MAX + apart || aggregates.len() > AGGREGATES_MAX {
             return Err(RestError::new(
                 400,
-                "54000",
+                sqlstate::PROGRAM_LIMIT_EXCEEDED.as_str(),
                 format!(
                     "the query groups by more than {GROUP_PATHS_MAX} columns, or has too many aggregates"
                 ),
@@ -401,7 +402,7 @@ impl GroupPlan {
             None => Ok(order),
             Some(key) => Err(RestError::new(
                 400,
-                "42803",
+                sqlstate::GROUPING_ERROR.as_str(),
                 format!(
                     "column \"{collection}.{}\" must appear in the GROUP BY clause or be used in \
                      an aggregate function",
@@ -600,7 +601,7 @@ fn all_columns(types: &TableSchema) -> Result<Vec<SelectItem>, RestError> {
     if own.is_empty() {
         return Err(RestError::new(
             400,
-            "42803",
+            sqlstate::GROUPING_ERROR.as_str(),
             "cannot group by `*` in a collection without a schema",
         )
         .hint("list the grouping columns in `select`"));
@@ -612,9 +613,13 @@ fn all_columns(types: &TableSchema) -> Result<Vec<SelectItem>, RestError> {
 }
 
 fn too_many_groups() -> RestFailure {
-    RestError::new(400, "54000", format!("the result exceeds {GROUPS_MAX} groups"))
-        .hint("narrow the filter, or group by fewer columns; each summed ID counts as a group")
-        .into()
+    RestError::new(
+        400,
+        sqlstate::PROGRAM_LIMIT_EXCEEDED.as_str(),
+        format!("the result exceeds {GROUPS_MAX} groups"),
+    )
+    .hint("narrow the filter, or group by fewer columns; each summed ID counts as a group")
+    .into()
 }
 
 fn not_to_one(collection: &str, target: &str) -> RestFailure {

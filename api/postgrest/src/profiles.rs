@@ -9,6 +9,7 @@ use aerodb_api_core::request::path::CollectionPath;
 use aerodb_api_core::request::sql_settings::describe_request;
 use aerodb_engine::Catalog;
 use aerodb_engine::sql::TableKind;
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_proto as proto;
 use http::Method;
 use http::request::Parts;
@@ -168,7 +169,9 @@ fn check_service_privilege(catalog: &Catalog, name: &str, parts: &Parts) -> Resu
         let message = format!("permission denied for table {name}");
         let hint =
             format!("grant {operation} on the table, and usage on its schema, to service_role");
-        return Err(RestError::new(403, "42501", message).hint(hint));
+        return Err(
+            RestError::new(403, sqlstate::INSUFFICIENT_PRIVILEGE.as_str(), message).hint(hint)
+        );
     }
     Ok(())
 }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use aerodb_engine::order::{DISTANCE, RELEVANCE};
 use aerodb_engine::prepare::EXCERPTS;
+use aerodb_engine::sql::interpreter::sqlstate;
 
 use super::error::{RestError, RestFailure};
 use super::request::RowSelection;
@@ -39,7 +40,8 @@ pub(super) fn check_repeats(items: &[SelectItem]) -> Result<(), RestError> {
         let prefixes = path.match_indices('.').map(|(at, _)| &path[..at]).chain([path]);
         if prefixes.filter_map(|prefix| counts.get(prefix)).sum::<usize>() > COLUMN_REPEATS_MAX {
             let message = format!("column {path} is selected more than {COLUMN_REPEATS_MAX} times");
-            return Err(RestError::new(400, "54000", message).hint("select each column once"));
+            return Err(RestError::new(400, sqlstate::PROGRAM_LIMIT_EXCEEDED.as_str(), message)
+                .hint("select each column once"));
         }
     }
     Ok(())
@@ -55,7 +57,7 @@ pub(super) fn check_filters(
     if let Some(name) = find_filtered(rows, &|name| [DISTANCE, RELEVANCE, EXCERPTS].contains(&name))
     {
         let message = format!("cannot filter on {name}: it is computed after filters are applied");
-        return Err(RestError::new(400, "42703", message)
+        return Err(RestError::new(400, sqlstate::UNDEFINED_COLUMN.as_str(), message)
             .hint("use `order` and `limit`, and filter the returned rows in the client")
             .into());
     }
@@ -81,7 +83,7 @@ pub(super) fn check_aggregate_filters(
         return Ok(());
     };
     let message = format!("cannot filter on the aggregate {name}: filters apply before grouping");
-    Err(RestError::new(400, "42803", message)
+    Err(RestError::new(400, sqlstate::GROUPING_ERROR.as_str(), message)
         .hint("save the query as a stored query and filter its result; to filter on a column of this name, give the aggregate another alias")
         .into())
 }

@@ -1,6 +1,7 @@
 //! `GET /rest/v1/{collection}`: rows of a collection, with those of others embedded.
 
 use aerodb_engine::prepare::EXCERPTS;
+use aerodb_engine::sql::interpreter::{SqlState, sqlstate};
 use aerodb_engine::view::CountMode;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
@@ -137,7 +138,12 @@ async fn answer(
 
 fn is_sql_limit(failure: &RestFailure) -> bool {
     let RestFailure::Problem(problem) = failure else { return false };
-    problem.sql().is_some_and(|sql| matches!(sql.sqlstate.as_str(), "54000" | "53200"))
+    problem.sql().is_some_and(|sql| {
+        matches!(
+            SqlState::decode(&sql.sqlstate),
+            sqlstate::PROGRAM_LIMIT_EXCEEDED | sqlstate::OUT_OF_MEMORY
+        )
+    })
 }
 
 /// Reads rows for one request.

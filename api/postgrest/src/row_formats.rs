@@ -15,6 +15,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::budget::{LARGE_RESPONSE_BYTES, has_build_slot};
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::{self, parts};
+use aerodb_engine::sql::interpreter::sqlstate;
 
 /// Cells of a CSV response, including empty ones.
 const CSV_CELLS_MAX: usize = 32_000_000;
@@ -125,7 +126,7 @@ fn write_csv(array: &[u8]) -> Result<JsonText, RestFailure> {
         }
         if columns.len().saturating_mul(rows.len()) > CSV_CELLS_MAX {
             let message = format!("the CSV response exceeds {CSV_CELLS_MAX} cells");
-            let error = RestError::new(400, "54000", message);
+            let error = RestError::new(400, sqlstate::PROGRAM_LIMIT_EXCEEDED.as_str(), message);
             return Err(error.hint("list the columns in `select`").into());
         }
     }

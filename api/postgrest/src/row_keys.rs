@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::json::Value;
 use aerodb_engine::projection::Projection;
+use aerodb_engine::sql::interpreter::sqlstate;
 
 use super::embed::{FETCHED_MAX, IDS_MAX, query, query_time};
 use super::error::{RestError, RestFailure};
@@ -80,7 +81,7 @@ pub(super) async fn existing(
     if !is_key {
         return Err(RestError::new(
             400,
-            "42P10",
+            sqlstate::INVALID_COLUMN_REFERENCE.as_str(),
             "there is no unique or exclusion constraint matching the ON CONFLICT specification",
         )
         .hint("create a unique index on these columns")

@@ -2,7 +2,8 @@
 //! Channels protocol that supabase-js expects.
 //!
 //! Each WebSocket runs in one task (`connection`). `hub` connects channels across nodes. Database
-//! changes (`changes`) come from groups of identical subscriptions (`feed::groups` in `api/support/core`).
+//! changes (`changes`) come from groups of identical subscriptions (`feed::groups` in
+//! `api/support/core`).
 
 // This crate is not part of the replicated state machine, so it may read the clock and generate
 // random IDs.

@@ -31,6 +31,7 @@ use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
 use crate::{
     DeclaredType, EnumType, RowType, SqlResult, SqlTable, SqlType, SqlView, TableDefinition,
+    sqlstate,
 };
 
 /// The maximum number of cached plans for one query, whose `record` variables can change type.
@@ -296,7 +297,7 @@ impl SqlCatalog {
     pub fn add_type(&mut self, schema: &str, name: &str, named: SqlType) -> SqlResult<()> {
         let key = (schema.to_owned(), name.to_owned());
         if self.types.contains_key(&key) {
-            bail!("42710", "a table or type \"{name}\" already exists");
+            bail!(sqlstate::DUPLICATE_OBJECT, "a table or type \"{name}\" already exists");
         }
         self.types.insert(key, named);
         self.clear_plans();

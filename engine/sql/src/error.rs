@@ -4,6 +4,8 @@ use std::borrow::Cow;
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 
+use crate::sqlstate::{self, SqlState};
+
 /// The result of an operation of this crate.
 pub type SqlResult<T> = Result<T, SqlError>;
 
@@ -15,7 +17,7 @@ pub struct SqlError(Box<ErrorReport>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ErrorReport {
     /// The SQLSTATE.
-    pub code: String,
+    pub code: SqlState,
     /// What failed.
     pub message: String,
     /// The format string of `message`, in Rust's syntax, or empty if it is unknown. It contains no
@@ -46,6 +48,8 @@ pub enum ErrorCause {
     Raised,
     /// The limit with this name was exceeded.
     Limit(&'static str),
+    /// A REST request expected another number of rows. It reports this code of PostgREST.
+    UnexpectedRowCount(&'static str),
     /// Anything else.
     Other,
 }
@@ -76,9 +80,9 @@ pub struct SourcePosition {
 
 impl SqlError {
     /// An error that SQL can catch.
-    pub fn new(code: &str, message: impl Into<String>) -> Self {
+    pub fn new(code: SqlState, message: impl Into<String>) -> Self {
         Self(Box::new(ErrorReport {
-            code: code.to_owned(),
+            code,
             message: message.into(),
             message_template: Cow::Borrowed(""),
             detail: None,
@@ -123,12 +127,13 @@ impl SqlError {
     /// A refusal of valid PostgreSQL. `WHEN OTHERS` cannot catch it, because that would turn a
     /// missing feature into a different result.
     pub(crate) fn unsupported(what: impl fmt::Display, alternative: &str) -> Self {
-        let mut error = Self::new("0A000", format!("{what} is not supported"));
+        let mut error =
+            Self::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("{what} is not supported"));
         error.hint = Some(alternative.to_owned());
         error.with_kind(ErrorKind::Unsupported)
     }
 
-    pub(crate) fn limit(code: &str, name: &'static str, limit: impl fmt::Display) -> Self {
+    pub(crate) fn limit(code: SqlState, name: &'static str, limit: impl fmt::Display) -> Self {
         let mut error = Self::new(code, format!("the call exceeded {name} ({limit})"));
         error.hint = Some("Add an index, or split the work into smaller calls.".to_owned());
         error.cause = ErrorCause::Limit(name);

@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use aerodb_search::text::TextSearch;
 
-use crate::{JsonValue, SortDirection, SqlError, SqlMeter, SqlResult, SqlTable, SqlValue};
+use crate::{
+    JsonValue, SortDirection, SqlError, SqlMeter, SqlResult, SqlTable, SqlValue, sqlstate,
+};
 
 /// The identity of the request's caller.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -390,7 +392,7 @@ pub struct SecretChange<'a> {
 }
 
 fn read_only() -> SqlError {
-    error!("25006", "cannot write in a read-only transaction")
+    error!(sqlstate::READ_ONLY_SQL_TRANSACTION, "cannot write in a read-only transaction")
 }
 
 /// The data and context of one call. A scan sees the call's writes before its statement.

@@ -75,6 +75,7 @@ pub use run::stream::ResultSink;
 pub use run::write::typed_rows::{OpenStatement, RowConflict, RowWrite};
 pub use session::{QueryResult, SqlSession, contain_panics, is_panic_contained};
 pub use session_state::SessionState;
+pub use sqlstate::SqlState;
 pub use syntax::definitions::{DefinitionName, SqlStatement, is_tuning_setting};
 pub use syntax::dialect::MeteredDialect;
 pub use syntax::facts::{CodeFacts, CodeFeature};

@@ -98,7 +98,7 @@ pub fn limit_conversion() -> impl FnMut(usize) -> SqlResult<()> {
     move |bytes| {
         total += bytes;
         if total > bytes_max {
-            return Err(SqlError::limit("53200", "memory_bytes_max", bytes_max));
+            return Err(SqlError::limit(sqlstate::OUT_OF_MEMORY, "memory_bytes_max", bytes_max));
         }
         Ok(())
     }
@@ -296,7 +296,11 @@ impl SqlMeter {
     pub fn count_read(&mut self, bytes: usize) -> SqlResult<()> {
         self.read_rows += 1;
         if self.read_rows > self.limits.read_rows_max {
-            return Err(SqlError::limit("54000", "read_rows_max", self.limits.read_rows_max));
+            return Err(SqlError::limit(
+                sqlstate::PROGRAM_LIMIT_EXCEEDED,
+                "read_rows_max",
+                self.limits.read_rows_max,
+            ));
         }
         self.spend(4 + bytes / BYTES_PER_STEP)
     }
@@ -304,7 +308,11 @@ impl SqlMeter {
     pub(crate) fn count_write(&mut self, bytes: usize) -> SqlResult<()> {
         self.written_rows += 1;
         if self.written_rows > self.limits.written_rows_max {
-            return Err(SqlError::limit("54000", "written_rows_max", self.limits.written_rows_max));
+            return Err(SqlError::limit(
+                sqlstate::PROGRAM_LIMIT_EXCEEDED,
+                "written_rows_max",
+                self.limits.written_rows_max,
+            ));
         }
         self.hold_for_session(bytes)?;
         self.spend(64)
@@ -398,7 +406,11 @@ impl SqlMeter {
 #[inline]
 pub(crate) fn check_value_depth(depth: usize) -> SqlResult<()> {
     if depth > VALUE_DEPTH_MAX {
-        return Err(SqlError::limit("54001", "value_depth_max", VALUE_DEPTH_MAX));
+        return Err(SqlError::limit(
+            sqlstate::STATEMENT_TOO_COMPLEX,
+            "value_depth_max",
+            VALUE_DEPTH_MAX,
+        ));
     }
     Ok(())
 }
@@ -411,7 +423,8 @@ pub(crate) fn check_syntax_depth(depth: usize) -> SqlResult<()> {
 }
 
 pub(crate) fn too_complex(name: &str, limit: usize) -> SqlError {
-    let mut error = error!("54001", "the statement exceeds {name} ({limit})");
+    let mut error =
+        error!(sqlstate::STATEMENT_TOO_COMPLEX, "the statement exceeds {name} ({limit})");
     error.hint = Some("Split it into smaller statements or functions.".to_owned());
     error.with_kind(crate::ErrorKind::Limit)
 }

@@ -6,7 +6,7 @@
 
 use std::cell::{Cell, RefCell};
 
-use crate::{ErrorKind, SqlError, SqlResult};
+use crate::{ErrorKind, SqlError, SqlResult, sqlstate};
 
 /// The memory that a query can use without a reservation, so that small queries never wait.
 const FREE_BYTES: usize = 2 << 20;
@@ -62,7 +62,10 @@ impl MemoryLease {
 
     fn grow(&self, added: usize) -> SqlResult<()> {
         if !POOL.with_borrow_mut(|pool| pool.as_mut().is_none_or(|pool| pool.try_lease(added))) {
-            let error = SqlError::new("53200", "the node's memory budget for queries is full");
+            let error = SqlError::new(
+                sqlstate::OUT_OF_MEMORY,
+                "the node's memory budget for queries is full",
+            );
             return Err(error.with_kind(ErrorKind::Limit));
         }
         self.0.set(self.bytes() + added);

@@ -204,7 +204,8 @@ impl SqlSession<'_> {
         self.execute_prepared_into(prepared, values, None)
     }
 
-    /// Like [`Self::execute_prepared`]. With a `sink`, the rows go there instead of into the result.
+    /// Like [`Self::execute_prepared`]. With a `sink`, the rows go there instead of into the
+    /// result.
     pub fn execute_prepared_into(
         &mut self,
         prepared: &PreparedStatement,

@@ -13,7 +13,7 @@ use crate::run::write::RowChange;
 use crate::syntax::definitions::TopLevelSyntax;
 use crate::{
     ErrorKind, JsonText, JsonValue, RowType, SessionZone, SqlCatalog, SqlFunction, SqlHost,
-    SqlLimits, SqlMeter, SqlResult, SqlStatement, SqlType, SqlValue,
+    SqlLimits, SqlMeter, SqlResult, SqlStatement, SqlType, SqlValue, sqlstate,
 };
 
 /// The rows that a statement returned.
@@ -106,7 +106,7 @@ pub fn contain_panics<T>(run: impl FnOnce() -> SqlResult<T>) -> SqlResult<T> {
             .map(String::as_str)
             .or(panic.downcast_ref::<&str>().copied());
         Err(error!(
-            "XX000",
+            sqlstate::INTERNAL_ERROR,
             "internal error in the SQL interpreter: {}",
             message.unwrap_or("panic")
         )
@@ -225,7 +225,10 @@ impl<'a> SqlSession<'a> {
                     row_count: 0,
                 })
             }
-            _ => bail!("42601", "a definition changes the catalog and does not run in a session"),
+            _ => bail!(
+                sqlstate::SYNTAX_ERROR,
+                "a definition changes the catalog and does not run in a session"
+            ),
         })
     }
 
@@ -235,10 +238,18 @@ impl<'a> SqlSession<'a> {
         self.is_in_rpc = true;
         self.enter(|session| {
             if !session.catalog.owns_function(function) || function.syntax.options.is_trigger {
-                bail!("42883", "function {} cannot be called", function.syntax.name);
+                bail!(
+                    sqlstate::UNDEFINED_FUNCTION,
+                    "function {} cannot be called",
+                    function.syntax.name
+                );
             }
             if function.is_polymorphic {
-                bail!("42P16", "a parameter of {} has a pseudo-type", function.syntax.name);
+                bail!(
+                    sqlstate::INVALID_TABLE_DEFINITION,
+                    "a parameter of {} has a pseudo-type",
+                    function.syntax.name
+                );
             }
             session.authorize_call(function)?;
             let parameters = function.inputs.iter().map(|at| &function.syntax.parameters[*at]);

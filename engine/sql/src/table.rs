@@ -8,6 +8,7 @@ use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tokens::tokenize;
 use crate::{
     DeclaredType, RowType, ScanFunction, SqlResult, SqlType, TableField, UNDECLARED_FIELDS,
+    sqlstate,
 };
 
 /// The system column with a row's key. Unlike `ctid`, it needs privileges only on the primary key.
@@ -241,7 +242,7 @@ impl SqlTable {
             Some(column) => Ok(TableField::Column(column)),
             None if self.definition.is_schemaless => Ok(TableField::Undeclared(name.to_owned())),
             None => bail!(
-                "42703",
+                sqlstate::UNDEFINED_COLUMN,
                 "column \"{name}\" of relation \"{}\" does not exist",
                 self.definition.name
             ),
@@ -284,7 +285,11 @@ impl SqlTable {
             ColumnSource::Plain | ColumnSource::Default(_) => Ok(()),
             ColumnSource::Identity(_) if overrides_identity => Ok(()),
             ColumnSource::Identity(_) | ColumnSource::Generated(_) => {
-                bail!("428C9", "column \"{}\" can only be set to DEFAULT", column.name)
+                bail!(
+                    sqlstate::GENERATED_ALWAYS,
+                    "column \"{}\" can only be set to DEFAULT",
+                    column.name
+                )
             }
         }
     }

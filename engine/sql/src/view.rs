@@ -10,7 +10,7 @@ use crate::syntax::definitions::TopLevelSyntax;
 use crate::syntax::program::ProgramSyntax;
 use crate::{
     ColumnDefinition, ColumnSource, RowType, SqlCatalog, SqlResult, SqlStatement, SqlTable,
-    SqlType, TableDefinition,
+    SqlType, TableDefinition, sqlstate,
 };
 
 /// The ID of the first view's synthetic table. It is high to avoid the IDs of stored tables.
@@ -62,10 +62,13 @@ pub struct SqlView {
 pub(crate) fn find_program(query: &SqlStatement) -> SqlResult<&ProgramSyntax> {
     match &query.0 {
         TopLevelSyntax::Query(program) if !program.positional.is_empty() => {
-            bail!("42P02", "a view cannot have parameters")
+            bail!(sqlstate::UNDEFINED_PARAMETER, "a view cannot have parameters")
         }
         TopLevelSyntax::Query(program) if !program.summary.has_writes => Ok(program),
-        _ => bail!("42601", "a view must be defined by a query that does not modify rows"),
+        _ => bail!(
+            sqlstate::SYNTAX_ERROR,
+            "a view must be defined by a query that does not modify rows"
+        ),
     }
 }
 

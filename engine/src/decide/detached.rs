@@ -39,7 +39,7 @@ use proto::{Command, Effect, Outcome, Refusal, outcome};
 use super::error::DecideError;
 use super::locks::CommandLocks;
 use super::overlay::{Overlay, StagedWrites};
-use super::sql::SqlState;
+use super::sql::OverlaySql;
 use super::writer::{CommitStamp, OverlayWriter};
 use super::{
     CommandDeferral, CommandVerdict, Decider, OperationDecision, audit, idempotency, quota,
@@ -102,7 +102,7 @@ struct StagedRun {
     /// The provisional revision and time that the documents have until they are committed.
     stamp: CommitStamp,
     writes: StagedWrites,
-    sql: SqlState,
+    sql: OverlaySql,
     locks: CommandLocks,
     /// Set if the run has changed definitions, or created or extended a system collection.
     catalog: Option<StagedCatalog>,

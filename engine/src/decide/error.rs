@@ -1,7 +1,7 @@
 //! The error type of decide, and the refusals that several operations share.
 
 use aerodb_proto::Refusal;
-use aerodb_sql::{SqlError, sqlstate};
+use aerodb_sql::{SqlError, SqlState, sqlstate};
 
 use super::refusal;
 use crate::base::work::WorkExceeded;
@@ -106,7 +106,7 @@ pub(super) fn refuse_concurrent(change: &str) -> Refusal {
     refuse_with_sqlstate(sqlstate::SERIALIZATION_FAILURE, message)
 }
 
-pub(super) fn refuse_with_sqlstate(code: &str, message: impl Into<String>) -> Refusal {
+pub(super) fn refuse_with_sqlstate(code: SqlState, message: impl Into<String>) -> Refusal {
     let message: String = message.into();
     to_refusal(&SqlError::new(code, message))
 }

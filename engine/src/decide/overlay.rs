@@ -31,7 +31,7 @@ use super::locks::{CommandLocks, LockTable};
 use super::quota::{CollectionSizes, StagedVersions};
 use super::references::{self, PendingReferrers, ReferrerScan};
 use super::sessions::SessionCache;
-use super::sql::SqlState;
+use super::sql::OverlaySql;
 use crate::base::hash_maps::{DocKey, HashMap, IndexMap};
 use crate::base::limits::Limits;
 use crate::catalog::Catalog;
@@ -72,7 +72,7 @@ pub(super) struct Overlay {
     staged_bytes: usize,
     log: WriteLog,
     changed_keys: RefCell<ChangedKeys>,
-    pub(super) sql: SqlState,
+    pub(super) sql: OverlaySql,
     pub(super) locks: CommandLocks,
     catalog: Arc<Catalog>,
     staged_catalog: Option<Catalog>,
@@ -157,7 +157,7 @@ impl Overlay {
             staged_bytes: 0,
             log: WriteLog::default(),
             changed_keys: RefCell::default(),
-            sql: SqlState::default(),
+            sql: OverlaySql::default(),
             locks: CommandLocks::new(LockTable::new(meta.revision)),
             next_collection_id,
             decided_collection_id: next_collection_id,

@@ -7,7 +7,7 @@ use aerodb_proto::effect::Kind;
 use aerodb_proto::{
     self as proto, ChangeSql, ChangeSqlTable, Collection, Effect, PolicyOperation, SqlDefinitions,
 };
-use aerodb_sql::SqlError;
+use aerodb_sql::{SqlError, sqlstate};
 use prost::Message;
 
 use super::error::{DecideError, collection_not_found};
@@ -77,7 +77,7 @@ pub(super) fn check_empty_tables(overlay: &Overlay, change: &ChangeSql) -> Resul
             && has_documents(overlay, collection)?
         {
             let message = format!("table \"{name}\" must be empty for this change");
-            let mut error = SqlError::new("55000", message);
+            let mut error = SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
             error.hint = Some("Create a new table and copy the rows.".to_owned());
             return Err(to_refusal(&error).into());
         }
@@ -319,8 +319,10 @@ fn check_rpc_names(
             }
         }
         if let Some(owner) = owner {
-            let mut error =
-                SqlError::new("42723", format!("the name \"{name}\" is used by {owner}"));
+            let mut error = SqlError::new(
+                sqlstate::DUPLICATE_FUNCTION,
+                format!("the name \"{name}\" is used by {owner}"),
+            );
             error.hint = Some("Choose another name or schema for the function.".to_owned());
             return Err(to_refusal(&error).into());
         }

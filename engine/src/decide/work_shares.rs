@@ -10,7 +10,7 @@
 
 use aerodb_proto::command::Op;
 use aerodb_proto::{self as proto, Command, Refusal};
-use aerodb_sql::sqlstate;
+use aerodb_sql::{SqlState, sqlstate};
 
 use super::detached::{DetachedRun, PreparedCommit, WriteHold, can_detach, may_write_large};
 use super::error::{DecideError, refuse_with_sqlstate};
@@ -155,7 +155,8 @@ pub(super) fn exceeds_ordinary_limits(
         // The caller has used its share of the SQL steps on the decide task.
         ("rate_limited", _) => true,
         // `program_limit_exceeded` and `out_of_memory`.
-        (SQL_ERROR, Some(failure)) => ["54000", "53200"].contains(&failure.sqlstate.as_str()),
+        (SQL_ERROR, Some(failure)) => [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY]
+            .contains(&SqlState::decode(&failure.sqlstate)),
         _ => false,
     }
 }

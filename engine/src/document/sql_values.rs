@@ -175,8 +175,12 @@ fn preserve_json(value: &SqlValue, stored: &mut Value) -> SqlResult<()> {
 
 /// Converts a decimal with all its digits, including trailing zeros.
 fn write_digits(number: &ExactDecimal) -> SqlResult<Value> {
-    Value::from_decimal(number)
-        .ok_or_else(|| SqlError::new("22003", "a number is too large to be stored in a document"))
+    Value::from_decimal(number).ok_or_else(|| {
+        SqlError::new(
+            sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
+            "a number is too large to be stored in a document",
+        )
+    })
 }
 
 /// Converts a decimal without changing its value. Prefers an integer or a float, even if that drops

@@ -1,6 +1,6 @@
 //! Failures of an interactive transaction that do not come from its SQL.
 
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::{SqlState, sqlstate};
 use aerodb_proto::ConnectionFailure;
 
 use super::limits::{STEP_INTERVAL_MAX, TRANSACTION_TIME_MAX, TRANSACTIONS_MAX};
@@ -57,7 +57,7 @@ pub enum TransactionError {
 
 impl TransactionError {
     /// The SQLSTATE to report.
-    pub fn sqlstate(&self) -> &'static str {
+    pub fn sqlstate(&self) -> SqlState {
         match self {
             Self::Cancelled | Self::StatementTimeout => sqlstate::QUERY_CANCELED,
             Self::LockTimeout => sqlstate::LOCK_NOT_AVAILABLE,

@@ -2,10 +2,9 @@
 //! order.
 //!
 //! ```text
-//! waiting ──first entry of my term applied──▶ epoch ──refused or void──▶ standstill ──confirmed──▶ epoch
-//!    ▲                                          │ term over, transfer                │ term over
-//!    └──────────────────────────────────────────┴────────────────────────────────────┘
-//! ```
+//! waiting ──first entry of my term applied──▶ epoch ──refused or void──▶ standstill ──confirmed──▶
+//! epoch    ▲                                          │ term over, transfer                │ term
+//! over    └──────────────────────────────────────────┴────────────────────────────────────┘ ```
 //!
 //! Commands that arrive while entries are in flight are batched into the next entry, together with
 //! those of clients that have just received a response.

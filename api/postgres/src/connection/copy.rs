@@ -65,8 +65,7 @@ fn add_location(mut error: SqlError, location: String) -> SqlError {
 
 fn recommend_import(mut failure: ConnectionError) -> ConnectionError {
     if let ConnectionError::Statement(error) = &mut failure
-        && [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY]
-            .contains(&error.code.as_str())
+        && [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY].contains(&error.code)
     {
         error.hint =
             Some("COPY is one transaction. Split the data, or use `aerodb import`.".to_owned());

@@ -1,4 +1,5 @@
-//! SQL's `DECLARE`, `FETCH`, `MOVE` and `CLOSE`. A cursor is a portal that runs when it is declared.
+//! SQL's `DECLARE`, `FETCH`, `MOVE` and `CLOSE`. A cursor is a portal that runs when it is
+//! declared.
 
 use std::sync::Arc;
 

@@ -135,8 +135,8 @@ impl<'a> ClientConnection<'a> {
         };
         if let ConnectionError::Fatal(error) = &reason {
             self.service.metrics.count_error(error);
-            let code = error.code.as_str();
-            tracing::info!(pid = shared.process_id, code, "closed a PostgreSQL connection");
+            let code = error.code;
+            tracing::info!(pid = shared.process_id, %code, "closed a PostgreSQL connection");
         }
         reason
     }

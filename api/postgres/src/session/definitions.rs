@@ -108,7 +108,7 @@ impl DatabaseSession {
             self.notices.truncate(notice_count);
             let limits = [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY];
             // A block must stay atomic.
-            if limits.contains(&error.code.as_str()) && tag != "DO" && !self.is_closed {
+            if limits.contains(&error.code) && tag != "DO" && !self.is_closed {
                 self.roll_back_on_leader().await;
                 self.transaction.effects = Default::default();
                 return self.run_without_transaction(text).await;

@@ -4,7 +4,7 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_engine::sql::from_refusal;
 use aerodb_proto::Refusal;
 use aerodb_raft::TransactionError;
-use aerodb_sql::{SqlError, sqlstate};
+use aerodb_sql::{SqlError, SqlState, sqlstate};
 
 use super::DatabaseSession;
 
@@ -30,11 +30,11 @@ pub fn convert_problem(problem: &Problem) -> SqlError {
         (_, 503) => sqlstate::CANNOT_CONNECT_NOW,
         _ => return error,
     };
-    code.clone_into(&mut error.code);
+    error.code = code;
     error
 }
 
-pub(super) fn advise(code: &str, message: impl Into<String>, hint: &str) -> SqlError {
+pub(super) fn advise(code: SqlState, message: impl Into<String>, hint: &str) -> SqlError {
     let mut error = SqlError::new(code, message);
     error.hint = Some(hint.to_owned());
     error

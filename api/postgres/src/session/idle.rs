@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use aerodb_raft::{TRANSACTION_IDLE_MAX, TRANSACTION_TIME_MAX, TransactionError};
-use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use aerodb_sql::{SqlError, SqlResult, SqlState, sqlstate};
 use tokio::time::{Instant, sleep_until};
 
 use super::{ChannelNotification, DatabaseSession};
@@ -16,7 +16,7 @@ const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 struct SessionDeadline {
     since: Instant,
     limit: Duration,
-    sqlstate: &'static str,
+    sqlstate: SqlState,
     name: &'static str,
 }
 
@@ -68,7 +68,7 @@ impl DatabaseSession {
         }
         self.is_closed = true;
         let message = format!("terminating connection due to {name} timeout ({limit:?})");
-        Err(SqlError::new(sqlstate, message))
+        Err(SqlError::new(*sqlstate, message))
     }
 
     /// The built-in limits apply only to transactions that hold locks or a snapshot.

@@ -1,11 +1,8 @@
 //! The failures of a connection, and their messages.
 
 use aerodb_proto as proto;
-use aerodb_sql::{SqlError, sqlstate};
+use aerodb_sql::{SqlError, SqlState, sqlstate};
 use pgwire::messages::response::{ErrorResponse, NoticeResponse};
-
-/// The SQLSTATE of a notice that is not a warning.
-const SUCCESSFUL_COMPLETION: &str = "00000";
 
 pub(crate) type ConnectionResult<T> = Result<T, ConnectionError>;
 
@@ -35,8 +32,8 @@ pub(crate) fn report_violation(message: impl Into<String>) -> SqlError {
     SqlError::new(sqlstate::PROTOCOL_VIOLATION, message)
 }
 
-fn build_fields(severity: &str, code: &str, message: &str) -> Vec<(u8, String)> {
-    let fields = [(b'S', severity), (b'V', severity), (b'C', code), (b'M', message)];
+fn build_fields(severity: &str, code: SqlState, message: &str) -> Vec<(u8, String)> {
+    let fields = [(b'S', severity), (b'V', severity), (b'C', code.as_str()), (b'M', message)];
     fields.into_iter().map(build_field).collect()
 }
 
@@ -51,7 +48,7 @@ pub(crate) fn build_error(
     error: &SqlError,
     position: Option<usize>,
 ) -> ErrorResponse {
-    let mut fields = build_fields(severity, &error.code, &error.message);
+    let mut fields = build_fields(severity, error.code, &error.message);
     let position = position.map(|position| position.to_string());
     let optional =
         [(b'D', &error.detail), (b'H', &error.hint), (b'P', &position), (b'n', &error.constraint)];
@@ -74,6 +71,7 @@ pub(crate) fn build_error(
 
 pub(crate) fn build_notice(notice: &proto::SqlNotice) -> NoticeResponse {
     let severity = notice.level.to_ascii_uppercase();
-    let code = if severity == "WARNING" { sqlstate::WARNING } else { SUCCESSFUL_COMPLETION };
+    let code =
+        if severity == "WARNING" { sqlstate::WARNING } else { sqlstate::SUCCESSFUL_COMPLETION };
     NoticeResponse::new(build_fields(&severity, code, &notice.message))
 }

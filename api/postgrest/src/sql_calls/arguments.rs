@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use aerodb_engine::sql::interpreter::{SqlCatalog, SqlFunction, SqlType};
+use aerodb_engine::sql::interpreter::{SqlCatalog, SqlFunction, SqlType, sqlstate};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, header};
@@ -176,7 +176,11 @@ impl ArgumentValues {
             } else if is_json(text) {
                 text.clone()
             } else {
-                let error = RestError::new(400, "22P02", "invalid input syntax for type json");
+                let error = RestError::new(
+                    400,
+                    sqlstate::INVALID_TEXT_REPRESENTATION.as_str(),
+                    "invalid input syntax for type json",
+                );
                 return Err(error.details(format!("The argument {name} is not valid JSON.")));
             };
             members.push(format!("{}:{value}", Value::from(name)));

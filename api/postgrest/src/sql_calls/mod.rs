@@ -8,6 +8,7 @@ mod response_settings;
 mod results;
 
 use aerodb_engine::Catalog;
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_engine::sql::{SqlSchema, to_failure};
 use aerodb_proto as proto;
 use axum::extract::Request;
@@ -170,6 +171,9 @@ impl SqlCall<'_> {
 fn report_broken(compiled: &SqlSchema, schema: &str, name: &str) -> Option<Problem> {
     let (schema, name) = (schema.to_owned(), name.to_owned());
     let call = proto::SqlCall { schema, name, ..Default::default() };
-    let error = compiled.find_function(&call).err().filter(|error| error.code == "55000")?;
+    let error = compiled
+        .find_function(&call)
+        .err()
+        .filter(|error| error.code == sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE)?;
     Some(to_failure(&error).into())
 }

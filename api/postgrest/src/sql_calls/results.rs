@@ -4,7 +4,7 @@
 //! Whatever runs after a write is validated before the call, because the write cannot be undone.
 
 use aerodb_engine::Catalog;
-use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType, UNDECLARED_FIELDS};
+use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType, UNDECLARED_FIELDS, sqlstate};
 use aerodb_engine::view::CountMode;
 use aerodb_proto as proto;
 use axum::response::{IntoResponse, Response};
@@ -257,7 +257,11 @@ fn refuse_columns(function: &str, asked: &UrlQuery) -> Result<(), RestError> {
     let paths = selected.chain(filtered).chain(asked.rows.order.as_deref());
     let name = paths.filter_map(|path| path.split(['.', ',']).next()).find(|it| !it.is_empty());
     name.map_or(Ok(()), |name| {
-        Err(RestError::new(400, "42703", format!("column {function}.{name} does not exist")))
+        Err(RestError::new(
+            400,
+            sqlstate::UNDEFINED_COLUMN.as_str(),
+            format!("column {function}.{name} does not exist"),
+        ))
     })
 }
 
@@ -265,7 +269,7 @@ fn refuse_columns(function: &str, asked: &UrlQuery) -> Result<(), RestError> {
 fn refuse_single() -> RestError {
     let message = "single() cannot be combined with filters, ranges or aggregates on this \
                    function, which can write";
-    RestError::new(400, "0A000", message)
+    RestError::new(400, sqlstate::FEATURE_NOT_SUPPORTED.as_str(), message)
         .details("Nothing was executed")
         .hint("select the row inside the function, or read the first element of the array")
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_engine::Catalog;
-use aerodb_engine::sql::interpreter::{DOCUMENT_ID_COLUMN, RowType, SessionZone};
+use aerodb_engine::sql::interpreter::{DOCUMENT_ID_COLUMN, RowType, SessionZone, sqlstate};
 
 use super::clauses::{EmbeddedSelect, SelectClauses, render_cast};
 use super::links::{SourceLink, find_link};
@@ -61,7 +61,8 @@ impl CopyBudget {
                 "the filters and sort keys on embedded resources exceed {COPIED_SQL_BYTES_MAX} \
                  bytes of SQL"
             );
-            RestError::new(400, "54000", message).hint("move the conditions into a view")
+            RestError::new(400, sqlstate::PROGRAM_LIMIT_EXCEEDED.as_str(), message)
+                .hint("move the conditions into a view")
         })?;
         Ok(())
     }
@@ -398,7 +399,8 @@ impl<'a> QueryBuilder<'a> {
         if self.embedded_count > EMBEDDED_RESOURCES_MAX {
             let message =
                 format!("the request embeds more than {EMBEDDED_RESOURCES_MAX} resources");
-            return Err(RestError::new(400, "0A000", message).hint("join them in a view"));
+            return Err(RestError::new(400, sqlstate::FEATURE_NOT_SUPPORTED.as_str(), message)
+                .hint("join them in a view"));
         }
         let link = find_link(self.catalog, source, wanted, self.may_suggest)?;
         let junction = link.junction.as_ref().map(|(name, _)| name);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aerodb_engine::Catalog;
 use aerodb_engine::field_access::has_field_policies;
 use aerodb_engine::sql::TableKind;
-use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType, UNDECLARED_FIELDS};
+use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType, UNDECLARED_FIELDS, sqlstate};
 
 use crate::error::RestError;
 use crate::profiles::{is_exposed, split_name};
@@ -153,7 +153,11 @@ pub(super) fn find_source(
     let Some(problem) = catalog.sql().find_view_problem(schema, own_name) else {
         return Err(no_table(catalog, name, may_suggest));
     };
-    let error = RestError::new(500, "55000", format!("view \"{name}\" does not compile"))
-        .hint("create the object that it needs, or replace or drop the view");
+    let error = RestError::new(
+        500,
+        sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE.as_str(),
+        format!("view \"{name}\" does not compile"),
+    )
+    .hint("create the object that it needs, or replace or drop the view");
     Err(if may_suggest { error.details(problem.message.as_str()) } else { error })
 }

@@ -3,6 +3,7 @@
 
 use aerodb_engine::Catalog;
 use aerodb_engine::credential::AccessOperation;
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_engine::view::CountMode;
 use aerodb_proto as proto;
 use axum::body::Body;
@@ -58,7 +59,7 @@ fn refuse(what: &str) -> RestError {
     let message = format!(
         "{what} is not supported in a write to a view, or without SELECT on the primary key"
     );
-    RestError::new(400, "0A000", message)
+    RestError::new(400, sqlstate::FEATURE_NOT_SUPPORTED.as_str(), message)
 }
 
 fn list_names(names: &[String]) -> String {
@@ -166,7 +167,7 @@ impl ViewWrite {
         if self.action != AccessOperation::Insert && !self.asked.is_filtered {
             let verb = self.action.name().to_uppercase();
             let message = format!("{verb} requires a WHERE clause: add a filter");
-            return Err(RestError::new(400, "21000", message));
+            return Err(RestError::new(400, sqlstate::CARDINALITY_VIOLATION.as_str(), message));
         }
         let mut builder = QueryBuilder::new(catalog, &self.asked, caller);
         builder.parameters = std::mem::take(parameters);
@@ -249,7 +250,8 @@ pub(crate) async fn write_view(
 ) -> Result<Response, RestFailure> {
     if state.feature_level() < proto::FEATURE_LEVEL_9 {
         let message = format!("cannot {} rows of view \"{name}\"", action.name());
-        let error = RestError::new(405, "55000", message);
+        let error =
+            RestError::new(405, sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE.as_str(), message);
         return Err(error.hint("finish the upgrade of all nodes to feature level 9").into());
     }
     if action != AccessOperation::Insert {

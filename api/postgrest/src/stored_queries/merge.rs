@@ -8,6 +8,7 @@ use crate::request::{RowSelection, UrlQuery};
 use aerodb_api_core::postgrest_query::{
     EmbeddedResource, SelectItem, SelectedColumn, has_aggregates, order_on_columns,
 };
+use aerodb_engine::sql::interpreter::sqlstate;
 
 /// The columns that the rows of a stored query have.
 struct StoredColumns<'q> {
@@ -188,7 +189,7 @@ impl<'q> StoredColumns<'q> {
             None if has_all => Ok(ColumnSource::Own { path: path.to_owned(), as_text: false }),
             None => Err(RestError::new(
                 400,
-                "42703",
+                sqlstate::UNDEFINED_COLUMN.as_str(),
                 format!("column {}.{name} does not exist", self.name),
             )),
         }

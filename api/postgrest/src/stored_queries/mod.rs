@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 
 use aerodb_engine::prepare::{SystemCollection, check_collection_name};
 use aerodb_engine::rfc3339;
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_engine::view::CountMode;
 use axum::body::Body;
 use axum::extract::Request;
@@ -109,7 +110,11 @@ impl StoredQuery {
         arguments.insert(USER_ID.to_owned(), caller.user_id().into());
         arguments.insert(NOW.to_owned(), rfc3339(caller.now_ms()).into());
         let missing = |MissingArgument(name)| {
-            RestError::new(400, "42P02", format!("missing argument ${name}"))
+            RestError::new(
+                400,
+                sqlstate::UNDEFINED_PARAMETER.as_str(),
+                format!("missing argument ${name}"),
+            )
         };
         let (collection, pairs) = self.parts()?;
         let mut bound = Vec::with_capacity(pairs.len());
@@ -273,7 +278,7 @@ impl RowReader<'_> {
         if found.ends_early || found.shown > FOUND_ROWS_MAX {
             return Err(RestError::new(
                 400,
-                "54000",
+                sqlstate::PROGRAM_LIMIT_EXCEEDED.as_str(),
                 format!("the result of stored query {name} exceeds {FOUND_ROWS_MAX} rows or the size limit"),
             )
             .hint("add a narrower filter or a limit to the stored query")

@@ -7,6 +7,7 @@
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json::Value;
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_proto::bulk_write::Action;
 use aerodb_proto::{FEATURE_LEVEL_10, ListedRows};
 use axum::response::{IntoResponse, Response};
@@ -48,7 +49,7 @@ impl<'a> RowWrite<'a> {
             let name = if self.action == AccessOperation::Delete { "DELETE" } else { "UPDATE" };
             return Err(RestError::new(
                 400,
-                "21000",
+                sqlstate::CARDINALITY_VIOLATION.as_str(),
                 format!("{name} requires a WHERE clause: add a filter"),
             )
             .hint("`id=not.is.null` selects all rows")
@@ -210,7 +211,11 @@ impl<'a> RowWrite<'a> {
         done.map_err(|problem| match problem.code() {
             Code::TooManyAffected => too_many_affected().details(problem.detail()).into(),
             Code::TooLarge if has_query => {
-                let refused = RestError::new(400, "54000", problem.detail());
+                let refused = RestError::new(
+                    400,
+                    sqlstate::PROGRAM_LIMIT_EXCEEDED.as_str(),
+                    problem.detail(),
+                );
                 refused.hint("narrow the filter, or add a limit").into()
             }
             Code::TooLarge => self.too_large(problem.detail(), &which.filter).into(),
@@ -292,6 +297,7 @@ impl<'a> RowWrite<'a> {
             _ if is_referenced => format!("aerodb delete {name} --filter {filter} --cascade"),
             _ => format!("aerodb delete {name} --filter {filter}"),
         };
-        RestError::new(400, "54000", detail).hint(format!("to run it in batches, use: {command}"))
+        RestError::new(400, sqlstate::PROGRAM_LIMIT_EXCEEDED.as_str(), detail)
+            .hint(format!("to run it in batches, use: {command}"))
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use aerodb_engine::InCollection;
 use aerodb_engine::json::Value;
 use aerodb_engine::prepare;
-use aerodb_engine::sql::interpreter::TableField;
+use aerodb_engine::sql::interpreter::{TableField, sqlstate};
 use aerodb_proto::OnConflict;
 use axum::response::Response;
 use http::StatusCode;
@@ -213,7 +213,7 @@ fn each_once(
             (false, ConflictResolution::Merge) => {
                 return Err(RestError::new(
                     400,
-                    "21000",
+                    sqlstate::CARDINALITY_VIOLATION.as_str(),
                     "ON CONFLICT DO UPDATE command cannot affect row a second time",
                 )
                 .hint("two rows in the request have the same key: remove one of them")

@@ -1,6 +1,7 @@
 //! Updates of a SQL table's single-column primary key, which give a document another ID.
 
 use aerodb_engine::json::{self, Value};
+use aerodb_engine::sql::interpreter::sqlstate;
 use bytes::Bytes;
 
 use super::RowWrite;
@@ -17,7 +18,7 @@ impl RowWrite<'_> {
                 "null value in column \"{column}\" of relation \"{}\" violates not-null constraint",
                 self.collection
             );
-            return Err(RestError::new(400, "23502", message).into());
+            return Err(RestError::new(400, sqlstate::NOT_NULL_VIOLATION.as_str(), message).into());
         }
         Ok(document.get("id").map(text))
     }

@@ -2,6 +2,7 @@
 
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::json::{Value, count_values};
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_engine::{Limits, prepare};
 use aerodb_proto as proto;
 use axum::body::Body;
@@ -223,10 +224,14 @@ fn check_named(collection: &str, columns: &[String], types: &TableSchema) -> Res
 }
 
 fn read_only(query: &str, action: AccessOperation) -> RestFailure {
-    RestError::new(405, "55000", format!("cannot {} rows of view \"{query}\"", action.name()))
-        .details("Stored queries are not updatable.")
-        .hint("write to the underlying collection")
-        .into()
+    RestError::new(
+        405,
+        sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE.as_str(),
+        format!("cannot {} rows of view \"{query}\"", action.name()),
+    )
+    .details("Stored queries are not updatable.")
+    .hint("write to the underlying collection")
+    .into()
 }
 
 /// Refuses figures of written rows that embed others: they are not grouped.

@@ -3,6 +3,7 @@
 
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::json::Value;
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_proto as proto;
 use aerodb_proto::refusal_reason::Kind as ReasonKind;
 
@@ -37,7 +38,10 @@ impl RowWrite<'_> {
             Code::Forbidden if crate::sql_errors::is_field_denied(problem) => {
                 let status = if self.caller.is_anonymous() { 401 } else { 403 };
                 let message = format!("permission denied for table {}", self.collection);
-                Some(RestError::new(status, "42501", message).details(problem.detail()))
+                Some(
+                    RestError::new(status, sqlstate::INSUFFICIENT_PRIVILEGE.as_str(), message)
+                        .details(problem.detail()),
+                )
             }
             Code::Forbidden if self.sql_key.is_some() && self.caller.is_anonymous() => {
                 Some(self.denied(401, problem))
@@ -54,7 +58,8 @@ impl RowWrite<'_> {
             AccessOperation::Delete => format!("permission denied for table {table}"),
             _ => format!("new row violates row-level security policy for table \"{table}\""),
         };
-        RestError::new(status, "42501", message).details(problem.detail())
+        RestError::new(status, sqlstate::INSUFFICIENT_PRIVILEGE.as_str(), message)
+            .details(problem.detail())
     }
 
     fn duplicate(&self, problem: &Problem) -> Option<RestError> {
@@ -72,7 +77,7 @@ impl RowWrite<'_> {
             }
         };
         let message = format!("duplicate key value violates unique constraint \"{constraint}\"");
-        let refused = RestError::new(409, "23505", message);
+        let refused = RestError::new(409, sqlstate::UNIQUE_VIOLATION.as_str(), message);
         Some(refused.details(format!("Key {key} already exists.")))
     }
 
@@ -88,7 +93,7 @@ impl RowWrite<'_> {
             let message = violated("insert or update", &constraint_name(table, name));
             let key = self.key(&[name], problem);
             return Some(
-                RestError::new(409, "23503", message)
+                RestError::new(409, sqlstate::FOREIGN_KEY_VIOLATION.as_str(), message)
                     .details(format!("Key {key} is not present in table \"{target}\".")),
             );
         }
@@ -100,12 +105,17 @@ impl RowWrite<'_> {
         };
         let constraint = constraint_name(referrer, field);
         let message = violated("update or delete", &constraint);
-        Some(RestError::new(409, "23503", format!("{message} on table \"{referrer}\"")).details(
-            format!(
+        Some(
+            RestError::new(
+                409,
+                sqlstate::FOREIGN_KEY_VIOLATION.as_str(),
+                format!("{message} on table \"{referrer}\""),
+            )
+            .details(format!(
                 "Key {} is still referenced from table \"{referrer}\".",
                 self.primary_key(problem)?
-            ),
-        ))
+            )),
+        )
     }
 
     fn unfit(&self, problem: &Problem) -> Option<RestError> {
@@ -123,7 +133,10 @@ impl RowWrite<'_> {
                 "null value in column \"{column}\" of relation \"{table}\" violates not-null \
                  constraint"
             );
-            return Some(RestError::new(400, "23502", message).details(problem.detail()));
+            return Some(
+                RestError::new(400, sqlstate::NOT_NULL_VIOLATION.as_str(), message)
+                    .details(problem.detail()),
+            );
         }
         let unknown = self.row_of(problem).and_then(Value::as_object).and_then(|row| {
             row.iter().map(|(name, _)| name).find(|name| self.types.check(name).is_err())
@@ -136,7 +149,10 @@ impl RowWrite<'_> {
         let constraint = format!("{table}_{}_check", column.replace('.', "_"));
         let message =
             format!("new row for relation \"{table}\" violates check constraint \"{constraint}\"");
-        Some(RestError::new(400, "23514", message).details(problem.detail()))
+        Some(
+            RestError::new(400, sqlstate::CHECK_VIOLATION.as_str(), message)
+                .details(problem.detail()),
+        )
     }
 
     /// The column that a place in the request lies in.

@@ -2,7 +2,7 @@
 //! always uses `RETURNING`, which PostgreSQL rejects for such a statement.
 
 use aerodb_engine::credential::AccessOperation;
-use aerodb_engine::sql::interpreter::RowOperation;
+use aerodb_engine::sql::interpreter::{RowOperation, sqlstate};
 
 use crate::error::RestError;
 use crate::request::RequestPreferences;
@@ -31,7 +31,7 @@ pub(super) fn check_rules(
             "cannot {} rows of relation \"{collection}\", which has a DO INSTEAD NOTHING rule",
             action.name()
         );
-        return Err(RestError::new(400, "0A000", message));
+        return Err(RestError::new(400, sqlstate::FEATURE_NOT_SUPPORTED.as_str(), message));
     }
     Ok(())
 }

@@ -5,12 +5,11 @@
 //! ```ignore
 //! let place = contents.place(None);                                 // on the nodes
 //! let upload = contents.begin(json!({}), &place, lifetime).await?;  // a document in `_uploads`
-//! let mut writing = contents.write(upload, &place, bytes_max);      // chunks on a majority of the disks
-//! writing.push(bytes).await?;
-//! let content = contents.seal(upload, &place, writing.finish().await?).await?;
-//! let write = SystemWrite::new().put(&PICTURES, id, &json!({.., ..content}))?;
-//! state.write_as_service(end_upload(write, upload)?, None).await?;  // from now on it is referred to
-//! ```
+//! let mut writing = contents.write(upload, &place, bytes_max);      // chunks on a majority of the
+//! disks writing.push(bytes).await?; let content = contents.seal(upload, &place,
+//! writing.finish().await?).await?; let write = SystemWrite::new().put(&PICTURES, id, &json!({..,
+//! ..content}))?; state.write_as_service(end_upload(write, upload)?, None).await?;  // from now on
+//! it is referred to ```
 //!
 //! A collection that refers to content embeds a [`ContentRef`] in its documents
 //! (`#[serde(flatten)]`) and has the index [`INDEX`]. Unreferenced content is deleted by

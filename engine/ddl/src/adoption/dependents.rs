@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_sql::{CodeFacts, QualifiedName, SqlError, SqlResult};
+use aerodb_sql::{CodeFacts, QualifiedName, SqlError, SqlResult, sqlstate};
 
 use super::routines::{RoutineResult, SourceRoutine};
 use super::skipped::{find_check_condition, is_skipped};
@@ -263,7 +263,11 @@ pub(super) fn skip_dependents(
         for (removed, (at, reason)) in problems.into_iter().enumerate() {
             let unit = units.remove(at - removed);
             remove_unit(lenient, &unit);
-            lenient.skip(unit.subject, &unit.text, SqlError::new("2BP01", reason));
+            lenient.skip(
+                unit.subject,
+                &unit.text,
+                SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, reason),
+            );
         }
     }
 }

@@ -26,7 +26,7 @@ mod without_sql;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto::{NativeTable, SqlDefinitions, SqlTableSchema};
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 use serde_json::Value;
 
 pub use custom_settings::describe_custom_settings;
@@ -338,7 +338,10 @@ impl AdoptionPlanner<'_> {
                     plans.and_then(|(native, it)| find_misread_field(native, &it.into()))
                 {
                     let message = format!("SQL would store {field} in another form");
-                    self.lenient.skip_table(&table.key, SqlError::new("0A000", message));
+                    self.lenient.skip_table(
+                        &table.key,
+                        SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message),
+                    );
                 }
             }
             if self.lenient.skipped.len() == known {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::{CodeFacts, CodeFeature, QualifiedName, SqlError};
+use aerodb_sql::{CodeFacts, CodeFeature, QualifiedName, SqlError, sqlstate};
 
 use super::closing::{
     AccessClosure, PrivilegeScope, close_skipped, list_called_bodies, revoke_rows,
@@ -643,7 +643,10 @@ impl SourceReader {
         for (origin, text) in std::mem::take(&mut self.function_owners) {
             if self.is_definer(&StatementSubject::read(&text).key) {
                 self.source.lenient.start_statement(origin);
-                let error = SqlError::new("0A000", "it runs with the rights of another owner");
+                let error = SqlError::new(
+                    sqlstate::FEATURE_NOT_SUPPORTED,
+                    "it runs with the rights of another owner",
+                );
                 self.source.lenient.refuse(&text, error);
             }
         }

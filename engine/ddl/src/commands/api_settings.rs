@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::database_settings::read_setting_name;
 use super::reader::DefinitionReader;
@@ -48,7 +48,10 @@ impl DefinitionReader {
     /// `None` restores the default.
     fn change_api_setting(&mut self, name: &str, value: Option<&str>) -> SqlResult<()> {
         let invalid = |expected: &str| {
-            SqlError::new("22023", format!("invalid value for {name}: expected {expected}"))
+            SqlError::new(
+                sqlstate::INVALID_PARAMETER_VALUE,
+                format!("invalid value for {name}: expected {expected}"),
+            )
         };
         let parse_limit = |text: &str| {
             let limit = text.trim().parse::<u64>().ok().filter(|limit| *limit > 0);

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use aerodb_sql::{SqlError, SqlResult, SqlValue, StoredRow};
+use aerodb_sql::{SqlError, SqlResult, SqlValue, StoredRow, sqlstate};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -57,7 +57,9 @@ pub(super) fn write_row(
     let id = id.to_string();
     if buckets.contains_key(&id) {
         let message = format!("bucket \"{id}\" already exists; add ON CONFLICT (id) DO NOTHING");
-        return Err(SqlError::new("23505", message).with_constraint("buckets_pkey"));
+        return Err(
+            SqlError::new(sqlstate::UNIQUE_VIOLATION, message).with_constraint("buckets_pkey")
+        );
     }
     let types = match types {
         SqlValue::Array(all) => all.iter().map(ToString::to_string).collect(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use aerodb_sql::names::{CatalogObject, ObjectRename};
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::reader::DefinitionReader;
 use crate::model::composite_types::CompositeField;
@@ -76,7 +76,9 @@ impl DefinitionModel {
 
 fn find_field(fields: &[CompositeField], name: &str) -> SqlResult<usize> {
     let at = fields.iter().position(|field| field.0 == name);
-    at.ok_or_else(|| SqlError::new("42703", format!("column \"{name}\" does not exist")))
+    at.ok_or_else(|| {
+        SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
+    })
 }
 
 impl DefinitionReader {
@@ -172,7 +174,7 @@ impl DefinitionReader {
         for (name, field_type) in &fields {
             if !names.insert(name) {
                 let message = format!("column \"{name}\" specified more than once");
-                return Err(SqlError::new("42701", message));
+                return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, message));
             }
             if self.model.find_domain(field_type).is_some() {
                 return Err(refuse("a domain in a composite type", "Use its base type."));
@@ -188,7 +190,7 @@ impl DefinitionReader {
             self.spend(self.model.composite_types.len())?;
             if self.model.order_composite_types().len() < self.model.composite_types.len() {
                 let message = format!("type {} cannot contain itself", describe_key(&key));
-                return Err(SqlError::new("42P16", message));
+                return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, message));
             }
         }
         Ok(())

@@ -36,7 +36,7 @@ impl DefinitionReader {
         if let Some(name) = name.as_ref().filter(|name| table.has_constraint(name)) {
             let message =
                 format!("constraint \"{name}\" for relation \"{}\" already exists", key.1);
-            return Err(SqlError::new("42710", message));
+            return Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, message));
         }
         let reference = if column.is_some() { "references" } else { "foreign key" };
         let kind = cursor.eat_any(&["primary key", "unique", "check", "exclude", reference]);
@@ -87,7 +87,7 @@ impl DefinitionReader {
         }
         let Some(altered) = table.foreign_keys.iter_mut().find(|it| it.name == name) else {
             return Err(SqlError::new(
-                "42809",
+                sqlstate::WRONG_OBJECT_TYPE,
                 format!("constraint \"{name}\" is not a foreign key"),
             ));
         };
@@ -261,7 +261,7 @@ impl DefinitionReader {
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         if !table.primary_key.is_empty() || table.indexes.iter().any(|it| it.is_primary) {
             let message = format!("multiple primary keys for table \"{}\" are not allowed", key.1);
-            return Err(SqlError::new("42P16", message));
+            return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, message));
         }
         for column in &mut table.columns {
             column.is_not_null |= columns.contains(&column.name);
@@ -274,14 +274,17 @@ impl DefinitionReader {
     fn take_unique_index(&mut self, key: &ObjectKey, name: &str) -> SqlResult<ModelIndex> {
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         let Some(at) = table.indexes.iter().position(|index| index.name == name) else {
-            return Err(SqlError::new("42704", format!("index \"{name}\" does not exist")));
+            return Err(SqlError::new(
+                sqlstate::UNDEFINED_OBJECT,
+                format!("index \"{name}\" does not exist"),
+            ));
         };
         let index = table.indexes.remove(at);
         let is_plain = index.keys.iter().all(|it| !it.is_expression && !it.is_descending);
         if !index.is_unique || index.is_constraint || index.condition.is_some() || !is_plain {
             let message =
                 format!("index \"{name}\" cannot back a primary key or unique constraint");
-            return Err(SqlError::new("42809", message));
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message));
         }
         Ok(index)
     }
@@ -434,7 +437,9 @@ impl DefinitionReader {
         let index = ModelIndex { keys, is_unique, method, condition, ..Default::default() };
         match self.add_index(&key, name, ModelIndex { has_equal_nulls, included, ..index }, clauses)
         {
-            Err(error) if error.code == "42P07" => self.fail_unless(is_optional, error),
+            Err(error) if error.code == sqlstate::DUPLICATE_TABLE => {
+                self.fail_unless(is_optional, error)
+            }
             result => result,
         }
     }
@@ -449,12 +454,12 @@ impl DefinitionReader {
         let Some((owner, table)) = tables.find(|(at, it)| at.0 == key.0 && it.has_index(&key.1))
         else {
             let mut error = report_missing_relation(key);
-            error.code = "42704".to_owned();
+            error.code = sqlstate::UNDEFINED_OBJECT;
             return self.fail_unless(is_optional, error);
         };
         if table.has_constraint(&key.1) {
             let message = format!("cannot drop index {} because a constraint requires it", key.1);
-            return Err(SqlError::new("2BP01", message));
+            return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
         table.indexes.retain(|index| index.name != key.1);
         table.origin = self.origin;
@@ -465,7 +470,10 @@ impl DefinitionReader {
 
 fn report_missing_constraint(name: &str, table: &ObjectKey) -> SqlError {
     let table = describe_key(table);
-    SqlError::new("42704", format!("constraint \"{name}\" of relation \"{table}\" does not exist"))
+    SqlError::new(
+        sqlstate::UNDEFINED_OBJECT,
+        format!("constraint \"{name}\" of relation \"{table}\" does not exist"),
+    )
 }
 
 fn read_key_column(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
@@ -502,7 +510,7 @@ fn read_assigned_columns(
     names.dedup();
     if let Some(name) = names.iter().find(|name| !key.contains(name)) {
         let message = format!("column \"{name}\" of ON DELETE SET must be part of the foreign key");
-        return Err(SqlError::new("42P10", message));
+        return Err(SqlError::new(sqlstate::INVALID_COLUMN_REFERENCE, message));
     }
     Ok(if key.iter().all(|name| names.contains(name)) { Vec::new() } else { names })
 }

@@ -1,7 +1,7 @@
 //! What the planner learns about a data statement without running it.
 
 use aerodb_engine::sql::SqlSchema;
-use aerodb_sql::{SqlResult, SqlStatement};
+use aerodb_sql::{SqlResult, SqlState, SqlStatement, sqlstate};
 
 use crate::derivation::validate::run_probe;
 use crate::syntax::cursor::{StatementCursor, refuse};
@@ -9,7 +9,12 @@ use crate::syntax::restarts::SequenceRestart;
 use crate::syntax::tokens::tokenize;
 
 /// The errors of an unknown table, column, function or schema, which do not depend on rows.
-const UNKNOWN_NAME_CODES: [&str; 4] = ["42P01", "42703", "42883", "3F000"];
+const UNKNOWN_NAME_CODES: [SqlState; 4] = [
+    sqlstate::UNDEFINED_TABLE,
+    sqlstate::UNDEFINED_COLUMN,
+    sqlstate::UNDEFINED_FUNCTION,
+    sqlstate::INVALID_SCHEMA_NAME,
+];
 
 /// Fails if a statement does not parse, or names something that does not exist.
 pub(crate) fn check_statement(compiled: &SqlSchema, text: &str) -> SqlResult<()> {
@@ -27,7 +32,7 @@ pub(crate) fn check_statement(compiled: &SqlSchema, text: &str) -> SqlResult<()>
         return Err(refuse(&what, &format!("Use the {schema} API.")));
     }
     match run_probe(compiled, text) {
-        Err(error) if UNKNOWN_NAME_CODES.contains(&error.code.as_str()) => Err(error),
+        Err(error) if UNKNOWN_NAME_CODES.contains(&error.code) => Err(error),
         _ => Ok(()),
     }
 }

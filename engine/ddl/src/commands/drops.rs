@@ -1,7 +1,7 @@
 //! `DROP`. The objects that depend on a dropped one are found in `dependencies`.
 
 use aerodb_sql::names::CatalogObject;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::reader::{DefinitionReader, refuse_object};
 use super::tables::USE_COLLECTION_API;
@@ -96,7 +96,7 @@ impl DefinitionReader {
         if let Some(first) = dependents.first().filter(|_| !cascades) {
             let message = format!("cannot drop {object} because {first} depends on it");
             return Err(advise(
-                SqlError::new("2BP01", message),
+                SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message),
                 "Drop the dependent object first.",
             ));
         }
@@ -295,7 +295,10 @@ impl DefinitionReader {
         }
         self.is_public_dropped |= name == "public";
         if !self.model.schemas.remove(name) && name != "public" {
-            return Err(SqlError::new("42501", format!("schema {name} cannot be dropped")));
+            return Err(SqlError::new(
+                sqlstate::INSUFFICIENT_PRIVILEGE,
+                format!("schema {name} cannot be dropped"),
+            ));
         }
         let functions = self.compile()?.catalog().functions().filter(|it| it.name().0 == name);
         let functions: Vec<_> = functions.map(|it| find_signature(it.source())).collect();

@@ -269,7 +269,7 @@ impl DefinitionReader {
     pub(super) fn escalate_in_event_trigger(&self, error: SqlError) -> SqlError {
         let unknown_names =
             [sqlstate::UNDEFINED_COLUMN, sqlstate::UNDEFINED_FUNCTION, sqlstate::UNDEFINED_OBJECT];
-        if self.firing_command.is_none() || !unknown_names.contains(&error.code.as_str()) {
+        if self.firing_command.is_none() || !unknown_names.contains(&error.code) {
             return error;
         }
         let what = format!("this query ({})", error.message);

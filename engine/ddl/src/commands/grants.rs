@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use aerodb_engine::sql::AUTH_SERVICE_ROLE;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::reader::DefinitionReader;
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
@@ -62,7 +62,9 @@ impl PrivilegeChange {
             let is_known = COLUMN_OPERATIONS.contains(&privilege) || privilege == "references";
             if !is_known && !privilege.starts_with("all") {
                 let message = format!("invalid privilege type {privilege} for column");
-                return Err(cursor.locate(SqlError::new("0LP01", message)));
+                return Err(
+                    cursor.locate(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, message))
+                );
             }
             let names = cursor.read_group(StatementCursor::read_name)?;
             columns.extend(names.into_iter().map(|name| (privilege, name)));
@@ -156,7 +158,10 @@ impl PrivilegeChange {
         if self.columns.is_empty() {
             return Ok(());
         }
-        Err(SqlError::new("0LP01", "column privileges are only valid for relations"))
+        Err(SqlError::new(
+            sqlstate::INVALID_GRANT_OPERATION,
+            "column privileges are only valid for relations",
+        ))
     }
 
     fn apply<T: Ord>(&self, granted: &mut BTreeSet<T>, entries: impl IntoIterator<Item = T>) {

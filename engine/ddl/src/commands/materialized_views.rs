@@ -1,7 +1,7 @@
 //! Materialized views. Each becomes a table for its rows, a view for its query, and a trigger that
 //! names that view and refuses every write besides those of `REFRESH`.
 
-use aerodb_sql::{MATERIALIZED_SCHEMA, SqlError, SqlResult};
+use aerodb_sql::{MATERIALIZED_SCHEMA, SqlError, SqlResult, sqlstate};
 
 use super::reader::DefinitionReader;
 use super::tables::USE_COLLECTION_API;
@@ -107,7 +107,7 @@ impl DefinitionReader {
         for key in keys.iter().filter(|key| self.model.find_query_view(key).is_none()) {
             if self.model.has_relation(key) {
                 let message = format!("\"{}\" is not a materialized view", describe_key(key));
-                return Err(SqlError::new("42809", message));
+                return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message));
             }
             if !is_optional {
                 return Err(report_missing_relation(key));

@@ -1,6 +1,6 @@
 //! The condition that some partition of a table accepts a row.
 
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::foreign_tables::render_refusal;
 use crate::model::partitions::PartitionBound;
@@ -11,7 +11,10 @@ impl PartitionBound {
     /// Reads `DEFAULT` or a `FOR VALUES` clause.
     pub(crate) fn read(cursor: &mut StatementCursor<'_>, method: &str) -> SqlResult<Self> {
         let invalid = || {
-            SqlError::new("42P16", format!("invalid bound specification for a {method} partition"))
+            SqlError::new(
+                sqlstate::INVALID_TABLE_DEFINITION,
+                format!("invalid bound specification for a {method} partition"),
+            )
         };
         let kinds = ["default", "for values in", "for values from", "for values with"];
         match (cursor.eat_any(&kinds), method) {

@@ -1,7 +1,7 @@
 //! Partitioned tables, which are stored as one table. A partition is only a name: no query can use
 //! it, so its privileges and policies have nothing to protect.
 
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::index_clauses::IndexClauses;
 use super::partition_bounds::render_condition;
@@ -119,7 +119,10 @@ impl DefinitionReader {
 
     fn edit_partitioning(&mut self, parent: &ObjectKey) -> SqlResult<&mut TablePartitioning> {
         self.edit_table(parent, USE_COLLECTION_API)?.partitioning.as_mut().ok_or_else(|| {
-            SqlError::new("42P17", format!("table \"{}\" is not partitioned", parent.1))
+            SqlError::new(
+                sqlstate::INVALID_OBJECT_DEFINITION,
+                format!("table \"{}\" is not partitioned", parent.1),
+            )
         })
     }
 
@@ -219,7 +222,7 @@ impl DefinitionReader {
             });
         if !has_same_columns {
             let message = format!("table \"{}\" has other columns than \"{}\"", key.1, parent.1);
-            return Err(SqlError::new("42804", message));
+            return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, message));
         }
         let is_shared =
             |check: &ModelCheck| whole.checks.iter().any(|it| it.expression == check.expression);

@@ -1,6 +1,6 @@
 //! `CREATE`, `ALTER` and `DROP POLICY`.
 
-use aerodb_sql::{ErrorKind, SqlError, SqlResult, SqlStatement};
+use aerodb_sql::{ErrorKind, SqlError, SqlResult, SqlStatement, sqlstate};
 
 use super::grants::read_roles;
 use super::reader::DefinitionReader;
@@ -142,10 +142,16 @@ fn require_free_name(policies: &[PolicyStatement], name: &str, key: &ObjectKey) 
         return Ok(());
     }
     let table = describe_key(key);
-    Err(SqlError::new("42710", format!("policy \"{name}\" for table \"{table}\" already exists")))
+    Err(SqlError::new(
+        sqlstate::DUPLICATE_OBJECT,
+        format!("policy \"{name}\" for table \"{table}\" already exists"),
+    ))
 }
 
 fn report_missing_policy(name: &str, key: &ObjectKey) -> SqlError {
     let table = describe_key(key);
-    SqlError::new("42704", format!("policy \"{name}\" for table \"{table}\" does not exist"))
+    SqlError::new(
+        sqlstate::UNDEFINED_OBJECT,
+        format!("policy \"{name}\" for table \"{table}\" does not exist"),
+    )
 }

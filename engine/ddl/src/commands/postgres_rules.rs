@@ -21,7 +21,7 @@ fn read_boolean(cursor: &mut StatementCursor<'_>, name: &str) -> SqlResult<bool>
         "off" | "false" | "no" | "0" | "default" => Ok(false),
         _ => {
             let message = format!("parameter \"{name}\" requires a Boolean value");
-            Err(start.locate(SqlError::new("22023", message)))
+            Err(start.locate(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message)))
         }
     }
 }

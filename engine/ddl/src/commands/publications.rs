@@ -1,7 +1,7 @@
 //! The publication `supabase_realtime`, which lists the tables that realtime serves to clients
 //! under PostgreSQL's rules. Other publications have no subscribers, and are not stored.
 
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::reader::{DefinitionReader, read_owner};
 use crate::model::publications::{PUBLICATION, PUBLISHED_OPERATIONS, RealtimePublication};
@@ -125,7 +125,7 @@ impl DefinitionReader {
         if !is_added && self.model.postgres_rules && self.model.is_published(&key) {
             let name = describe_key(&key);
             let message = format!("{PUBLICATION} publishes all tables of the schema of {name}");
-            return Err(SqlError::new("55000", message));
+            return Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::SqlNotice;
-use aerodb_sql::{SqlError, SqlResult, is_tuning_setting};
+use aerodb_sql::{SqlError, SqlResult, is_tuning_setting, sqlstate};
 
 use super::database_settings::read_setting_name;
 use super::script::{clears_search_path, find_definition_block, shift_error};
@@ -324,7 +324,10 @@ impl DefinitionReader {
             return Ok(());
         }
         if name != TEMPORARY_SCHEMA && self.require_known_schema(&name).is_ok() {
-            let error = SqlError::new("42P06", format!("schema \"{name}\" already exists"));
+            let error = SqlError::new(
+                sqlstate::DUPLICATE_SCHEMA,
+                format!("schema \"{name}\" already exists"),
+            );
             return self.fail_unless(is_optional, error);
         }
         self.model.schemas.insert(name);
@@ -336,13 +339,19 @@ impl DefinitionReader {
         if name == "public" || !is_app_schema(name) || self.model.schemas.contains(name) {
             return Ok(());
         }
-        Err(SqlError::new("3F000", format!("schema \"{name}\" does not exist")))
+        Err(SqlError::new(
+            sqlstate::INVALID_SCHEMA_NAME,
+            format!("schema \"{name}\" does not exist"),
+        ))
     }
 
     /// Fails unless objects can be created in the schema.
     pub(super) fn require_own_schema(&self, name: &str) -> SqlResult<()> {
         if !is_app_schema(name) {
-            let error = SqlError::new("42501", format!("permission denied for schema {name}"));
+            let error = SqlError::new(
+                sqlstate::INSUFFICIENT_PRIVILEGE,
+                format!("permission denied for schema {name}"),
+            );
             return Err(advise(error, "Use public, or create a schema."));
         }
         if self.is_loading() { Ok(()) } else { self.require_known_schema(name) }

@@ -1,7 +1,7 @@
 //! `ALTER TABLE ... RENAME COLUMN`.
 
 use aerodb_sql::names::{CatalogObject, ObjectRename};
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::reader::DefinitionReader;
 use super::tables::USE_COLLECTION_API;
@@ -23,7 +23,10 @@ impl DefinitionReader {
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         table.require_column(&from)?;
         if table.find_column(&to).is_some() {
-            return Err(SqlError::new("42701", format!("column \"{to}\" already exists")));
+            return Err(SqlError::new(
+                sqlstate::DUPLICATE_COLUMN,
+                format!("column \"{to}\" already exists"),
+            ));
         }
         let rename = ObjectRename {
             from: CatalogObject::column(key, &from),

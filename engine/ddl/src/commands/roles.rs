@@ -1,6 +1,6 @@
 //! Roles, their memberships, and the settings of roles and databases.
 
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::grants::read_roles;
 use super::reader::{DefinitionReader, accept_setting};
@@ -18,7 +18,10 @@ impl DefinitionReader {
     pub(crate) fn create_role(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let name = cursor.read_name()?;
         if is_built_in(&name) || self.model.roles.contains(&name) {
-            return Err(SqlError::new("42710", format!("role \"{name}\" already exists")));
+            return Err(SqlError::new(
+                sqlstate::DUPLICATE_OBJECT,
+                format!("role \"{name}\" already exists"),
+            ));
         }
         if self.model.roles.len() >= CREATED_ROLES_MAX {
             return Err(exceed("created_roles_max", CREATED_ROLES_MAX));
@@ -117,7 +120,7 @@ impl DefinitionReader {
                 self.model.functions.iter().any(|it| it.owner.as_ref() == Some(&name));
             if user.is_some() || owns_function || is_built_in(&name) {
                 let message = format!("role \"{name}\" cannot be dropped: objects depend on it");
-                return Err(SqlError::new("2BP01", message));
+                return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message));
             }
             self.model.memberships.retain(|(role, member)| *role != name && *member != name);
             self.model.non_inheriting_roles.remove(&name);
@@ -125,7 +128,10 @@ impl DefinitionReader {
             self.model.assumable_roles.remove(&name);
             self.model.file_grants.retain(|(role, _)| *role != name);
             if !self.model.roles.remove(&name) {
-                let error = SqlError::new("42704", format!("role \"{name}\" does not exist"));
+                let error = SqlError::new(
+                    sqlstate::UNDEFINED_OBJECT,
+                    format!("role \"{name}\" does not exist"),
+                );
                 self.fail_unless(is_optional, error)?;
             }
             self.model.statement_timeouts_ms.remove(&name);

@@ -99,7 +99,10 @@ impl DefinitionReader {
             self.require_own_schema(&schema)?;
         } else if !self.model.schemas.contains(&schema) {
             // `aerodb sql` runs a script as a migration when it fails with this SQLSTATE.
-            let error = SqlError::new("55000", "a temporary function needs a migration");
+            let error = SqlError::new(
+                sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                "a temporary function needs a migration",
+            );
             let hint = "Create it outside any block, with `aerodb sql` or `aerodb migration up`.";
             return Err(advise(error, hint).with_kind(ErrorKind::Unsupported));
         }

@@ -309,7 +309,10 @@ impl DefinitionReader {
         sequence.bounds = (bounds.cycles || bounds.maximum < i64::MAX).then_some(bounds);
         if sequence.bounds.is_some() && !(bounds.minimum..=bounds.maximum).contains(&sequence.start)
         {
-            return Err(SqlError::new("22023", "START must be between MINVALUE and MAXVALUE"));
+            return Err(SqlError::new(
+                sqlstate::INVALID_PARAMETER_VALUE,
+                "START must be between MINVALUE and MAXVALUE",
+            ));
         }
         Ok(stated)
     }
@@ -363,7 +366,7 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         if self.is_identity_sequence(key) {
             let message = format!("cannot drop sequence {} because a column requires it", key.1);
-            return Err(SqlError::new("2BP01", message));
+            return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
         if self.model.sequences.remove(key).is_none() {
             return self.fail_unless(is_optional, report_missing_relation(key));

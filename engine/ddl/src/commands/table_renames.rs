@@ -4,7 +4,7 @@
 //! table must be empty.
 
 use aerodb_sql::names::{CatalogObject, ObjectRename};
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::reader::{DefinitionReader, read_owner};
 use super::tables::USE_COLLECTION_API;
@@ -166,7 +166,10 @@ impl DefinitionReader {
         let mut tables = self.model.tables.iter_mut();
         let Some((parent, table)) = tables.find(|(at, it)| at.0 == key.0 && it.has_index(&key.1))
         else {
-            return Err(SqlError::new("42809", format!("\"{}\" is not an index", key.1)));
+            return Err(SqlError::new(
+                sqlstate::WRONG_OBJECT_TYPE,
+                format!("\"{}\" is not an index", key.1),
+            ));
         };
         let table = &mut **table;
         let names = table.indexes.iter_mut().map(|index| &mut index.name);
@@ -191,10 +194,13 @@ impl DefinitionReader {
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         if !table.has_constraint(&from) {
             let message = format!("constraint \"{from}\" for table \"{}\" does not exist", key.1);
-            return Err(SqlError::new("42704", message));
+            return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, message));
         }
         if table.has_constraint(&to) || (is_taken && table.has_index(&from)) {
-            return Err(SqlError::new("42710", format!("the name \"{to}\" is already in use")));
+            return Err(SqlError::new(
+                sqlstate::DUPLICATE_OBJECT,
+                format!("the name \"{to}\" is already in use"),
+            ));
         }
         let table = &mut **table;
         let indexes = table.indexes.iter_mut().filter(|index| index.is_constraint);

@@ -175,7 +175,10 @@ impl DefinitionReader {
             return Err(exceed("collections_max", COLLECTIONS_MAX));
         }
         if model.has_type(key) {
-            return Err(SqlError::new("42710", format!("type \"{}\" already exists", key.1)));
+            return Err(SqlError::new(
+                sqlstate::DUPLICATE_OBJECT,
+                format!("type \"{}\" already exists", key.1),
+            ));
         }
         Ok(())
     }
@@ -257,7 +260,7 @@ impl DefinitionReader {
             let column = self.edit_column(key, &name)?;
             if std::mem::replace(&mut column.source, source) != ValueSource::Plain {
                 let message = format!("multiple default values specified for column \"{name}\"");
-                return Err(start.locate(SqlError::new("42601", message)));
+                return Err(start.locate(SqlError::new(sqlstate::SYNTAX_ERROR, message)));
             }
         }
         Ok(())
@@ -330,7 +333,7 @@ impl DefinitionReader {
         let column = self.edit_column(key, name)?;
         if !column.column_type.is_integer() {
             let message = "identity column type must be smallint, integer, or bigint";
-            return Err(SqlError::new("22023", message));
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
         }
         column.is_not_null = true;
         let sequence = self.read_identity_sequence(cursor, key, name)?;
@@ -506,12 +509,16 @@ impl DefinitionReader {
         ];
         let fail = |code, problem| Err(SqlError::new(code, format!("column \"{name}\" {problem}")));
         match cursor.eat_any(&actions) {
-            Some("drop not null") if is_in_key => return fail("42P16", "is in a primary key"),
-            Some("drop not null") if is_identity => return fail("42601", "is an identity column"),
+            Some("drop not null") if is_in_key => {
+                return fail(sqlstate::INVALID_TABLE_DEFINITION, "is in a primary key");
+            }
+            Some("drop not null") if is_identity => {
+                return fail(sqlstate::SYNTAX_ERROR, "is an identity column");
+            }
             Some("set not null") => column.is_not_null = true,
             Some("drop not null") => column.is_not_null = false,
             Some("set default" | "drop default") if is_computed => {
-                return fail("42601", "is an identity or generated column");
+                return fail(sqlstate::SYNTAX_ERROR, "is an identity or generated column");
             }
             Some("set default") => {
                 let source = self.read_column_default(cursor, key, &name)?;
@@ -519,7 +526,10 @@ impl DefinitionReader {
             }
             Some("drop default") => column.source = ValueSource::Plain,
             Some("add generated") if column.source != ValueSource::Plain => {
-                return fail("55000", "already has a default value");
+                return fail(
+                    sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                    "already has a default value",
+                );
             }
             Some("add generated") => {
                 let source = self.read_generated(cursor, key, &name)?;
@@ -527,7 +537,10 @@ impl DefinitionReader {
             }
             Some("drop identity") => {
                 if !cursor.eat("if exists") && !is_identity {
-                    return fail("55000", "is not an identity column");
+                    return fail(
+                        sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                        "is not an identity column",
+                    );
                 }
                 if is_identity {
                     column.source = ValueSource::Plain;
@@ -537,7 +550,10 @@ impl DefinitionReader {
             Some("drop expression") => {
                 let is_generated = is_computed && !is_identity;
                 if !cursor.eat("if exists") && !is_generated {
-                    return fail("55000", "is not a stored generated column");
+                    return fail(
+                        sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                        "is not a stored generated column",
+                    );
                 }
                 if is_generated {
                     column.source = ValueSource::Plain;
@@ -585,7 +601,10 @@ impl DefinitionReader {
 
 fn report_duplicate_column(name: &str, table: &ObjectKey) -> SqlError {
     let table = describe_key(table);
-    SqlError::new("42701", format!("column \"{name}\" of relation \"{table}\" already exists"))
+    SqlError::new(
+        sqlstate::DUPLICATE_COLUMN,
+        format!("column \"{name}\" of relation \"{table}\" already exists"),
+    )
 }
 
 /// Whether the collation `name` has the order of all text.

@@ -1,6 +1,6 @@
 //! The `statement_timeout` of roles, which applies under PostgreSQL's rules.
 
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::database_settings::read_setting_name;
 use super::reader::DefinitionReader;
@@ -39,7 +39,7 @@ impl DefinitionReader {
         } else if self.model.postgres_rules {
             let message =
                 format!("invalid statement_timeout \"{value}\": expected a duration such as '8s'");
-            return Err(SqlError::new("22023", message));
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Changes to triggers, which are stored as their `CREATE TRIGGER` statements.
 
 use aerodb_sql::names::apply_edits;
-use aerodb_sql::{SqlError, SqlResult, SqlStatement};
+use aerodb_sql::{SqlError, SqlResult, SqlStatement, sqlstate};
 
 use super::reader::DefinitionReader;
 use crate::model::{ObjectName, PartKind, is_key, report_missing_relation};
@@ -11,7 +11,10 @@ use crate::syntax::names::ObjectKey;
 use crate::syntax::triggers::{RULE_PREFIX, TriggerParts, switch_trigger};
 
 fn report_missing_trigger(name: &str, table: &ObjectKey) -> SqlError {
-    SqlError::new("42704", format!("trigger \"{name}\" for table \"{}\" does not exist", table.1))
+    SqlError::new(
+        sqlstate::UNDEFINED_OBJECT,
+        format!("trigger \"{name}\" for table \"{}\" does not exist", table.1),
+    )
 }
 
 /// Refuses a trigger on a table whose service writes it without running SQL.
@@ -145,7 +148,7 @@ impl DefinitionReader {
         self.edit_triggers(&key, |source, parts| {
             if parts.name == to {
                 let message = format!("trigger \"{to}\" for relation \"{}\" already exists", key.1);
-                return Err(SqlError::new("42710", message));
+                return Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, message));
             }
             is_found |= parts.name == from;
             let edit = (parts.name_bytes.clone(), quote_name(&to) + " ");

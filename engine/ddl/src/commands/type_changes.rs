@@ -1,7 +1,7 @@
 //! The renaming of types and of enum labels.
 
 use aerodb_sql::names::{CatalogObject, ObjectRename};
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::reader::{DefinitionReader, read_owner};
 use super::types::report_duplicate_label;
@@ -61,7 +61,7 @@ impl DefinitionReader {
         let labels = self.model.enums.get(key).map_or(&[][..], Vec::as_slice);
         let Some(at) = labels.iter().position(|label| label == from) else {
             let message = format!("\"{from}\" is not an existing enum label");
-            return Err(SqlError::new("22023", message));
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
         };
         if labels.iter().any(|label| label == to) {
             return Err(report_duplicate_label(to));

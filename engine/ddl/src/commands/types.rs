@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::{SqlCatalog, SqlError, SqlResult, SqlStatement, SqlType};
+use aerodb_sql::{SqlCatalog, SqlError, SqlResult, SqlStatement, SqlType, sqlstate};
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 
@@ -119,7 +119,10 @@ impl DefinitionReader {
     pub(super) fn require_free_type_name(&self, key: &ObjectKey) -> SqlResult<()> {
         self.require_own_schema(&key.0)?;
         if self.model.has_type(key) || self.has_table(key) {
-            return Err(SqlError::new("42710", format!("type \"{}\" already exists", key.1)));
+            return Err(SqlError::new(
+                sqlstate::DUPLICATE_OBJECT,
+                format!("type \"{}\" already exists", key.1),
+            ));
         }
         Ok(())
     }
@@ -173,7 +176,7 @@ impl DefinitionReader {
             let neighbor = cursor.read_string()?;
             let Some(at) = labels.iter().position(|known| *known == neighbor) else {
                 let message = format!("\"{neighbor}\" is not an existing enum label");
-                return Err(SqlError::new("22023", message));
+                return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
             };
             position = at + usize::from(side == "after");
         }
@@ -225,9 +228,12 @@ fn is_built_in(printed: &str) -> bool {
 }
 
 pub(super) fn report_missing_type(key: &ObjectKey) -> SqlError {
-    SqlError::new("42704", format!("type \"{}\" does not exist", describe_key(key)))
+    SqlError::new(
+        sqlstate::UNDEFINED_OBJECT,
+        format!("type \"{}\" does not exist", describe_key(key)),
+    )
 }
 
 pub(super) fn report_duplicate_label(label: &str) -> SqlError {
-    SqlError::new("42710", format!("enum label \"{label}\" already exists"))
+    SqlError::new(sqlstate::DUPLICATE_OBJECT, format!("enum label \"{label}\" already exists"))
 }

@@ -42,7 +42,7 @@ fn read_options(
             ("security_barrier", Some(_)) => {}
             _ => {
                 let message = format!("invalid view option {name} = {value}");
-                let error = SqlError::new("22023", message);
+                let error = SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message);
                 return Err(start.locate(advise(error, "Set security_invoker to on or off.")));
             }
         }
@@ -52,7 +52,7 @@ fn read_options(
 }
 
 fn report_other_kind(key: &ObjectKey) -> SqlError {
-    SqlError::new("42809", format!("\"{}\" is not a view", describe_key(key)))
+    SqlError::new(sqlstate::WRONG_OBJECT_TYPE, format!("\"{}\" is not a view", describe_key(key)))
 }
 
 impl DefinitionReader {
@@ -165,15 +165,24 @@ impl DefinitionReader {
         let Some(after) = compiled.catalog().view(&key.0, &key.1) else {
             // The query was valid before, so a missing relation means that it reads itself.
             let problem = compiled.find_view_problem(&key.0, &key.1);
-            let mut error = problem.filter(|it| it.code != "42P01").cloned().unwrap_or_else(|| {
-                SqlError::new("42P17", format!("view \"{}\" would read itself", key.1))
-            });
+            let mut error = problem
+                .filter(|it| it.code != sqlstate::UNDEFINED_TABLE)
+                .cloned()
+                .unwrap_or_else(|| {
+                    SqlError::new(
+                        sqlstate::INVALID_OBJECT_DEFINITION,
+                        format!("view \"{}\" would read itself", key.1),
+                    )
+                });
             error.position = None;
             return Err(error);
         };
         if before.is_some_and(|it| !after.row_type.fields().starts_with(it.row_type.fields())) {
             let message = format!("cannot drop, rename or retype the columns of view {}", key.1);
-            return Err(advise(SqlError::new("42P16", message), "Drop the view and create it."));
+            return Err(advise(
+                SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, message),
+                "Drop the view and create it.",
+            ));
         }
         Ok(())
     }
@@ -227,7 +236,12 @@ impl DefinitionReader {
                 let message = format!("column \"{to}\" already exists");
                 return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, message));
             }
-            let missing = || SqlError::new("42703", format!("column \"{from}\" does not exist"));
+            let missing = || {
+                SqlError::new(
+                    sqlstate::UNDEFINED_COLUMN,
+                    format!("column \"{from}\" does not exist"),
+                )
+            };
             let column = view.columns.iter_mut().find(|it| **it == from).ok_or_else(missing)?;
             rename = Some(ObjectRename {
                 from: CatalogObject::column(key, &from),

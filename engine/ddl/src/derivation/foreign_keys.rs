@@ -3,7 +3,7 @@
 //! actions of all others.
 
 use aerodb_proto::{SqlForeignKey, SqlKeyAction};
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use crate::model::table_parts::{ForeignKey, IntegerForm};
 use crate::model::{
@@ -150,7 +150,10 @@ fn check_key_target(
             .find_column(&key.columns[0])
             .map(|it| name_family(model.resolve_type(&it.column_type)));
         if own != Some((id_type.to_owned(), false)) {
-            return Err(SqlError::new("42804", format!("its column must have the type {id_type}")));
+            return Err(SqlError::new(
+                sqlstate::DATATYPE_MISMATCH,
+                format!("its column must have the type {id_type}"),
+            ));
         }
         return Ok(());
     }
@@ -177,12 +180,14 @@ fn check_key_target(
     let referenced = list_referenced(key, target);
     if referenced.len() != key.columns.len() {
         let message = "the numbers of referencing and referenced columns differ";
-        return Err(SqlError::new("42830", message));
+        return Err(SqlError::new(sqlstate::INVALID_FOREIGN_KEY, message));
     }
     if !is_unique(target, referenced) {
         let (columns, target) = (referenced.join(", "), describe_key(&key.table));
-        let error =
-            SqlError::new("42830", format!("no unique constraint matches {target}({columns})"));
+        let error = SqlError::new(
+            sqlstate::INVALID_FOREIGN_KEY,
+            format!("no unique constraint matches {target}({columns})"),
+        );
         return Err(advise(error, "Add the unique constraint, or drop the foreign key first."));
     }
     let is_assigned =
@@ -195,11 +200,11 @@ fn check_key_target(
         if name_family(types[0]) != name_family(types[1]) {
             let message =
                 format!("columns {} and {} have incompatible types", own.name, other.name);
-            return Err(SqlError::new("42804", message));
+            return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, message));
         }
         if is_assigned && matches!(own.source, ValueSource::Generated(_)) {
             let message = format!("its action would assign the generated column {}", own.name);
-            return Err(SqlError::new("42601", message));
+            return Err(SqlError::new(sqlstate::SYNTAX_ERROR, message));
         }
     }
     Ok(())

@@ -6,6 +6,7 @@
 
 use aerodb_proto::{Index, IndexField, NativeTable, SqlFunctionSource};
 use aerodb_sql::names::{apply_edits, list_row_references};
+use aerodb_sql::{SqlState, sqlstate};
 
 use super::native_table::TableTranslation;
 use crate::model::names::{free_name, name_field};
@@ -179,11 +180,11 @@ impl RowConstraint<'_> {
     }
 
     /// The SQLSTATE and the message of a violation.
-    pub(super) fn describe_violation(&self) -> (&'static str, String) {
+    pub(super) fn describe_violation(&self) -> (SqlState, String) {
         let (code, start) = if self.index.is_unique {
-            ("23505", "duplicate key value violates unique")
+            (sqlstate::UNIQUE_VIOLATION, "duplicate key value violates unique")
         } else {
-            ("23P01", "conflicting key value violates exclusion")
+            (sqlstate::EXCLUSION_VIOLATION, "conflicting key value violates exclusion")
         };
         (code, format!("{start} constraint \"{}\"", self.index.name))
     }
@@ -239,7 +240,7 @@ pub(crate) fn list_conflicts(
     table: &ModelTable,
     composites: &[String],
     known: Option<&ModelTable>,
-) -> Vec<(&'static str, String, String)> {
+) -> Vec<(SqlState, String, String)> {
     let describe = |table: &ModelTable, index: &ModelIndex| {
         RowConstraint { key, table, index }.render_violation()
     };

@@ -8,7 +8,7 @@ use aerodb_sql::names::list_row_references;
 use aerodb_sql::system::{SystemCatalog, SystemContext};
 use aerodb_sql::{
     CodeFacts, CodeFeature, QueryResult, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost,
-    SqlLimits, SqlMeter, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue,
+    SqlLimits, SqlMeter, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue, sqlstate,
 };
 
 use super::foreign_keys::is_service_key;
@@ -172,7 +172,7 @@ fn check_foreign_keys(model: &DefinitionModel, table: &ModelTable) -> SqlResult<
         }
         if key.referred.is_empty() && target.is_some_and(|it| it.primary_key.is_empty()) {
             let message = format!("there is no primary key for referenced table {}", key.table.1);
-            return Err(SqlError::new("42830", message));
+            return Err(SqlError::new(sqlstate::INVALID_FOREIGN_KEY, message));
         }
         // `check_key_targets` checks the keys that do not reference an ID.
         let is_to_id = super::foreign_keys::is_key_to_id(model, key);
@@ -186,10 +186,13 @@ fn check_foreign_keys(model: &DefinitionModel, table: &ModelTable) -> SqlResult<
                 key.name,
                 describe_key(&key.table)
             );
-            return Err(SqlError::new("42804", message));
+            return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, message));
         }
         if key.on_delete == "set null" && matches!(column.source, ValueSource::Generated(_)) {
-            return Err(SqlError::new("42601", "a generated column cannot be set to null"));
+            return Err(SqlError::new(
+                sqlstate::SYNTAX_ERROR,
+                "a generated column cannot be set to null",
+            ));
         }
     }
     Ok(())

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use aerodb_sql::{SourcePosition, SqlError, SqlResult};
+use aerodb_sql::{SourcePosition, SqlError, SqlResult, sqlstate};
 
 use crate::commands::script::{ScriptStatement, StatementKind};
 use crate::derivation::foreign_keys::has_reference;
@@ -92,7 +92,10 @@ fn convert_rows<'s>(
     loop {
         let Some((number, line)) = lines.next() else {
             let message = "the rows of this COPY do not end with `\\.`: the file is incomplete";
-            return Err(locate_line(SqlError::new("22P04", message), copy_line));
+            return Err(locate_line(
+                SqlError::new(sqlstate::BAD_COPY_FILE_FORMAT, message),
+                copy_line,
+            ));
         };
         match line.trim_end_matches(['\r', '\n']) {
             "\\." => break,
@@ -121,7 +124,12 @@ fn convert_row(row: &str) -> SqlResult<String> {
     for cell in cells {
         let text = cell.map(|range| std::str::from_utf8(&bytes[range])).transpose();
         let text = text.ok().filter(|it| it.is_none_or(|it| !it.contains('\0')));
-        let invalid = || SqlError::new("22021", "invalid byte sequence for encoding \"UTF8\"");
+        let invalid = || {
+            SqlError::new(
+                sqlstate::CHARACTER_NOT_IN_REPERTOIRE,
+                "invalid byte sequence for encoding \"UTF8\"",
+            )
+        };
         values.push(text.ok_or_else(invalid)?.map_or("null".to_owned(), quote_on_one_line));
     }
     Ok(format!("({})", values.join(",")))

@@ -1,6 +1,6 @@
 //! Replaces the statements of a file that the planner runs itself by their plain results.
 
-use aerodb_sql::{CodeFacts, SqlError, SqlResult};
+use aerodb_sql::{CodeFacts, SqlError, SqlResult, sqlstate};
 
 use super::{MigrationPlanner, PlacedStatement};
 use crate::commands::blocks::{calls_defining, is_defining};
@@ -79,7 +79,8 @@ impl MigrationPlanner<'_, '_> {
                     "the blocks of this file produce more than {EXPANDED_BYTES_MAX} bytes of \
                      statements; split the file"
                 );
-                return Err(statement.locate_error(SqlError::new("54000", message)));
+                return Err(statement
+                    .locate_error(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message)));
             }
             self.planned.has_expansions |= statement.command != "SELECT" || !effects.is_empty();
             expanded.extend(effects.into_iter().map(|text| (text, statement.position)));

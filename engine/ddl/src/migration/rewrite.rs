@@ -4,7 +4,7 @@
 
 use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlTableSchema};
 use aerodb_sql::names::{apply_edits, list_row_references};
-use aerodb_sql::{SourcePosition, SqlError, SqlResult, sqlstate};
+use aerodb_sql::{SourcePosition, SqlError, SqlResult, SqlState, sqlstate};
 
 use super::key_changes::KeyChange;
 use super::{
@@ -82,9 +82,9 @@ impl TableState {
         self.update(&format!("{name} = {name}"), "true".to_owned())
     }
 
-    fn verify(&self, filter: String, sqlstate: &str, message: String) -> StepAction {
+    fn verify(&self, filter: String, sqlstate: SqlState, message: String) -> StepAction {
         let message = format!("table \"{}\": {message}", self.key.1);
-        StepAction::Verify { rows: self.select(filter), sqlstate: sqlstate.to_owned(), message }
+        StepAction::Verify { rows: self.select(filter), sqlstate: sqlstate.to_string(), message }
     }
 
     /// Verifies the checks that are `NOT VALID`, which a row must satisfy to be stored again.
@@ -155,7 +155,7 @@ impl TableState {
                 if matches!(column.sql_type.as_str(), "json" | "jsonb") {
                     filter = format!("({filter} or {}::text = 'null')", quote_always(name));
                 }
-                actions.push(self.verify(filter, "23502", message));
+                actions.push(self.verify(filter, sqlstate::NOT_NULL_VIOLATION, message));
             }
         }
         for key in list_new_keys(known.map(|it| &it.record), &self.record) {
@@ -163,7 +163,7 @@ impl TableState {
             let Some(declared) = declared else { continue };
             let message = format!("foreign key \"{}\" is violated by some row", key.name);
             let filter = render_violation(key, &self.key.1, &declared.table);
-            actions.push(self.verify(filter, "23503", message));
+            actions.push(self.verify(filter, sqlstate::FOREIGN_KEY_VIOLATION, message));
         }
         let conflicts =
             list_conflicts(&self.key, &self.table, &self.composites, known.map(|it| &it.table));
@@ -192,7 +192,7 @@ pub(super) fn has_text_key(table: &SqlTableSchema) -> bool {
 }
 
 pub(super) fn refuse_rewrite(reason: String, position: SourcePosition) -> SqlError {
-    let mut error = SqlError::new("55000", reason);
+    let mut error = SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, reason);
     error.position = Some(position);
     error
 }
@@ -388,7 +388,11 @@ fn list_move_actions(
         // This is never true. It raises the error of a value that cannot be converted.
         let converts = format!("length(({converted})::text) < 0");
         let converting = TemporaryColumn { vacated: target.name.clone(), ..temporary.clone() };
-        actions.push(old.verify(converts, "22000", format!("column {name} cannot be converted")));
+        actions.push(old.verify(
+            converts,
+            sqlstate::DATA_EXCEPTION,
+            format!("column {name} cannot be converted"),
+        ));
         actions.extend(new.verify_conversion(target, &converted));
         actions.extend([
             define(None, Some(converting)),

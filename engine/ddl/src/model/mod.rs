@@ -28,7 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aerodb_proto::{
     SqlApiSettings, SqlEventTrigger, SqlFunctionSource, SqlSequenceBounds, SqlViewSource,
 };
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 pub use copy_on_write::CopyOnWrite;
 pub(crate) use identities::{
@@ -443,7 +443,9 @@ impl TableDeclaration {
 
     pub(crate) fn require_column(&mut self, name: &str) -> SqlResult<&mut ModelColumn> {
         let column = self.columns.iter_mut().find(|column| column.name == name);
-        column.ok_or_else(|| SqlError::new("42703", format!("column \"{name}\" does not exist")))
+        column.ok_or_else(|| {
+            SqlError::new(sqlstate::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
+        })
     }
 
     pub(crate) fn has_index(&self, name: &str) -> bool {
@@ -498,11 +500,17 @@ pub(crate) fn format_origin(origin: StatementOrigin) -> String {
 }
 
 pub(crate) fn report_missing_relation(key: &ObjectKey) -> SqlError {
-    SqlError::new("42P01", format!("relation \"{}\" does not exist", describe_key(key)))
+    SqlError::new(
+        sqlstate::UNDEFINED_TABLE,
+        format!("relation \"{}\" does not exist", describe_key(key)),
+    )
 }
 
 pub(crate) fn report_duplicate_relation(key: &ObjectKey) -> SqlError {
-    SqlError::new("42P07", format!("relation \"{}\" already exists", describe_key(key)))
+    SqlError::new(
+        sqlstate::DUPLICATE_TABLE,
+        format!("relation \"{}\" already exists", describe_key(key)),
+    )
 }
 
 /// The operator classes that mark a key in a stored source.

@@ -2,6 +2,7 @@
 //! `source` of records from below feature level 10.
 
 use aerodb_proto::SqlTableSchema;
+use aerodb_sql::sqlstate;
 
 use super::stored_state::CatalogDifference;
 use super::{DefinitionError, SqlFile, StoredCatalog, StoredCollection};
@@ -60,7 +61,12 @@ pub(crate) fn apply_files(
                 let can_wait = matches!(
                     &*statement.command,
                     "CREATE VIEW" | "CREATE FUNCTION" | "CREATE TYPE"
-                ) && matches!(&*error.code, "42P01" | "42704" | "42883");
+                ) && matches!(
+                    error.code,
+                    sqlstate::UNDEFINED_TABLE
+                        | sqlstate::UNDEFINED_OBJECT
+                        | sqlstate::UNDEFINED_FUNCTION
+                );
                 let failure = DefinitionError { error, statement: Some(index), file: None };
                 if !can_wait {
                     return Err(failure);

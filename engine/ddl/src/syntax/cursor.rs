@@ -1,7 +1,7 @@
 //! Reads a statement token by token. A token that no rule consumes is an error, so no option is
 //! ever ignored by accident.
 
-use aerodb_sql::{ErrorKind, SourcePosition, SqlError, SqlResult, SqlStatement};
+use aerodb_sql::{ErrorKind, SourcePosition, SqlError, SqlResult, SqlStatement, sqlstate};
 
 use super::names::{ObjectKey, truncate_name};
 use super::tokens::{SqlToken, TokenCursor, TokenKind};
@@ -14,13 +14,16 @@ pub(crate) fn advise(mut error: SqlError, hint: &str) -> SqlError {
 
 /// The refusal of valid PostgreSQL.
 pub(crate) fn refuse(what: &str, alternative: &str) -> SqlError {
-    let error = SqlError::new("0A000", format!("{what} is not supported"));
+    let error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("{what} is not supported"));
     advise(error, alternative).with_kind(ErrorKind::Unsupported)
 }
 
 /// The error for an exceeded limit.
 pub(crate) fn exceed(limit: &str, value: usize) -> SqlError {
-    let error = SqlError::new("54000", format!("the definitions exceed {limit} ({value})"));
+    let error = SqlError::new(
+        sqlstate::PROGRAM_LIMIT_EXCEEDED,
+        format!("the definitions exceed {limit} ({value})"),
+    );
     advise(error, "Simplify them, or split the script.").with_kind(ErrorKind::Limit)
 }
 
@@ -76,7 +79,10 @@ impl<'t> StatementCursor<'t> {
             Some(token) => format!("at or near \"{}\"", truncate_name(&token.text, 0)),
             None => "at end of input".to_owned(),
         };
-        self.locate(SqlError::new("42601", format!("syntax error {place}: expected {expected}")))
+        self.locate(SqlError::new(
+            sqlstate::SYNTAX_ERROR,
+            format!("syntax error {place}: expected {expected}"),
+        ))
     }
 
     /// Refuses the clause that comes next.

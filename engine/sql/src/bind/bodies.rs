@@ -65,7 +65,9 @@ impl SqlCatalog {
         }
         // A query that reads a value of an unknown type can still name a missing function.
         let missing = self.list_missing_calls(function).into_iter();
-        missing.map(|name| error!("42883", "{name} is not available")).collect()
+        missing
+            .map(|name| error!(sqlstate::UNDEFINED_FUNCTION, "{name} is not available"))
+            .collect()
     }
 
     /// Like [`Self::list_body_errors`], for a query or a `DO` block.

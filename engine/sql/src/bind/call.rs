@@ -16,7 +16,7 @@ use crate::plan::*;
 use crate::syntax::rewrite::VARIADIC_ARGUMENT;
 use crate::syntax::tree::{CallSyntax, QualifiedName};
 use crate::value::types::{CastContext, TypeCategory};
-use crate::{SqlFunction, SqlResult, SqlType, SqlValue};
+use crate::{SqlFunction, SqlResult, SqlType, SqlValue, sqlstate};
 
 enum CallTarget {
     BuiltIn(&'static BuiltInFunction),
@@ -247,8 +247,12 @@ fn choose_candidate(
     let what = if is_operator { "operator" } else { "function" };
     match (candidates.pop(), candidates.is_empty()) {
         (Some(candidate), true) => Ok(candidate),
-        (Some(_), false) => bail!("42725", "{what} {name}({described}) is not unique"),
-        (None, _) => bail!("42883", "{what} {name}({described}) does not exist"),
+        (Some(_), false) => {
+            bail!(sqlstate::AMBIGUOUS_FUNCTION, "{what} {name}({described}) is not unique")
+        }
+        (None, _) => {
+            bail!(sqlstate::UNDEFINED_FUNCTION, "{what} {name}({described}) does not exist")
+        }
     }
 }
 
@@ -315,7 +319,10 @@ impl CallCandidate {
         let mut positions: Vec<_> = self.parameters.iter().map(|parameter| parameter.0).collect();
         let (kind, returns_set) = match self.target {
             CallTarget::Defined(function) if function.syntax.options.is_trigger => {
-                bail!("0A000", "trigger functions can only be called as triggers")
+                bail!(
+                    sqlstate::FEATURE_NOT_SUPPORTED,
+                    "trigger functions can only be called as triggers"
+                )
             }
             CallTarget::Defined(function) => {
                 // Collect variadic arguments into an array. They are recognized by having the
@@ -570,14 +577,14 @@ impl QueryBinder<'_> {
             && names.is_empty()
             && matches!(&types[..], [SqlType::Row(row)] if row.find(name).is_some());
         let candidate = match chosen {
-            Err(error) if error.code == "42883" && names_field => {
+            Err(error) if error.code == sqlstate::UNDEFINED_FUNCTION && names_field => {
                 let field = read_field(arguments.remove(0), name)?;
                 self.note_field(&field, NameForm::Word, call.position);
                 return Ok((field, false));
             }
             // If no function matches, a call that names a type, such as `uuid(value)`, is a cast.
             Err(error)
-                if error.code == "42883"
+                if error.code == sqlstate::UNDEFINED_FUNCTION
                     && schema.is_none()
                     && names.is_empty()
                     && let [source] = &types[..]
@@ -591,8 +598,14 @@ impl QueryBinder<'_> {
             Err(_) if builtins::text_search::is_unsupported_function(name) => {
                 refuse!(format!("this call of {name}"), "Use to_tsvector, unnest and replace.")
             }
-            Err(error) if error.code == "42883" && builtins::is_timescale_function(&call.name) => {
-                bail!("0A000", "the function {name} of TimescaleDB is not supported")
+            Err(error)
+                if error.code == sqlstate::UNDEFINED_FUNCTION
+                    && builtins::is_timescale_function(&call.name) =>
+            {
+                bail!(
+                    sqlstate::FEATURE_NOT_SUPPORTED,
+                    "the function {name} of TimescaleDB is not supported"
+                )
             }
             Err(error) => match self.find_inlined_overload(call, &types) {
                 Some(candidate) => candidate,
@@ -732,9 +745,9 @@ impl QueryBinder<'_> {
             self.check_aggregate_inputs(call, &aggregate, windows_before, first_read)?;
             let slot = self.allocate_slots(1)?;
             let (calls, code) = if call.window.is_some() {
-                (&mut self.pending.windows, "42P20")
+                (&mut self.pending.windows, sqlstate::WINDOWING_ERROR)
             } else {
-                (&mut self.pending.aggregates, "42803")
+                (&mut self.pending.aggregates, sqlstate::GROUPING_ERROR)
             };
             let Some(calls) = calls else {
                 bail!(code, "{} is not allowed in this clause", call.name)
@@ -761,14 +774,21 @@ impl QueryBinder<'_> {
             || call.filter.is_some()
             || call.window.is_some()
         {
-            bail!("42809", "{} is not an aggregate or window function", call.name);
+            bail!(
+                sqlstate::WRONG_OBJECT_TYPE,
+                "{} is not an aggregate or window function",
+                call.name
+            );
         }
         if !returns_set {
             return Ok(bound);
         }
         let slot = self.allocate_slots(1)?;
         let Some(sets) = &mut self.pending.sets else {
-            bail!("0A000", "set-returning functions are not allowed in this clause")
+            bail!(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                "set-returning functions are not allowed in this clause"
+            )
         };
         // Equal calls share a slot, so that one can be both an output and a key.
         if !bound.is_volatile()
@@ -800,17 +820,24 @@ impl QueryBinder<'_> {
         };
         if reads_call(&self.pending.windows) || self.count_window_calls() > windows_before {
             bail!(
-                if call.window.is_some() { "42P20" } else { "42803" },
+                if call.window.is_some() {
+                    sqlstate::WINDOWING_ERROR
+                } else {
+                    sqlstate::GROUPING_ERROR
+                },
                 "a window function call cannot be nested here"
             );
         }
         if call.window.is_none() && reads_call(&self.pending.aggregates) {
-            bail!("42803", "aggregate function calls cannot be nested");
+            bail!(sqlstate::GROUPING_ERROR, "aggregate function calls cannot be nested");
         }
         if inputs().any(|it| {
             it.reads(|slot| self.pending.sets.iter().flatten().any(|set| set.slots.contains(&slot)))
         }) {
-            bail!("0A000", "aggregate function calls cannot contain set-returning function calls");
+            bail!(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                "aggregate function calls cannot contain set-returning function calls"
+            );
         }
         let reads = &self.read_slots[first_read..];
         if call.window.is_none()

@@ -20,11 +20,11 @@ pub(super) fn read_field(row: BoundExpr, name: &str) -> SqlResult<BoundExpr> {
         SqlType::Row(row_type) => row_type.clone(),
         SqlType::Dynamic => return Ok(read_member(row, name)),
         SqlType::Record => bail!(
-            "55000",
+            sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
             "the record has no field \"{name}\": it is not assigned yet, or its type is unknown"
         ),
         other => bail!(
-            "42809",
+            sqlstate::WRONG_OBJECT_TYPE,
             "column notation .{name} applied to type {other}, which is not a composite type"
         ),
     };
@@ -35,7 +35,7 @@ pub(super) fn read_field(row: BoundExpr, name: &str) -> SqlResult<BoundExpr> {
     match (row_type.find(name), row_type.find(UNDECLARED_FIELDS)) {
         (Some(at), _) => Ok(read(at)),
         (None, Some(rest)) => super::read_undeclared(read(rest), name),
-        (None, None) => bail!("42703", "the record has no field \"{name}\""),
+        (None, None) => bail!(sqlstate::UNDEFINED_COLUMN, "the record has no field \"{name}\""),
     }
 }
 
@@ -84,7 +84,7 @@ pub(super) fn convert(mut expr: BoundExpr, target: &SqlType) -> SqlResult<BoundE
 /// Applies an assignment cast to `target`. `place` names the clause or column in the error.
 pub(super) fn assign(expr: BoundExpr, target: &SqlType, place: &str) -> SqlResult<BoundExpr> {
     if !expr.result.casts_to(target, CastContext::Assignment) {
-        bail!("42804", "{place} must be of type {target}, not {}", expr.result);
+        bail!(sqlstate::DATATYPE_MISMATCH, "{place} must be of type {target}, not {}", expr.result);
     }
     convert(expr, target)
 }
@@ -107,7 +107,8 @@ pub(super) fn unify_types<'t>(
     {
         return Ok(SqlType::PADDED);
     }
-    SqlType::unify(types).ok_or_else(|| error!("42804", "{place} types cannot be matched"))
+    SqlType::unify(types)
+        .ok_or_else(|| error!(sqlstate::DATATYPE_MISMATCH, "{place} types cannot be matched"))
 }
 
 /// Casts `exprs` to their common type, and returns them with that type.
@@ -157,8 +158,9 @@ fn find_comparison_type(a: &SqlType, b: &SqlType) -> Option<SqlType> {
 }
 
 fn require_comparison_type(symbol: &str, a: &SqlType, b: &SqlType) -> SqlResult<SqlType> {
-    find_comparison_type(a, b)
-        .ok_or_else(|| error!("42883", "operator does not exist: {a} {symbol} {b}"))
+    find_comparison_type(a, b).ok_or_else(|| {
+        error!(sqlstate::UNDEFINED_FUNCTION, "operator does not exist: {a} {symbol} {b}")
+    })
 }
 
 /// The comparison for `symbol`. If `left` is a row constructor, nulls are handled field by field.
@@ -379,9 +381,11 @@ impl QueryBinder<'_> {
                     self.note_target(NameTarget::Variable(slot));
                     Ok(self.bind_parameter(slot))
                 }
-                _ => bail!("42P02", "there is no parameter ${number}"),
+                _ => bail!(sqlstate::UNDEFINED_PARAMETER, "there is no parameter ${number}"),
             },
-            SyntaxExpr::Default => bail!("42601", "DEFAULT is not allowed in this context"),
+            SyntaxExpr::Default => {
+                bail!(sqlstate::SYNTAX_ERROR, "DEFAULT is not allowed in this context")
+            }
             SyntaxExpr::Call(call) => self.bind_call(call).map_err(|error| error.at(call.position)),
             SyntaxExpr::Operator(symbol, operands, position) => {
                 let is_argv =
@@ -441,7 +445,7 @@ impl QueryBinder<'_> {
                 }
             },
             SyntaxExpr::Array(items) if items.is_empty() => {
-                bail!("42P18", "cannot determine type of empty array")
+                bail!(sqlstate::INDETERMINATE_DATATYPE, "cannot determine type of empty array")
             }
             SyntaxExpr::Array(items) => {
                 let items = self.bind_all(items)?;
@@ -513,7 +517,7 @@ impl QueryBinder<'_> {
         target: &SqlType,
     ) -> SqlResult<BoundExpr> {
         if !operand.result.casts_to(target, CastContext::Explicit) {
-            bail!("42846", "cannot cast type {} to {target}", operand.result);
+            bail!(sqlstate::CANNOT_COERCE, "cannot cast type {} to {target}", operand.result);
         }
         if operand.declared == crate::StringType::Char.into() && *target == SqlType::Int4 {
             return self.call_built_in("ascii", vec![operand]);
@@ -585,7 +589,7 @@ impl QueryBinder<'_> {
                 BoundExpr { result: row_type.fields[0].1.clone(), ..columns.remove(0) }
             }
             SubqueryKind::Row | SubqueryKind::Rows => build_row(columns)?,
-            _ => bail!("42601", "subquery must return only one column"),
+            _ => bail!(sqlstate::SYNTAX_ERROR, "subquery must return only one column"),
         };
         Ok(BoundSubquery {
             kind,
@@ -644,7 +648,10 @@ impl QueryBinder<'_> {
             let (test, [left_type, common]) = choose_test(
                 &array,
                 element.ok_or_else(|| {
-                    error!("42809", "ANY and ALL require an array on the right side")
+                    error!(
+                        sqlstate::WRONG_OBJECT_TYPE,
+                        "ANY and ALL require an array on the right side"
+                    )
                 })?,
             )?;
             let array = convert(array, &common.to_array())?;

@@ -33,7 +33,7 @@ pub(super) fn rename_fields(
     let Some(alias) = alias.filter(|alias| !alias.columns.is_empty()) else { return Ok(row_type) };
     if alias.columns.len() > row_type.fields.len() {
         bail!(
-            "42P10",
+            sqlstate::INVALID_COLUMN_REFERENCE,
             "\"{}\" has {} columns available but {} columns specified",
             alias.name,
             row_type.fields.len(),
@@ -44,7 +44,7 @@ pub(super) fn rename_fields(
     for (field, (name, declared)) in fields.iter_mut().zip(&alias.columns) {
         if declared.is_some() {
             bail!(
-                "42601",
+                sqlstate::SYNTAX_ERROR,
                 "a column definition list is only allowed for functions returning \"record\""
             );
         }
@@ -87,7 +87,11 @@ pub(super) fn join(
         .iter()
         .find(|new| !new.name.is_empty() && scope.relations.iter().any(|it| it.name == new.name))
     {
-        bail!("42712", "table name \"{}\" specified more than once", repeated.name);
+        bail!(
+            sqlstate::DUPLICATE_ALIAS,
+            "table name \"{}\" specified more than once",
+            repeated.name
+        );
     }
     let (mut sides, mut slots) = ([left, right], [scope.list_slots(), other.list_slots()]);
     // A RIGHT JOIN becomes a LEFT JOIN with its sides swapped. Columns keep their written order.
@@ -372,7 +376,7 @@ impl QueryBinder<'_> {
             // Choose the column name for a scalar result, as PostgreSQL does.
             let column = match &bound.kind {
                 ExprKind::BuiltIn(function) if function.combines_rows() => {
-                    bail!("42803", "aggregate functions are not allowed in FROM")
+                    bail!(sqlstate::GROUPING_ERROR, "aggregate functions are not allowed in FROM")
                 }
                 ExprKind::BuiltIn(_) if call.name.name.contains("_array_elements") => {
                     "value".to_owned()
@@ -412,7 +416,7 @@ impl QueryBinder<'_> {
                 let declared = declared.collect::<SqlResult<Vec<_>>>()?;
                 if declared.is_empty() {
                     bail!(
-                        "42601",
+                        sqlstate::SYNTAX_ERROR,
                         "a column definition list is required for functions returning \"record\""
                     );
                 }
@@ -479,7 +483,10 @@ impl QueryBinder<'_> {
         // The join is lateral if the right side read any slot of the left side.
         let is_lateral = left.1.list_slots().iter().any(|slot| outer.binary_search(slot).is_ok());
         if is_lateral && matches!(kind, JoinKind::Right | JoinKind::Full) {
-            bail!("42P10", "the combining JOIN type must be INNER or LEFT for a LATERAL reference");
+            bail!(
+                sqlstate::INVALID_COLUMN_REFERENCE,
+                "the combining JOIN type must be INNER or LEFT for a LATERAL reference"
+            );
         }
         let (mut conditions, mut merged) = (Vec::new(), Vec::new());
         let list_common_columns = || {
@@ -497,7 +504,10 @@ impl QueryBinder<'_> {
                 let column = find_column(&scope.columns, name)?.cloned();
                 scope.columns.retain(|(other, _)| other != name);
                 self.record_use(column.ok_or_else(|| {
-                    error!("42703", "column \"{name}\" specified in USING clause does not exist")
+                    error!(
+                        sqlstate::UNDEFINED_COLUMN,
+                        "column \"{name}\" specified in USING clause does not exist"
+                    )
                 })?)
             };
             let (mut pair, result) =

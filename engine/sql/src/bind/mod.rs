@@ -73,7 +73,9 @@ use crate::limits::{PLAN_NODES_MAX, too_complex};
 use crate::plan::*;
 use crate::syntax::program::{NameConflict, ProgramSyntax, QueryId};
 use crate::syntax::tree::{QualifiedName, QueryBody, QuerySyntax};
-use crate::{RowType, SqlCatalog, SqlResult, SqlTable, SqlType, SqlValue, UNDECLARED_FIELDS};
+use crate::{
+    RowType, SqlCatalog, SqlResult, SqlTable, SqlType, SqlValue, UNDECLARED_FIELDS, sqlstate,
+};
 
 /// An item of `FROM`.
 #[derive(Clone)]
@@ -246,7 +248,7 @@ fn read_member(object: BoundExpr, name: &str) -> BoundExpr {
 /// fields are rejected: rows lack them, so they would silently read as `NULL`.
 fn read_undeclared(rest: BoundExpr, name: &str) -> SqlResult<BoundExpr> {
     if name.starts_with('_') {
-        let mut error = error!("42703", "column \"{name}\" does not exist");
+        let mut error = error!(sqlstate::UNDEFINED_COLUMN, "column \"{name}\" does not exist");
         error.hint = Some("System fields are not columns. Store the value in a field.".to_owned());
         return Err(error);
     }
@@ -260,7 +262,9 @@ fn find_column<'c>(
 ) -> SqlResult<Option<&'c BoundExpr>> {
     let mut matching = columns.iter().filter(|(column, _)| column == name);
     match (matching.next(), matching.next()) {
-        (Some(_), Some(_)) => bail!("42702", "column reference \"{name}\" is ambiguous"),
+        (Some(_), Some(_)) => {
+            bail!(sqlstate::AMBIGUOUS_COLUMN, "column reference \"{name}\" is ambiguous")
+        }
         (first, _) => Ok(first.map(|(_, column)| column)),
     }
 }
@@ -498,7 +502,10 @@ impl<'a> QueryBinder<'a> {
                 fields.is_empty() || self.variable_types[variable_index].is_row()
             };
             if conflict == NameConflict::Error && variable.is_some_and(is_possible) {
-                bail!("42702", "column reference \"{name}\" is ambiguous: it is also a variable");
+                bail!(
+                    sqlstate::AMBIGUOUS_COLUMN,
+                    "column reference \"{name}\" is ambiguous: it is also a variable"
+                );
             }
             return self.record_use(column);
         }
@@ -514,9 +521,9 @@ impl<'a> QueryBinder<'a> {
             [.., table, _]
                 if !self.scopes.iter().flat_map(|it| &it.relations).any(|it| it.name == *table) =>
             {
-                bail!("42P01", "missing FROM-clause entry for table \"{table}\"")
+                bail!(sqlstate::UNDEFINED_TABLE, "missing FROM-clause entry for table \"{table}\"")
             }
-            _ => bail!("42703", "column {name} does not exist"),
+            _ => bail!(sqlstate::UNDEFINED_COLUMN, "column {name} does not exist"),
         }
     }
 
@@ -525,7 +532,7 @@ impl<'a> QueryBinder<'a> {
         for scope in self.scopes.iter().rev() {
             let ambiguous = |_| {
                 error!(
-                    "42702",
+                    sqlstate::AMBIGUOUS_COLUMN,
                     "field \"{name}\" could be in several schemaless collections; qualify it"
                 )
             };
@@ -536,7 +543,7 @@ impl<'a> QueryBinder<'a> {
         match self.program.find_variable(self.variable_scope, None, UNDECLARED_FIELDS) {
             Some(slot) => read_undeclared(self.bind_variable(slot), name),
             None if name == "current_schema" => self.call_built_in(name, Vec::new()),
-            None => bail!("42703", "column \"{name}\" does not exist"),
+            None => bail!(sqlstate::UNDEFINED_COLUMN, "column \"{name}\" does not exist"),
         }
     }
 }

@@ -12,7 +12,7 @@ use super::write_targets::BoundTarget;
 use super::{NameScope, QueryBinder, QueryOutput};
 use crate::plan::*;
 use crate::syntax::tree::*;
-use crate::{RowOperation, SqlResult, SqlTable, SqlType, TableField, sqlstate};
+use crate::{RowOperation, SqlResult, SqlState, SqlTable, SqlType, TableField, sqlstate};
 
 /// The values of `INSERT`, where `None` is `DEFAULT`.
 pub(super) type InsertedRows = Vec<Vec<Option<BoundExpr>>>;
@@ -47,7 +47,7 @@ pub(super) fn assign_rows(
     for row in rows {
         if row.len() != fields.len() {
             bail!(
-                "42601",
+                sqlstate::SYNTAX_ERROR,
                 "INSERT has {} expressions for {} target columns",
                 row.len(),
                 fields.len()
@@ -66,7 +66,7 @@ pub(super) fn assign_rows(
 pub(super) fn find_fields<'n>(
     table: &SqlTable,
     names: impl Iterator<Item = &'n String>,
-    repeated_code: &str,
+    repeated_code: SqlState,
 ) -> SqlResult<Vec<TableField>> {
     let mut seen = std::collections::BTreeSet::new();
     let find = |name: &'n String| {
@@ -275,13 +275,16 @@ impl QueryBinder<'_> {
         let table = &plan.table;
         if modify.returning.is_some() && self.catalog.has_rule(table, plan.operation) {
             bail!(
-                "0A000",
+                sqlstate::FEATURE_NOT_SUPPORTED,
                 "cannot use RETURNING on relation \"{}\", which has a DO INSTEAD NOTHING rule",
                 table.definition.name
             );
         }
         if plan.conflict.is_some() && self.catalog.has_rule(table, RowOperation::Update) {
-            bail!("0A000", "ON CONFLICT cannot be used with a table that has an UPDATE rule");
+            bail!(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                "ON CONFLICT cannot be used with a table that has an UPDATE rule"
+            );
         }
         Ok(())
     }
@@ -301,7 +304,11 @@ impl QueryBinder<'_> {
         table: &SqlTable,
         change: &ChangeSyntax,
     ) -> SqlResult<FieldAssignments> {
-        let fields = find_fields(table, change.assignments.iter().map(|(name, _)| name), "42601")?;
+        let fields = find_fields(
+            table,
+            change.assignments.iter().map(|(name, _)| name),
+            sqlstate::SYNTAX_ERROR,
+        )?;
         self.bind_assigned_values(table, &fields, change)
     }
 

@@ -31,17 +31,17 @@ pub(super) fn find_output(
             Ok(Some(*number as usize - 1))
         }
         SyntaxExpr::Constant(SqlValue::Int(number), _, _) => {
-            bail!("42P10", "position {number} is not in select list")
+            bail!(sqlstate::INVALID_COLUMN_REFERENCE, "position {number} is not in select list")
         }
         SyntaxExpr::Constant(SqlValue::Text(_) | SqlValue::Null, _, _) => {
-            bail!("42601", "non-integer constant in ORDER BY or GROUP BY")
+            bail!(sqlstate::SYNTAX_ERROR, "non-integer constant in ORDER BY or GROUP BY")
         }
         SyntaxExpr::Name(path, _) if let [name] = &path[..] => {
             let first = outputs.iter().position(|output| output.0 == *name);
             if first.is_some_and(|first| {
                 outputs.iter().any(|it| it.0 == *name && it.1 != outputs[first].1)
             }) {
-                bail!("42702", "\"{name}\" is ambiguous");
+                bail!(sqlstate::AMBIGUOUS_COLUMN, "\"{name}\" is ambiguous");
             }
             Ok(first)
         }
@@ -114,7 +114,10 @@ fn project_into(
     base: usize,
 ) -> SqlResult<PlanNode> {
     if output.columns.len() != columns.len() {
-        bail!("42601", "each query of a set operation must have the same number of columns");
+        bail!(
+            sqlstate::SYNTAX_ERROR,
+            "each query of a set operation must have the same number of columns"
+        );
     }
     let pairs = output.columns.into_iter().zip(columns);
     let exprs = pairs.map(|((_, column), (_, target))| {
@@ -147,7 +150,10 @@ impl QueryBinder<'_> {
                 self.bind_modify(modify).map_err(|error| error.at(modify.position))
             }
             QueryBody::Modify(_) => {
-                bail!("0A000", "a data-modifying statement must be at the top level")
+                bail!(
+                    sqlstate::FEATURE_NOT_SUPPORTED,
+                    "a data-modifying statement must be at the top level"
+                )
             }
             QueryBody::Values(rows) => self.bind_values(rows),
             QueryBody::Invalid(error) => Err(error.clone()),
@@ -276,7 +282,7 @@ impl QueryBinder<'_> {
             .any(|(a, b)| SqlType::unify([&a.1.result, &b.1.result]).as_ref() != Some(&b.1.result))
         {
             bail!(
-                "42804",
+                sqlstate::DATATYPE_MISMATCH,
                 "the recursive term of \"{}\" has other column types than the first term",
                 alias.name
             );
@@ -338,7 +344,7 @@ impl QueryBinder<'_> {
         let rows = rows.iter().map(|row| self.bind_all(row)).collect::<SqlResult<Vec<_>>>()?;
         let width = rows.first().map_or(0, Vec::len);
         if rows.iter().any(|row| row.len() != width) {
-            bail!("42601", "VALUES lists must all be the same length");
+            bail!(sqlstate::SYNTAX_ERROR, "VALUES lists must all be the same length");
         }
         let types = (0..width)
             .map(|at| unify_types(rows.iter().map(|row| &row[at].result), "VALUES"))

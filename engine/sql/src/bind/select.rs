@@ -313,7 +313,10 @@ impl QueryBinder<'_> {
         let is_covered = !on.is_empty()
             && distinct.iter().all(|at| sort_keys[..leading].iter().any(|key| key.0 == *at));
         if leading < sort_keys.len() && !is_covered {
-            bail!("42P10", "ORDER BY expressions must match those of SELECT DISTINCT");
+            bail!(
+                sqlstate::INVALID_COLUMN_REFERENCE,
+                "ORDER BY expressions must match those of SELECT DISTINCT"
+            );
         }
         Ok(Some(distinct))
     }
@@ -334,7 +337,10 @@ impl QueryBinder<'_> {
                 SelectItem::Star(None, _) => {
                     match self.scopes.last().filter(|scope| !scope.relations.is_empty()) {
                         Some(scope) => scope.columns.clone(),
-                        None => bail!("42601", "SELECT * with no tables specified is not valid"),
+                        None => bail!(
+                            sqlstate::SYNTAX_ERROR,
+                            "SELECT * with no tables specified is not valid"
+                        ),
                     }
                 }
                 SelectItem::Star(Some(row), _) => self.spread_row(row)?,
@@ -360,7 +366,7 @@ impl QueryBinder<'_> {
         }
         let row = self.bind_expr(row)?;
         let SqlType::Row(row_type) = &row.result else {
-            bail!("42809", "type {} is not composite", row.result)
+            bail!(sqlstate::WRONG_OBJECT_TYPE, "type {} is not composite", row.result)
         };
         let read = |(at, (name, result)): (usize, &(String, SqlType))| {
             Ok((

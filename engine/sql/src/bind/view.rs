@@ -10,7 +10,7 @@ use crate::plan::*;
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tree::AliasSyntax;
 use crate::view::find_program;
-use crate::{RowType, SqlCatalog, SqlResult, SqlType, SqlView, ViewDefinition};
+use crate::{RowType, SqlCatalog, SqlResult, SqlType, SqlView, ViewDefinition, sqlstate};
 
 /// The view whose query is being bound.
 #[derive(Clone, Copy, Default)]
@@ -37,7 +37,7 @@ pub(crate) fn describe_view(
     let row_type = name_columns(&output, definition)?;
     let mut seen = BTreeSet::new();
     if let Some((name, _)) = row_type.fields.iter().find(|field| !seen.insert(field.0.clone())) {
-        bail!("42701", "column \"{name}\" specified more than once");
+        bail!(sqlstate::DUPLICATE_COLUMN, "column \"{name}\" specified more than once");
     }
     let mut origins = BTreeMap::new();
     trace_origins(&output.plan, &mut origins);
@@ -49,7 +49,11 @@ fn name_columns(output: &QueryOutput, definition: &ViewDefinition) -> SqlResult<
     let selected = describe_columns(&output.columns)?;
     let mut fields = selected.fields.clone();
     if definition.columns.len() > fields.len() {
-        bail!("42601", "view \"{}\" has more column names than columns", definition.name);
+        bail!(
+            sqlstate::SYNTAX_ERROR,
+            "view \"{}\" has more column names than columns",
+            definition.name
+        );
     }
     for (field, name) in fields.iter_mut().zip(&definition.columns) {
         field.0.clone_from(name);

@@ -243,7 +243,8 @@ impl SlotUses {
             PlanNode::Sort(sort) => {
                 self.add_slots(sort.keys.iter().map(|(at, _)| sort.slots.start + at))
             }
-            // Another order can test a condition above the projection that the candidates push it into.
+            // Another order can test a condition above the projection that the candidates push it
+            // into.
             PlanNode::Choice(_, Some(group)) => exprs = group.list_exprs(),
             PlanNode::Distinct(_, slots) => self.add_slots(slots.iter().copied()),
             PlanNode::SetOperation { slots, .. } => self.add_slots(slots.clone()),

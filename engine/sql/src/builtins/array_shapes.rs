@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use super::{AggregateKind, CallContext, FunctionBody, FunctionRegistry, ScalarBody};
 use crate::SqlValue::{self, Int, Null};
 use crate::value::dimensions::{check_dimension_count, count_elements};
-use crate::{SortDirection, SqlResult, SqlType, sqlstate};
+use crate::{SortDirection, SqlResult, SqlState, SqlType, sqlstate};
 
 /// The subscripts of dimension `a[1]` of the array `a[0]`, if it has that dimension.
 fn find_bounds(a: &[SqlValue]) -> Option<RangeInclusive<i64>> {
@@ -114,7 +114,7 @@ fn draw_items(
 }
 
 /// Checks that `a[1]` counts items of the array `a[0]`, and fails with `code` otherwise.
-fn read_item_count(a: &[SqlValue], code: &str) -> SqlResult<usize> {
+fn read_item_count(a: &[SqlValue], code: SqlState) -> SqlResult<usize> {
     let length = a[0].items().len();
     let count = usize::try_from(a[1].int()).ok().filter(|count| *count <= length);
     count.ok_or_else(|| error!(code, "the number of elements must be between 0 and {length}"))

@@ -8,7 +8,7 @@ use super::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
 use crate::SqlValue::{self, *};
 use crate::run::materialized::RefreshOptions;
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
-use crate::{HttpRequest, SqlResult, SqlType};
+use crate::{HttpRequest, SqlResult, SqlType, sqlstate};
 
 /// The maximum length for `gen_random_bytes`, as in pgcrypto.
 const RANDOM_BYTES_MAX: i64 = 1_024;
@@ -36,7 +36,7 @@ fn enqueue(
     rest: &[SqlValue],
 ) -> SqlResult<SqlValue> {
     let (Text(url), Int(timeout_ms)) = (url, &rest[2]) else {
-        bail!("22004", "the URL and the timeout must not be null")
+        bail!(sqlstate::NULL_VALUE_NOT_ALLOWED, "the URL and the timeout must not be null")
     };
     let (body, parameters, headers) = (body.to_json()?, rest[0].to_json()?, rest[1].to_json()?);
     context.meter().count_request(url.len() + body.measure().0 + SqlValue::count_bytes(rest))?;
@@ -118,11 +118,14 @@ pub(super) fn register(r: &mut FunctionRegistry) {
 
     // Stands in for an unsupported expression in a stored definition, and fails when evaluated.
     r.add_volatile("aerodb_guards.refuse", "text -> bool", |_, a| {
-        Err(error!("0A000", "{} is not supported", a[0].str()))
+        Err(error!(sqlstate::FEATURE_NOT_SUPPORTED, "{} is not supported", a[0].str()))
     });
     r.add_volatile("gen_random_bytes", "int4 -> bytea", |c, a| {
         if !(1..=RANDOM_BYTES_MAX).contains(&a[0].int()) {
-            bail!("39000", "the length must be between 1 and {RANDOM_BYTES_MAX}");
+            bail!(
+                sqlstate::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION,
+                "the length must be between 1 and {RANDOM_BYTES_MAX}"
+            );
         }
         let mut bytes = vec![0; a[0].int() as usize];
         c.session.host.fill_random(&mut bytes);

@@ -2,7 +2,7 @@
 
 use super::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
 use crate::SqlValue::{self, *};
-use crate::{CronChange, CronJobKey, SqlResult};
+use crate::{CronChange, CronJobKey, SqlResult, sqlstate};
 
 /// The only database and role that jobs run in.
 const OWNER: &str = "postgres";
@@ -11,7 +11,7 @@ fn change_job(context: &mut CallContext<'_, '_>, change: &CronChange<'_>) -> Sql
     let session = &mut *context.session;
     // Require the owner's rights, because the job will run with them.
     if !session.has_owner_rights() {
-        bail!("42501", "permission denied for schema cron");
+        bail!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for schema cron");
     }
     session.meter.count_write(0)?;
     session.host.change_cron_job(change, &mut session.meter)
@@ -25,7 +25,10 @@ fn schedule_job(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<
     let (name, schedule, command) = match a {
         [Text(schedule), Text(command)] => (None, schedule, command),
         [Text(name), Text(schedule), Text(command)] => (Some(&**name), schedule, command),
-        _ => bail!("22004", "the name, schedule and command of a job must not be null"),
+        _ => bail!(
+            sqlstate::NULL_VALUE_NOT_ALLOWED,
+            "the name, schedule and command of a job must not be null"
+        ),
     };
     change_job(context, &CronChange::Schedule { name, schedule, command }).map(Int)
 }
@@ -33,7 +36,7 @@ fn schedule_job(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<
 /// `cron.alter_job(job_id, schedule, command, database, username, active)`. A null argument leaves
 /// that property unchanged.
 fn alter_job(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
-    let Int(id) = a[0] else { bail!("22004", "job_id must not be null") };
+    let Int(id) = a[0] else { bail!(sqlstate::NULL_VALUE_NOT_ALLOWED, "job_id must not be null") };
     let argument = |at: usize| a.get(at).unwrap_or(&Null);
     if [3, 4].into_iter().any(|at| read_optional(argument(at)).is_some_and(|it| it != OWNER)) {
         refuse!("another database or user for a job", "Omit database and username.");

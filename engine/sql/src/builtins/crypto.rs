@@ -6,9 +6,9 @@ use base64::engine::general_purpose::{GeneralPurpose, NO_PAD, URL_SAFE_NO_PAD};
 use uuid::Builder;
 
 use super::{CallContext, FunctionBody, FunctionRegistry};
-use crate::SqlResult;
 use crate::SqlValue::{self, *};
 use crate::value::text::encode_hex;
+use crate::{SqlResult, sqlstate};
 
 /// What SQL reads in place of a user's password hash.
 pub const HIDDEN_PASSWORD_HASH: &str = "[hidden]";
@@ -56,7 +56,7 @@ fn generate_salt(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult
         refuse!(format!("the salt type \"{}\"", a[0]), "Use gen_salt('bf').");
     }
     if !(4..=31).contains(&a[1].int()) {
-        bail!("22023", "gen_salt: Incorrect number of rounds");
+        bail!(sqlstate::INVALID_PARAMETER_VALUE, "gen_salt: Incorrect number of rounds");
     }
     let mut salt = [0; 16];
     context.session.host.fill_random(&mut salt);
@@ -80,13 +80,19 @@ fn hash_password(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult
         refuse!("a salt or hash that is not bcrypt", "Use gen_salt('bf').")
     };
     if i64::from(cost) > BCRYPT_COST_MAX {
-        return Err(crate::SqlError::limit("54000", "bcrypt_cost_max", BCRYPT_COST_MAX));
+        return Err(crate::SqlError::limit(
+            sqlstate::PROGRAM_LIMIT_EXCEEDED,
+            "bcrypt_cost_max",
+            BCRYPT_COST_MAX,
+        ));
     }
     let session = &mut *context.session;
     session.host.check_interrupt()?;
     session.meter.spend(BCRYPT_ROUND_STEPS << cost)?;
     let hash = bcrypt::hash_with_salt(a[0].bytes(), cost, salt)
-        .map_err(|error| error!("39000", "crypt failed: {error}"))?
+        .map_err(|error| {
+            error!(sqlstate::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION, "crypt failed: {error}")
+        })?
         .format_for_version(bcrypt::Version::TwoA);
     // Keep the caller's version prefix, such as `$2b$`, so that the result equals a stored hash.
     Ok(SqlValue::text([&setting[..4], &hash[4..]].concat()))
@@ -120,7 +126,7 @@ fn generate_timed_uuid(context: &mut CallContext<'_, '_>, _: &[SqlValue]) -> Sql
 /// `sign` of the extension `pgjwt`.
 fn sign_token(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     let algorithm @ ("HS256" | "HS384" | "HS512") = a[2].str() else {
-        bail!("22023", "the algorithm must be HS256, HS384 or HS512")
+        bail!(sqlstate::INVALID_PARAMETER_VALUE, "the algorithm must be HS256, HS384 or HS512")
     };
     let payload =
         a[0].clone().cast(&crate::SqlType::Json, &crate::SqlType::Text, context.meter())?;

@@ -7,7 +7,7 @@ use unicode_normalization::char::{decompose_canonical, decompose_compatible, is_
 use super::strings::change_case;
 use super::{CallContext, FunctionRegistry};
 use crate::SqlValue::{self, *};
-use crate::{SqlResult, SqlType};
+use crate::{SqlResult, SqlType, sqlstate};
 
 /// The maximum length of each argument of `levenshtein`, as in PostgreSQL.
 const LEVENSHTEIN_CHARS_MAX: usize = 255;
@@ -182,7 +182,10 @@ fn count_edits(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<S
     let [from, to] =
         [&a[0], &a[1]].map(|it| it.str().chars().take(LEVENSHTEIN_CHARS_MAX + 1).count());
     if from.max(to) > LEVENSHTEIN_CHARS_MAX {
-        bail!("22023", "levenshtein argument exceeds {LEVENSHTEIN_CHARS_MAX} characters");
+        bail!(
+            sqlstate::INVALID_PARAMETER_VALUE,
+            "levenshtein argument exceeds {LEVENSHTEIN_CHARS_MAX} characters"
+        );
     }
     context.meter().spend(from * to / 8)?;
     Ok(Int(strsim::levenshtein(a[0].str(), a[1].str()) as i64))
@@ -195,7 +198,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     const WORD_THRESHOLD: (&str, &str) = ("pg_trgm.word_similarity_threshold", "0.6");
     r.add_extension("unaccent", "text -> text; text, text -> text", |c, a| {
         if a.len() == 2 && a[0].str().replace('"', "").rsplit('.').next() != Some("unaccent") {
-            bail!("42704", "text search dictionary \"{}\" does not exist", a[0]);
+            bail!(sqlstate::UNDEFINED_OBJECT, "text search dictionary \"{}\" does not exist", a[0]);
         }
         let text = a[a.len() - 1].str();
         c.meter().spend(text.len() / 2).map(|()| SqlValue::text(remove_accents(text)))

@@ -5,7 +5,7 @@
 use std::sync::LazyLock;
 
 use crate::syntax::tree::QualifiedName;
-use crate::{RowType, SqlError, SqlType};
+use crate::{RowType, SqlError, SqlType, sqlstate};
 
 const FUNCTIONS: &str = "http http_delete http_get http_head http_header http_headers http_patch \
                          http_post http_put http_reset_curlopt http_set_curlopt";
@@ -55,7 +55,7 @@ pub(crate) fn is_function(name: &QualifiedName) -> bool {
 /// Builds the error for a call. Unlike other unsupported-feature errors, it can be caught by an
 /// exception block, as a network error would be.
 pub(crate) fn report_call(name: &QualifiedName) -> SqlError {
-    let mut error = error!("0A000", "the function {name} is not supported");
+    let mut error = error!(sqlstate::FEATURE_NOT_SUPPORTED, "the function {name} is not supported");
     error.hint = Some("Use net.http_post, which does not wait for the response.".to_owned());
     error
 }

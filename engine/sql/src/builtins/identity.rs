@@ -167,7 +167,10 @@ impl SqlSession<'_> {
     /// Reverts the role and the claims to their session-level values.
     fn end_local_identity(&mut self) -> SqlResult<()> {
         if self.is_in_definer() || self.trigger_depth > 0 {
-            bail!("42501", "cannot reset the role within a trigger or security-definer function");
+            bail!(
+                sqlstate::INSUFFICIENT_PRIVILEGE,
+                "cannot reset the role within a trigger or security-definer function"
+            );
         }
         self.meter.spend(self.settings.len())?;
         let mut settings = (*self.settings).clone();

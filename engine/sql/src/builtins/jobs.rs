@@ -3,7 +3,7 @@
 use super::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
 use crate::SqlValue::{self, *};
 use crate::value::time::add_interval;
-use crate::{NewJob, SqlResult, TimeInterval};
+use crate::{NewJob, SqlResult, TimeInterval, sqlstate};
 
 /// Allows only the database owner and `SECURITY DEFINER` functions. A job invokes its target
 /// regardless of the target's `access` setting, and all users share the same job keys, so the
@@ -12,7 +12,7 @@ fn authorize(context: &CallContext<'_, '_>) -> SqlResult<()> {
     if context.session.has_owner_rights() {
         return Ok(());
     }
-    let mut error = error!("42501", "permission denied for schema jobs");
+    let mut error = error!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for schema jobs");
     error.hint = Some("Call it from a security definer function.".to_owned());
     Err(error)
 }
@@ -22,7 +22,10 @@ fn schedule_job(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<
     authorize(context)?;
     // Reject a null time. It often comes from an empty column, and must not run the job at once.
     let (Text(target), TimestampTz(run_at), Interval(delay)) = (&a[0], &a[2], &a[3]) else {
-        bail!("22004", "the target, run_at and delay of a job must not be null")
+        bail!(
+            sqlstate::NULL_VALUE_NOT_ALLOWED,
+            "the target, run_at and delay of a job must not be null"
+        )
     };
     if a.iter().any(SqlValue::is_infinite) {
         refuse!("a job with an infinite run_at or delay", "Use a finite time.");
@@ -37,7 +40,7 @@ fn schedule_job(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<
         TimestampTz(due).check_storable()?;
         due
     } else {
-        bail!("22023", "a job can have run_at or delay, but not both")
+        bail!(sqlstate::INVALID_PARAMETER_VALUE, "a job can have run_at or delay, but not both")
     };
     session.meter.count_request(SqlValue::count_bytes(a))?;
     let key = if a[4].is_null() {

@@ -6,7 +6,7 @@ use super::{AggregateKind, FunctionBody, FunctionRegistry, WindowKind};
 use crate::SqlValue::{self, *};
 use crate::value::cast::{check_integer, narrow_float};
 use crate::value::decimal::{RoundingMode, division_by_zero};
-use crate::{ExactDecimal, SqlResult, SqlType};
+use crate::{ExactDecimal, SqlResult, SqlType, sqlstate};
 
 const BINARY_INTEGER: &str = "int2, int2 -> int2; int4, int4 -> int4; int8, int8 -> int8";
 const BINARY_NUMERIC: &str = "int2, int2 -> int2; int4, int4 -> int4; int8, int8 -> int8; \
@@ -26,7 +26,7 @@ fn check_bigint(number: Option<i64>) -> SqlResult<SqlValue> {
 fn check_float(result: f64, inputs: &[&SqlValue], can_be_zero: bool) -> SqlResult<SqlValue> {
     let is_finite = inputs.iter().all(|input| input.float().is_finite());
     if is_finite && (result.is_infinite() || result == 0.0 && !can_be_zero) {
-        bail!("22003", "value out of range: overflow or underflow");
+        bail!(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: overflow or underflow");
     }
     if inputs.iter().all(|input| matches!(input, Real(_))) {
         narrow_float(result)
@@ -83,7 +83,7 @@ fn read_scale(number: &ExactDecimal) -> SqlValue {
 fn sum_terms(a: &SqlValue, b: &SqlValue, term: fn(f32, f32) -> f32) -> SqlResult<f64> {
     let (a, b) = (a.vector(), b.vector());
     if a.len() != b.len() {
-        bail!("22000", "different vector dimensions {} and {}", a.len(), b.len());
+        bail!(sqlstate::DATA_EXCEPTION, "different vector dimensions {} and {}", a.len(), b.len());
     }
     Ok(a.iter().zip(b).map(|(a, b)| term(*a, *b)).sum::<f32>().into())
 }

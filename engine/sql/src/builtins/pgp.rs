@@ -14,7 +14,7 @@ use sha1::{Digest, Sha1};
 
 use super::{CallContext, FunctionBody, FunctionRegistry};
 use crate::limits::BYTES_PER_STEP;
-use crate::{SqlError, SqlMeter, SqlResult, SqlValue};
+use crate::{SqlError, SqlMeter, SqlResult, SqlValue, sqlstate};
 
 const KEY_TAG: u8 = 3;
 const COMPRESSED_TAG: u8 = 8;
@@ -41,11 +41,11 @@ const CODEC_STEPS: usize = 2_000;
 const CHUNK_BYTES: usize = 4_096;
 
 fn report_corruption() -> SqlError {
-    error!("39000", "Wrong key or corrupt data")
+    error!(sqlstate::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION, "Wrong key or corrupt data")
 }
 
 fn report_illegal_argument() -> SqlError {
-    error!("39000", "Illegal argument to function")
+    error!(sqlstate::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION, "Illegal argument to function")
 }
 
 struct PgpOptions {
@@ -357,7 +357,12 @@ fn decrypt_message(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResu
         let expanded = match body.as_slice() {
             [ZIP_ID, rest @ ..] => drain_codec(DeflateDecoder::new(rest), meter)?,
             [ZLIB_ID, rest @ ..] => drain_codec(ZlibDecoder::new(rest), meter)?,
-            _ => return Err(error!("39000", "Unsupported compression algorithm")),
+            _ => {
+                return Err(error!(
+                    sqlstate::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION,
+                    "Unsupported compression algorithm"
+                ));
+            }
         };
         (tag, body) = take_packet(&mut expanded.as_slice())?;
     }
@@ -374,11 +379,12 @@ fn decrypt_message(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResu
 fn decrypt_text(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     let (format, bytes) = decrypt_message(context, a)?;
     if !matches!(format, b't' | b'u') {
-        bail!("39000", "Not text data");
+        bail!(sqlstate::EXTERNAL_ROUTINE_INVOCATION_EXCEPTION, "Not text data");
     }
     let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-    text.map(SqlValue::text)
-        .ok_or_else(|| error!("22021", "invalid byte sequence for encoding \"UTF8\""))
+    text.map(SqlValue::text).ok_or_else(|| {
+        error!(sqlstate::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for encoding \"UTF8\"")
+    })
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {

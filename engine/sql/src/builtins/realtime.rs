@@ -3,7 +3,7 @@
 
 use super::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
 use crate::SqlValue::{self, *};
-use crate::{ChannelMessage, JsonValue, SqlResult};
+use crate::{ChannelMessage, JsonValue, SqlResult, sqlstate};
 
 /// The limits of the realtime service.
 const TOPIC_BYTES_MAX: usize = 240;
@@ -38,7 +38,10 @@ fn send_change(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<S
     let (topic, event, operation, level) = (&a[0], &a[1], &a[2], &a[7]);
     let is_write = ["INSERT", "UPDATE", "DELETE"].map(SqlValue::text).contains(operation);
     if !is_write || *level == SqlValue::text("STATEMENT") {
-        bail!("P0001", "realtime.broadcast_changes needs an INSERT, UPDATE or DELETE of a row");
+        bail!(
+            sqlstate::RAISE_EXCEPTION,
+            "realtime.broadcast_changes needs an INSERT, UPDATE or DELETE of a row"
+        );
     }
     let names = ["operation", "table", "schema", "record", "old_record"];
     let members = names

@@ -7,6 +7,7 @@ use super::{CallContext, FunctionBody, FunctionRegistry};
 use crate::SqlValue::{self, *};
 use crate::{
     ConnectionSettings, JsonValue, SessionZone, SettingLifetime, SqlResult, is_tuning_setting,
+    sqlstate,
 };
 
 /// The maximum number of parameters that one session can set.
@@ -87,7 +88,7 @@ fn read_setting(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
     };
     match value {
         None if !arguments[1].is_true() => {
-            bail!("42704", "unrecognized configuration parameter \"{name}\"")
+            bail!(sqlstate::UNDEFINED_OBJECT, "unrecognized configuration parameter \"{name}\"")
         }
         value => Ok(value.map_or(Null, SqlValue::text)),
     }
@@ -95,7 +96,9 @@ fn read_setting(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
 
 /// `set_config(name, value, is_local)`.
 fn change_setting(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
-    let Text(name) = &a[0] else { bail!("22004", "SET requires parameter name") };
+    let Text(name) = &a[0] else {
+        bail!(sqlstate::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name")
+    };
     let name = name.to_ascii_lowercase();
     let value: Arc<str> = if let Text(value) = &a[1] { value.clone() } else { "".into() };
     if context.session.connection.is_some() {
@@ -130,7 +133,11 @@ fn change_setting(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResul
         session.host.authorize_setting(&name)?;
     }
     if session.settings.len() >= SETTINGS_MAX && !session.settings.contains_key(&*name) {
-        return Err(crate::SqlError::limit("54000", "settings_max", SETTINGS_MAX));
+        return Err(crate::SqlError::limit(
+            sqlstate::PROGRAM_LIMIT_EXCEEDED,
+            "settings_max",
+            SETTINGS_MAX,
+        ));
     }
     session.meter.spend(session.settings.len())?;
     session.meter.hold_for_session(name.len() + value.len())?;

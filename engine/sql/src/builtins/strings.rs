@@ -11,7 +11,7 @@ use crate::SqlValue::{self, *};
 use crate::sqlstate::{INVALID_PARAMETER_VALUE, NULL_VALUE_NOT_ALLOWED};
 use crate::value::bytes::decode_escapes;
 use crate::value::text::{decode_hex, encode_hex};
-use crate::{SqlResult, SqlType};
+use crate::{SqlResult, SqlType, sqlstate};
 
 /// PostgreSQL breaks base64 into lines of this length.
 const BASE64_LINE_CHARS: usize = 76;
@@ -46,7 +46,7 @@ fn slice(value: &SqlValue, start: i64, end: i64) -> String {
 
 fn substring(value: &SqlValue, from: i64, count: Option<i64>) -> SqlResult<String> {
     if count.is_some_and(i64::is_negative) {
-        bail!("22011", "negative substring length not allowed");
+        bail!(sqlstate::SUBSTRING_ERROR, "negative substring length not allowed");
     }
     Ok(slice(value, from - 1, count.map_or(i64::MAX, |count| from - 1 + count)))
 }
@@ -299,7 +299,13 @@ fn split_text(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<Sq
 fn locate_byte(arguments: &[SqlValue]) -> SqlResult<usize> {
     let (length, at) = (arguments[0].bytes().len(), arguments[1].int());
     let valid = usize::try_from(at).ok().filter(|at| *at < length);
-    valid.ok_or_else(|| error!("2202E", "index {at} out of valid range, 0..{}", length as i64 - 1))
+    valid.ok_or_else(|| {
+        error!(
+            sqlstate::ARRAY_SUBSCRIPT_ERROR,
+            "index {at} out of valid range, 0..{}",
+            length as i64 - 1
+        )
+    })
 }
 
 fn escape_byte(byte: u8) -> String {
@@ -442,7 +448,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("split_part", "text, text, int4 -> text", |_, a| {
         let parts = || split(a[0].str(), a[1].str());
         let at = match a[2].int() {
-            0 => bail!("22023", "field position must not be zero"),
+            0 => bail!(sqlstate::INVALID_PARAMETER_VALUE, "field position must not be zero"),
             position @ 1.. => position - 1,
             position => parts().count() as i64 + position,
         };
@@ -477,7 +483,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("substr substring", "bytea, int4 -> bytea; bytea, int4, int4 -> bytea", |_, a| {
         let (bytes, start, count) = (a[0].bytes(), a[1].int() - 1, a.get(2).map(SqlValue::int));
         if count.is_some_and(i64::is_negative) {
-            bail!("22011", "negative substring length not allowed");
+            bail!(sqlstate::SUBSTRING_ERROR, "negative substring length not allowed");
         }
         let clamp = |at: i64| at.clamp(0, bytes.len() as i64) as usize;
         Ok(Bytes(bytes[clamp(start)..clamp(count.map_or(i64::MAX, |it| start + it))].into()))
@@ -497,8 +503,10 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     });
     r.add("chr", "int4 -> text", |_, a| match u32::try_from(a[0].int()).map(char::from_u32) {
         Ok(Some(character @ '\u{1}'..)) => text(character.to_string()),
-        Ok(_) => bail!("54000", "requested character is not valid: {}", a[0]),
-        Err(_) => bail!("22023", "character number must be positive"),
+        Ok(_) => {
+            bail!(sqlstate::PROGRAM_LIMIT_EXCEEDED, "requested character is not valid: {}", a[0])
+        }
+        Err(_) => bail!(sqlstate::INVALID_PARAMETER_VALUE, "character number must be positive"),
     });
     r.add("parse_ident", "str: text, strict: bool = true -> text[]", split_identifier);
     r.add("to_bin", "int4 -> text", |_, a| text(format!("{:b}", a[0].int() as i32)));
@@ -549,19 +557,16 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         };
         bytes
             .map(|bytes| Bytes(bytes.into()))
-            .ok_or_else(|| error!("22023", "invalid {} data", a[1]))
+            .ok_or_else(|| error!(sqlstate::INVALID_PARAMETER_VALUE, "invalid {} data", a[1]))
     });
     r.add("convert_to", "text, text -> bytea", |_, a| {
         require_utf8(&a[1]).map(|()| Bytes(a[0].bytes().into()))
     });
     r.add("convert_from", "bytea, text -> text", |_, a| {
         require_utf8(&a[1])?;
-        text(
-            str::from_utf8(a[0].bytes())
-                .ok()
-                .filter(|it| !it.contains('\0'))
-                .ok_or_else(|| error!("22021", "invalid byte sequence for UTF8"))?,
-        )
+        text(str::from_utf8(a[0].bytes()).ok().filter(|it| !it.contains('\0')).ok_or_else(
+            || error!(sqlstate::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for UTF8"),
+        )?)
     });
 
     r.add("storage.foldername", "text -> text[]", |c, a| {

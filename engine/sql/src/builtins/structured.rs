@@ -4,7 +4,7 @@ use super::{AggregateKind, CallContext, FunctionRegistry};
 use crate::SqlValue::{self, *};
 use crate::value::range::{RangeBound, ValueRange};
 use crate::value::structured::build_point;
-use crate::{SqlResult, SqlType};
+use crate::{SqlResult, SqlType, sqlstate};
 
 /// One signature for each range type, in which `R` is the range and `E` its element.
 macro_rules! for_each_range {
@@ -25,13 +25,15 @@ macro_rules! for_each_range {
 
 fn return_range(context: &mut CallContext<'_, '_>, range: ValueRange) -> SqlResult<SqlValue> {
     context.meter().spend(32)?;
-    let SqlType::Structured(kind) = context.result else { bail!("XX000", "expected a range type") };
+    let SqlType::Structured(kind) = context.result else {
+        bail!(sqlstate::INTERNAL_ERROR, "expected a range type")
+    };
     range.into_value(*kind)
 }
 
 fn construct_range(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     let Text(brackets) = &a[2] else {
-        bail!("22000", "range constructor flags argument must not be null")
+        bail!(sqlstate::DATA_EXCEPTION, "range constructor flags argument must not be null")
     };
     return_range(context, ValueRange::new(a[0].clone(), a[1].clone(), brackets)?)
 }

@@ -1,7 +1,7 @@
 //! The functions of Supabase Vault. The host encrypts and stores the secrets.
 
 use super::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
-use crate::{SecretChange, SqlResult, SqlValue};
+use crate::{SecretChange, SqlResult, SqlValue, sqlstate};
 
 /// `parts` are the value, the name and the description. Vault itself ignores the key ID after them.
 fn store_secret(
@@ -11,7 +11,7 @@ fn store_secret(
 ) -> SqlResult<SqlValue> {
     let session = &mut *context.session;
     if !session.has_owner_rights() {
-        bail!("42501", "permission denied for schema vault");
+        bail!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for schema vault");
     }
     session.meter.count_write(SqlValue::count_bytes(parts))?;
     let [value, name, description] =

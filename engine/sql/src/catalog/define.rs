@@ -7,7 +7,7 @@ use super::{DEFAULT_GRANTEES, SqlCatalog, SqlFunction, SqlTrigger, TriggerAction
 use crate::builtins;
 use crate::syntax::definitions::{FunctionSelector, FunctionSyntax, TopLevelSyntax, TriggerSyntax};
 use crate::syntax::tree::TypeSyntax;
-use crate::{RowType, SqlResult, SqlStatement, SqlType};
+use crate::{RowType, SqlResult, SqlStatement, SqlType, sqlstate};
 
 impl SqlCatalog {
     /// Applies `CREATE` or `DROP` of a function or trigger, `GRANT` or `REVOKE`. The names inside
@@ -16,7 +16,7 @@ impl SqlCatalog {
         self.clear_plans();
         match &statement.0 {
             TopLevelSyntax::Query(_) | TopLevelSyntax::Do(_) => {
-                bail!("42601", "the statement is not a definition")
+                bail!(sqlstate::SYNTAX_ERROR, "the statement is not a definition")
             }
             TopLevelSyntax::CreateFunction { function, replaces } => {
                 self.create_function(function, *replaces)
@@ -34,7 +34,10 @@ impl SqlCatalog {
                 let dropped =
                     triggers.and_then(|all| all.extract_if(.., |it| it.name() == name).next());
                 if dropped.is_none() && !is_optional {
-                    bail!("42704", "trigger \"{name}\" for table \"{table}\" does not exist");
+                    bail!(
+                        sqlstate::UNDEFINED_OBJECT,
+                        "trigger \"{name}\" for table \"{table}\" does not exist"
+                    );
                 }
                 Ok(())
             }
@@ -93,8 +96,8 @@ impl SqlCatalog {
         }
         match overloads[..] {
             [function] => Ok(function.clone()),
-            [] => bail!("42883", "function {name} does not exist"),
-            _ => bail!("42725", "function name \"{name}\" is not unique"),
+            [] => bail!(sqlstate::UNDEFINED_FUNCTION, "function {name} does not exist"),
+            _ => bail!(sqlstate::AMBIGUOUS_FUNCTION, "function name \"{name}\" is not unique"),
         }
     }
 
@@ -110,7 +113,10 @@ impl SqlCatalog {
         functions
             .iter()
             .map(|selector| self.select_function(selector))
-            .filter(|it| !(*is_optional && it.as_ref().is_err_and(|error| error.code != "42725")))
+            .filter(|it| {
+                !(*is_optional
+                    && it.as_ref().is_err_and(|error| error.code != sqlstate::AMBIGUOUS_FUNCTION))
+            })
             .collect()
     }
 
@@ -123,7 +129,7 @@ impl SqlCatalog {
             self.triggers.values().flatten().find(|it| !cascades && is_dependent(it))
         {
             bail!(
-                "2BP01",
+                sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
                 "cannot drop the function because trigger {} depends on it",
                 trigger.name()
             );
@@ -146,7 +152,7 @@ impl SqlCatalog {
             (0..parameters.len()).filter(|&slot| parameters[slot].is_output).collect();
         if !inputs.is_sorted_by_key(|&slot| parameters[slot].default.is_some()) {
             bail!(
-                "42P13",
+                sqlstate::INVALID_FUNCTION_DEFINITION,
                 "input parameters after one with a default value must also have defaults"
             );
         }
@@ -178,7 +184,10 @@ impl SqlCatalog {
         let is_generic = |it: &SqlType| *it.element().unwrap_or(it) == SqlType::Unknown;
         let is_polymorphic = input_types.iter().any(is_generic);
         if !is_polymorphic && parameter_types.iter().chain([&result]).any(is_generic) {
-            bail!("42P13", "a polymorphic result needs a polymorphic input");
+            bail!(
+                sqlstate::INVALID_FUNCTION_DEFINITION,
+                "a polymorphic result needs a polymorphic input"
+            );
         }
         let grantees = match &self.default_grantees {
             Some(roles) => roles.iter().cloned().collect(),
@@ -214,7 +223,7 @@ impl SqlCatalog {
         match overloads.iter_mut().find(|existing| existing.has_input_types(&input_types)) {
             None => overloads.push(Arc::new(function)),
             Some(_) if !replaces => bail!(
-                "42723",
+                sqlstate::DUPLICATE_FUNCTION,
                 "function \"{}\" already exists with same argument types",
                 syntax.name
             ),
@@ -224,7 +233,10 @@ impl SqlCatalog {
                     (it.result.clone(), it.returns_set(), it.is_trigger(), is_event_trigger)
                 };
                 if describe(existing) != describe(&function) {
-                    bail!("42P13", "cannot change return type of existing function; drop it first");
+                    bail!(
+                        sqlstate::INVALID_FUNCTION_DEFINITION,
+                        "cannot change return type of existing function; drop it first"
+                    );
                 }
                 function.grantees.clone_from(&existing.grantees);
                 function.owner.clone_from(&existing.owner);
@@ -242,7 +254,7 @@ impl SqlCatalog {
         };
         if syntax.is_instead && self.find_view(&syntax.table, None).is_none() {
             bail!(
-                "42809",
+                sqlstate::WRONG_OBJECT_TYPE,
                 "\"{}\" is a table, so it cannot have INSTEAD OF triggers",
                 syntax.table
             );
@@ -252,7 +264,10 @@ impl SqlCatalog {
         let key = (function.schema.clone().unwrap_or("public".to_owned()), function.name.clone());
         let action = match (self.find_trigger_function(&key), key.1.as_str()) {
             (Some(defined), _) if defined.syntax.options.is_trigger => TriggerAction::Function(key),
-            (Some(_), _) => bail!("42P17", "function {function} must return type trigger"),
+            (Some(_), _) => bail!(
+                sqlstate::INVALID_OBJECT_DEFINITION,
+                "function {function} must return type trigger"
+            ),
             (None, "moddatetime") => {
                 let is_valid = syntax.is_before
                     && syntax.firing.is_per_row
@@ -263,7 +278,10 @@ impl SqlCatalog {
                     matches!(column_type, SqlType::Timestamp | SqlType::TimestampTz)
                 };
                 let Some(column) = column.filter(|at| is_valid && is_time(at)) else {
-                    bail!("42P17", "moddatetime needs BEFORE UPDATE and a timestamp column");
+                    bail!(
+                        sqlstate::INVALID_OBJECT_DEFINITION,
+                        "moddatetime needs BEFORE UPDATE and a timestamp column"
+                    );
                 };
                 TriggerAction::SetTimestamp(column)
             }
@@ -278,14 +296,16 @@ impl SqlCatalog {
             (None, "do_nothing") if key.0 == "aerodb_guards" => TriggerAction::DoNothing,
             (None, "refuse_write") if key.0 == "aerodb_guards" => TriggerAction::RefuseWrite,
             (None, "materialized_view") if key.0 == "aerodb_guards" => TriggerAction::Materialized,
-            (None, _) => bail!("42883", "function {function}() does not exist"),
+            (None, _) => {
+                bail!(sqlstate::UNDEFINED_FUNCTION, "function {function}() does not exist")
+            }
         };
         let triggers = self.triggers.entry(table.definition.id).or_default();
         let trigger = SqlTrigger { syntax: syntax.clone(), action };
         match triggers.binary_search_by(|existing| existing.name().cmp(&syntax.name)) {
             Ok(at) if replaces => triggers[at] = trigger,
             Ok(_) => bail!(
-                "42710",
+                sqlstate::DUPLICATE_OBJECT,
                 "trigger \"{}\" for relation \"{}\" already exists",
                 syntax.name,
                 syntax.table

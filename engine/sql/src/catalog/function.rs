@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::SqlCatalog;
 use crate::syntax::definitions::FunctionSyntax;
 use crate::syntax::tree::TypeSyntax;
-use crate::{RowType, SqlResult, SqlType};
+use crate::{RowType, SqlResult, SqlType, sqlstate};
 
 /// A user-defined function or procedure, with the types of its signature resolved.
 #[derive(Clone, Debug)]
@@ -197,9 +197,17 @@ impl SqlCatalog {
         match (matching.next(), matching.next()) {
             (Some(function), None) => Ok(function),
             (None, _) => {
-                bail!("42883", "function {schema}.{name}({}) does not exist", arguments.join(", "))
+                bail!(
+                    sqlstate::UNDEFINED_FUNCTION,
+                    "function {schema}.{name}({}) does not exist",
+                    arguments.join(", ")
+                )
             }
-            _ => bail!("42725", "function {schema}.{name}({}) is not unique", arguments.join(", ")),
+            _ => bail!(
+                sqlstate::AMBIGUOUS_FUNCTION,
+                "function {schema}.{name}({}) is not unique",
+                arguments.join(", ")
+            ),
         }
     }
 }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use super::{ObjectKey, SearchPath, SqlCatalog, SqlFunction, expand_search_path};
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
-use crate::{ColumnSource, DeclaredType, SqlResult, SqlTable, SqlType, SqlView, builtins, system};
+use crate::{
+    ColumnSource, DeclaredType, SqlResult, SqlTable, SqlType, SqlView, builtins, sqlstate, system,
+};
 
 impl SqlCatalog {
     /// A table that can be written to.
@@ -39,7 +41,7 @@ impl SqlCatalog {
             return Ok(table);
         }
         let table = system::find_relation(name, path)?;
-        table.ok_or_else(|| error!("42P01", "relation \"{name}\" does not exist"))
+        table.ok_or_else(|| error!(sqlstate::UNDEFINED_TABLE, "relation \"{name}\" does not exist"))
     }
 
     /// The view `name`, unless a table precedes it on the path.
@@ -64,7 +66,11 @@ impl SqlCatalog {
     ) -> SqlResult<Option<ObjectKey>> {
         let table = &self.find_table(&QualifiedName::parse(table)?, path)?.definition;
         let Some(found) = table.columns.iter().find(|it| it.name == column) else {
-            bail!("42703", "column \"{column}\" of relation \"{}\" does not exist", table.name);
+            bail!(
+                sqlstate::UNDEFINED_COLUMN,
+                "column \"{column}\" of relation \"{}\" does not exist",
+                table.name
+            );
         };
         let key = match &found.source {
             ColumnSource::Default(source) | ColumnSource::Identity(source)
@@ -87,7 +93,7 @@ impl SqlCatalog {
         let parsed = QualifiedName::parse(name)?;
         let key = expand_search_path(&parsed, path).find(|key| self.sequences.contains(key));
         key.map(|(schema, name)| format!("{schema}.{name}"))
-            .ok_or_else(|| error!("42P01", "relation \"{name}\" does not exist"))
+            .ok_or_else(|| error!(sqlstate::UNDEFINED_TABLE, "relation \"{name}\" does not exist"))
     }
 
     /// The overloads on the path. A function hides any with the same input types in later schemas.
@@ -165,16 +171,23 @@ impl SqlCatalog {
                 {
                     return Ok(SqlType::Row(table.row_type.clone()));
                 }
-                named.cloned().ok_or_else(|| error!("42704", "type \"{name}\" does not exist"))
+                named.cloned().ok_or_else(|| {
+                    error!(sqlstate::UNDEFINED_OBJECT, "type \"{name}\" does not exist")
+                })
             }
             TypeSyntax::TypeOf(parts, _) => {
                 let Some((column, table @ [_, ..])) = parts.split_last() else {
-                    bail!("42704", "variable \"{}\" does not exist", parts.join("."));
+                    bail!(
+                        sqlstate::UNDEFINED_OBJECT,
+                        "variable \"{}\" does not exist",
+                        parts.join(".")
+                    );
                 };
                 let relation = QualifiedName::from_parts(table.to_vec())?;
                 if let Some(view) = self.find_view(&relation, path) {
                     let field = view.row_type.fields.iter().find(|field| field.0 == *column);
-                    let missing = || error!("42703", "column \"{column}\" does not exist");
+                    let missing =
+                        || error!(sqlstate::UNDEFINED_COLUMN, "column \"{column}\" does not exist");
                     return field.map(|field| field.1.clone()).ok_or_else(missing);
                 }
                 let table = self.find_readable_table(&relation, path)?;

@@ -80,7 +80,9 @@ fn name_activity(kind: &StatementKind) -> &'static str {
 
 /// The value of an item such as `COLUMN_NAME`, which the `option` of `RAISE` sets.
 fn read_object_name(error: &SqlError, option: &str) -> SqlResult<Option<String>> {
-    if error.cause != ErrorCause::Raised && error.code.starts_with("23") {
+    if error.cause != ErrorCause::Raised
+        && error.code.class() == sqlstate::INTEGRITY_CONSTRAINT_VIOLATION
+    {
         refuse!(format!("reading the {option} of a violated constraint"), "Use CONSTRAINT_NAME.");
     }
     Ok(error.object_names.iter().find(|(name, _)| *name == option).map(|(_, value)| value.clone()))
@@ -156,7 +158,7 @@ impl SqlSession<'_> {
                 sqlstate::STACKED_DIAGNOSTICS_ACCESSED_WITHOUT_ACTIVE_HANDLER,
                 "GET STACKED DIAGNOSTICS cannot be used outside an exception handler"
             ),
-            ("returned_sqlstate", Some(error)) => Some(error.code.clone()),
+            ("returned_sqlstate", Some(error)) => Some(error.code.to_string()),
             ("message_text", Some(error)) => Some(error.message.clone()),
             ("pg_exception_detail", Some(error)) => error.detail.clone(),
             ("pg_exception_hint", Some(error)) => error.hint.clone(),

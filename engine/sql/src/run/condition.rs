@@ -18,7 +18,7 @@ use crate::syntax::definitions::{TopLevelSyntax, parse_standalone};
 use crate::syntax::tokens::{TokenCursor, tokenize, with_parser_stack};
 use crate::{
     ErrorKind, SqlCatalog, SqlResult, SqlSession, SqlStatement, SqlTable, SqlType, SqlValue,
-    TableField, contain_panics,
+    TableField, contain_panics, sqlstate,
 };
 
 /// A condition whose names are resolved in one catalog.
@@ -66,7 +66,7 @@ impl RowCondition {
         tokens: &[TokenWithSpan],
     ) -> SqlResult<Self> {
         let TopLevelSyntax::Query(program) = &statement.0 else {
-            bail!("42601", "a policy's condition must be an expression")
+            bail!(sqlstate::SYNTAX_ERROR, "a policy's condition must be an expression")
         };
         let types = vec![SqlType::Void; program.variables.len()];
         let query = bind_query(catalog, None, program, 0, &types, &[]).0?;
@@ -81,7 +81,10 @@ impl RowCondition {
             _ => None,
         };
         let Some((expr, row_slots)) = found else {
-            bail!("42803", "a policy cannot call aggregate, window or set-returning functions")
+            bail!(
+                sqlstate::GROUPING_ERROR,
+                "a policy cannot call aggregate, window or set-returning functions"
+            )
         };
         let schemaless = table.filter(|table| table.definition.is_schemaless);
         if schemaless.is_some_and(|table| names_whole_row(tokens, &table.definition.name)) {

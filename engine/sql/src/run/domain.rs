@@ -9,7 +9,7 @@ use crate::catalog::{SearchPath, expand_search_path};
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
 use crate::{
     ColumnDefinition, ColumnSource, DomainColumn, SqlCatalog, SqlFunction, SqlResult, SqlSession,
-    SqlTable, SqlType, SqlValue, TableDefinition,
+    SqlTable, SqlType, SqlValue, TableDefinition, sqlstate,
 };
 
 impl SqlCatalog {
@@ -168,7 +168,7 @@ impl SqlSession<'_> {
         }
         let (name, types) = (&domain.definition.name, &domain.field_types);
         if value.is_null() && domain.definition.columns[0].is_not_null {
-            bail!("23502", "domain {name} does not allow null values");
+            bail!(sqlstate::NOT_NULL_VIOLATION, "domain {name} does not allow null values");
         }
         // The base type can have a length or a precision.
         let row = [value.clone().cast(&types[0].base(), &types[0], &mut self.meter)?];
@@ -178,7 +178,7 @@ impl SqlSession<'_> {
                 self.descend(|it| it.evaluate_standalone(check, &row, types, &SqlType::Bool))?;
             if result == SqlValue::Bool(false) {
                 let error = error!(
-                    "23514",
+                    sqlstate::CHECK_VIOLATION,
                     "value for domain {name} violates check constraint \"{constraint}\""
                 );
                 return Err(error.with_constraint(constraint));

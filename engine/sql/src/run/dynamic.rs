@@ -10,7 +10,9 @@ use crate::syntax::plpgsql::{ProgramParser, separate_ranges};
 use crate::syntax::program::{ProgramSyntax, QueryId, RowCommand, VariableSyntax};
 use crate::syntax::table_commands::TableCommand;
 use crate::syntax::tokens::{TokenCursor, parse_query, starts_query, tokenize, with_parser_stack};
-use crate::{QueryResult, RowType, SqlResult, SqlSession, SqlType, SqlValue, split_script};
+use crate::{
+    QueryResult, RowType, SqlResult, SqlSession, SqlType, SqlValue, split_script, sqlstate,
+};
 
 /// The work budget, in steps, that is charged for starting the parser and for each parsed byte.
 pub(super) const PARSE_STEPS: usize = 256;
@@ -118,7 +120,7 @@ impl SqlSession<'_> {
             RowCommand::Dynamic(script, parameters) => (*script, parameters),
         };
         let SqlValue::Text(script) = self.evaluate_as(context, script, &SqlType::Text)? else {
-            bail!("22004", "query string argument of EXECUTE is null");
+            bail!(sqlstate::NULL_VALUE_NOT_ALLOWED, "query string argument of EXECUTE is null");
         };
         let is_delegated = !context.program.delegated.is_empty();
         if script.len() > DYNAMIC_SOURCE_BYTES_MAX && !is_delegated {

@@ -10,7 +10,7 @@ use crate::catalog::SearchPath;
 use crate::limits::{BYTES_PER_STEP, with_stack};
 use crate::plan::*;
 use crate::syntax::tree::SubqueryKind;
-use crate::{JsonValue, SqlResult, SqlSession, SqlType, SqlValue};
+use crate::{JsonValue, SqlResult, SqlSession, SqlType, SqlValue, sqlstate};
 
 fn from_truth(truth: Option<bool>) -> SqlValue {
     truth.map_or(SqlValue::Null, SqlValue::Bool)
@@ -384,7 +384,7 @@ impl SqlSession<'_> {
                 self.call_system_function(name, arguments, result, path)?
             }
             FunctionBody::Aggregate(_) | FunctionBody::Window(_) => {
-                bail!("42803", "an aggregate is not allowed here")
+                bail!(sqlstate::GROUPING_ERROR, "an aggregate is not allowed here")
             }
         };
         match (value, function.integer_result()) {

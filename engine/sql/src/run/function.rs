@@ -17,6 +17,7 @@ use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tree::TypeSyntax;
 use crate::{
     RowOperation, SqlError, SqlFunction, SqlResult, SqlSession, SqlTrigger, SqlType, SqlValue,
+    sqlstate,
 };
 
 /// The steps for switching to the custom role that owns a function, and back.
@@ -88,7 +89,7 @@ impl SqlSession<'_> {
     pub(crate) fn authorize_schema(&self, schema: &str) -> SqlResult<()> {
         let grantees = self.catalog.schema_grantees.get(schema);
         if grantees.is_some_and(|grantees| !self.is_granted_to_request(grantees)) {
-            bail!("42501", "permission denied for schema {schema}");
+            bail!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for schema {schema}");
         }
         Ok(())
     }
@@ -125,7 +126,11 @@ impl SqlSession<'_> {
         let is_held = |role: &str| self.is_granted_to_request(&BTreeSet::from([role.to_owned()]));
         if !self.is_granted_to_request(&function.grantees) && !function.owner().is_some_and(is_held)
         {
-            bail!("42501", "permission denied for function {}", function.name().1);
+            bail!(
+                sqlstate::INSUFFICIENT_PRIVILEGE,
+                "permission denied for function {}",
+                function.name().1
+            );
         }
         Ok(())
     }
@@ -175,7 +180,7 @@ impl SqlSession<'_> {
                     it.evaluate_standalone(default, &[], &[], &function.parameter_types[slot])
                 })?,
                 (None, None) => bail!(
-                    "42883",
+                    sqlstate::UNDEFINED_FUNCTION,
                     "function {} needs the argument \"{}\"",
                     syntax.name,
                     parameter.name
@@ -284,7 +289,7 @@ impl SqlSession<'_> {
     ) -> SqlResult<T> {
         if self.call_depth >= self.meter.limits.call_depth_max {
             return Err(SqlError::limit(
-                "54001",
+                sqlstate::STATEMENT_TOO_COMPLEX,
                 "call_depth_max",
                 self.meter.limits.call_depth_max,
             ));
@@ -355,7 +360,7 @@ impl SqlSession<'_> {
                 run.read_outputs()
             }
             _ => bail!(
-                "2F005",
+                sqlstate::FUNCTION_EXECUTED_NO_RETURN_STATEMENT,
                 "control reached end of function {} without RETURN",
                 function.syntax.name
             ),

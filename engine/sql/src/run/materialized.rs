@@ -6,7 +6,7 @@
 
 use crate::catalog::{SearchPath, TriggerAction};
 use crate::syntax::tree::QualifiedName;
-use crate::{MATERIALIZED_SCHEMA, SqlResult, SqlSession};
+use crate::{MATERIALIZED_SCHEMA, SqlResult, SqlSession, sqlstate};
 
 fn quote_relation(schema: &str, name: &str) -> String {
     format!("\"{}\".\"{}\"", schema.replace('"', "\"\""), name.replace('"', "\"\""))
@@ -40,17 +40,24 @@ impl SqlSession<'_> {
         let guard = triggers.find(|trigger| trigger.action == TriggerAction::Materialized);
         let Some((table, query)) = table.zip(guard.and_then(|it| it.syntax.arguments.first()))
         else {
-            bail!("42809", "\"{}\" is not a materialized view", name.name);
+            bail!(sqlstate::WRONG_OBJECT_TYPE, "\"{}\" is not a materialized view", name.name);
         };
         if !self.has_owner_rights() {
-            bail!("42501", "must be owner of materialized view {}", name.name);
+            bail!(
+                sqlstate::INSUFFICIENT_PRIVILEGE,
+                "must be owner of materialized view {}",
+                name.name
+            );
         }
         let was_populated = self.host.is_populated(table)?;
         if options.is_initial && was_populated.is_some() {
             return Ok(());
         }
         if options.is_concurrent && (was_populated == Some(false) || !options.has_data) {
-            bail!("0A000", "CONCURRENTLY cannot be used with a materialized view without data");
+            bail!(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                "CONCURRENTLY cannot be used with a materialized view without data"
+            );
         }
         if was_populated != Some(options.has_data) {
             self.host.set_populated(table, options.has_data)?;

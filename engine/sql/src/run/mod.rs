@@ -46,7 +46,7 @@ use crate::bind::bind_query;
 use crate::catalog::{ProgramCache, SearchPath};
 use crate::plan::{BoundExpr, BoundQuery, PlanNode};
 use crate::syntax::program::{ProgramSyntax, QueryId};
-use crate::{QueryResult, SqlResult, SqlSession, SqlType, SqlValue};
+use crate::{QueryResult, SqlResult, SqlSession, SqlType, SqlValue, sqlstate};
 
 /// The work budget, in steps, that is charged for binding one node of a plan that is not cached.
 const BIND_STEPS_PER_NODE: usize = 64;
@@ -204,11 +204,14 @@ impl SqlSession<'_> {
                 uncached
                     .as_deref()
                     .or_else(cached)
-                    .ok_or_else(|| error!("XX000", "a plan was lost"))?
+                    .ok_or_else(|| error!(sqlstate::INTERNAL_ERROR, "a plan was lost"))?
             }
         };
         if query.is_write && context.is_stable {
-            bail!("0A000", "writes are not allowed in a non-volatile function");
+            bail!(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                "writes are not allowed in a non-volatile function"
+            );
         }
         if !query.field_uses.is_empty() {
             self.host.authorize_fields(&query.field_uses)?;
@@ -289,13 +292,17 @@ impl SqlSession<'_> {
             return match (&result.row_type.fields[..], &result.rows[..]) {
                 ([(_, only)], []) => Ok((SqlValue::Null, only.clone())),
                 ([(_, only)], [row]) => Ok((row[0].clone(), only.clone())),
-                ([_], _) => bail!("21000", "query returned more than one row"),
-                (fields, _) => bail!("42601", "query returned {} columns", fields.len()),
+                ([_], _) => {
+                    bail!(sqlstate::CARDINALITY_VIOLATION, "query returned more than one row")
+                }
+                (fields, _) => {
+                    bail!(sqlstate::SYNTAX_ERROR, "query returned {} columns", fields.len())
+                }
             };
         }
         self.with_query(context, id, |session, query, frame| {
             let [output] = &query.outputs[..] else {
-                bail!("42601", "query returned {} columns", query.outputs.len())
+                bail!(sqlstate::SYNTAX_ERROR, "query returned {} columns", query.outputs.len())
             };
             let value = session.eval_single(frame, &query.plan, output)?;
             // As in PostgreSQL, an expression with a subquery counts as a statement.
@@ -328,7 +335,10 @@ impl SqlSession<'_> {
         {
             None => Ok(true),
             Some(_) => {
-                bail!("21000", "more than one row returned by a query used as an expression")
+                bail!(
+                    sqlstate::CARDINALITY_VIOLATION,
+                    "more than one row returned by a query used as an expression"
+                )
             }
         })?;
         let value = value.unwrap_or_default();

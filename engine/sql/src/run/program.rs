@@ -16,7 +16,10 @@ use crate::catalog::{ProgramCache, SearchPath};
 use crate::limits::with_stack;
 use crate::syntax::conditions::find_sqlstate;
 use crate::syntax::program::*;
-use crate::{ErrorKind, RowType, SqlError, SqlFunction, SqlResult, SqlSession, SqlType, SqlValue};
+use crate::{
+    ErrorKind, RowType, SqlError, SqlFunction, SqlResult, SqlSession, SqlState, SqlType, SqlValue,
+    sqlstate,
+};
 
 /// One running function.
 pub(super) struct ProgramRun<'p> {
@@ -111,8 +114,10 @@ fn check_returned_types(function: &SqlFunction, given: &RowType) -> SqlResult<()
         let differs =
             given.base() != expected.base() || is_text && matches!(given, SqlType::Varchar(_));
         if differs && !is_unchecked(given) && !is_unchecked(expected) {
-            let mut error =
-                error!("42804", "structure of query does not match function result type");
+            let mut error = error!(
+                sqlstate::DATATYPE_MISMATCH,
+                "structure of query does not match function result type"
+            );
             let column = at + 1;
             error.detail = Some(format!(
                 "Returned type {given} does not match expected type {expected} in column {column}."
@@ -124,13 +129,12 @@ fn check_returned_types(function: &SqlFunction, given: &RowType) -> SqlResult<()
 }
 
 /// Whether a handler for the SQLSTATEs `codes` catches `error`. A code that ends in `000` matches
-/// its whole class. An empty code means `OTHERS`, which excludes cancellations and failed
+/// its whole class. `None` means `OTHERS`, which excludes cancellations and failed
 /// assertions.
-fn is_caught_by(codes: &[String], error: &SqlError) -> bool {
-    let matches = |code: &String| match code.strip_suffix("000") {
-        _ if code.is_empty() => !matches!(error.code.as_str(), "57014" | "P0004"),
-        Some(class) => error.code.starts_with(class),
-        None => error.code == *code,
+fn is_caught_by(codes: &[Option<SqlState>], error: &SqlError) -> bool {
+    let matches = |code: &Option<SqlState>| match *code {
+        Some(code) => code == error.code || code == error.code.class(),
+        None => !matches!(error.code, sqlstate::QUERY_CANCELED | sqlstate::ASSERT_FAILURE),
     };
     error.kind == ErrorKind::Ordinary && codes.iter().any(matches)
 }
@@ -186,7 +190,9 @@ impl SqlSession<'_> {
                 }
                 return self.run_statements(
                     run,
-                    otherwise.as_ref().ok_or_else(|| error!("20000", "case not found"))?,
+                    otherwise
+                        .as_ref()
+                        .ok_or_else(|| error!(sqlstate::CASE_NOT_FOUND, "case not found"))?,
                 );
             }
             StatementKind::Loop { label, source, body } => {
@@ -237,7 +243,7 @@ impl SqlSession<'_> {
             StatementKind::Reraise => {
                 return Err(run.caught.clone().unwrap_or_else(|| {
                     error!(
-                        "0Z002",
+                        sqlstate::STACKED_DIAGNOSTICS_ACCESSED_WITHOUT_ACTIVE_HANDLER,
                         "RAISE without parameters cannot be used outside an exception handler"
                     )
                 }));
@@ -246,7 +252,11 @@ impl SqlSession<'_> {
                 if !self.test_optional(run, Some(*condition))? {
                     let message =
                         message.map(|id| self.format_value(run, id)).transpose()?.flatten();
-                    bail!("P0004", "{}", message.as_deref().unwrap_or("assertion failed"));
+                    bail!(
+                        sqlstate::ASSERT_FAILURE,
+                        "{}",
+                        message.as_deref().unwrap_or("assertion failed")
+                    );
                 }
             }
             StatementKind::Diagnostics(items) => {
@@ -283,7 +293,7 @@ impl SqlSession<'_> {
         // A statement must have `INTO` if and only if it returns rows.
         if !discards_rows && returns_rows == into.is_empty() {
             bail!(
-                "42601",
+                sqlstate::SYNTAX_ERROR,
                 "{}",
                 if returns_rows {
                     "query has no destination for result data; use PERFORM"
@@ -298,9 +308,9 @@ impl SqlSession<'_> {
         }
         match result.row_count {
             _ if into.is_empty() => {}
-            0 if is_strict => bail!("P0002", "query returned no rows"),
+            0 if is_strict => bail!(sqlstate::NO_DATA_FOUND, "query returned no rows"),
             2.. if is_strict || is_write => {
-                bail!("P0003", "query returned more than one row")
+                bail!(sqlstate::TOO_MANY_ROWS, "query returned more than one row")
             }
             _ => {
                 self.assign_row(run, into, &result.row_type, result.rows.pop().unwrap_or_default())?
@@ -324,7 +334,11 @@ impl SqlSession<'_> {
         query: &RowCommand,
     ) -> SqlResult<()> {
         if run.cursors.contains_key(&variable) {
-            bail!("42P03", "cursor \"{}\" already in use", run.program.variables[variable].name);
+            bail!(
+                sqlstate::DUPLICATE_CURSOR,
+                "cursor \"{}\" already in use",
+                run.program.variables[variable].name
+            );
         }
         let (result, ..) = self.run_command(&run.context(), query, usize::MAX)?;
         let held_bytes = result.rows.iter().map(|row| SqlValue::count_bytes(row)).sum();
@@ -359,7 +373,11 @@ impl SqlSession<'_> {
         if !returns_rows || !fits {
             let is_sql = run.function.is_some_and(|function| function.syntax.options.is_sql);
             bail!(
-                if is_sql { "42P13" } else { "42804" },
+                if is_sql {
+                    sqlstate::INVALID_FUNCTION_DEFINITION
+                } else {
+                    sqlstate::DATATYPE_MISMATCH
+                },
                 "structure of query does not match function result type"
             );
         }
@@ -406,8 +424,8 @@ impl SqlSession<'_> {
             };
             self.meter.spend(32 + error.message.len() / crate::limits::BYTES_PER_STEP)?;
             // Set `SQLSTATE` and `SQLERRM`.
-            for (slot, text) in (block.sqlstate_slot..).zip([&error.code, &error.message]) {
-                self.assign(run, &slot.into(), SqlValue::text(&**text), &SqlType::Text)?;
+            for (slot, text) in (block.sqlstate_slot..).zip([error.code.as_str(), &error.message]) {
+                self.assign(run, &slot.into(), SqlValue::text(text), &SqlType::Text)?;
             }
             let outer = run.caught.replace(error);
             let flow = self.run_statements(run, handler);
@@ -468,9 +486,10 @@ impl SqlSession<'_> {
                 let mut read =
                     |id: QueryId| match self.evaluate_as(&run.context(), id, &SqlType::Int4)? {
                         SqlValue::Int(bound) => Ok(bound),
-                        _ => {
-                            Err(error!("22004", "the bounds and step of a FOR loop cannot be null"))
-                        }
+                        _ => Err(error!(
+                            sqlstate::NULL_VALUE_NOT_ALLOWED,
+                            "the bounds and step of a FOR loop cannot be null"
+                        )),
                     };
                 let (from, to, step, sign) = (
                     read(*from)?,
@@ -479,7 +498,10 @@ impl SqlSession<'_> {
                     if *is_reverse { -1 } else { 1 },
                 );
                 if step <= 0 {
-                    bail!("22023", "BY value of FOR loop must be greater than zero");
+                    bail!(
+                        sqlstate::INVALID_PARAMETER_VALUE,
+                        "BY value of FOR loop must be greater than zero"
+                    );
                 }
                 let mut numbers = (from * sign..=to * sign).step_by(step as usize);
                 repeat(self, run, &mut |_, run| {
@@ -514,11 +536,11 @@ impl SqlSession<'_> {
                     array = array.cast(&SqlType::Dynamic, &array_type, &mut self.meter)?;
                 }
                 if array.is_null() {
-                    bail!("22004", "FOREACH expression must not be null");
+                    bail!(sqlstate::NULL_VALUE_NOT_ALLOWED, "FOREACH expression must not be null");
                 }
-                let element = array_type
-                    .element()
-                    .ok_or_else(|| error!("42804", "FOREACH expression must yield an array"))?;
+                let element = array_type.element().ok_or_else(|| {
+                    error!(sqlstate::DATATYPE_MISMATCH, "FOREACH expression must yield an array")
+                })?;
                 // `SLICE` iterates over subarrays, and a plain `FOREACH` over all elements.
                 let element = if *slice > 0 { &array_type } else { element };
                 let mut items = self.slice_array(array, *slice)?.into_iter();
@@ -542,7 +564,7 @@ impl SqlSession<'_> {
     }
 
     fn run_raise(&mut self, run: &ProgramRun<'_>, raise: &RaiseSyntax) -> SqlResult<()> {
-        let mut error = SqlError::new(raise.code.as_deref().unwrap_or("P0001"), "");
+        let mut error = SqlError::new(raise.code.unwrap_or(sqlstate::RAISE_EXCEPTION), "");
         error.cause = crate::ErrorCause::Raised;
         for (index, part) in raise.format.iter().enumerate() {
             error.message.push_str(part);
@@ -555,9 +577,9 @@ impl SqlSession<'_> {
         }
         let mut has_message = !raise.format.is_empty();
         for (option, value) in &raise.options {
-            let text = self
-                .format_value(run, *value)?
-                .ok_or_else(|| error!("22004", "RAISE statement option cannot be null"))?;
+            let text = self.format_value(run, *value)?.ok_or_else(|| {
+                error!(sqlstate::NULL_VALUE_NOT_ALLOWED, "RAISE statement option cannot be null")
+            })?;
             match *option {
                 "message" => (error.message, has_message) = (text, true),
                 "detail" => error.detail = Some(text),
@@ -568,7 +590,7 @@ impl SqlSession<'_> {
                 }
                 _ => {
                     // `ERRCODE`, whose value is also the default message.
-                    error.code = find_sqlstate(&text)?.to_owned();
+                    error.code = find_sqlstate(&text)?;
                     if !has_message {
                         (error.message, has_message) = (text, true);
                     }
@@ -576,7 +598,7 @@ impl SqlSession<'_> {
             }
         }
         if !has_message {
-            error.message = error.code.clone();
+            error.message = error.code.to_string();
         }
         // `RAISE EXCEPTION` has no notice level, and fails the statement.
         let Some(level) = raise.level else {

@@ -14,7 +14,7 @@ use crate::limits::{BYTES_PER_STEP, with_stack};
 use crate::plan::*;
 use crate::syntax::tree::SetOperator;
 use crate::value::collation::COLLATED_BYTES_MAX;
-use crate::{SortDirection, SqlResult, SqlSession, SqlType, SqlValue};
+use crate::{SortDirection, SqlResult, SqlSession, SqlState, SqlType, SqlValue, sqlstate};
 
 pub(crate) fn compare_rows(
     keys: &[(usize, SortDirection)],
@@ -317,7 +317,7 @@ impl<'a> SqlSession<'a> {
         ties: &[usize],
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
-        let mut read = |count: Option<&BoundExpr>, code: &str| match count
+        let mut read = |count: Option<&BoundExpr>, code: SqlState| match count
             .map(|it| self.eval(frame, it))
             .transpose()?
         {
@@ -326,7 +326,10 @@ impl<'a> SqlSession<'a> {
                 .map_err(|_| error!(code, "LIMIT and OFFSET must not be negative")),
             _ => Ok(None),
         };
-        let (offset, limit) = (read(offset, "2201X")?.unwrap_or(0), read(limit, "2201W")?);
+        let (offset, limit) = (
+            read(offset, sqlstate::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE)?.unwrap_or(0),
+            read(limit, sqlstate::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE)?,
+        );
         if limit == Some(0) {
             return Ok(true);
         }

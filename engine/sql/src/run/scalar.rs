@@ -9,7 +9,7 @@ use crate::plan::{BoundExpr, PlanNode};
 use crate::syntax::definitions::TopLevelSyntax;
 use crate::{
     FieldUse, ScanPage, ScanRequest, SqlCaller, SqlCatalog, SqlHost, SqlLimits, SqlMeter,
-    SqlResult, SqlSession, SqlStatement, SqlType, SqlValue, contain_panics,
+    SqlResult, SqlSession, SqlStatement, SqlType, SqlValue, contain_panics, sqlstate,
 };
 
 static EMPTY_CATALOG: LazyLock<SqlCatalog> = LazyLock::new(|| {
@@ -40,7 +40,7 @@ impl ScalarExpression {
                     return Ok(Self(expr.clone()));
                 }
             }
-            bail!("42601", "expected one expression")
+            bail!(sqlstate::SYNTAX_ERROR, "expected one expression")
         })
     }
 
@@ -76,16 +76,16 @@ impl SqlHost for EmptyHost {
     }
 
     fn authorize_definer(&self) -> SqlResult<()> {
-        bail!("XX000", "a scalar expression called a definer function")
+        bail!(sqlstate::INTERNAL_ERROR, "a scalar expression called a definer function")
     }
 
     fn authorize_fields(&self, _: &[FieldUse]) -> SqlResult<()> {
-        bail!("XX000", "a scalar expression read a column")
+        bail!(sqlstate::INTERNAL_ERROR, "a scalar expression read a column")
     }
 
     fn set_definer(&mut self, _: bool) {}
 
     fn scan(&mut self, _: &ScanRequest<'_>, _: &mut SqlMeter) -> SqlResult<ScanPage> {
-        bail!("XX000", "a scalar expression read a table")
+        bail!(sqlstate::INTERNAL_ERROR, "a scalar expression read a table")
     }
 }

@@ -18,7 +18,8 @@ pub trait ResultSink {
 }
 
 impl SqlSession<'_> {
-    /// Runs a top-level query. Its rows go to `sink` if there is one, and otherwise into the result.
+    /// Runs a top-level query. Its rows go to `sink` if there is one, and otherwise into the
+    /// result.
     pub(crate) fn run_query_into(
         &mut self,
         context: &QueryContext<'_>,

@@ -4,7 +4,7 @@
 use super::{QueryFrame, RowSink};
 use crate::catalog::TriggerAction;
 use crate::plan::{BarrierPlan, ViewUse};
-use crate::{RowOperation, SqlResult, SqlSession, SqlTable};
+use crate::{RowOperation, SqlResult, SqlSession, SqlTable, sqlstate};
 
 impl<'a> SqlSession<'a> {
     /// Checks that the current role has the privileges that the statement needs on each view.
@@ -22,7 +22,11 @@ impl<'a> SqlSession<'a> {
                 self.is_granted(grantees)
             };
             if !as_owner && !is_granted {
-                bail!("42501", "permission denied for view {}", definition.name);
+                bail!(
+                    sqlstate::INSUFFICIENT_PRIVILEGE,
+                    "permission denied for view {}",
+                    definition.name
+                );
             }
             // A write with the view owner's rights would bypass the table's policies. Refuse it
             // unless the SQL already runs with those rights, or the caller acts as the database
@@ -85,12 +89,12 @@ impl<'a> SqlSession<'a> {
         match result {
             // A data exception quotes its value, which can belong to a row that the view hides.
             Err(error)
-                if error.code.starts_with("22")
+                if error.code.class() == sqlstate::DATA_EXCEPTION
                     && !is_from_sink
                     && !self.host.caller().is_owner =>
             {
                 let mut concealed =
-                    error!(&error.code, "view \"{}\" failed on an invalid value", barrier.name);
+                    error!(error.code, "view \"{}\" failed on an invalid value", barrier.name);
                 concealed.hint = Some("Query it as a developer to see the value.".to_owned());
                 Err(concealed.with_kind(error.kind))
             }

@@ -27,7 +27,7 @@ use crate::catalog::TriggerAction;
 use crate::plan::{ConflictPlan, FieldAssignments};
 use crate::{
     ColumnSource, HttpRequest, JsonValue, RowOperation, SqlResult, SqlSession, SqlTable,
-    SqlTrigger, SqlType, SqlValue, StoredRow, TableField,
+    SqlTrigger, SqlType, SqlValue, StoredRow, TableField, sqlstate,
 };
 
 /// Values for fields. `None` is `DEFAULT`.
@@ -218,10 +218,9 @@ impl SqlSession<'_> {
         let unchanged = if change.new.is_null() { &change.old } else { &change.new };
         match &trigger.action {
             TriggerAction::Function(key) => {
-                let function = self
-                    .catalog
-                    .find_trigger_function(key)
-                    .ok_or_else(|| error!("42883", "function {}() does not exist", key.1))?;
+                let function = self.catalog.find_trigger_function(key).ok_or_else(|| {
+                    error!(sqlstate::UNDEFINED_FUNCTION, "function {}() does not exist", key.1)
+                })?;
                 self.call_trigger(function, trigger, change, transitions)
             }
             TriggerAction::SetTextVector(columns) => {
@@ -240,13 +239,13 @@ impl SqlSession<'_> {
             // `run_modify` skips SQL statements that a rule replaces, so this is an API write. It
             // fails in PostgreSQL too, because PostgREST always uses `RETURNING`.
             TriggerAction::DoNothing => Err(error!(
-                "0A000",
+                sqlstate::FEATURE_NOT_SUPPORTED,
                 "cannot perform {} on relation \"{}\", which has a DO INSTEAD NOTHING rule",
                 super::function::name_operation(change.operation),
                 change.table.definition.name
             )),
             TriggerAction::RefuseWrite => Err(error!(
-                "42501",
+                sqlstate::INSUFFICIENT_PRIVILEGE,
                 "{} on table \"{}\" is closed because a guard of the source was not migrated; \
                  replace the guard, then drop trigger \"{}\"",
                 super::function::name_operation(change.operation),
@@ -255,7 +254,7 @@ impl SqlSession<'_> {
             )),
             TriggerAction::Materialized if self.is_refreshing => Ok(unchanged.clone()),
             TriggerAction::Materialized => Err(error!(
-                "42809",
+                sqlstate::WRONG_OBJECT_TYPE,
                 "cannot change materialized view \"{}\"", change.table.definition.name
             )),
             TriggerAction::Webhook => {
@@ -342,7 +341,7 @@ impl SqlSession<'_> {
                 {
                     // PostgreSQL reports this as an internal error.
                     bail!(
-                        "XX000",
+                        sqlstate::INTERNAL_ERROR,
                         "a foreign key action cannot change relation \"{}\", which has a DO INSTEAD NOTHING rule",
                         write.table.definition.name
                     );
@@ -370,7 +369,7 @@ impl SqlSession<'_> {
             columns.iter().zip(row).find(|(column, value)| column.is_not_null && value.is_null())
         {
             let mut error = error!(
-                "23502",
+                sqlstate::NOT_NULL_VIOLATION,
                 "null value in column \"{}\" of relation \"{name}\" violates not-null constraint",
                 column.name
             );
@@ -382,7 +381,7 @@ impl SqlSession<'_> {
                 == SqlValue::Bool(false)
             {
                 let error = error!(
-                    "23514",
+                    sqlstate::CHECK_VIOLATION,
                     "new row for relation \"{name}\" violates check constraint \"{constraint}\""
                 );
                 return Err(error
@@ -414,7 +413,7 @@ impl SqlSession<'_> {
             && self.host.read_row(write.table, &old.key)?.as_ref() != Some(old)
         {
             bail!(
-                "27000",
+                sqlstate::TRIGGERED_DATA_CHANGE_VIOLATION,
                 "the row was already modified by an operation triggered by the current command; use an AFTER trigger"
             );
         }
@@ -479,7 +478,10 @@ impl SqlSession<'_> {
             (Some(_), None) => None,
             (Some(existing), Some(assignments)) => {
                 if touched.contains(&existing.values) {
-                    bail!("21000", "ON CONFLICT DO UPDATE command cannot affect row a second time");
+                    bail!(
+                        sqlstate::CARDINALITY_VIOLATION,
+                        "ON CONFLICT DO UPDATE command cannot affect row a second time"
+                    );
                 }
                 if !table.is_temporary {
                     self.host.authorize_conflict(

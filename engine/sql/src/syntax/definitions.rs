@@ -9,7 +9,7 @@ use super::plpgsql::{ProgramParser, ReturnRules, separate_ranges};
 use super::program::{ProgramSyntax, StatementKind};
 use super::tokens::{TokenCursor, parse_expression, tokenize, tokenize_at, with_parser_stack};
 use super::tree::{QualifiedName, TypeSyntax};
-use crate::{RowOperation, SessionZone, SourcePosition, SqlResult, SqlType};
+use crate::{RowOperation, SessionZone, SourcePosition, SqlResult, SqlType, sqlstate};
 
 /// Parameters that a top-level statement can refer to.
 const STATEMENT_PARAMETERS_MAX: usize = 65_535;
@@ -372,7 +372,7 @@ fn read_parameter(cursor: &mut TokenCursor<'_>) -> SqlResult<ParameterSyntax> {
     let type_name = cursor.clone().read_qualified().ok();
     let (is_variadic, declared) = (mode == Some("variadic"), cursor.read_type()?);
     if is_variadic && !matches!(declared, TypeSyntax::Array(_)) {
-        bail!("42P13", "VARIADIC parameter must be an array");
+        bail!(sqlstate::INVALID_FUNCTION_DEFINITION, "VARIADIC parameter must be an array");
     }
     let default = cursor
         .eat_any(&["default", "="])
@@ -529,11 +529,17 @@ fn read_function(
     let returns = returns.filter(|_| !has_outputs);
     let (Some(language), Some(body), true) = (language, body, has_outputs || returns.is_some())
     else {
-        bail!("42P13", "a function needs a result type, a language and a body");
+        bail!(
+            sqlstate::INVALID_FUNCTION_DEFINITION,
+            "a function needs a result type, a language and a body"
+        );
     };
     options.is_sql = language == "sql";
     if options.is_trigger && (options.is_sql || options.returns_set || !parameters.is_empty()) {
-        bail!("42P13", "a trigger function must be in PL/pgSQL and have no parameters");
+        bail!(
+            sqlstate::INVALID_FUNCTION_DEFINITION,
+            "a trigger function must be in PL/pgSQL and have no parameters"
+        );
     }
     let is_void = matches!(returns, Some(TypeSyntax::BuiltIn(SqlType::Void)));
     let rules =

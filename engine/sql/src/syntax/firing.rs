@@ -1,7 +1,7 @@
 //! Parses the deferral, `REFERENCING` and `FOR EACH` clauses of `CREATE TRIGGER`.
 
 use super::tokens::TokenCursor;
-use crate::SqlResult;
+use crate::{SqlResult, sqlstate};
 
 /// When a trigger fires, apart from the events of rows.
 #[derive(Debug, Default)]
@@ -41,10 +41,13 @@ pub(super) fn read_firing(
     let level = cursor.eat_any(&["for each row", "for row", "for each statement", "for statement"]);
     firing.is_per_row = level.is_some_and(|level| level.ends_with("row"));
     if firing.is_deferred && (is_before || !firing.is_per_row) {
-        bail!("42601", "a deferred trigger must be AFTER and FOR EACH ROW");
+        bail!(sqlstate::SYNTAX_ERROR, "a deferred trigger must be AFTER and FOR EACH ROW");
     }
     if firing.transitions.len() > 2 || is_before && !firing.transitions.is_empty() {
-        bail!("42P17", "only an AFTER trigger can have transition tables, and at most two");
+        bail!(
+            sqlstate::INVALID_OBJECT_DEFINITION,
+            "only an AFTER trigger can have transition tables, and at most two"
+        );
     }
     if firing.is_per_row && !firing.transitions.is_empty() {
         refuse!("a row trigger with transition tables", "Use FOR EACH STATEMENT.");

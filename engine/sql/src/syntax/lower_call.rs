@@ -8,8 +8,8 @@ use super::lower_expr::{
 };
 use super::rewrite::VARIADIC_ARGUMENT;
 use super::tree::*;
-use crate::SqlResult;
 use crate::limits::{COLUMNS_MAX, too_complex};
+use crate::{SqlResult, sqlstate};
 
 impl TreeLowering<'_> {
     pub(super) fn lower_call(
@@ -36,7 +36,10 @@ impl TreeLowering<'_> {
         for argument in arguments {
             let value = match argument {
                 Unnamed(value) if call.argument_names.is_empty() => value,
-                Unnamed(_) => bail!("42601", "positional argument cannot follow named argument"),
+                Unnamed(_) => bail!(
+                    sqlstate::SYNTAX_ERROR,
+                    "positional argument cannot follow named argument"
+                ),
                 Named { name, arg, operator: RightArrow | Assignment }
                 | ExprNamed {
                     name: Expr::Identifier(name),
@@ -101,7 +104,7 @@ call.argument_names.clear();
                 return self.lower_subquery(SubqueryKind::Array, query);
             }
             Arguments::Subquery(_) => {
-                bail!("42601", "a subquery as an argument needs its own parentheses")
+                bail!(sqlstate::SYNTAX_ERROR, "a subquery as an argument needs its own parentheses")
             }
             Arguments::List(ast::FunctionArgumentList { duplicate_treatment, args, clauses }) => {
                 let mut call = self.lower_call(name, args)?;

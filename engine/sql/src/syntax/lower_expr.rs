@@ -172,7 +172,7 @@ impl<'a> TreeLowering<'a> {
         match quote_style {
             None => Ok(value.to_ascii_lowercase()),
             Some('"') => Ok(value.clone()),
-            Some(_) => bail!("42601", "syntax error at or near {ident}"),
+            Some(_) => bail!(sqlstate::SYNTAX_ERROR, "syntax error at or near {ident}"),
         }
     }
 
@@ -345,7 +345,7 @@ impl<'a> TreeLowering<'a> {
             Null => SyntaxExpr::constant(SqlValue::Null, SqlType::Unknown),
             Placeholder(name) => match name.strip_prefix('$').and_then(|it| it.parse().ok()) {
                 Some(number @ 1..) => SyntaxExpr::Parameter(number),
-                _ => bail!("42601", "syntax error at or near \"{name}\""),
+                _ => bail!(sqlstate::SYNTAX_ERROR, "syntax error at or near \"{name}\""),
             },
             other => refuse!(format!("the literal {other}"), "Use a number or a quoted string."),
         })
@@ -478,7 +478,9 @@ impl<'a> TreeLowering<'a> {
                     [Some(a), Some(b)] if a.len() == 2 && b.len() == 2 => {
                         self.lower_built_in("overlaps", a.into_iter().chain(b))?
                     }
-                    _ => bail!("42601", "each side of OVERLAPS must have two values"),
+                    _ => {
+                        bail!(sqlstate::SYNTAX_ERROR, "each side of OVERLAPS must have two values")
+                    }
                 }
             }
             Expr::BinaryOp { left, op, right } => {

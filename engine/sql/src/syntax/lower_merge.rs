@@ -5,8 +5,7 @@ use sqlparser::ast;
 use super::lower_expr::{OTHER_DIALECT_HINT, TreeLowering};
 use super::normalize::{DEFAULT_VALUES, OVERRIDING_SYSTEM};
 use super::tree::*;
-use crate::SqlResult;
-use crate::sqlstate;
+use crate::{SqlResult, sqlstate};
 
 impl TreeLowering<'_> {
     pub(super) fn lower_merge(&mut self, merge: &ast::Merge) -> SqlResult<ModifySyntax> {

@@ -397,7 +397,9 @@ impl TreeLowering<'_> {
                 JoinConstraint::Using(columns) | JoinConstraint::UsingAlias(columns, _) => {
                     (None, Some(self.lower_all(columns, Self::lower_column)?))
                 }
-                JoinConstraint::None => bail!("42601", "syntax error: JOIN needs ON or USING"),
+                JoinConstraint::None => {
+                    bail!(sqlstate::SYNTAX_ERROR, "syntax error: JOIN needs ON or USING")
+                }
                 JoinConstraint::Natural => (None, None),
             };
             left = FromSyntax::Join { sides: Box::new([left, right]), kind, on, using };
@@ -614,7 +616,10 @@ impl TreeLowering<'_> {
         let update = match action {
             ast::OnConflictAction::DoNothing => None,
             ast::OnConflictAction::DoUpdate(_) if conflict_target.is_none() => {
-                bail!("42601", "ON CONFLICT DO UPDATE requires columns or a constraint name")
+                bail!(
+                    sqlstate::SYNTAX_ERROR,
+                    "ON CONFLICT DO UPDATE requires columns or a constraint name"
+                )
             }
             ast::OnConflictAction::DoUpdate(ast::DoUpdate { assignments, selection }) => {
                 Some(self.lower_change(assignments, selection.as_ref())?)
@@ -745,7 +750,7 @@ impl TreeLowering<'_> {
         };
         let change = self.lower_change(assignments, selection.as_ref())?;
         if change.assignments.is_empty() {
-            bail!("42601", "syntax error: UPDATE needs an assignment");
+            bail!(sqlstate::SYNTAX_ERROR, "syntax error: UPDATE needs an assignment");
         }
         self.lower_target(table, ModifyAction::Change { change, from }, returning.as_ref())
     }

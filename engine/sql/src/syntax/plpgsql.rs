@@ -20,7 +20,7 @@ use super::tokens::{TokenCursor, parse_expression, parse_query, starts_query};
 use super::tree::TypeSyntax;
 use crate::limits::{COLUMNS_MAX, check_syntax_depth, too_complex, with_stack};
 use crate::value::parts::PartStep;
-use crate::{SqlResult, SqlType, sqlstate};
+use crate::{SqlResult, SqlState, SqlType, sqlstate};
 
 /// The first words of statements that are accepted in a function, but fail if they are reached.
 /// They are usually behind a check for an administrator, and refusing the function would fail its
@@ -247,7 +247,7 @@ impl<'a> ProgramParser<'a> {
         self.cursor.expect(phrase)?;
         if matches!(self.cursor.peek(), Token::Word(_)) && label != Some(&self.cursor.read_name()?)
         {
-            bail!("42601", "the end label differs from the block's label");
+            bail!(sqlstate::SYNTAX_ERROR, "the end label differs from the block's label");
         }
         Ok(())
     }
@@ -324,8 +324,7 @@ impl<'a> ProgramParser<'a> {
             self.declare_typed("sqlerrm", SqlType::Text)?;
             while self.cursor.eat("when") {
                 let codes = self.cursor.read_list("or", |cursor| {
-                    // An empty code means `OTHERS`.
-                    if cursor.eat("others") { Ok(String::new()) } else { read_condition(cursor) }
+                    if cursor.eat("others") { Ok(None) } else { read_condition(cursor).map(Some) }
                 })?;
                 self.cursor.expect("then")?;
                 handlers.push((codes, self.read_statements()?));
@@ -409,8 +408,8 @@ impl<'a> ProgramParser<'a> {
         {
             // PostgreSQL accepts the function, and raises this error when it reaches the statement.
             self.cursor.eat_any(&["and chain", "and no chain"]);
-            let (code, message) =
-                ("2D000".to_owned(), "invalid transaction termination".to_owned());
+            let code = sqlstate::INVALID_TRANSACTION_TERMINATION;
+            let message = "invalid transaction termination".to_owned();
             let raise =
                 RaiseSyntax { code: Some(code), format: vec![message], ..Default::default() };
             return Ok(StatementKind::Raise(Box::new(raise)));
@@ -466,11 +465,15 @@ impl<'a> ProgramParser<'a> {
     fn read_target(&mut self) -> SqlResult<AssignTarget> {
         let path = read_variable_path(&mut self.cursor)?;
         let Some((variable, fields)) = self.program.resolve_path(self.scope, &path) else {
-            bail!("42601", "\"{}\" is not a known variable", path.join("."));
+            bail!(sqlstate::SYNTAX_ERROR, "\"{}\" is not a known variable", path.join("."));
         };
         self.record_target(variable, fields);
         if self.program.variables[variable].is_constant {
-            bail!("22005", "variable \"{}\" is declared CONSTANT", path.join("."));
+            bail!(
+                sqlstate::ERROR_IN_ASSIGNMENT,
+                "variable \"{}\" is declared CONSTANT",
+                path.join(".")
+            );
         }
         let mut steps: Vec<_> = fields.iter().skip(1).cloned().map(PartStep::Field).collect();
         while let Some(symbol) = self.cursor.eat_any(&[".", "["]) {
@@ -513,10 +516,10 @@ fn read_variable_path(cursor: &mut TokenCursor<'_>) -> SqlResult<Vec<String>> {
     })
 }
 
-fn read_condition(cursor: &mut TokenCursor<'_>) -> SqlResult<String> {
+fn read_condition(cursor: &mut TokenCursor<'_>) -> SqlResult<SqlState> {
     let condition =
         if cursor.eat("sqlstate") { cursor.read_string()? } else { cursor.read_name()? };
-    find_sqlstate(&condition).map(str::to_owned)
+    find_sqlstate(&condition)
 }
 
 /// Turns the dots of `1..n` into one token. The SQL tokenizer attaches them to the numbers.

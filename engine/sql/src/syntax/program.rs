@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::table_commands::TableCommand;
 use super::tree::{QuerySyntax, SyntaxSummary, TypeSyntax};
-use crate::SourcePosition;
+use crate::{SourcePosition, SqlState};
 
 /// The implicit variables of a trigger function, in the order in which they are declared after
 /// `found`.
@@ -245,8 +245,8 @@ pub(crate) struct BlockSyntax {
     pub(crate) label: Option<String>,
     pub(crate) variables: Range<usize>,
     pub(crate) body: StatementList,
-    /// The SQLSTATEs or classes that each handler catches. An empty one is `OTHERS`.
-    pub(crate) handlers: Vec<(Vec<String>, StatementList)>,
+    /// The SQLSTATEs or classes that each handler catches. `None` is `OTHERS`.
+    pub(crate) handlers: Vec<(Vec<Option<SqlState>>, StatementList)>,
     /// The index of the variable `sqlstate`. `sqlerrm` has the next index.
     pub(crate) sqlstate_slot: usize,
 }
@@ -274,7 +274,7 @@ pub(crate) enum LoopSource {
 pub(crate) struct RaiseSyntax {
     /// `None` is `EXCEPTION`.
     pub(crate) level: Option<&'static str>,
-    pub(crate) code: Option<String>,
+    pub(crate) code: Option<SqlState>,
     /// The parts of the format around its placeholders.
     pub(crate) format: Vec<String>,
     pub(crate) arguments: Vec<QueryId>,

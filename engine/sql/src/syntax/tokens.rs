@@ -87,7 +87,8 @@ pub(crate) fn tokenize_at(source: &str, origin: SourcePosition) -> SqlResult<Vec
     let tokens = Tokenizer::new(&dialect, source).tokenize_with_location();
     let mut tokens = tokens.map_err(|error| {
         let at = shift(error.location);
-        error!("42601", "syntax error: {}", error.message).at(locate(Span::new(at, at)))
+        error!(sqlstate::SYNTAX_ERROR, "syntax error: {}", error.message)
+            .at(locate(Span::new(at, at)))
     })?;
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
     // Concatenate string literals that are separated by a line break, as SQL requires.
@@ -325,12 +326,12 @@ pub(crate) fn parse_tree<T>(
                 too_complex("parse_attempts_per_token_max", PARSE_ATTEMPTS_PER_TOKEN_MAX)
             }
             Ok(statement) if next.token == Token::EOF => return consume(&statement),
-            Ok(_) => error!("42601", "syntax error at or near \"{next}\""),
+            Ok(_) => error!(sqlstate::SYNTAX_ERROR, "syntax error at or near \"{next}\""),
             Err(ParserError::RecursionLimitExceeded) => {
                 too_complex("syntax_depth_max", SYNTAX_DEPTH_MAX)
             }
             Err(ParserError::ParserError(message) | ParserError::TokenizerError(message)) => {
-                error!("42601", "syntax error: {message}")
+                error!(sqlstate::SYNTAX_ERROR, "syntax error: {message}")
             }
         };
         Err(error.at(locate(next.span)).at(start))
@@ -342,7 +343,9 @@ pub(crate) fn parse_expression(
     tokens: &[TokenWithSpan],
     summary: &mut SyntaxSummary,
 ) -> SqlResult<QuerySyntax> {
-    let Some(first) = tokens.first() else { bail!("42601", "syntax error: missing expression") };
+    let Some(first) = tokens.first() else {
+        bail!(sqlstate::SYNTAX_ERROR, "syntax error: missing expression")
+    };
     let select = TokenWithSpan::new(Token::make_keyword("SELECT"), first.span);
     parse_query([&[select], tokens].concat(), summary)
 }
@@ -405,8 +408,12 @@ impl<'a> TokenCursor<'a> {
 
     /// A syntax error at the next token.
     pub(crate) fn reject(&self, expected: &str) -> SqlError {
-        error!("42601", "syntax error at or near \"{}\": expected {expected}", self.peek())
-            .at(self.position())
+        error!(
+            sqlstate::SYNTAX_ERROR,
+            "syntax error at or near \"{}\": expected {expected}",
+            self.peek()
+        )
+        .at(self.position())
     }
 
     /// An error for valid but unsupported syntax at the next token.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::{
     CascadeAction, HttpRequest, IndexKind, JsonValue, RowOperation, ScanCondition, ScanOperator,
     ScanPage, ScanRequest, ScanTest, SqlCaller, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue,
-    StoredRow, TableField,
+    StoredRow, TableField, sqlstate,
 };
 
 /// Decides whether the caller can read (no operation) or write a row.
@@ -196,7 +196,7 @@ impl MemoryHost {
     ) -> SqlResult<()> {
         if !self.allows(table, Some(operation), row) || is_read && !self.allows(table, None, row) {
             bail!(
-                "42501",
+                sqlstate::INSUFFICIENT_PRIVILEGE,
                 "the row violates the row-level security policy for table \"{}\"",
                 table.definition.name
             );
@@ -235,7 +235,10 @@ impl SqlHost for MemoryHost {
         if self.allows_definers {
             Ok(())
         } else {
-            Err(error!("42501", "this key cannot call security definer functions"))
+            Err(error!(
+                sqlstate::INSUFFICIENT_PRIVILEGE,
+                "this key cannot call security definer functions"
+            ))
         }
     }
 
@@ -265,7 +268,7 @@ impl SqlHost for MemoryHost {
         let candidates =
             rows.filter(|(_, row)| is_candidate(request.table, row, request.conditions));
         let factor = self.size_factors.get(&request.table.definition.name);
-Ok(factor.map(|factor| factor * candidates.count()))
+        Ok(factor.map(|factor| factor * candidates.count()))
     }
 
     fn sample_rows(
@@ -273,7 +276,9 @@ Ok(factor.map(|factor| factor * candidates.count()))
         request: &ScanRequest<'_>,
         _: &mut SqlMeter,
     ) -> SqlResult<Option<crate::TableSample>> {
-        let Some(factor) = self.size_factors.get(&request.table.definition.name) else { return Ok(None) };
+        let Some(factor) = self.size_factors.get(&request.table.definition.name) else {
+            return Ok(None);
+        };
         let all: Vec<_> = self.list_rows(request.table.definition.id).map(|(_, row)| row).collect();
         let drawn_rows = request.rows_wanted.min(all.len());
         let drawn = (0..drawn_rows).map(|index| all[index * all.len() / drawn_rows]);
@@ -437,7 +442,7 @@ Ok(factor.map(|factor| factor * candidates.count()))
                     && self.list_collisions(table, at, row).count() > 1
                 {
                     let error = error!(
-                        "23505",
+                        sqlstate::UNIQUE_VIOLATION,
                         "duplicate key value violates unique constraint \"{}\"", index.name
                     );
                     return Err(error.with_constraint(&index.name));
@@ -462,7 +467,7 @@ Ok(factor.map(|factor| factor * candidates.count()))
                 .filter(is_referenced);
             if new.into_iter().chain(old).any(|value| self.is_dangling(key, value)) {
                 bail!(
-                    "23503",
+                    sqlstate::FOREIGN_KEY_VIOLATION,
                     "the statement violates a foreign key of \"{}\"",
                     key.table.definition.name
                 );

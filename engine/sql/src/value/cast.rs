@@ -7,6 +7,7 @@ use super::time::{DAY, join_timestamp, out_of_range, round_timestamp};
 use crate::limits::BYTES_PER_STEP;
 use crate::{
     ExactDecimal, JsonValue, SqlMeter, SqlResult, SqlType, SqlValue, StructuredType, TimeInterval,
+    sqlstate,
 };
 
 /// Returns `number` if it fits the integer type `target`. `None` means that its computation
@@ -18,13 +19,16 @@ pub(crate) fn check_integer(number: Option<i64>, target: &SqlType) -> SqlResult<
         SqlType::Int4 => i32::try_from(*number).is_ok(),
         _ => true,
     };
-    number.filter(fits).map(SqlValue::Int).ok_or_else(|| error!("22003", "{target} out of range"))
+    number
+        .filter(fits)
+        .map(SqlValue::Int)
+        .ok_or_else(|| error!(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "{target} out of range"))
 }
 
 pub(crate) fn narrow_float(number: f64) -> SqlResult<SqlValue> {
     let narrow = number as f32;
     if narrow.is_infinite() && number.is_finite() || narrow == 0.0 && number != 0.0 {
-        bail!("22003", "value out of range for type real");
+        bail!(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range for type real");
     }
     Ok(SqlValue::Real(narrow))
 }
@@ -209,14 +213,21 @@ impl SqlValue {
                 (JsonValue::Number(number), false) => {
                     Numeric(number.clone()).cast(source, target, meter)?
                 }
-                _ => bail!("22023", "cannot cast jsonb {} to type {target}", json.kind().1),
+                _ => bail!(
+                    sqlstate::INVALID_PARAMETER_VALUE,
+                    "cannot cast jsonb {} to type {target}",
+                    json.kind().1
+                ),
             },
             (Vector(parts), To::Vector(dimensions)) => build_vector(parts.to_vec(), *dimensions)?,
             (Array(items), To::Vector(dimensions)) => {
                 let convert =
                     |item: &Self| match item.clone().cast(&To::Unknown, &To::Float4, meter)? {
                         Real(part) => Ok(part),
-                        _ => Err(error!("22004", "array must not contain nulls")),
+                        _ => Err(error!(
+                            sqlstate::NULL_VALUE_NOT_ALLOWED,
+                            "array must not contain nulls"
+                        )),
                     };
                 build_vector(items.iter().map(convert).collect::<SqlResult<_>>()?, *dimensions)?
             }
@@ -237,7 +248,7 @@ impl SqlValue {
             (Row(from, values), To::Row(to)) => {
                 if from.fields.len() != to.fields.len() {
                     bail!(
-                        "42804",
+                        sqlstate::DATATYPE_MISMATCH,
                         "a row has {} fields instead of {}",
                         values.len(),
                         to.fields.len()

@@ -201,8 +201,8 @@ impl ExactDecimal {
         }
     }
 
-    /// The number `units / 10^scale` as a value of a column with the `declared` precision and scale.
-    /// Returns `None` if that takes rounding, or more than a machine integer.
+    /// The number `units / 10^scale` as a value of a column with the `declared` precision and
+    /// scale. Returns `None` if that takes rounding, or more than a machine integer.
     #[inline]
     pub(super) fn fit_small(units: i64, scale: u32, declared: Option<(u32, u32)>) -> Option<Self> {
         let Some((precision, wanted)) = declared else { return Some(Self(Small { units, scale })) };

@@ -103,7 +103,8 @@ fn overwrite_string(target: &mut Arc<str>, text: &str) -> bool {
 }
 
 impl ValueDecoder {
-    /// Decodes the JSON value `json` into `target`. Returns false if it needs the general conversion.
+    /// Decodes the JSON value `json` into `target`. Returns false if it needs the general
+    /// conversion.
     pub fn decode_json(&mut self, json: &[u8], column: &SqlType, target: &mut SqlValue) -> bool {
         let value = match (json, column) {
             ([b'"', content @ .., b'"'], _) => return self.decode_string(content, column, target),

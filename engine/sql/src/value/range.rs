@@ -51,10 +51,16 @@ impl ValueRange {
     /// A `NULL` bound is infinite. `brackets` is one of `[)`, `[]`, `(]` and `()`.
     pub(crate) fn new(lower: SqlValue, upper: SqlValue, brackets: &str) -> SqlResult<Self> {
         if !matches!(brackets, "[)" | "[]" | "(]" | "()") {
-            bail!("42601", "invalid range bound flags: use \"[]\", \"[)\", \"(]\" or \"()\"");
+            bail!(
+                sqlstate::SYNTAX_ERROR,
+                "invalid range bound flags: use \"[]\", \"[)\", \"(]\" or \"()\""
+            );
         }
         if !lower.is_null() && lower > upper {
-            bail!("22000", "range lower bound must be less than or equal to range upper bound");
+            bail!(
+                sqlstate::DATA_EXCEPTION,
+                "range lower bound must be less than or equal to range upper bound"
+            );
         }
         let build_bound = |value: SqlValue, is_included: bool, side: i64| {
             if value.is_null() {
@@ -77,7 +83,7 @@ impl ValueRange {
         }
         let inner = text.strip_prefix(['[', '(']).and_then(|rest| rest.strip_suffix([']', ')']));
         let Some((lower, upper)) = inner.and_then(|inner| inner.split_once(',')) else {
-            bail!("22P02", "malformed range literal: \"{text}\"")
+            bail!(sqlstate::INVALID_TEXT_REPRESENTATION, "malformed range literal: \"{text}\"")
         };
         let read = |bound: &str| match bound {
             "" => Ok(SqlValue::Null),

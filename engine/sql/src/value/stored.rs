@@ -5,7 +5,7 @@ use aerodb_search::text::is_source_text;
 use super::time::format_timestamp;
 use crate::{
     ConversionCharge, ExactDecimal, JsonValue, RowType, SqlResult, SqlType, SqlValue,
-    UNDECLARED_FIELDS, limit_conversion,
+    UNDECLARED_FIELDS, limit_conversion, sqlstate,
 };
 
 /// Significant digits that survive storage as a 64-bit float.
@@ -47,12 +47,18 @@ impl SqlValue {
             Self::Numeric(number) if !number.is_integer() || number.to_integer().is_none() => {
                 let rounded = ExactDecimal::from_float(number.to_float(), STORED_DIGITS_MAX)?;
                 if rounded != *number && *column != SqlType::NUMERIC {
-                    bail!("22003", "{number} has more than {STORED_DIGITS_MAX} significant digits");
+                    bail!(
+                        sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
+                        "{number} has more than {STORED_DIGITS_MAX} significant digits"
+                    );
                 }
                 JsonValue::Number(rounded)
             }
             Self::Real(_) | Self::Float(_) if !self.float().is_finite() => {
-                bail!("22003", "{self} cannot be stored in a document; store NULL instead")
+                bail!(
+                    sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
+                    "{self} cannot be stored in a document; store NULL instead"
+                )
             }
             Self::Vector(parts) => {
                 Self::array(parts.iter().map(|x| Self::Real(*x)).collect()).to_json()?
@@ -83,7 +89,7 @@ impl SqlValue {
             return keep();
         }
         match Self::parse_within(text, target, charge) {
-            Err(error) if is_vector && error.code == "42601" => keep(),
+            Err(error) if is_vector && error.code == sqlstate::SYNTAX_ERROR => keep(),
             parsed => parsed,
         }
     }

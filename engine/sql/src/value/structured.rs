@@ -13,7 +13,7 @@ use super::text::{decode_hex, encode_hex};
 use super::text_query::TextQueryValue;
 use super::time::format_time;
 use super::zone::format_offset;
-use crate::{ObjectClass, SqlResult, SqlType, SqlValue};
+use crate::{ObjectClass, SqlResult, SqlType, SqlValue, sqlstate};
 
 /// The maximum `n` of `char(n)`. It is small because padding is allocated before the memory budget
 /// is checked.
@@ -130,8 +130,9 @@ impl StructuredType {
             Self::TextQuery => return TextQueryValue::parse(text),
             Self::TextVector => {
                 let vector = TextVector::parse(text).map(|it| build_text_vector(&it));
-                return vector
-                    .ok_or_else(|| error!("42601", "syntax error in tsvector: \"{text}\""));
+                return vector.ok_or_else(|| {
+                    error!(sqlstate::SYNTAX_ERROR, "syntax error in tsvector: \"{text}\"")
+                });
             }
             Self::TimeTz => return DateTimeInput::parse_zoned_time(text),
             Self::Inet | Self::Cidr => NetworkAddress::parse(text)
@@ -149,7 +150,11 @@ impl StructuredType {
             range => return ValueRange::parse(trimmed, range)?.into_value(range),
         };
         parsed.ok_or_else(|| {
-            error!("22P02", "invalid input syntax for type {}: \"{text}\"", self.name())
+            error!(
+                sqlstate::INVALID_TEXT_REPRESENTATION,
+                "invalid input syntax for type {}: \"{text}\"",
+                self.name()
+            )
         })
     }
 }
@@ -188,7 +193,10 @@ fn pad_text(text: &str, length: Option<u32>) -> SqlResult<SqlValue> {
     let content = text.trim_end_matches(' ');
     let padded = match length.map(|length| length as usize) {
         Some(length) if content.chars().count() > length => {
-            bail!("22001", "value too long for type character({length})")
+            bail!(
+                sqlstate::STRING_DATA_RIGHT_TRUNCATION,
+                "value too long for type character({length})"
+            )
         }
         Some(length) => format!("{content:length$}"),
         None => text.to_owned(),
@@ -204,10 +212,16 @@ pub(crate) fn read_bits(text: &str, length: u32, is_resized: bool) -> SqlResult<
         None => (text.strip_prefix(['b', 'B']).unwrap_or(text), 1),
     };
     if !digits.chars().all(|digit| digit.is_digit(1 << width)) {
-        bail!("22P02", "invalid input syntax for type bit: \"{text}\"");
+        bail!(
+            sqlstate::INVALID_TEXT_REPRESENTATION,
+            "invalid input syntax for type bit: \"{text}\""
+        );
     }
     if !is_resized && digits.len() * width != length as usize {
-        bail!("22026", "the bit string's length does not match type bit({length})");
+        bail!(
+            sqlstate::STRING_DATA_LENGTH_MISMATCH,
+            "the bit string's length does not match type bit({length})"
+        );
     }
     let values = digits.chars().filter_map(|digit| digit.to_digit(16));
     let bits = values.flat_map(|it| (0..width).rev().map(move |at| (it >> at) & 1 == 1));
@@ -249,7 +263,7 @@ fn parse_object_id(text: &str) -> SqlResult<SqlValue> {
         refuse!("a negative oid", "Add 4294967296.");
     }
     if number > i64::from(u32::MAX) {
-        bail!("22003", "OID out of range");
+        bail!(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "OID out of range");
     }
     Ok(StructuredType::ObjectId.build(number.to_string(), vec![SqlValue::Int(number)]))
 }

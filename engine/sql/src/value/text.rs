@@ -11,7 +11,7 @@ use super::number_input::{parse_integer, parse_numeric};
 use super::time;
 use crate::{
     ConversionCharge, JsonText, JsonValue, RowType, SqlResult, SqlType, SqlValue, TimeInterval,
-    limit_conversion,
+    limit_conversion, sqlstate,
 };
 
 /// The maximum number of dimensions of a vector, as in pgvector.
@@ -164,7 +164,8 @@ fn split_bounds(text: &str) -> Option<(Vec<RangeInclusive<i64>>, &str)> {
 }
 
 fn parse_array(text: &str, element: &SqlType, charge: ConversionCharge<'_>) -> SqlResult<SqlValue> {
-    let malformed = || error!("22P02", "malformed array literal: \"{text}\"");
+    let malformed =
+        || error!(sqlstate::INVALID_TEXT_REPRESENTATION, "malformed array literal: \"{text}\"");
     let (bounds, elements) = split_bounds(text).ok_or_else(malformed)?;
     if bounds.iter().any(RangeInclusive::is_empty) {
         bail!(
@@ -189,7 +190,8 @@ fn parse_dimension(
     charge: ConversionCharge<'_>,
 ) -> SqlResult<SqlValue> {
     check_dimension_count(depth + 1)?;
-    let malformed = || error!("22P02", "malformed array literal: \"{text}\"");
+    let malformed =
+        || error!(sqlstate::INVALID_TEXT_REPRESENTATION, "malformed array literal: \"{text}\"");
     let inner = text.trim_ascii().strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
     let mut rest = inner.ok_or_else(malformed)?.trim_ascii_start();
     let mut items = Vec::new();
@@ -248,7 +250,8 @@ fn parse_row(
     row_type: &Arc<RowType>,
     charge: ConversionCharge<'_>,
 ) -> SqlResult<SqlValue> {
-    let malformed = || error!("22P02", "malformed record literal: \"{text}\"");
+    let malformed =
+        || error!(sqlstate::INVALID_TEXT_REPRESENTATION, "malformed record literal: \"{text}\"");
     charge(text.len() + row_type.fields.len() * size_of::<SqlValue>())?;
     let (mut rest, mut values) = (text.trim_ascii(), Vec::new());
     for (_, field_type) in &row_type.fields {
@@ -283,10 +286,13 @@ fn split_field(text: &str) -> Option<(Option<String>, &str)> {
 
 pub(crate) fn build_vector(parts: Vec<f32>, dimensions: Option<u32>) -> SqlResult<SqlValue> {
     if !(1..=VECTOR_DIMENSIONS_MAX).contains(&parts.len()) || parts.iter().any(|x| !x.is_finite()) {
-        bail!("22000", "a vector must have 1 to {VECTOR_DIMENSIONS_MAX} finite dimensions");
+        bail!(
+            sqlstate::DATA_EXCEPTION,
+            "a vector must have 1 to {VECTOR_DIMENSIONS_MAX} finite dimensions"
+        );
     }
     if let Some(expected) = dimensions.filter(|expected| *expected as usize != parts.len()) {
-        bail!("22000", "expected {expected} dimensions, not {}", parts.len());
+        bail!(sqlstate::DATA_EXCEPTION, "expected {expected} dimensions, not {}", parts.len());
     }
     Ok(SqlValue::Vector(parts.into()))
 }
@@ -306,8 +312,18 @@ impl SqlValue {
         if let Some(value) = super::canonical::parse_canonical(text.as_bytes(), target) {
             return Ok(value);
         }
-        let invalid = || error!("22P02", "invalid input syntax for type {target}: \"{text}\"");
-        let too_large = || error!("22003", "value \"{text}\" is out of range for type {target}");
+        let invalid = || {
+            error!(
+                sqlstate::INVALID_TEXT_REPRESENTATION,
+                "invalid input syntax for type {target}: \"{text}\""
+            )
+        };
+        let too_large = || {
+            error!(
+                sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
+                "value \"{text}\" is out of range for type {target}"
+            )
+        };
         let trimmed = text.trim_ascii();
         let value = match target {
             SqlType::Unknown | SqlType::Text => Self::text(text),
@@ -317,7 +333,10 @@ impl SqlValue {
             SqlType::Varchar(length) => {
                 let end = text.char_indices().nth(*length as usize).map_or(text.len(), |at| at.0);
                 if text[end..].contains(|character| character != ' ') {
-                    bail!("22001", "value too long for type character varying({length})");
+                    bail!(
+                        sqlstate::STRING_DATA_RIGHT_TRUNCATION,
+                        "value too long for type character varying({length})"
+                    );
                 }
                 Self::text(&text[..end])
             }
@@ -395,7 +414,10 @@ impl SqlValue {
             SqlType::Enum(enum_type) => match enum_type.labels.iter().position(|it| it == text) {
                 // Account for the linear search: each label compared counts as one byte.
                 Some(index) => charge(index).map(|()| Self::Enum(enum_type.clone(), index))?,
-                None => bail!("22P02", "invalid input value for enum {target}: \"{text}\""),
+                None => bail!(
+                    sqlstate::INVALID_TEXT_REPRESENTATION,
+                    "invalid input value for enum {target}: \"{text}\""
+                ),
             },
             SqlType::Array(element) => return parse_array(text, element, charge),
             SqlType::Row(row_type) => return parse_row(text, row_type, charge),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aerodb_search::text::{SearchError, TextLanguage, TextQuery, TextSearch};
 
-use crate::{SqlError, SqlResult, SqlValue, StructuredType, StructuredValue};
+use crate::{SqlError, SqlResult, SqlState, SqlValue, StructuredType, StructuredValue};
 
 /// PostgreSQL's `default_text_search_config` in a Supabase project.
 pub(crate) const DEFAULT_LANGUAGE: TextLanguage = TextLanguage::English;
@@ -21,9 +21,10 @@ pub(crate) struct TextQueryValue {
 }
 
 pub(crate) fn report_query_error(cause: SearchError) -> SqlError {
+    let code = SqlState::decode(cause.sqlstate());
     match cause {
-        SearchError::Syntax(_) => error!(cause.sqlstate(), "syntax error in tsquery: {cause}"),
-        _ => error!(cause.sqlstate(), "{cause}"),
+        SearchError::Syntax(_) => error!(code, "syntax error in tsquery: {cause}"),
+        _ => error!(code, "{cause}"),
     }
 }
 

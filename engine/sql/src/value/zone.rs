@@ -16,7 +16,9 @@ use super::time::{
     DAY, SECOND, add_interval, check_timestamp, format_time, format_timestamp, join_timestamp,
     map_finite,
 };
-use crate::{JsonValue, SqlMeter, SqlResult, SqlType, SqlValue, StructuredType, TimeInterval};
+use crate::{
+    JsonValue, SqlMeter, SqlResult, SqlType, SqlValue, StructuredType, TimeInterval, sqlstate,
+};
 
 /// The cost of converting one instant to or from a local string.
 const CONVERSION_STEPS: usize = 16;
@@ -76,7 +78,10 @@ impl SessionZone {
         }
         let zone = TimeZoneDatabase::bundled().get(name).ok().filter(|it| it.iana_name().is_some());
         if zone.is_none() {
-            bail!("22023", "time zone \"{name}\" not recognized; use a name such as Europe/Paris");
+            bail!(
+                sqlstate::INVALID_PARAMETER_VALUE,
+                "time zone \"{name}\" not recognized; use a name such as Europe/Paris"
+            );
         }
         Ok(Self(zone))
     }

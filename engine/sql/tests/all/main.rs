@@ -7,11 +7,11 @@ mod differential;
 mod library;
 mod limits;
 mod manual;
+mod planning;
+mod prepared;
 #[path = "../../../../cluster-tests/src/skip.rs"]
 #[allow(unreachable_pub)]
 mod skip;
-mod planning;
-mod prepared;
 mod views;
 
 use aerodb_sql::testing::MemoryDatabase;

@@ -17,18 +17,27 @@ struct QueryGenerator {
 
 impl QueryGenerator {
     fn draw(&mut self, bound: usize) -> usize {
-        self.state = self.state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        self.state = self
+            .state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
         (self.state >> 33) as usize % bound
     }
 
     fn guard(&self, condition: String) -> String {
-        if self.is_plain { format!("case when random() < 2 then {condition} end") } else { condition }
+        if self.is_plain {
+            format!("case when random() < 2 then {condition} end")
+        } else {
+            condition
+        }
     }
 
     fn write_relation(&mut self) -> String {
         let table = TABLES[self.draw(TABLES.len())].0;
         match self.draw(8) {
-            0 => format!("(select k as id, min(m) as k, max(v) as m, count(*) as v from {table} group by {table}.k)"),
+            0 => format!(
+                "(select k as id, min(m) as k, max(v) as m, count(*) as v from {table} group by {table}.k)"
+            ),
             1 => format!("(select id, m as k, k as m, v + 1 as v from {table})"),
             2 => "shared".to_owned(),
             _ => table.to_owned(),
@@ -52,14 +61,19 @@ impl QueryGenerator {
             0 => format!("{key} and {alias}.v <> {}", self.write_column(count)),
             1 => format!("{key} and {alias}.m = {}", self.write_column(count)),
             2 => format!("{key} and {alias}.v < 9"),
-            3 => format!("({key} and {alias}.v < 7 and {}) or ({alias}.m > 2 and {} and {key})", self.write_filter(count), self.write_filter(count)),
+            3 => format!(
+                "({key} and {alias}.v < 7 and {}) or ({alias}.m > 2 and {} and {key})",
+                self.write_filter(count),
+                self.write_filter(count)
+            ),
             _ => key,
         };
         self.guard(condition)
     }
 
     fn write_subquery_test(&mut self, count: usize) -> String {
-        let rows = format!("from {} s where {}", self.write_relation(), self.write_link("s", count));
+        let rows =
+            format!("from {} s where {}", self.write_relation(), self.write_link("s", count));
         let value = self.write_column(count);
         match self.draw(8) {
             0 => format!("exists (select * {rows})"),
@@ -79,16 +93,27 @@ impl QueryGenerator {
         for position in 1..count {
             let kind = ["join", "join", "join", "left join"][self.draw(4)];
             let alias = format!("r{position}");
-            from += &format!(" {kind} {} {alias} on {}", self.write_relation(), self.write_link(&alias, position));
+            from += &format!(
+                " {kind} {} {alias} on {}",
+                self.write_relation(),
+                self.write_link(&alias, position)
+            );
         }
         let filter = match self.draw(3) {
             0 => self.write_subquery_test(count),
-            1 => format!("{} and {} or {}", self.write_filter(count), self.write_filter(count), self.write_filter(count)),
+            1 => format!(
+                "{} and {} or {}",
+                self.write_filter(count),
+                self.write_filter(count),
+                self.write_filter(count)
+            ),
             _ => "true".to_owned(),
         };
         format!(
             "with shared as (select * from t2) select r0.id, {}, {} from {from} where {}",
-            self.write_column(count), self.write_subquery_test(count), self.guard(filter),
+            self.write_column(count),
+            self.write_subquery_test(count),
+            self.guard(filter),
         )
     }
 }
@@ -157,7 +182,11 @@ fn reports_read_few_rows_however_they_are_written() {
         (format!("sales, items i where {either}").as_str(), 10, 300),
         ("items i where (select count(*) from sales where buyer = i.id) = 0", 51, 7_000),
         ("items i where i.id not in (select cents from sales where buyer = i.id)", 51, 7_000),
-        ("items i where not exists (select from sales where buyer = i.id and cents > i.id)", 51, 7_000),
+        (
+            "items i where not exists (select from sales where buyer = i.id and cents > i.id)",
+            51,
+            7_000,
+        ),
     ] {
         database.host.examined_rows = 0;
         let query = format!("select count(*) from {rows}");

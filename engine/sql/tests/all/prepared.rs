@@ -47,7 +47,8 @@ fn parameters_get_the_types_that_postgres_infers() {
     ] {
         let prepared = database.catalog.prepare(source, &[], None).unwrap();
         let types: Vec<_> = prepared.parameter_types().iter().map(ToString::to_string).collect();
-        let found = prepared.describe().map_or_else(|error| error.code.clone(), |_| types.join(","));
+        let found =
+            prepared.describe().map_or_else(|error| error.code.clone(), |_| types.join(","));
         if found != expected {
             differences.push((source, found));
         }
@@ -66,7 +67,8 @@ fn plans_are_shared_by_source_types_and_path_until_a_definition_changes() {
     assert!(is_shared(&[], None));
     assert!(!is_shared(&[SqlType::Int4], None));
     assert!(!is_shared(&[], Some(&["other".to_owned()])));
-    let replacement = "create or replace function twice(n bigint) returns bigint language sql return -n";
+    let replacement =
+        "create or replace function twice(n bigint) returns bigint language sql return -n";
     database.run(replacement).unwrap();
     assert_eq!(run_with(&mut database, source, "4").unwrap(), "-4");
 }

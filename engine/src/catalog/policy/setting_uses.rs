@@ -11,7 +11,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use aerodb_sql::{ConnectionSettings, ErrorKind, SqlError, SqlResult};
+use aerodb_sql::{ConnectionSettings, ErrorKind, SqlError, SqlResult, sqlstate};
 
 /// The maximum number of names recorded of each kind. A full set is assumed to contain every name.
 const NAMES_MAX: usize = 256;
@@ -67,7 +67,7 @@ fn record_use(
     let name: String = name.chars().take(NAME_CHARS_MAX).collect();
     if conflicting.len() >= NAMES_MAX || conflicting.contains(&name) {
         let message = format!("a request cannot set \"{name}\" if one of its policies reads it");
-        let mut error = SqlError::new("0A000", message);
+        let mut error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message);
         error.hint = Some("Base the policy on the caller's claims or on a table.".to_owned());
         return Err(error.with_kind(ErrorKind::Unsupported));
     }

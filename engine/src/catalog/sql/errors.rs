@@ -1,7 +1,7 @@
 //! Converts between SQL errors and refusals, which are the engine's error responses to commands.
 
 use aerodb_proto::{Refusal, SqlFailure};
-use aerodb_sql::{ErrorCause, ErrorKind, SourcePosition, SqlError};
+use aerodb_sql::{ErrorCause, ErrorKind, SourcePosition, SqlError, SqlState, sqlstate};
 
 /// The code of a refusal that SQL raised.
 pub const SQL_ERROR: &str = "sql_error";
@@ -26,7 +26,8 @@ pub(crate) fn with_hint(mut error: SqlError, hint: &str) -> SqlError {
 
 /// An unsupported-feature error, which exception blocks cannot catch.
 pub(crate) fn unsupported(message: impl Into<String>, hint: &str) -> SqlError {
-    with_hint(SqlError::new("0A000", message), hint).with_kind(ErrorKind::Unsupported)
+    with_hint(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message), hint)
+        .with_kind(ErrorKind::Unsupported)
 }
 
 /// The wire form of an error.
@@ -36,7 +37,10 @@ pub fn to_failure(error: &SqlError) -> SqlFailure {
     let position = error.position.unwrap_or_default();
     let names = error.object_names.iter().map(|(kind, name)| ((*kind).to_owned(), shorten(name)));
     SqlFailure {
-        sqlstate: shorten(&error.code),
+        sqlstate: match error.cause {
+            ErrorCause::UnexpectedRowCount(code) => code.to_owned(),
+            _ => error.code.to_string(),
+        },
         message: shorten(&error.message),
         detail: optional(&error.detail),
         hint: optional(&error.hint),
@@ -67,7 +71,7 @@ pub fn to_refusal(error: &SqlError) -> Refusal {
 pub fn from_refusal(refusal: &Refusal) -> SqlError {
     if let Some(failure) = &refusal.sql {
         let optional = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
-        let mut error = SqlError::new(&failure.sqlstate, &*failure.message)
+        let mut error = SqlError::new(SqlState::decode(&failure.sqlstate), &*failure.message)
             .with_template(failure.message_template.clone());
         error.detail = optional(&failure.detail);
         error.hint = optional(&failure.hint);
@@ -83,20 +87,22 @@ pub fn from_refusal(refusal: &Refusal) -> SqlError {
         return error;
     }
     let (sqlstate, kind) = match refusal.code.as_str() {
-        "unique_violation" | "already_exists" => ("23505", ErrorKind::Ordinary),
-        "reference_violation" => ("23503", ErrorKind::Ordinary),
-        "schema_violation" => ("23514", ErrorKind::Ordinary),
-        "forbidden" | "policy_violation" => ("42501", ErrorKind::Ordinary),
-        "invalid_id" | "invalid_field_name" | "reserved_field" => ("22023", ErrorKind::Ordinary),
-        "collection_not_found" => ("42P01", ErrorKind::Ordinary),
-        "quota_exceeded" => ("53100", ErrorKind::Limit),
-        "restoring" => ("55006", ErrorKind::Limit),
+        "unique_violation" | "already_exists" => (sqlstate::UNIQUE_VIOLATION, ErrorKind::Ordinary),
+        "reference_violation" => (sqlstate::FOREIGN_KEY_VIOLATION, ErrorKind::Ordinary),
+        "schema_violation" => (sqlstate::CHECK_VIOLATION, ErrorKind::Ordinary),
+        "forbidden" | "policy_violation" => (sqlstate::INSUFFICIENT_PRIVILEGE, ErrorKind::Ordinary),
+        "invalid_id" | "invalid_field_name" | "reserved_field" => {
+            (sqlstate::INVALID_PARAMETER_VALUE, ErrorKind::Ordinary)
+        }
+        "collection_not_found" => (sqlstate::UNDEFINED_TABLE, ErrorKind::Ordinary),
+        "quota_exceeded" => (sqlstate::DISK_FULL, ErrorKind::Limit),
+        "restoring" => (sqlstate::OBJECT_IN_USE, ErrorKind::Limit),
         "document_too_large"
         | "index_entry_too_large"
         | "nesting_too_deep"
         | "query_too_expensive"
-        | "too_large" => ("54000", ErrorKind::Limit),
-        _ => ("55000", ErrorKind::Limit),
+        | "too_large" => (sqlstate::PROGRAM_LIMIT_EXCEEDED, ErrorKind::Limit),
+        _ => (sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, ErrorKind::Limit),
     };
     SqlError::new(sqlstate, &*refusal.detail).with_kind(kind)
 }

@@ -1,7 +1,7 @@
 //! Converts and checks values that clients send to SQL columns: relative times such as `now`,
 //! `tsvector` literals, and numbers that could lose digits.
 
-use aerodb_sql::{SessionZone, SqlError, SqlResult, SqlType, SqlValue, StoredRow};
+use aerodb_sql::{SessionZone, SqlError, SqlResult, SqlType, SqlValue, StoredRow, sqlstate};
 
 use super::tables::{ID_FIELD, MappedTable};
 use crate::document::json::Value;
@@ -195,7 +195,8 @@ impl MappedTable {
         old: Option<&StoredRow>,
         new: &[SqlValue],
     ) -> SqlResult<()> {
-        let refuse = |message: String| Err(SqlError::new("22003", message));
+        let refuse =
+            |message: String| Err(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, message));
         let columns = self.table.definition.columns.iter().zip(&self.layout.columns);
         for (at, (column, storage)) in columns.enumerate() {
             let sent = || fields.get(&storage.field).unwrap_or(&Value::Null);

@@ -1,6 +1,6 @@
 //! `supabase_migrations.schema_migrations`, a view of the ledger of applied migrations.
 
-use aerodb_sql::{SqlError, SqlResult, SqlValue, StoredRow};
+use aerodb_sql::{SqlError, SqlResult, SqlValue, StoredRow, sqlstate};
 use serde::Deserialize;
 
 use crate::document::input::SystemCollection;
@@ -27,7 +27,10 @@ struct LedgerEntry {
 /// seeds and scripts, which have no numeric version. The `statements` column is always null.
 pub(crate) fn read_history_rows(body: &[u8]) -> SqlResult<Vec<StoredRow>> {
     let malformed = |error: serde_json::Error| {
-        SqlError::new("XX001", format!("cannot read the migration history: {error}"))
+        SqlError::new(
+            sqlstate::DATA_CORRUPTED,
+            format!("cannot read the migration history: {error}"),
+        )
     };
     let document: MigrationDocument = serde_json::from_slice(body).map_err(malformed)?;
     if document.id != MIGRATION_LEDGER_ID {

@@ -6,7 +6,7 @@
 use aerodb_proto::NewDocument;
 use aerodb_sql::{
     ConversionCharge, ErrorKind, JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow,
-    TableField,
+    TableField, sqlstate,
 };
 
 use super::service_views;
@@ -22,7 +22,10 @@ use crate::document::sql_values::{
 
 pub(crate) fn parse_document(body: &[u8]) -> SqlResult<Value> {
     json::parse_row(body).map_err(|error| {
-        let error = SqlError::new("XX001", format!("a stored document is corrupted: {error}"));
+        let error = SqlError::new(
+            sqlstate::DATA_CORRUPTED,
+            format!("a stored document is corrupted: {error}"),
+        );
         error.with_kind(ErrorKind::Unsupported)
     })
 }
@@ -179,7 +182,7 @@ impl MappedTable {
                     let table = &self.table.definition.name;
                     let message =
                         format!("column \"{name}\" of relation \"{table}\" does not exist");
-                    return Err(SqlError::new("42703", message));
+                    return Err(SqlError::new(sqlstate::UNDEFINED_COLUMN, message));
                 }
             }
         }
@@ -199,7 +202,7 @@ impl MappedTable {
                 Value::String(id) => id,
                 other => {
                     let message = format!("a document ID must be a string, not {other}");
-                    return Err(SqlError::new("22023", message));
+                    return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
                 }
             },
             ref key => join_key(&key.iter().map(|at| values[*at].to_string()).collect::<Vec<_>>()),
@@ -208,7 +211,10 @@ impl MappedTable {
         let checked = if is_typed { check_key(&id) } else { check_id(&id) };
         checked.map_err(|error| {
             let table = &self.table.definition.name;
-            SqlError::new("22023", format!("invalid primary key for \"{table}\": {error}"))
+            SqlError::new(
+                sqlstate::INVALID_PARAMETER_VALUE,
+                format!("invalid primary key for \"{table}\": {error}"),
+            )
         })?;
         Ok(Some(id))
     }
@@ -383,7 +389,7 @@ impl MappedTable {
         for (name, value) in json.members() {
             if !self.is_undeclared(name) {
                 return Err(SqlError::new(
-                    "42939",
+                    sqlstate::RESERVED_NAME,
                     format!("the field name \"{name}\" is reserved"),
                 ));
             }

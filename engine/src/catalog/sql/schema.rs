@@ -14,7 +14,7 @@ use aerodb_proto::{
 };
 use aerodb_sql::{
     DefinitionName, JsonValue, RowOperation, SqlCatalog, SqlError, SqlFunction, SqlResult,
-    SqlStatement, SqlTable, SqlType, ViewDefinition,
+    SqlStatement, SqlTable, SqlType, ViewDefinition, sqlstate,
 };
 
 use super::cache::is_same_input;
@@ -192,7 +192,7 @@ impl SqlSchema {
                     if schema == CONFLICTS_SCHEMA
                         || SERVICE_VIEWS.iter().any(|view| (view.1, view.2) == (schema, name)) =>
                 {
-                    Err(SqlError::new("42939", "the name is reserved"))
+                    Err(SqlError::new(sqlstate::RESERVED_NAME, "the name is reserved"))
                 }
                 (schema, name) => self.catalog.add_enum(schema, name, it.labels.clone()),
             };
@@ -383,7 +383,7 @@ impl SqlSchema {
         let defined = statement.and_then(|statement| {
             if !name.as_ref().is_some_and(|name| self.belongs_to(name, &owner)) {
                 let message = "the statement does not define a function, or a trigger on its table";
-                return Err(SqlError::new("42P17", message));
+                return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message));
             }
             if let StatementOwner::Function(function) = &owner {
                 self.catalog.set_default_grantees(function.grantees.clone());
@@ -492,7 +492,12 @@ impl SqlSchema {
         // (42883) or object (42704). Ignore that error if `broken` has the name.
         match self.catalog.define(&statement) {
             Err(error)
-                if is_drop && matches!(&*error.code, "42883" | "42704") && names.len() == 1 =>
+                if is_drop
+                    && matches!(
+                        error.code,
+                        sqlstate::UNDEFINED_FUNCTION | sqlstate::UNDEFINED_OBJECT
+                    )
+                    && names.len() == 1 =>
             {
                 if !self.broken.iter().any(is_superseded) {
                     return Err(error);
@@ -588,7 +593,7 @@ impl SqlSchema {
     pub fn mapped(&self, table: &SqlTable) -> SqlResult<&Arc<MappedTable>> {
         self.table(table.definition.id).ok_or_else(|| {
             let message = format!("relation \"{}\" does not exist", table.definition.name);
-            SqlError::new("42P01", message)
+            SqlError::new(sqlstate::UNDEFINED_TABLE, message)
         })
     }
 
@@ -638,14 +643,22 @@ impl SqlSchema {
         let arguments = match std::str::from_utf8(&call.arguments) {
             Ok("") => "{}",
             Ok(text) => text,
-            Err(_) => return Err(SqlError::new("22023", "the arguments must be a JSON object")),
+            Err(_) => {
+                return Err(SqlError::new(
+                    sqlstate::INVALID_PARAMETER_VALUE,
+                    "the arguments must be a JSON object",
+                ));
+            }
         };
         let names = JsonValue::list_member_names(arguments)?;
         let names: Vec<&str> = names.iter().map(|name| &**name).collect();
         let function = self.catalog.find_rpc(schema, &call.name, &names).map_err(|error| {
             let Some(broken) = self.find_broken_function(schema, &call.name) else { return error };
             let DefinitionProblem { object, error } = &broken.problem;
-            SqlError::new("55000", format!("{object} does not compile: {}", error.message))
+            SqlError::new(
+                sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                format!("{object} does not compile: {}", error.message),
+            )
         })?;
         Ok((function, arguments))
     }

@@ -12,6 +12,7 @@ use aerodb_sql::names::quote_always;
 use aerodb_sql::{
     ColumnDefinition, ColumnSource, DomainColumn, ErrorKind, ExpressionKey, IndexDefinition,
     IndexKind, SqlCatalog, SqlError, SqlResult, SqlTable, SqlType, TableDefinition, TableField,
+    sqlstate,
 };
 
 use super::errors::with_hint;
@@ -140,7 +141,8 @@ impl MappedTable {
             "table \"{}\" is unavailable because {what} does not compile: {}",
             self.table.definition.name, cause.message
         );
-        let error = SqlError::new("55000", message).with_kind(ErrorKind::Unsupported);
+        let error = SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_kind(ErrorKind::Unsupported);
         with_hint(error, "Create the missing object, or replace or drop the definition.")
     }
 
@@ -399,7 +401,7 @@ impl TableDraft {
             let is_taken = draft.layout.columns.iter().any(|other| other.field == field);
             if is_taken || !is_id && (field == ID_FIELD || field.starts_with('_')) {
                 let message = format!("column \"{}\" cannot be stored as {field:?}", column.name);
-                return Err(SqlError::new("42701", message));
+                return Err(SqlError::new(sqlstate::DUPLICATE_COLUMN, message));
             }
             let reference = list_references(collection).find(|(path, _)| *path == field);
             let is_integer = matches!(column_type, SqlType::Int2 | SqlType::Int4 | SqlType::Int8);
@@ -435,7 +437,10 @@ impl TableDraft {
         for name in &table.primary_key {
             let at = table.columns.iter().position(|column| column.name == *name);
             draft.layout.primary_key.push(at.ok_or_else(|| {
-                SqlError::new("42703", format!("column \"{name}\" named in key does not exist"))
+                SqlError::new(
+                    sqlstate::UNDEFINED_COLUMN,
+                    format!("column \"{name}\" named in key does not exist"),
+                )
             })?);
         }
         for key in &table.implied_keys {
@@ -516,7 +521,7 @@ fn read_source(column: &SqlColumn) -> SqlResult<ColumnSource> {
     Ok(match SqlColumnSource::try_from(column.source) {
         Err(_) => {
             let message = format!("column \"{}\" was defined by a newer version", column.name);
-            return Err(SqlError::new("0A000", message));
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message));
         }
         Ok(SqlColumnSource::Identity) => ColumnSource::Identity(expression),
         Ok(_) if expression.is_empty() => ColumnSource::Plain,

@@ -4,7 +4,7 @@
 //! `developer` or `owner`. SQL can never create, change or delete an operator, because a developer
 //! could otherwise promote themselves to owner.
 
-use aerodb_sql::{JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow};
+use aerodb_sql::{JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow, sqlstate};
 
 use super::errors::{unsupported, with_hint};
 use super::rows::{is_header, parse_document};
@@ -72,7 +72,8 @@ pub(crate) fn read_user_rows(view: &MappedTable, body: &[u8]) -> SqlResult<Vec<S
 /// Fails if `user` is the document of an operator.
 pub(crate) fn refuse_operator(user: &Value) -> SqlResult<()> {
     if user.get("role").and_then(Value::as_str) == Some(ADMIN) {
-        let error = SqlError::new("42501", "SQL cannot change an operator");
+        let error =
+            SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "SQL cannot change an operator");
         return Err(with_hint(error, ADMIN_API_HINT));
     }
     Ok(())
@@ -99,12 +100,17 @@ fn encode_metadata(column: &str, value: &SqlValue) -> SqlResult<Value> {
     let metadata = match value {
         SqlValue::Null => Value::empty_object(),
         SqlValue::Json(json @ JsonValue::Object(_)) => from_sql_json(json)?,
-        _ => return Err(SqlError::new("22023", format!("{column} must be a JSON object"))),
+        _ => {
+            return Err(SqlError::new(
+                sqlstate::INVALID_PARAMETER_VALUE,
+                format!("{column} must be a JSON object"),
+            ));
+        }
     };
     let bytes = metadata.to_bytes().len();
     if bytes > METADATA_BYTES_MAX {
         let message = format!("{column} is {bytes} bytes, but the limit is {METADATA_BYTES_MAX}");
-        return Err(SqlError::new("22001", message));
+        return Err(SqlError::new(sqlstate::STRING_DATA_RIGHT_TRUNCATION, message));
     }
     Ok(metadata)
 }
@@ -133,7 +139,10 @@ fn encode_email(email: &str) -> SqlResult<Value> {
             !name.is_empty() && !domain.is_empty() && !domain.contains('@')
         });
     if !is_valid {
-        return Err(SqlError::new("22023", format!("invalid email address {email:?}")));
+        return Err(SqlError::new(
+            sqlstate::INVALID_PARAMETER_VALUE,
+            format!("invalid email address {email:?}"),
+        ));
     }
     Ok(Value::from(email.to_lowercase()))
 }
@@ -279,7 +288,7 @@ fn encode_identity(values: &mut [SqlValue], now_ms: u64) -> SqlResult<Value> {
         let message = format!(
             "provider and provider_id can have {NAME_BYTES_MAX} bytes, and provider no colon"
         );
-        return Err(SqlError::new("22023", message));
+        return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
     }
     let data = encode_metadata("identity_data", &values[2])?;
     values[2] = SqlValue::Json(to_sql_json(&data));
@@ -317,11 +326,11 @@ pub(crate) fn write_identities(
         if identities.iter().any(|identity| build_identity_key(identity) == key) {
             let message = "duplicate key value violates unique constraint \
                            \"identities_provider_id_provider_unique\"";
-            return Err(SqlError::new("23505", message));
+            return Err(SqlError::new(sqlstate::UNIQUE_VIOLATION, message));
         }
         if identities.len() >= IDENTITIES_MAX {
             let message = format!("a user can have at most {IDENTITIES_MAX} identities");
-            return Err(SqlError::new("54000", message));
+            return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message));
         }
         identities.push(added);
     }

@@ -1,6 +1,6 @@
 //! The stored form of Vault's secrets, and their decryption.
 
-use aerodb_sql::{ErrorKind, SqlError, SqlResult, SqlValue, StoredRow};
+use aerodb_sql::{ErrorKind, SqlError, SqlResult, SqlValue, StoredRow, sqlstate};
 
 use super::errors::with_hint;
 use crate::base::vault_key::VaultKey;
@@ -20,7 +20,11 @@ pub(crate) const PLAINTEXT_COLUMN: usize = 4;
 /// The error for a missing or wrong key. SQL cannot catch it, so an exception block cannot mistake
 /// a misconfigured node for a missing secret.
 pub(crate) fn refuse_key(message: &str, hint: &str) -> SqlError {
-    with_hint(SqlError::new("55000", message).with_kind(ErrorKind::Unsupported), hint)
+    with_hint(
+        SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_kind(ErrorKind::Unsupported),
+        hint,
+    )
 }
 
 /// The Vault key of this node.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use aerodb_proto::effect::Kind;
 use aerodb_proto::{Collection, Effect, IndexState, IndexStep, IndexedDocument};
-use aerodb_sql::{SqlError, sqlstate};
+use aerodb_sql::{SqlError, SqlState, sqlstate};
 use bytes::Bytes;
 
 use crate::catalog::is_system;
@@ -137,7 +137,7 @@ fn validate_index(
     table: &Collection,
     index: &CompiledIndex,
 ) -> Result<(), DecideError> {
-    let refuse = |code: &str, kind: &str, reason: String| {
+    let refuse = |code: SqlState, kind: &str, reason: String| {
         let native = index.definition.name.as_str();
         let mapped = overlay.catalog().sql().table(table.id);
         let name = mapped.map_or(native, |mapped| mapped.constraint_name(native));

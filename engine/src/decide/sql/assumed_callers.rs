@@ -3,7 +3,7 @@
 
 use std::cell::OnceCell;
 
-use aerodb_sql::{ErrorKind, SqlError, SqlResult};
+use aerodb_sql::{ErrorKind, SqlError, SqlResult, sqlstate};
 
 use super::host::OverlayHost;
 use crate::catalog::credential::Principal;
@@ -25,7 +25,8 @@ pub(super) struct AssumedCallers<'w> {
 impl OverlayHost<'_, '_> {
     /// Continues as the caller with these JWT `claims`, or as the original caller for `None`.
     pub(super) fn switch_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {
-        let deny = || SqlError::new("42501", "permission denied to set role");
+        let deny =
+            || SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied to set role");
         let slots = self.assumed.ok_or_else(deny)?;
         let (mut principal, mut guard) = (slots.original, None);
         if let Some(claims) = claims {
@@ -35,7 +36,7 @@ impl OverlayHost<'_, '_> {
             let at = at.ok_or_else(|| {
                 let message =
                     format!("the script exceeded assumed_callers_max ({ASSUMED_CALLERS_MAX})");
-                SqlError::new("54000", message).with_kind(ErrorKind::Limit)
+                SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message).with_kind(ErrorKind::Limit)
             })?;
             let caller = slots.callers[at].get_or_init(|| requested);
             let (now_ms, meter) = (self.writer.stamp.time_ms, self.writer.meter);

@@ -6,7 +6,7 @@
 
 use std::sync::LazyLock;
 
-use aerodb_sql::{SqlCaller, SqlError, SqlResult, SqlTable};
+use aerodb_sql::{SqlCaller, SqlError, SqlResult, SqlTable, sqlstate};
 
 use super::host::OverlayHost;
 use crate::catalog::credential::AccessOperation;
@@ -50,7 +50,7 @@ impl OverlayHost<'_, '_> {
             grants.find(|it| it.collection == table.collection && it.operation == operation.name());
         let Some(grant) = grant else {
             let message = format!("permission denied for table {}", table.table.definition.name);
-            return Err(with_hint(SqlError::new("42501", message), HINT));
+            return Err(with_hint(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message), HINT));
         };
         let message = "supabase_auth_admin cannot use column grants or conditional policies";
         grant.admits_rows.ok_or_else(|| unsupported(message, HINT))

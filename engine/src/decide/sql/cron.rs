@@ -2,7 +2,7 @@
 
 use aerodb_sql::{
     CronChange, CronJobKey, ScanRequest, SqlError, SqlHost, SqlMeter, SqlStatement, SqlValue,
-    StoredRow, split_job_command,
+    StoredRow, split_job_command, sqlstate,
 };
 
 use super::host::{HostError, OverlayHost, stage_system_document};
@@ -29,7 +29,10 @@ const SEQUENCES: SystemCollection =
 
 fn check_size(what: &str, text: &str, bytes_max: usize) -> Result<(), SqlError> {
     if text.len() > bytes_max {
-        return Err(SqlError::new("54000", format!("a job's {what} can have {bytes_max} bytes")));
+        return Err(SqlError::new(
+            sqlstate::PROGRAM_LIMIT_EXCEEDED,
+            format!("a job's {what} can have {bytes_max} bytes"),
+        ));
     }
     Ok(())
 }
@@ -50,7 +53,7 @@ fn require_job_key(jobs: &[StoredRow], key: CronJobKey<'_>) -> Result<String, Sq
             CronJobKey::Name(name) => format!("'{name}'"),
         };
         // `pg_cron` raises this code, and migrations catch it.
-        SqlError::new("XX000", format!("could not find valid entry for job {job}"))
+        SqlError::new(sqlstate::INTERNAL_ERROR, format!("could not find valid entry for job {job}"))
     })
 }
 
@@ -106,8 +109,12 @@ impl OverlayHost<'_, '_> {
         }
         if existing.is_none() || (&timing.0, timing.1) != (&job.schedule, job.active) {
             meter.spend(SCHEDULE_STEPS)?;
-            let parsed = JobSchedule::parse(&job.schedule)
-                .map_err(|reason| SqlError::new("22023", format!("invalid schedule: {reason}")))?;
+            let parsed = JobSchedule::parse(&job.schedule).map_err(|reason| {
+                SqlError::new(
+                    sqlstate::INVALID_PARAMETER_VALUE,
+                    format!("invalid schedule: {reason}"),
+                )
+            })?;
             let now_ms = self.writer.stamp.time_ms;
             job.due_ms = parsed.find_next_ms(now_ms, now_ms).filter(|_| job.active);
         }
@@ -120,7 +127,11 @@ impl OverlayHost<'_, '_> {
     fn list_jobs(&self, meter: &mut SqlMeter) -> Result<Vec<StoredRow>, HostError> {
         let (mut jobs, mut cursor) = (Vec::new(), None);
         let Some(table) = self.schema.tables().find(|it| it.kind == TableKind::CronJobs) else {
-            return Err(SqlError::new("42P01", "relation \"cron.job\" does not exist").into());
+            return Err(SqlError::new(
+                sqlstate::UNDEFINED_TABLE,
+                "relation \"cron.job\" does not exist",
+            )
+            .into());
         };
         loop {
             let request = ScanRequest {
@@ -141,7 +152,7 @@ impl OverlayHost<'_, '_> {
     fn take_job_id(&mut self, job_count: usize) -> Result<String, HostError> {
         if job_count >= CRON_JOBS_MAX {
             let message = format!("there can be {CRON_JOBS_MAX} scheduled jobs: unschedule one");
-            return Err(SqlError::new("54000", message).into());
+            return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message).into());
         }
         self.ensure_collection(&SEQUENCES)?;
         let id = self.read_last_value(JOB_IDS)?.unwrap_or(0) + 1;

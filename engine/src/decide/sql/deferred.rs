@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use aerodb_sql::{RowOperation, SqlError, SqlHost, SqlMeter};
+use aerodb_sql::{RowOperation, SqlError, SqlHost, SqlMeter, sqlstate};
 
 use super::changes::DocumentChange;
 use super::host::{HostError, OverlayHost};
@@ -105,7 +105,7 @@ impl OverlayHost<'_, '_> {
                 modes.named.insert(name.clone(), is_deferred);
             } else if is_deferred {
                 let message = format!("\"{name}\" is not a deferrable constraint");
-                return Err(SqlError::new("42809", message).into());
+                return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message).into());
             }
         }
         if is_deferred { Ok(()) } else { self.check_pending(meter) }

@@ -1,7 +1,7 @@
 //! Schedules and cancels delayed jobs for `jobs.schedule` and `jobs.cancel`. They are staged like
 //! rows, so they commit and roll back with the statement's other writes.
 
-use aerodb_sql::{NewJob, SqlError, SqlMeter};
+use aerodb_sql::{NewJob, SqlError, SqlMeter, sqlstate};
 
 use super::host::{HostError, OverlayHost, stage_system_document};
 use crate::catalog::delayed_jobs::{
@@ -17,7 +17,7 @@ const LOOKUP_STEPS: usize = 16;
 const BYTES_PER_STEP: usize = 256;
 
 fn refuse_argument(InvalidJob { argument, message }: InvalidJob) -> SqlError {
-    SqlError::new("22023", format!("invalid job: {argument}: {message}"))
+    SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid job: {argument}: {message}"))
 }
 
 impl OverlayHost<'_, '_> {
@@ -31,7 +31,7 @@ impl OverlayHost<'_, '_> {
         let job = PendingJob::new((new.target, new.key), new.payload, times, self.writer.limits)
             .map_err(refuse_argument)?;
         if self.find_job_document(target.collection, target.name, meter)?.is_none() {
-            return Err(SqlError::new("42704", target.describe_missing()).into());
+            return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, target.describe_missing()).into());
         }
         let existing = self.find_job_document(PENDING_JOBS.name, &job.id, meter)?;
         if existing.is_none() {
@@ -86,6 +86,7 @@ impl OverlayHost<'_, '_> {
             bytes += counts.bytes;
         }
         // `WHEN OTHERS` can catch this, so that an application can write without its job.
-        check_job_capacity(jobs, bytes).map_err(|message| SqlError::new("54000", message).into())
+        check_job_capacity(jobs, bytes)
+            .map_err(|message| SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message).into())
     }
 }

@@ -11,6 +11,7 @@ use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
     CascadeAction, ErrorKind, HttpRequest, LockCall, LockMode, LockPolicy, RowOperation, ScanPage,
     ScanRequest, SqlCaller, SqlError, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow,
+    sqlstate,
 };
 
 use super::constraints::ConstraintQueue;
@@ -245,7 +246,7 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
     /// Ends the run with `failure`, and returns an error that SQL cannot catch.
     fn abort(&mut self, failure: DecideError) -> SqlError {
         self.fail(failure);
-        SqlError::new("58000", "the host ended the call").with_kind(ErrorKind::Host)
+        SqlError::new(sqlstate::SYSTEM_ERROR, "the host ended the call").with_kind(ErrorKind::Host)
     }
 
     /// Like [`Self::attempt`], but also raises the interpreter's work limit by the steps that
@@ -333,7 +334,8 @@ impl SqlHost for OverlayHost<'_, '_> {
         let overlay = &*self.writer.overlay;
         let is_cancelled = overlay.detached.as_ref().is_some_and(|it| it.snapshot.is_cancelled());
         if is_cancelled || overlay.locks.must_stop() {
-            return Err(SqlError::new("57014", "the call was cancelled").with_kind(ErrorKind::Host));
+            return Err(SqlError::new(sqlstate::QUERY_CANCELED, "the call was cancelled")
+                .with_kind(ErrorKind::Host));
         }
         Ok(())
     }

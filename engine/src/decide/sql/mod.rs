@@ -45,6 +45,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use aerodb_proto as proto;
 use aerodb_sql::{
     ErrorKind, SessionState, SqlCaller, SqlError, SqlLimits, SqlResult, SqlSession, contain_panics,
+    sqlstate,
 };
 use proto::command::Op;
 use proto::effect::Kind;
@@ -74,7 +75,7 @@ type LazyRandom = LazyCell<RefCell<SqlRandom>, Box<dyn FnOnce() -> RefCell<SqlRa
 /// The state shared by all SQL that one command runs. Only `random` and `shares` outlast the
 /// command.
 #[derive(Default)]
-pub(super) struct SqlState {
+pub(super) struct OverlaySql {
     /// The random number generator, derived from the leader's secret and a counter.
     random: Option<LazyRandom>,
     shares: SqlShares,
@@ -107,7 +108,7 @@ pub(super) struct SqlState {
     catalog_effects: Vec<Effect>,
 }
 
-impl SqlState {
+impl OverlaySql {
     pub(super) fn set_secret_source(&mut self, draw: impl FnOnce() -> [u8; 32] + Send + 'static) {
         self.random = Some(LazyCell::new(Box::new(|| RefCell::new(SqlRandom::new(draw())))));
     }
@@ -209,7 +210,7 @@ fn with_host<'w, T>(
     let caller = shares::rate_limit_key(writer.principal, writer.caller, request.is_some());
     let now_ms = writer.stamp.time_ms;
     let detached_limits = writer.overlay.detached.as_ref().map(|state| state.sql_limits);
-    let SqlState { shares, budget, .. } = &mut writer.overlay.sql;
+    let OverlaySql { shares, budget, .. } = &mut writer.overlay.sql;
     budget.detached_limits = detached_limits;
     let steps_max = budget.begin_run(shares, caller, now_ms);
     let earlier_budget = budget.steps_max();
@@ -256,7 +257,7 @@ fn with_host<'w, T>(
     if detached_limits.is_none() || result.is_ok() {
         spent?;
     }
-    let SqlState { shares, budget, .. } = &mut writer.overlay.sql;
+    let OverlaySql { shares, budget, .. } = &mut writer.overlay.sql;
     match budget.charge(shares, caller, steps, now_ms) {
         Some(throttled) => Err(throttled.into()),
         None => result,
@@ -360,7 +361,7 @@ pub(super) fn run(
     if writer.overlay.staged_count() > 0 && is_read_only(principal, writer.overlay.catalog().sql())
     {
         let message = "a read-only key or operator cannot change sequences or send HTTP requests";
-        return Err(native::refuse_sql(SqlError::new("42501", message)));
+        return Err(native::refuse_sql(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message)));
     }
     if let Some(entry) = command.audit.as_ref().filter(|_| writer.overlay.staged_count() > 0) {
         effects.extend(stage_system_write(writer, entry)?);

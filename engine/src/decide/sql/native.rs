@@ -15,7 +15,7 @@ mod statement;
 use std::sync::Arc;
 
 use aerodb_proto::OnConflict;
-use aerodb_sql::{RowOperation, SessionZone, SqlError};
+use aerodb_sql::{RowOperation, SessionZone, SqlError, sqlstate};
 
 pub(super) use requests::RequestedRow;
 pub(super) use services::ServiceRow;
@@ -126,7 +126,7 @@ impl OverlayWriter<'_> {
         }
         let Some(table) = catalog.sql().table(target.id) else {
             let message = format!("the SQL definition of collection {:?} is invalid", target.name);
-            return Err(refuse_sql(SqlError::new("42P17", message)));
+            return Err(refuse_sql(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message)));
         };
         let definition = &table.table.definition;
         let has_only_triggers = table.kind != TableKind::Collection

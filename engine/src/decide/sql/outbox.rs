@@ -1,7 +1,7 @@
 //! HTTP requests of `net.http_post` and database webhooks. Each becomes an outbox job in the same
 //! command, and the API's worker sends it after the commit.
 
-use aerodb_sql::{ChannelMessage, ErrorKind, HttpRequest, JsonValue, SqlError};
+use aerodb_sql::{ChannelMessage, ErrorKind, HttpRequest, JsonValue, SqlError, sqlstate};
 
 use super::host::{HostError, OverlayHost, stage_system_document};
 use crate::decide::error::DecideError;
@@ -60,7 +60,7 @@ impl Overlay {
 }
 
 fn exceed_limit(message: String) -> HostError {
-    SqlError::new("54000", message).with_kind(ErrorKind::Limit).into()
+    SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message).with_kind(ErrorKind::Limit).into()
 }
 
 fn check_request(request: &HttpRequest) -> Result<(), SqlError> {
@@ -75,7 +75,10 @@ fn check_request(request: &HttpRequest) -> Result<(), SqlError> {
     } else {
         return Ok(());
     };
-    Err(SqlError::new("22023", format!("invalid HTTP request: {problem}")))
+    Err(SqlError::new(
+        sqlstate::INVALID_PARAMETER_VALUE,
+        format!("invalid HTTP request: {problem}"),
+    ))
 }
 
 /// The data of a job, as the API's outbox worker reads it. With `keeps_digits`, a body with numbers
@@ -143,7 +146,12 @@ impl OverlayHost<'_, '_> {
             )));
         }
         let job = json::parse(job.as_bytes(), &prepare::json_limits(self.writer.limits));
-        let invalid = |error| SqlError::new("22023", format!("invalid HTTP request: {error}"));
+        let invalid = |error| {
+            SqlError::new(
+                sqlstate::INVALID_PARAMETER_VALUE,
+                format!("invalid HTTP request: {error}"),
+            )
+        };
         self.requests.push(job.map_err(invalid)?.to_bytes());
         let locks = &self.writer.overlay.locks;
         if locks.is_transaction() {
@@ -164,7 +172,7 @@ impl OverlayHost<'_, '_> {
         }
         // `WHEN OTHERS` can catch this, so that an application can write without its webhook.
         let message = "too many HTTP requests are waiting: check their endpoints";
-        Err(SqlError::new("54000", message).into())
+        Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message).into())
     }
 
     /// Stages the jobs that the run has queued.

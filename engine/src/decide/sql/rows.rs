@@ -6,6 +6,7 @@ use std::rc::Rc;
 use aerodb_proto::{AuditScope, Refusal};
 use aerodb_sql::{
     ConversionCharge, RowOperation, ScanPage, ScanRequest, SqlError, SqlMeter, SqlValue, StoredRow,
+    sqlstate,
 };
 
 use super::host::{HostError, OverlayHost};
@@ -32,7 +33,7 @@ fn to_access(operation: RowOperation) -> AccessOperation {
 fn violate_policy(table: &MappedTable) -> HostError {
     let name = &table.table.definition.name;
     let message = format!("new row violates row-level security policy for table \"{name}\"");
-    SqlError::new("42501", message).into()
+    SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message).into()
 }
 
 /// Refuses the writes that no caller can make, such as those reserved for the auth and storage

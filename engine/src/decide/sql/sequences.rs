@@ -6,7 +6,7 @@
 //! (`locks/sequences.rs`).
 
 use aerodb_proto::FEATURE_LEVEL_9;
-use aerodb_sql::SqlError;
+use aerodb_sql::{SqlError, sqlstate};
 
 use super::host::{HostError, OverlayHost, stage_system_document};
 use crate::catalog::sql::SQL_COLLECTION;
@@ -25,7 +25,9 @@ impl OverlayHost<'_, '_> {
         name: &str,
         restart: Option<(i64, bool)>,
     ) -> Result<i64, HostError> {
-        let missing = || SqlError::new("42P01", format!("relation \"{name}\" does not exist"));
+        let missing = || {
+            SqlError::new(sqlstate::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
+        };
         let Some(sequence) = self.schema.sequence(name) else {
             // The name may be that of a primary key's sequence, which is the collection's ID
             // counter.
@@ -41,7 +43,7 @@ impl OverlayHost<'_, '_> {
             && !(bounds.minimum..=bounds.maximum).contains(&value)
         {
             return Err(SqlError::new(
-                "22003",
+                sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
                 format!("{value} is out of bounds for sequence {name}"),
             )
             .into());
@@ -69,7 +71,9 @@ impl OverlayHost<'_, '_> {
             None => advance(self.read_last_value(name)?),
         };
         let exhausted = || format!("sequence \"{name}\" has reached the limit of its values");
-        let last = last.ok_or_else(|| SqlError::new("2200H", exhausted()))?;
+        let last = last.ok_or_else(|| {
+            SqlError::new(sqlstate::SEQUENCE_GENERATOR_LIMIT_EXCEEDED, exhausted())
+        })?;
         if !is_shared {
             self.sequences.insert(name.to_owned(), last);
         }
@@ -87,7 +91,7 @@ impl OverlayHost<'_, '_> {
         // its table, so the grants of a renamed sequence would not apply to it.
         if !self.is_definer && !self.principal().is_some_and(|it| it.is_developer()) {
             let message = format!("permission denied for sequence {name}");
-            return Err(SqlError::new("42501", message).into());
+            return Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message).into());
         }
         self.writer
             .overlay
@@ -99,7 +103,7 @@ impl OverlayHost<'_, '_> {
         };
         if !(1..=NUMBER_MAX).contains(&value.cast_unsigned()) {
             let message = format!("{value} is out of bounds for sequence {name} (1..{NUMBER_MAX})");
-            return Err(SqlError::new("22003", message).into());
+            return Err(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, message).into());
         }
         let last = value - i64::from(!is_called);
         self.writer.set_last_number(&target, last.cast_unsigned())?;

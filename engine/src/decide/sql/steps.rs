@@ -1,7 +1,7 @@
 //! Runs the data statements of a transaction that has several steps, and collects their results.
 
 use aerodb_proto::{RunSql, SqlResultSet, SqlResults, SqlStatementStep, SystemWrite, outcome};
-use aerodb_sql::{SessionState, SqlError};
+use aerodb_sql::{SessionState, SqlError, SqlState};
 use prost::Message;
 
 use super::{run_request, stage_system_write};
@@ -121,5 +121,5 @@ fn report_violation(step: &SqlStatementStep, result: &SqlResultSet) -> DecideErr
     let rows: serde_json::Value = serde_json::from_slice(&result.json).unwrap_or_default();
     let key = rows[0][0].as_str().unwrap_or("unknown");
     let message = format!("{} (key {key})", step.violation_message);
-    to_refusal(&SqlError::new(&step.violation_sqlstate, message)).into()
+    to_refusal(&SqlError::new(SqlState::decode(&step.violation_sqlstate), message)).into()
 }

@@ -3,6 +3,7 @@
 
 use aerodb_sql::{
     CascadeAction, HIDDEN_PASSWORD_HASH, SqlError, SqlMeter, SqlValue, StoredRow, TableField,
+    sqlstate,
 };
 
 use super::changes::DocumentVersion;
@@ -137,7 +138,7 @@ impl OverlayHost<'_, '_> {
         if hash.as_ref().is_some_and(|hash| !hash.is_empty() && !is_bcrypt_hash(hash)) {
             let message = "encrypted_password must be empty or a bcrypt hash, such as \
                            crypt(password, gen_salt('bf'))";
-            return Err(SqlError::new("22023", message).into());
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message).into());
         }
         if old.is_some() && hash.is_some() {
             self.revoke_sessions(&id, meter)?;
@@ -237,13 +238,13 @@ impl OverlayHost<'_, '_> {
         let owners = (old.map(|old| &old.values[1]), new.as_deref().map(|new| &new[1]));
         if owners.0.zip(owners.1).is_some_and(|(before, after)| before != after) {
             let message = "an identity cannot move to another user: delete it and insert it again";
-            return Err(SqlError::new("0A000", message).into());
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).into());
         }
         let id = owners.0.or(owners.1).map(ToString::to_string).unwrap_or_default();
         let Some((existing, user)) = self.load_document((USERS.name, &id), meter)? else {
             let message = "insert or update on table \"identities\" violates foreign key \
                            constraint \"identities_user_id_fkey\"";
-            return Err(SqlError::new("23503", message).into());
+            return Err(SqlError::new(sqlstate::FOREIGN_KEY_VIOLATION, message).into());
         };
         self.writer.overlay.sql.audited_users.insert(id.clone());
         let fields = write_identities(&user, old, new, self.writer.stamp.time_ms)?.to_bytes();

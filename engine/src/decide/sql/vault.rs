@@ -1,7 +1,9 @@
 //! Creates and updates the secrets of Vault. Their documents hold only ciphertext.
 
 use aerodb_proto::FEATURE_LEVEL_9;
-use aerodb_sql::{ScanRequest, SecretChange, SqlError, SqlHost, SqlMeter, SqlType, SqlValue};
+use aerodb_sql::{
+    ScanRequest, SecretChange, SqlError, SqlHost, SqlMeter, SqlType, SqlValue, sqlstate,
+};
 
 use super::changes::{ChangeOrigin, DocumentChange, DocumentVersion};
 use super::host::{HostError, OverlayHost, stage_system_document};
@@ -22,7 +24,10 @@ const SECRET_BYTES_PER_STEP: usize = 8;
 
 fn check_change(change: &SecretChange<'_>) -> Result<(), SqlError> {
     if change.id.is_none() && (change.value.is_none() || change.description.is_none()) {
-        return Err(SqlError::new("23502", "a secret's value and description must not be null"));
+        return Err(SqlError::new(
+            sqlstate::NOT_NULL_VIOLATION,
+            "a secret's value and description must not be null",
+        ));
     }
     for (what, text, bytes_max) in [
         ("value", change.value, SECRET_BYTES_MAX),
@@ -31,7 +36,7 @@ fn check_change(change: &SecretChange<'_>) -> Result<(), SqlError> {
     ] {
         if text.is_some_and(|text| text.len() > bytes_max) {
             return Err(SqlError::new(
-                "54000",
+                sqlstate::PROGRAM_LIMIT_EXCEEDED,
                 format!("a secret's {what} can have at most {bytes_max} bytes"),
             ));
         }
@@ -117,6 +122,7 @@ impl OverlayHost<'_, '_> {
             let hint = "Start every node with the same AERODB_VAULT_KEY or --vault-key-file.";
             return Err(refuse_key(&message, hint).into());
         }
-        Ok(ciphertext.ok_or_else(|| SqlError::new("XX000", "cannot encrypt the secret"))?)
+        Ok(ciphertext
+            .ok_or_else(|| SqlError::new(sqlstate::INTERNAL_ERROR, "cannot encrypt the secret"))?)
     }
 }

@@ -2,7 +2,7 @@
 //! tables, views and function results all use this SQL, so they have the same meaning.
 
 use aerodb_search::text::{SearchSyntax, TextAnalysis};
-use aerodb_sql::{SqlError, SqlResult, SqlType};
+use aerodb_sql::{SqlError, SqlResult, SqlType, sqlstate};
 
 /// The operators whose right side is one literal.
 const BINARY_OPERATORS: [&str; 18] = [
@@ -110,12 +110,13 @@ impl ColumnComparison {
         let (subject, literal) = (self.render_subject(column, column_type), &*self.literal);
         let ends_in_escape = (literal.len() - literal.trim_end_matches('\\').len()) % 2 == 1;
         match &*self.operator {
-            "like" | "ilike" if ends_in_escape => {
-                Err(SqlError::new("22025", "LIKE pattern must not end with escape character"))
-            }
+            "like" | "ilike" if ends_in_escape => Err(SqlError::new(
+                sqlstate::INVALID_ESCAPE_SEQUENCE,
+                "LIKE pattern must not end with escape character",
+            )),
             "in" if self.steps.is_empty() && matches!(column_type, SqlType::Array(_)) => {
                 let message = format!("could not find array type for data type {column_type}");
-                Err(SqlError::new("42704", message))
+                Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, message))
             }
             "in" => Ok(format!("{subject} = any({})", render_value(literal))),
             "is" if IS_KEYWORDS.contains(&literal) => Ok(format!("{subject} is {literal}")),
@@ -126,9 +127,9 @@ impl ColumnComparison {
             operator if BINARY_OPERATORS.contains(&operator) => {
                 Ok(format!("{subject} {operator} {}", render_value(literal)))
             }
-            _ => self
-                .render_search(&subject)
-                .ok_or_else(|| SqlError::new("42883", "operator does not exist")),
+            _ => self.render_search(&subject).ok_or_else(|| {
+                SqlError::new(sqlstate::UNDEFINED_FUNCTION, "operator does not exist")
+            }),
         }
     }
 }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use aerodb_sql::{
     EnumType, ScalarExpression, ScanOperator, SqlError, SqlLimits, SqlResult, SqlType, SqlValue,
-    StructuredType, limit_conversion, translate_regex,
+    StructuredType, limit_conversion, sqlstate, translate_regex,
 };
 
 use super::typed_shortcut::TypedShortcut;
@@ -136,7 +136,7 @@ impl TypedComparison {
             let message = "$typed requires the strings `type`, `operator` and `value`, and accepts \
                            the arrays `labels` and `path` and the booleans `text`, `not` and \
                            `not_null`";
-            SqlError::new("22023", message)
+            SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message)
         };
         let read_step = |step: &Value| match step {
             Value::String(key) => Some(JsonStep::Key(key.clone())),
@@ -219,7 +219,10 @@ impl TypedComparison {
         let mut limit = limit_conversion();
         let mut charge = |bytes: usize| {
             if !meter.allows(bytes * STEPS_PER_BUILT_BYTE) {
-                return Err(SqlError::new("54000", "the filter exceeds its work limit"));
+                return Err(SqlError::new(
+                    sqlstate::PROGRAM_LIMIT_EXCEEDED,
+                    "the filter exceeds its work limit",
+                ));
             }
             limit(bytes).inspect_err(|_| meter.halt())
         };
@@ -261,7 +264,7 @@ impl TypedTest {
                 }
                 (Ok(_), _) => return false,
                 (Err(error), _)
-                    if error.code == "54000"
+                    if error.code == sqlstate::PROGRAM_LIMIT_EXCEEDED
                         && steps as u64 * 4 <= SqlLimits::READING.steps_max =>
                 {
                     steps *= 4;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
     ErrorKind, FieldUse, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost, SqlMeter, SqlResult,
+    sqlstate,
 };
 
 use super::{PredicateRun, PredicateScope, fail_policy};
@@ -75,7 +76,7 @@ impl<'a> LookupHost<'a> {
 
     fn fail(&self, cause: QueryError) -> SqlError {
         let cause = self.failure.get_or_init(|| cause);
-        SqlError::new("58000", cause.to_string()).with_kind(ErrorKind::Host)
+        SqlError::new(sqlstate::SYSTEM_ERROR, cause.to_string()).with_kind(ErrorKind::Host)
     }
 
     fn convert_error(&self, error: ScanError) -> SqlError {
@@ -87,7 +88,8 @@ impl<'a> LookupHost<'a> {
 
     /// Records that the policy used something unsupported, which fails the evaluation when it ends.
     fn refuse(&self, what: &str) {
-        let error = SqlError::new("0A000", format!("a policy cannot use {what}"));
+        let error =
+            SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, format!("a policy cannot use {what}"));
         self.failure.get_or_init(|| fail_policy(&error));
     }
 
@@ -246,7 +248,10 @@ impl SqlHost for LookupHost<'_> {
 
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
         if request.purpose.is_some() {
-            return Err(SqlError::new("25006", "a policy cannot change or lock rows"));
+            return Err(SqlError::new(
+                sqlstate::READ_ONLY_SQL_TRANSACTION,
+                "a policy cannot change or lock rows",
+            ));
         }
         let table: &MappedTable = self.scope.schema.mapped(request.table)?;
         let access = self.find_access(table, meter)?;

@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use aerodb_sql::{
     ErrorKind, RowCondition, SqlCaller, SqlError, SqlLimits, SqlResult, SqlSession, TableField,
+    sqlstate,
 };
 use parking_lot::Mutex;
 
@@ -191,7 +192,9 @@ impl<'a> PredicateRun<'a> {
             return Ok(());
         }
         let message = "the lookups of a policy exceed steps_max: select fewer rows";
-        Err(fail_policy(&SqlError::new("54000", message).with_kind(ErrorKind::Limit)))
+        Err(fail_policy(
+            &SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message).with_kind(ErrorKind::Limit),
+        ))
     }
 
     /// Creates a nested run, for the policies of a table that the current predicate reads.
@@ -201,7 +204,10 @@ impl<'a> PredicateRun<'a> {
                 "stack depth limit exceeded: policies read tables with policies more than \
                  {POLICY_DEPTH_MAX} levels deep"
             );
-            return Err(fail_policy(&add_definer_hint(SqlError::new("54001", message))));
+            return Err(fail_policy(&add_definer_hint(SqlError::new(
+                sqlstate::STATEMENT_TOO_COMPLEX,
+                message,
+            ))));
         }
         let limits = SqlLimits { steps_max, ..self.limits };
         Ok(Self { depth: self.depth + 1, ..Self::new(self.scans, self.members, limits) })
@@ -323,7 +329,10 @@ impl<'a> PredicateRun<'a> {
                     let name = &table.table.definition.name;
                     let message =
                         format!("infinite recursion detected in policy for relation \"{name}\"");
-                    return Err(fail_policy(&add_definer_hint(SqlError::new("42P17", message))));
+                    return Err(fail_policy(&add_definer_hint(SqlError::new(
+                        sqlstate::INVALID_OBJECT_DEFINITION,
+                        message,
+                    ))));
                 }
                 self.charge(inner.tables().len() as u64);
                 active.push(id);
@@ -410,7 +419,8 @@ fn list_paths(table: &MappedTable, condition: &RowCondition) -> SqlResult<Vec<Fi
                 (None, TableField::Undeclared(_)) => {}
                 (None, TableField::Column(_)) => {
                     let message = format!("a policy cannot read the field {name:?}: rename it");
-                    return Err(SqlError::new("0A000", message).with_kind(ErrorKind::Unsupported));
+                    return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message)
+                        .with_kind(ErrorKind::Unsupported));
                 }
             }
         }

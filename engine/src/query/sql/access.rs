@@ -6,7 +6,7 @@
 //! API key with limited permissions.
 
 use aerodb_proto::{SQLSTATE_UNAVAILABLE, SqlClosedAccess};
-use aerodb_sql::{ErrorKind, RowOperation, SqlCaller, SqlError, SqlResult, sqlstate};
+use aerodb_sql::{ErrorKind, RowOperation, SqlCaller, SqlError, SqlResult, SqlState, sqlstate};
 
 use crate::catalog::Catalog;
 use crate::catalog::credential::{AccessOperation, Principal};
@@ -73,7 +73,10 @@ pub fn authorize_definer(who: &Principal) -> SqlResult<()> {
         return Ok(());
     }
     let message = "scoped keys and read-only operators cannot call security definer functions";
-    Err(with_hint(SqlError::new("42501", message), "Call it as a user, or with the service key."))
+    Err(with_hint(
+        SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message),
+        "Call it as a user, or with the service key.",
+    ))
 }
 
 /// Refuses a write that SQL cannot make under any role, such as one to `storage.objects`.
@@ -127,7 +130,7 @@ pub(crate) fn decide_access(
     match (table.kind, operation) {
         _ if !is_allowed => {
             let message = format!("permission denied for table {}", table.table.definition.name);
-            Err(SqlError::new("42501", message))
+            Err(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message))
         }
         (CronJobs, Delete) | (CronJobs | CronRuns, Insert | AccessOperation::Update) => {
             Err(unsupported(
@@ -136,7 +139,7 @@ pub(crate) fn decide_access(
             ))
         }
         (VaultSecrets | DecryptedSecrets, Insert | AccessOperation::Update) => Err(with_hint(
-            SqlError::new("42501", "permission denied for table secrets"),
+            SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for table secrets"),
             "Use vault.create_secret or vault.update_secret.",
         )),
         (TableKind::AuthFactors, _) if operation != Select => Err(unsupported(
@@ -210,7 +213,8 @@ pub(crate) fn check_available(
         "table \"{collection}\" is unavailable until migration {version} is finished or reverted"
     );
     let hint = "Retry later. If the migration has failed, an operator must resume or revert it.";
-    let error = SqlError::new(SQLSTATE_UNAVAILABLE, message).with_kind(ErrorKind::Unsupported);
+    let error = SqlError::new(SqlState::decode(SQLSTATE_UNAVAILABLE), message)
+        .with_kind(ErrorKind::Unsupported);
     Err(with_hint(error, hint))
 }
 
@@ -247,11 +251,14 @@ pub fn check_privilege(
             .is_some_and(|policies| policies.has_permissive_policy(who, operation))
     {
         let message = format!("permission denied to set role \"{role}\"");
-        return Err(with_hint(SqlError::new("42501", message), "Grant the role to authenticator."));
+        return Err(with_hint(
+            SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message),
+            "Grant the role to authenticator.",
+        ));
     }
     match find_closed_access(catalog, collection, who, operation) {
         Some(closed) if !closed.sqlstate.is_empty() => {
-            Err(SqlError::new(&closed.sqlstate, closed.message.clone()))
+            Err(SqlError::new(SqlState::decode(&closed.sqlstate), closed.message.clone()))
         }
         _ => Ok(()),
     }

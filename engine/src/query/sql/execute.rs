@@ -13,8 +13,8 @@ use aerodb_proto::{
     Refusal, RunSql, SqlCall, SqlNotice, SqlParameter, SqlResultColumn, SqlResultSet, SqlResults,
 };
 use aerodb_sql::{
-    ErrorKind, QueryResult, SessionState, SessionZone, SqlError, SqlFunction, SqlHost, SqlLimits,
-    SqlResult, SqlSession, SqlType, SqlValue,
+    ErrorCause, ErrorKind, QueryResult, SessionState, SessionZone, SqlError, SqlFunction, SqlHost,
+    SqlLimits, SqlResult, SqlSession, SqlType, SqlValue, sqlstate,
 };
 use prost::Message;
 
@@ -160,7 +160,10 @@ pub(crate) fn execute_with_state(
                 }
             })
         }
-        None => Err(SqlError::new("42501", "only owners and developers can run SQL statements")),
+        None => Err(SqlError::new(
+            sqlstate::INSUFFICIENT_PRIVILEGE,
+            "only owners and developers can run SQL statements",
+        )),
     });
     if let Some(state) = state {
         *state = execution.session.save_state();
@@ -202,7 +205,8 @@ pub(crate) fn check_row_counts(
     } else {
         return Ok(());
     };
-    let mut error = SqlError::new(code, message);
+    let mut error = SqlError::new(sqlstate::CARDINALITY_VIOLATION, message);
+    error.cause = ErrorCause::UnexpectedRowCount(code);
     error.detail = Some(detail);
     Err(error)
 }
@@ -227,7 +231,8 @@ impl RequestExecution<'_> {
         // leader do that work.
         if (self.parsed_bytes + query_bytes) * PARSE_STEPS_PER_BYTE > self.steps_max {
             let message = "parsing the arguments would exceed steps_max: send smaller arguments";
-            return Err(SqlError::new("54000", message).with_kind(ErrorKind::Limit));
+            return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message)
+                .with_kind(ErrorKind::Limit));
         }
         let (function, arguments) = self.schema.find_function(call)?;
         if run.is_generated {

@@ -1,6 +1,6 @@
 //! Field-level permissions for SQL that runs with the caller's rights.
 
-use aerodb_sql::{FieldUse, RowOperation, SqlError, SqlResult};
+use aerodb_sql::{FieldUse, RowOperation, SqlError, SqlResult, sqlstate};
 
 use crate::catalog::Catalog;
 use crate::catalog::credential::{AccessOperation, Principal};
@@ -40,7 +40,7 @@ pub(crate) fn authorize_fields(
         });
         if let Err(denied) = checked {
             let message = format!("permission denied for table {}", definition.name);
-            let mut error = SqlError::new("42501", message);
+            let mut error = SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message);
             error.detail = Some(denied.to_string());
             return Err(error);
         }

@@ -1,7 +1,7 @@
 //! Tracks whether each materialized view is populated, in a document of the system collection
 //! `_sql`.
 
-use aerodb_sql::SqlError;
+use aerodb_sql::{SqlError, sqlstate};
 
 use super::{ScanError, ScanSource};
 use crate::catalog::sql::errors::with_hint;
@@ -39,9 +39,11 @@ pub(super) fn check_populated(
     if table.is_materialized() && is_populated(source, table.id())? == Some(false) {
         let name = &table.table.definition.name;
         let message = format!("materialized view \"{name}\" has not been populated");
-        return Err(
-            with_hint(SqlError::new("55000", message), "Use REFRESH MATERIALIZED VIEW.").into()
-        );
+        return Err(with_hint(
+            SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message),
+            "Use REFRESH MATERIALIZED VIEW.",
+        )
+        .into());
     }
     Ok(())
 }

@@ -1,6 +1,8 @@
 //! Renders results as JSON, as PostgREST does: the members of a row are in column order.
 
-use aerodb_sql::{ErrorKind, JsonValue, SqlError, SqlResult, SqlValue, UNDECLARED_FIELDS};
+use aerodb_sql::{
+    ErrorKind, JsonValue, SqlError, SqlResult, SqlValue, UNDECLARED_FIELDS, sqlstate,
+};
 
 use crate::catalog::sql::errors::with_hint;
 use crate::document::json::write_string;
@@ -25,7 +27,8 @@ impl ResultWriter {
             return Ok(());
         }
         let message = format!("the result exceeds result_bytes_max ({})", self.bytes_max);
-        let error = SqlError::new("54000", message).with_kind(ErrorKind::Limit);
+        let error =
+            SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message).with_kind(ErrorKind::Limit);
         Err(with_hint(error, "Return fewer rows or columns."))
     }
 

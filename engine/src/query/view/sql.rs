@@ -9,7 +9,7 @@ use aerodb_proto::{AuditScope, Collection, Refusal, RunSql, SqlDefinitions, SqlR
 use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
     ErrorKind, RowOperation, ScanCursor, ScanPage, ScanPath, ScanRequest, ScanSearch, SearchKind,
-    SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlTable,
+    SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlTable, sqlstate,
 };
 use bytes::Bytes;
 
@@ -320,7 +320,8 @@ impl ReadingHost<'_> {
 
     /// Saves `cause` to be returned after the run, and builds the error that stops the interpreter.
     fn fail(&mut self, cause: QueryError) -> SqlError {
-        let error = SqlError::new("58000", cause.to_string()).with_kind(ErrorKind::Host);
+        let error =
+            SqlError::new(sqlstate::SYSTEM_ERROR, cause.to_string()).with_kind(ErrorKind::Host);
         self.failure = Some(cause);
         error
     }
@@ -578,7 +579,10 @@ impl SqlHost for ReadingHost<'_> {
 
     fn check_interrupt(&self) -> SqlResult<()> {
         if (self.context.is_cancelled)() {
-            let error = SqlError::new("57014", "canceling statement due to statement timeout");
+            let error = SqlError::new(
+                sqlstate::QUERY_CANCELED,
+                "canceling statement due to statement timeout",
+            );
             return Err(error.with_kind(ErrorKind::Host));
         }
         Ok(())

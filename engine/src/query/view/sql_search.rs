@@ -1,7 +1,7 @@
 //! Serves SQL's text and vector searches from the search indexes.
 
 use aerodb_proto::Collection;
-use aerodb_sql::{ScanSearch, SearchKind, SqlError, SqlResult};
+use aerodb_sql::{ScanSearch, SearchKind, SqlError, SqlResult, sqlstate};
 
 use super::{ListQuery, StateView};
 use crate::document::filter::Filter;
@@ -48,7 +48,7 @@ fn build_object<const N: usize>(members: [(&str, Value); N]) -> Value {
 }
 
 fn reject_search(cause: impl ToString) -> SqlError {
-    SqlError::new("22023", cause.to_string())
+    SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, cause.to_string())
 }
 
 /// Restricts `query` to what `search` finds in `field`, and orders vectors by their distance.

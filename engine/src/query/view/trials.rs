@@ -1,5 +1,6 @@
 //! Dry runs of policies against the documents of a view.
 
+use aerodb_sql::sqlstate;
 use std::cell::RefCell;
 use std::sync::Arc;
 
@@ -82,7 +83,7 @@ impl MembershipLookup for TrialViewLookup<'_> {
                      collection from `others`",
                     collection.name
                 );
-                let error = aerodb_sql::SqlError::new("0A000", message);
+                let error = aerodb_sql::SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message);
                 return Err(QueryError::Policy(Box::new(crate::catalog::sql::to_refusal(&error))));
             }
         }

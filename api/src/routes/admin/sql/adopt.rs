@@ -7,6 +7,7 @@ use aerodb_ddl::{
     read_translations,
 };
 use aerodb_engine::StateView;
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_raft::ReadConsistency;
 use axum::extract::State;
 use axum::response::Response;
@@ -73,7 +74,7 @@ impl SqlAdoption {
         let mut named = catalog.collections.iter().filter(|it| self.collections.contains(&it.name));
         if let Some(found) = named.find(|found| found.table.is_some()) {
             let message = format!("table \"{}\" already has other SQL definitions", found.name);
-            return Err(sql_problem("42P07", message));
+            return Err(sql_problem(sqlstate::DUPLICATE_TABLE, message));
         }
         let mut plan = self.plan_creation(catalog.clone())?;
         for change in plan.collections.iter_mut().filter(|it| self.collections.contains(&it.name)) {
@@ -127,7 +128,7 @@ impl SqlAdoption {
             |name: &&String| view.collection(name).is_some_and(|it| !it.policies.is_empty());
         if let Some(name) = self.collections.iter().find(is_open) {
             let message = format!("collection \"{name}\" already has policies");
-            return Err(sql_problem("55000", message));
+            return Err(sql_problem(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
         changes::check_plan(state, view, &catalog, &plan).map(|()| false)
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use aerodb_ddl::{DefinitionPlan, MigrationInputs, MigrationStep, StoredCatalog, plan_migration};
 use aerodb_engine::StateView;
-use aerodb_engine::sql::interpreter::{SqlError, SqlResult, sqlstate};
+use aerodb_engine::sql::interpreter::{SqlError, SqlResult, SqlState, sqlstate};
 use serde_json::Value;
 
 use super::errors::{STATEMENT, STEP_LINE, convert_error, sql_problem};
@@ -65,7 +65,7 @@ impl BlockScript {
         let mut summary = DefinitionPlan::default();
         let mut review = |before: &StoredCatalog, plan: &DefinitionPlan| -> SqlResult<_> {
             changes::check_definitions(state, view, before, plan).map_err(|problem| {
-                let code = problem.sql().map(|failure| failure.sqlstate.as_str());
+                let code = problem.sql().map(|failure| SqlState::decode(&failure.sqlstate));
                 SqlError::new(code.unwrap_or(sqlstate::INVALID_OBJECT_DEFINITION), problem.detail())
             })?;
             summary.collections.extend(plan.collections.iter().cloned());

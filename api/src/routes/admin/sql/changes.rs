@@ -7,6 +7,7 @@ use aerodb_ddl::{CollectionChange, DefinitionPlan, StoredCatalog};
 use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::SystemWrite;
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
 use proto::catalog_change::Change;
@@ -170,7 +171,7 @@ pub(in crate::routes::admin) fn check_function_names<'a>(
             let message = format!(
                 "function \"{name}\" has the same RPC name as {owner}; rename the function"
             );
-            return Err(sql_problem("42723", message).with(OBJECT, name));
+            return Err(sql_problem(sqlstate::DUPLICATE_FUNCTION, message).with(OBJECT, name));
         }
     }
     Ok(())
@@ -205,7 +206,7 @@ pub(in crate::routes::admin) fn check_empty(
         && !view.has_planned_catalog()
         && has_rows(view, &change.name)?
     {
-        return Err(sql_problem("55000", message.clone()));
+        return Err(sql_problem(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message.clone()));
     }
     Ok(())
 }

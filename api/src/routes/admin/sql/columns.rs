@@ -7,6 +7,7 @@ use aerodb_engine::StateView;
 use aerodb_engine::column_changes::{
     COLUMN_CHANGES_BYTES_MAX, COLUMN_CHANGES_MAX, ColumnChangeError, change_columns,
 };
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_proto as proto;
 use proto::catalog_change::Change;
 
@@ -66,7 +67,9 @@ impl RemappedTable {
             columns.oldest_revision = find_obsolete_revision(view, stored)?;
             change_columns(&mut live, columns, view.revision() + 1).map_err(
                 |error| match error {
-                    ColumnChangeError::TooMany(_) => sql_problem("54011", error.to_string()),
+                    ColumnChangeError::TooMany(_) => {
+                        sql_problem(sqlstate::TOO_MANY_COLUMNS, error.to_string())
+                    }
                     ColumnChangeError::Storage(_) => Problem::internal(error),
                 },
             )?;

@@ -1,7 +1,7 @@
 //! Errors of a script: which statement failed, where it is, and what was committed before it.
 
 use aerodb_ddl::find_defined_object;
-use aerodb_engine::sql::interpreter::{SqlError, sqlstate};
+use aerodb_engine::sql::interpreter::{SqlError, SqlState, sqlstate};
 use aerodb_engine::sql::to_failure;
 use aerodb_proto as proto;
 use serde_json::Value;
@@ -29,7 +29,7 @@ pub(super) struct ScriptFailure {
 }
 
 /// A `sql_error` with this SQLSTATE.
-pub(super) fn sql_problem(sqlstate: &str, message: impl Into<String>) -> Problem {
+pub(super) fn sql_problem(sqlstate: SqlState, message: impl Into<String>) -> Problem {
     convert_error(&SqlError::new(sqlstate, message))
 }
 
@@ -88,7 +88,7 @@ impl ScriptFailure {
             return problem;
         }
         let mut failure = problem.sql().cloned().unwrap_or_else(|| proto::SqlFailure {
-            sqlstate: choose_sqlstate(&problem).to_owned(),
+            sqlstate: choose_sqlstate(&problem).to_string(),
             message: problem.detail().to_owned(),
             ..Default::default()
         });
@@ -141,23 +141,25 @@ pub(super) fn ensure_sqlstate(problem: Problem) -> Problem {
 }
 
 /// The SQLSTATE for an error that did not come from SQL.
-fn choose_sqlstate(problem: &Problem) -> &'static str {
+fn choose_sqlstate(problem: &Problem) -> SqlState {
     match (problem.code(), problem.status().as_u16()) {
-        (Code::IndexFailed | Code::UniqueViolation | Code::AlreadyExists, _) => "23505",
-        (Code::ReferenceFailed | Code::ReferenceViolation, _) => "23503",
-        (Code::SchemaCheckFailed | Code::SchemaViolation, _) => "23514",
-        (Code::CollectionExists | Code::IndexExists, _) => "42P07",
-        (Code::PolicyExists, _) => "42710",
-        (Code::CollectionNotFound, _) => "42P01",
-        (Code::CollectionReferenced, _) => "2BP01",
-        (Code::Conflict, _) => "40001",
+        (Code::IndexFailed | Code::UniqueViolation | Code::AlreadyExists, _) => {
+            sqlstate::UNIQUE_VIOLATION
+        }
+        (Code::ReferenceFailed | Code::ReferenceViolation, _) => sqlstate::FOREIGN_KEY_VIOLATION,
+        (Code::SchemaCheckFailed | Code::SchemaViolation, _) => sqlstate::CHECK_VIOLATION,
+        (Code::CollectionExists | Code::IndexExists, _) => sqlstate::DUPLICATE_TABLE,
+        (Code::PolicyExists, _) => sqlstate::DUPLICATE_OBJECT,
+        (Code::CollectionNotFound, _) => sqlstate::UNDEFINED_TABLE,
+        (Code::CollectionReferenced, _) => sqlstate::DEPENDENT_OBJECTS_STILL_EXIST,
+        (Code::Conflict, _) => sqlstate::SERIALIZATION_FAILURE,
         (Code::QueryTooExpensive, _) => sqlstate::QUERY_CANCELED,
-        (_, 400) => "42P17",
-        (_, 401 | 403) => "42501",
-        (_, 413) => "54000",
-        (_, 429 | 503 | 507) => "53000",
+        (_, 400) => sqlstate::INVALID_OBJECT_DEFINITION,
+        (_, 401 | 403) => sqlstate::INSUFFICIENT_PRIVILEGE,
+        (_, 413) => sqlstate::PROGRAM_LIMIT_EXCEEDED,
+        (_, 429 | 503 | 507) => sqlstate::INSUFFICIENT_RESOURCES,
         // The outcome of the transaction is unknown.
-        (_, 500..) => "40003",
-        _ => "55000",
+        (_, 500..) => sqlstate::STATEMENT_COMPLETION_UNKNOWN,
+        _ => sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
     }
 }

@@ -6,7 +6,7 @@ use aerodb_engine::credential::{ADMIN, Principal};
 use aerodb_engine::json::Value;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::ExplainMode;
-use aerodb_engine::sql::interpreter::SqlError;
+use aerodb_engine::sql::interpreter::{SqlError, sqlstate};
 
 use super::errors::convert_error;
 use super::script::CheckedScript;
@@ -32,7 +32,7 @@ pub(super) fn strip_explain(sql: &mut String) -> Result<Option<ExplainMode>, Pro
     };
     let statement = &statements[index];
     let refuse = |message: &str, hint: &str| {
-        let mut error = SqlError::new("0A000", message);
+        let mut error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message);
         error.hint = Some(hint.to_owned());
         convert_error(&statement.locate_error(error))
             .with_sql_member("statement", index + 1)

@@ -33,6 +33,7 @@ use std::sync::Arc;
 
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::SqlInspection;
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
 use axum::extract::{Request, State};
@@ -305,7 +306,10 @@ impl ScriptRunner<'_> {
             let message = format!(
                 "the results of the script exceed {RESULT_BYTES_MAX} bytes; split the script"
             );
-            return Err(ScriptFailure::after(errors::sql_problem("54000", message), transaction));
+            return Err(ScriptFailure::after(
+                errors::sql_problem(sqlstate::PROGRAM_LIMIT_EXCEEDED, message),
+                transaction,
+            ));
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use aerodb_ddl::{
     split_mixed_statement,
 };
 use aerodb_engine::StateView;
-use aerodb_engine::sql::interpreter::{SourcePosition, SqlError, sqlstate};
+use aerodb_engine::sql::interpreter::{SourcePosition, SqlError, SqlState, sqlstate};
 use aerodb_proto as proto;
 use serde_json::{Value, json};
 
@@ -31,7 +31,6 @@ const TRANSACTIONS_MAX: usize = 200;
 const AUDITED_STATEMENTS_MAX: usize = 200;
 /// Characters of a statement in an audit entry.
 const AUDITED_CHARACTERS_MAX: usize = 500;
-const ACTIVE_SQL_TRANSACTION: &str = "25001";
 
 /// A statement that owns its text, so that it can move between threads.
 pub(super) struct OwnedStatement {
@@ -194,7 +193,10 @@ impl CheckedScript {
         for (index, statement) in self.statements.iter().enumerate() {
             let can_write = match statement.kind {
                 StatementKind::Data if writes_buckets(&statement.text) => {
-                    let mut error = SqlError::new("0A000", "SQL cannot change storage.buckets");
+                    let mut error = SqlError::new(
+                        sqlstate::FEATURE_NOT_SUPPORTED,
+                        "SQL cannot change storage.buckets",
+                    );
                     let hint = "Use POST /storage/v1/bucket, or a file in the project's buckets/.";
                     error.hint = Some(hint.to_owned());
                     return Err(ScriptFailure::before_start(convert_error(&error), index));
@@ -213,7 +215,10 @@ impl CheckedScript {
             if is_read_only && can_write {
                 let command = &statement.command;
                 let message = format!("cannot execute this {command} in a read-only request");
-                return Err(ScriptFailure::before_start(sql_problem("25006", message), index));
+                return Err(ScriptFailure::before_start(
+                    sql_problem(sqlstate::READ_ONLY_SQL_TRANSACTION, message),
+                    index,
+                ));
             }
         }
         Ok(())
@@ -301,7 +306,7 @@ pub(super) fn split_statements(sql: &str) -> Result<Vec<OwnedStatement>, Problem
     let statements = classify_script(sql).map_err(|error| convert_error(&error))?;
     if statements.len() > STATEMENTS_MAX {
         let message = format!("a script can have at most {STATEMENTS_MAX} statements; split it");
-        return Err(sql_problem("54000", message));
+        return Err(sql_problem(sqlstate::PROGRAM_LIMIT_EXCEEDED, message));
     }
     let mut owned = Vec::new();
     for ScriptStatement { text, position, kind, command } in statements {
@@ -324,7 +329,7 @@ fn group_statements(
     let mut transactions: Vec<ScriptTransaction> = Vec::new();
     let mut open_block = None;
     for (index, statement) in statements.iter().enumerate() {
-        let refuse = |code: &str, message: &str, hint: &str| {
+        let refuse = |code: SqlState, message: &str, hint: &str| {
             let mut error = SqlError::new(code, message);
             error.hint = Some(hint.to_owned());
             Err(ScriptFailure::before_start(convert_error(&error), index))
@@ -335,13 +340,13 @@ fn group_statements(
         match (statement.kind, open_block) {
             (StatementKind::Rollback, _) => {
                 let hint = "Raise an exception to undo a transaction, or use dry_run.";
-                return refuse("0A000", "ROLLBACK is not supported", hint);
+                return refuse(sqlstate::FEATURE_NOT_SUPPORTED, "ROLLBACK is not supported", hint);
             }
             (StatementKind::Begin, None) => open_block = Some(index),
             (StatementKind::Begin, Some(_)) => {
                 let message = "there is already a transaction in progress";
                 return refuse(
-                    ACTIVE_SQL_TRANSACTION,
+                    sqlstate::ACTIVE_SQL_TRANSACTION,
                     message,
                     "Add COMMIT before this statement.",
                 );
@@ -349,7 +354,11 @@ fn group_statements(
             (StatementKind::Commit, Some(_)) => open_block = None,
             (StatementKind::Commit, None) => {
                 let hint = "Send BEGIN and COMMIT in the same script.";
-                return refuse("25P01", "there is no transaction in progress", hint);
+                return refuse(
+                    sqlstate::NO_ACTIVE_SQL_TRANSACTION,
+                    "there is no transaction in progress",
+                    hint,
+                );
             }
             (StatementKind::Definition | StatementKind::Data, _) => {
                 let kind = statement
@@ -357,7 +366,11 @@ fn group_statements(
                     .map_err(|error| ScriptFailure::before_start(convert_error(&error), index))?;
                 if matches!(kind, TransactionKind::Vacuum(_)) && open_block.is_some() {
                     let message = "VACUUM cannot run inside a transaction block";
-                    return refuse(ACTIVE_SQL_TRANSACTION, message, "Run it after COMMIT.");
+                    return refuse(
+                        sqlstate::ACTIVE_SQL_TRANSACTION,
+                        message,
+                        "Run it after COMMIT.",
+                    );
                 }
                 match transactions.last_mut().filter(|last| last.statements.end == index) {
                     Some(last) if last.kind == kind || open_block.is_some() => {
@@ -373,14 +386,17 @@ fn group_statements(
                 if transactions.len() > TRANSACTIONS_MAX {
                     let message =
                         format!("a script can have at most {TRANSACTIONS_MAX} transactions");
-                    return refuse("54000", &message, "Split the script.");
+                    return refuse(sqlstate::PROGRAM_LIMIT_EXCEEDED, &message, "Split the script.");
                 }
             }
         }
     }
     if let Some(index) = open_block {
         let message = "BEGIN has no COMMIT; a transaction cannot span several requests";
-        return Err(ScriptFailure::before_start(sql_problem("0A000", message), index));
+        return Err(ScriptFailure::before_start(
+            sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message),
+            index,
+        ));
     }
     for transaction in &mut transactions {
         let statements = &statements[transaction.statements.clone()];

@@ -10,7 +10,7 @@ use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
 use aerodb_engine::decide::CatalogPreview;
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::{SqlState, sqlstate};
 use aerodb_engine::view::QueryError;
 use aerodb_proto as proto;
 use proto::SqlStatementStep;
@@ -281,7 +281,7 @@ fn locate(mut problem: Problem, origins: &[ResultOrigin]) -> Problem {
 /// Gives a violated new constraint the error code that it has outside a transaction.
 fn convert_violation(problem: Problem) -> Problem {
     let Some(failure) = problem.sql().cloned() else { return problem };
-    let code = match failure.sqlstate.as_str() {
+    let code = match SqlState::decode(&failure.sqlstate) {
         sqlstate::UNIQUE_VIOLATION => Code::IndexFailed,
         sqlstate::FOREIGN_KEY_VIOLATION => Code::ReferenceFailed,
         _ => return problem,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use aerodb_ddl::{CollectionOrigins, DefinitionPlan, SqlFile, StoredCatalog, plan_earlier_files};
 use aerodb_engine::StateView;
+use aerodb_engine::sql::interpreter::sqlstate;
 use serde_json::json;
 
 use super::changes;
@@ -62,7 +63,7 @@ impl DefinitionUndo {
              \"{constrained}\", because it could not be undone if they violate it; put the drop \
              between BEGIN and COMMIT"
         );
-        Err(sql_problem("0A000", message))
+        Err(sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message))
     }
 
     /// Refuses a plan that may have to be undone and drops a column. Rows that are written until
@@ -82,7 +83,7 @@ impl DefinitionUndo {
             let message = "dropping a column and validating a constraint in one transaction \
                            requires a migration (`aerodb sql --batched`); otherwise put the drop \
                            between BEGIN and COMMIT";
-            return Err(sql_problem("55000", message));
+            return Err(sql_problem(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
         }
         Ok(())
     }
@@ -116,7 +117,10 @@ impl DefinitionUndo {
         let changed: Vec<_> =
             names.filter(|name| self.before.get(*name) != self.after.get(*name)).collect();
         if changed.iter().any(|name| scripts.get(*name) != self.after.get(*name)) {
-            return Err(sql_problem("40001", "another request has changed the same definitions"));
+            return Err(sql_problem(
+                sqlstate::SERIALIZATION_FAILURE,
+                "another request has changed the same definitions",
+            ));
         }
         for name in changed {
             match self.before.get(name) {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aerodb_ddl::FullVacuum;
 use aerodb_engine::StateView;
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_proto::SqlNotice;
 use aerodb_raft::ReadConsistency;
 use tokio::time::{Instant, sleep};
@@ -18,7 +19,6 @@ use aerodb_api_http::error::Problem;
 /// How long a statement waits for the nodes. It is below the timeout of the CLI.
 const WAIT_TIME_MAX: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-const UNDEFINED_TABLE: &str = "42P01";
 
 /// Requests the vacuum, and waits for the reachable nodes. Warns of those that have not finished.
 pub(super) async fn run_vacuum(
@@ -71,7 +71,7 @@ fn resolve_tables(view: &StateView, vacuum: &FullVacuum) -> Result<Vec<String>, 
         });
         let Some(table) = table else {
             let message = format!("relation \"{schema}.{name}\" does not exist");
-            return Err(sql_problem(UNDEFINED_TABLE, message));
+            return Err(sql_problem(sqlstate::UNDEFINED_TABLE, message));
         };
         if !view.list_stored_collections(&table.collection).is_empty() {
             collections.push(table.collection.clone());

@@ -11,7 +11,8 @@ use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
     BlockQuery, CodeFacts, CodeFeature, ErrorKind, FieldUse, QualifiedName, QueryResult,
     RowOperation, RowType, ScanPage, ScanRequest, SqlCaller, SqlCatalog, SqlError, SqlHost,
-    SqlLimits, SqlMeter, SqlResult, SqlSession, SqlTable, SqlType, SqlValue, StoredRow, sqlstate,
+    SqlLimits, SqlMeter, SqlResult, SqlSession, SqlState, SqlTable, SqlType, SqlValue, StoredRow,
+    sqlstate,
 };
 use sha2::{Digest, Sha256};
 
@@ -44,7 +45,12 @@ const EXECUTE_DEPTH_MAX: usize = 8;
 /// The size of the statements that one block produces.
 const EXPANSION_BYTES_MAX: usize = 8 << 20;
 /// The errors of a name that only the app's definitions can have.
-const UNKNOWN_NAME_CODES: [&str; 4] = ["42P01", "42704", "42883", "3F000"];
+const UNKNOWN_NAME_CODES: [SqlState; 4] = [
+    sqlstate::UNDEFINED_TABLE,
+    sqlstate::UNDEFINED_OBJECT,
+    sqlstate::UNDEFINED_FUNCTION,
+    sqlstate::INVALID_SCHEMA_NAME,
+];
 const WRONG_ASSUMPTION: &str = "raise exception 'the definitions of this DO block depend on rows, \
     which differ from those that it was planned for' using errcode = '0A000', hint = 'Move the definitions out \
     of the condition or loop that reads the rows.';";
@@ -84,7 +90,10 @@ pub(super) struct BlockHost<'h> {
 
 /// `aerodb sql` runs a script as a migration when it fails with this SQLSTATE.
 fn require_migration() -> SqlError {
-    let error = SqlError::new("55000", "this DO block needs rows, buckets or the current time");
+    let error = SqlError::new(
+        sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        "this DO block needs rows, buckets or the current time",
+    );
     let hint = "Run it with `aerodb sql` or `aerodb migration up`, which apply it in steps.";
     advise(error, hint).with_kind(ErrorKind::Unsupported)
 }
@@ -255,7 +264,11 @@ impl<'h> BlockHost<'h> {
         result.map_err(|mut error| {
             // The position is one in the query, and not in the block.
             error.position = None;
-            if error.code == "25006" { refuse_mixed_write() } else { error }
+            if error.code == sqlstate::READ_ONLY_SQL_TRANSACTION {
+                refuse_mixed_write()
+            } else {
+                error
+            }
         })
     }
 
@@ -267,7 +280,7 @@ impl<'h> BlockHost<'h> {
             !model.database_settings.is_empty() || (model.postgres_rules && self.reads_settings);
         if self.catalog.is_none() && !has_settings {
             match self.run_in(&SqlCatalog::default(), query, source) {
-                Err(error) if UNKNOWN_NAME_CODES.contains(&error.code.as_str()) => {}
+                Err(error) if UNKNOWN_NAME_CODES.contains(&error.code) => {}
                 result => return result,
             }
         }
@@ -372,7 +385,7 @@ impl SqlHost for BlockHost<'_> {
             self.verify_assumption(query, is_pure)?;
         }
         // A missing column of a view is a missing feature, which no handler may hide.
-        result.map_err(|error| match error.code.as_str() {
+        result.map_err(|error| match error.code {
             sqlstate::UNDEFINED_COLUMN if uses_catalog(&facts) => {
                 let what = format!("this query of the catalog ({})", error.message);
                 refuse(&what, "Use the views and columns that the SQL reference lists.")

@@ -6,18 +6,17 @@ use aerodb_proto::{
     SqlCheckDeclaration, SqlGrant, SqlName, SqlPolicyDeclaration, SqlSequenceDeclaration,
     SqlTypeName,
 };
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use crate::model::table_parts::PolicyStatement;
 use crate::model::{ColumnType, ElementType, ModelCheck, ModelSequence};
 use crate::syntax::names::ObjectKey;
 
-const DATA_CORRUPTED: &str = "XX001";
 const PRIVILEGES: [&str; 6] = ["select", "insert", "update", "delete", "execute", "usage"];
 
 pub(super) fn report_invalid(what: &str) -> SqlError {
     let message = format!("a stored SQL definition has an invalid {what}; restore a backup");
-    SqlError::new(DATA_CORRUPTED, message)
+    SqlError::new(sqlstate::DATA_CORRUPTED, message)
 }
 
 pub(super) fn decode_keyword(word: &str, known: &[&'static str]) -> SqlResult<&'static str> {

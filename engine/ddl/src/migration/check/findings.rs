@@ -57,7 +57,7 @@ pub struct ReportedError {
 impl From<SqlError> for ReportedError {
     fn from(error: SqlError) -> Self {
         Self {
-            sqlstate: error.code.clone(),
+            sqlstate: error.code.to_string(),
             message: error.message.clone(),
             hint: error.hint.clone(),
             line: error.position.map(|position| position.line),

@@ -4,7 +4,7 @@
 mod findings;
 mod outline;
 
-use aerodb_sql::{SqlError, SqlStatement, sqlstate};
+use aerodb_sql::{SqlError, SqlState, SqlStatement, sqlstate};
 use serde::Serialize;
 
 use crate::commands::blocks::is_defining;
@@ -70,7 +70,7 @@ impl Default for CheckReport {
 
 impl SqlDiagnostic {
     fn new(file: &str, line: u64, object: String, error: ReportedError) -> Self {
-        let general = match error.sqlstate.as_str() {
+        let general = match SqlState::decode(&error.sqlstate) {
             sqlstate::UNDEFINED_FUNCTION => {
                 Some("Use a supported function or operator, or define a function in SQL.")
             }
@@ -109,7 +109,7 @@ impl CheckReport {
         let statement = &mut outline.statements[position];
         statement.role = StatementRole::Data;
         let subject = StatementSubject::read(&statement.text);
-        let cause = SqlError::new(&error.sqlstate, &error.message);
+        let cause = SqlError::new(SqlState::decode(&error.sqlstate), &error.message);
         let caused_by = self.refusals.find_cause(&subject, &statement.text, &cause);
         self.refusals.refuse(&statement.text, cause);
         let line = statement.line.max(error.line.unwrap_or_default());
@@ -152,7 +152,7 @@ impl CheckReport {
                 if is_defining(source) && self.is_called_by_file(name) {
                     return None;
                 }
-                let cause = SqlError::new(&error.sqlstate, &error.message);
+                let cause = SqlError::new(SqlState::decode(&error.sqlstate), &error.message);
                 caused_by =
                     self.refusals.find_cause(&StatementSubject::read(source), source, &cause);
                 let exact = self.statements.iter().rfind(|it| it.text == *source);

@@ -10,7 +10,7 @@ mod subject;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_sql::{CodeFacts, SqlError, SqlResult, contain_panics};
+use aerodb_sql::{CodeFacts, SqlError, SqlResult, SqlState, contain_panics, sqlstate};
 
 pub use subject::find_defined_object;
 pub(crate) use subject::{ObjectKind, StatementAction, StatementSubject, list_column_names};
@@ -202,30 +202,40 @@ impl LenientReader {
     ) -> Option<String> {
         let tokens = flatten_tokens(text);
         let names: BTreeSet<&str> = tokens.iter().filter_map(|token| token.name()).collect();
-        let code = error.code.as_str();
+        let code = error.code;
         // The refusal of a policy has one code, whatever it lacks.
-        let is_policy = subject.kind == ObjectKind::Policy && code == "0A000";
+        let is_policy =
+            subject.kind == ObjectKind::Policy && code == sqlstate::FEATURE_NOT_SUPPORTED;
         let explains = |part: &&SkippedPart| {
             let StatementSubject { action, kind, key, name } = &part.subject;
-            let lacks = |expected: &str, name: &str| {
+            let lacks = |expected: SqlState, name: &str| {
                 (code == expected || is_policy) && names.contains(name)
             };
             match kind {
                 ObjectKind::Code => {
                     let own = if subject.kind.is_whole() { &subject.key.1 } else { &subject.name };
-                    matches!(code, "42P01" | "42703" | "42704" | "42883")
-                        && subject.action != StatementAction::Create
+                    matches!(
+                        code,
+                        sqlstate::UNDEFINED_TABLE
+                            | sqlstate::UNDEFINED_COLUMN
+                            | sqlstate::UNDEFINED_OBJECT
+                            | sqlstate::UNDEFINED_FUNCTION
+                    ) && subject.action != StatementAction::Create
                         && flatten_tokens(&part.text).iter().any(|it| it.text == *own)
                 }
                 _ if *action != StatementAction::Create => false,
-                ObjectKind::Function => lacks("42883", &key.1),
+                ObjectKind::Function => lacks(sqlstate::UNDEFINED_FUNCTION, &key.1),
                 ObjectKind::Table | ObjectKind::View | ObjectKind::Sequence => {
-                    lacks("42P01", &key.1)
+                    lacks(sqlstate::UNDEFINED_TABLE, &key.1)
                         || (*key == subject.key && subject.action != StatementAction::Create)
                 }
-                ObjectKind::Type => lacks("42704", &key.1),
-                ObjectKind::Schema => code == "3F000" && names.contains(key.0.as_str()),
-                _ => code == "42704" && !name.is_empty() && *name == subject.name,
+                ObjectKind::Type => lacks(sqlstate::UNDEFINED_OBJECT, &key.1),
+                ObjectKind::Schema => {
+                    code == sqlstate::INVALID_SCHEMA_NAME && names.contains(key.0.as_str())
+                }
+                _ => {
+                    code == sqlstate::UNDEFINED_OBJECT && !name.is_empty() && *name == subject.name
+                }
             }
         };
         self.skipped.iter().rev().filter(|it| it.is_current).find(explains).map(|it| it.describe())
@@ -428,7 +438,11 @@ impl LenientReader {
         for (key, policy) in self.list_policies() {
             if policy.using.iter().chain(&policy.check).any(is_dependent) {
                 let message = format!("`CASCADE` drops the policy together with {name}");
-                self.skip_policy(&key, &policy, SqlError::new("2BP01", message));
+                self.skip_policy(
+                    &key,
+                    &policy,
+                    SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message),
+                );
             }
         }
     }

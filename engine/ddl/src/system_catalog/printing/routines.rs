@@ -4,9 +4,11 @@ use aerodb_sql::{SqlResult, split_script};
 
 use super::schema::describe_signature;
 use super::{CatalogPrinter, EMPTY_PATH};
-use crate::system_catalog::objects::{ParameterMode, RoutineEntry, RoutineHeader, SearchPath, print_name};
-use crate::syntax::tokens::tokenize;
 use crate::rendering::quote_string;
+use crate::syntax::tokens::tokenize;
+use crate::system_catalog::objects::{
+    ParameterMode, RoutineEntry, RoutineHeader, SearchPath, print_name,
+};
 use crate::system_catalog::quoting::{quote_key, quote_name};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
@@ -67,7 +69,11 @@ impl CatalogSnapshot {
 }
 
 impl CatalogPrinter<'_> {
-    pub(crate) fn print_arguments(&mut self, routine: &RoutineEntry, list: ArgumentList) -> SqlResult<String> {
+    pub(crate) fn print_arguments(
+        &mut self,
+        routine: &RoutineEntry,
+        list: ArgumentList,
+    ) -> SqlResult<String> {
         let header = self.catalog.read_header(routine);
         let mut arguments = Vec::new();
         for parameter in &header.parameters {
@@ -89,7 +95,8 @@ impl CatalogPrinter<'_> {
                 && let Some(default) = &parameter.default
             {
                 let type_name = self.catalog.print_type(parameter.type_oid, EMPTY_PATH);
-                text += &format!(" DEFAULT {}", self.sql.print_inline_default(default, &type_name)?);
+                text +=
+                    &format!(" DEFAULT {}", self.sql.print_inline_default(default, &type_name)?);
             }
             arguments.push(text);
         }
@@ -111,7 +118,11 @@ impl CatalogPrinter<'_> {
     }
 
     /// Prints a body that starts with `RETURN` or `BEGIN ATOMIC`.
-    pub(crate) fn print_standard_body(&mut self, routine: &RoutineEntry, body: &str) -> SqlResult<String> {
+    pub(crate) fn print_standard_body(
+        &mut self,
+        routine: &RoutineEntry,
+        body: &str,
+    ) -> SqlResult<String> {
         let signature = describe_signature(self.catalog, routine);
         if let [begin, atomic, .., end] = &tokenize(body)[..]
             && begin.is("begin")

@@ -3,6 +3,7 @@
 
 use aerodb_engine::policy::UNEXPOSED_POLICY;
 use aerodb_proto::{Policy, SqlClosedAccess};
+use aerodb_sql::{SqlState, sqlstate};
 
 use super::facts::DatabaseFacts;
 use super::formula::Formula;
@@ -13,9 +14,9 @@ use crate::model::table_parts::ROW_OPERATIONS;
 use crate::translation::layout::TableLayout;
 
 /// The SQLSTATE of a missing privilege.
-pub(super) const DENIED: &str = "42501";
+pub(super) const DENIED: SqlState = sqlstate::INSUFFICIENT_PRIVILEGE;
 /// The SQLSTATE of recursive policies.
-pub(super) const RECURSIVE: &str = "42P17";
+pub(super) const RECURSIVE: SqlState = sqlstate::INVALID_OBJECT_DEFINITION;
 
 /// Closes a table that only SQL may reach to all other routes, if `bodies` open anything.
 pub(in crate::translation) fn hide_unexposed(access: &TableAccess, bodies: &mut Vec<Policy>) {
@@ -42,17 +43,17 @@ pub(crate) fn list_closed_access(
                     && policy.roles.iter().any(|it| it == role)
             };
             let (sqlstate, message) = if let Some(failure) = access.find_failure(role, operation) {
-                (failure.sqlstate, failure.message.clone())
+                (failure.sqlstate.to_string(), failure.message.clone())
             } else if !facts.may_use_schema(&table.key.0, role) {
-                (DENIED, format!("permission denied for schema {}", table.key.0))
+                (DENIED.to_string(), format!("permission denied for schema {}", table.key.0))
             } else if !access.has_privilege(role, operation) {
-                (DENIED, format!("permission denied for table {}", table.key.1))
+                (DENIED.to_string(), format!("permission denied for table {}", table.key.1))
             } else if operation != "select"
                 && facts.model.is_exposed(&table.key.0)
                 && access.allows(role, operation)
                 && !bodies.iter().any(opens)
             {
-                ("", String::new())
+                (String::new(), String::new())
             } else {
                 continue;
             };
@@ -69,7 +70,7 @@ pub(crate) fn list_closed_access(
                     collection: collection.to_owned(),
                     role: role.to_owned(),
                     operations: vec![operation.to_owned()],
-                    sqlstate: sqlstate.to_owned(),
+                    sqlstate,
                     message,
                     is_function_denial,
                 }),

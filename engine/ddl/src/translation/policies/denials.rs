@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::SqlValue;
 use aerodb_sql::logical::{LogicalExpr, LogicalSource};
+use aerodb_sql::{SqlState, SqlValue};
 
 use super::closed_access::{DENIED, RECURSIVE};
 use super::facts::DatabaseFacts;
@@ -20,7 +20,7 @@ use crate::translation::layout::TableLayout;
 #[derive(Clone)]
 pub(super) struct PolicyFailure {
     pub(super) restriction: AccessRestriction,
-    pub(super) sqlstate: &'static str,
+    pub(super) sqlstate: SqlState,
     /// PostgreSQL's message.
     pub(super) message: String,
     /// Whether only functions lack a privilege. PostgreSQL checks those after it has simplified the

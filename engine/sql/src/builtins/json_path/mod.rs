@@ -20,7 +20,7 @@ use crate::value::decimal::RoundingMode;
 use crate::value::json_path::{
     JsonPath, LAST_LEVEL, PATH_EXPANSION, PathAccessor, PathExpr, PathPredicate,
 };
-use crate::{ErrorKind, ExactDecimal, JsonValue, SqlError, SqlResult, sqlstate};
+use crate::{ErrorKind, ExactDecimal, JsonValue, SqlError, SqlResult, SqlState, sqlstate};
 
 /// The steps for a method that converts an item.
 const METHOD_STEPS: usize = 16;
@@ -38,7 +38,7 @@ struct PathScope<'v> {
 }
 
 impl PathScope<'_> {
-    fn report_mismatch(self, code: &str, problem: &str) -> SqlResult<()> {
+    fn report_mismatch(self, code: SqlState, problem: &str) -> SqlResult<()> {
         if self.reports_mismatches { Err(error!(code, "the JSON path {problem}")) } else { Ok(()) }
     }
 }
@@ -62,7 +62,7 @@ impl FoundItems {
 /// Whether this is a data error, which predicates and the `silent` argument suppress.
 fn is_suppressible(error: &SqlError) -> bool {
     error.kind == ErrorKind::Ordinary
-        && error.code.starts_with("22")
+        && error.code.class() == sqlstate::DATA_EXCEPTION
         && error.code != sqlstate::INVALID_REGULAR_EXPRESSION
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::ProgramRun;
 use crate::syntax::program::*;
-use crate::{RowType, SqlResult, SqlSession, SqlType, SqlValue, UNDECLARED_FIELDS};
+use crate::{RowType, SqlResult, SqlSession, SqlType, SqlValue, UNDECLARED_FIELDS, sqlstate};
 
 impl SqlSession<'_> {
     pub(super) fn assign_query(
@@ -73,7 +73,10 @@ impl SqlSession<'_> {
                 match &value {
                     SqlValue::Row(row_type, _) => run.types[slot] = SqlType::Row(row_type.clone()),
                     SqlValue::Null => {}
-                    _ => bail!("42804", "cannot assign non-composite value to a record variable"),
+                    _ => bail!(
+                        sqlstate::DATATYPE_MISMATCH,
+                        "cannot assign non-composite value to a record variable"
+                    ),
                 }
                 value
             }
@@ -101,19 +104,27 @@ impl SqlSession<'_> {
                         fields[rest] =
                             SqlValue::Json(fields[rest].to_json()?.with_member(name, member));
                     }
-                    _ => bail!("42703", "record \"{}\" has no field \"{name}\"", variable.name),
+                    _ => bail!(
+                        sqlstate::UNDEFINED_COLUMN,
+                        "record \"{}\" has no field \"{name}\"",
+                        variable.name
+                    ),
                 }
                 self.meter.spend(fields.len())?;
                 SqlValue::row(row_type, fields)
             }
-            (Some(_), _, _) => bail!("55000", "record \"{}\" is not assigned yet", variable.name),
+            (Some(_), _, _) => bail!(
+                sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                "record \"{}\" is not assigned yet",
+                variable.name
+            ),
         };
         if let Some(declared) = &variable.declared {
             self.check_domain_on(declared, run.context().path, &value)?;
         }
         if variable.is_not_null && value.is_null() {
             bail!(
-                "22004",
+                sqlstate::NULL_VALUE_NOT_ALLOWED,
                 "null value cannot be assigned to variable \"{}\" declared NOT NULL",
                 variable.name
             );

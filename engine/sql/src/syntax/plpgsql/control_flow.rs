@@ -6,7 +6,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use super::ProgramParser;
 use crate::syntax::program::*;
 use crate::syntax::tokens::TokenCursor;
-use crate::{SqlResult, SqlType};
+use crate::{SqlResult, SqlType, sqlstate};
 
 impl ProgramParser<'_> {
     pub(super) fn read_if(&mut self) -> SqlResult<StatementKind> {
@@ -117,7 +117,7 @@ impl ProgramParser<'_> {
             if has_label { *name == label && (*is_loop || !is_continue) } else { *is_loop }
         };
         if !self.enclosing.iter().any(is_target) {
-            bail!("42601", "EXIT or CONTINUE has no matching loop or label");
+            bail!(sqlstate::SYNTAX_ERROR, "EXIT or CONTINUE has no matching loop or label");
         }
         Ok(StatementKind::Exit {
             label,
@@ -134,14 +134,17 @@ impl ProgramParser<'_> {
         let is_value = !self.rules.returns_set && (is_variable("next") || is_variable("query"));
         let form = if is_value { None } else { self.cursor.eat_any(&["next", "query"]) };
         if form.is_some() && !self.rules.returns_set {
-            bail!("42804", "cannot use RETURN NEXT or RETURN QUERY in a non-SETOF function");
+            bail!(
+                sqlstate::DATATYPE_MISMATCH,
+                "cannot use RETURN NEXT or RETURN QUERY in a non-SETOF function"
+            );
         }
         if form == Some("query") {
             return self.read_command(&[]).map(StatementKind::ReturnQuery);
         }
         let needs_value = self.rules.has_value && (form.is_some() || !self.rules.returns_set);
         if !needs_value && !self.cursor.is_at(";") {
-            bail!("42804", "RETURN cannot have a parameter in this function");
+            bail!(sqlstate::DATATYPE_MISMATCH, "RETURN cannot have a parameter in this function");
         }
         let value = needs_value.then(|| self.read_expression(&[])).transpose()?;
         Ok(if form.is_some() {

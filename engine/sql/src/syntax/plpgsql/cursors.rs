@@ -41,7 +41,7 @@ impl ProgramParser<'_> {
     pub(super) fn read_cursor_name(&mut self) -> SqlResult<usize> {
         let name = self.cursor.read_name()?;
         let variable = self.program.find_variable(self.scope, None, &name);
-        variable.ok_or_else(|| error!("42601", "\"{name}\" is not a known variable"))
+        variable.ok_or_else(|| error!(sqlstate::SYNTAX_ERROR, "\"{name}\" is not a known variable"))
     }
 
     fn find_cursor(&self, variable: usize) -> Option<BoundCursor> {

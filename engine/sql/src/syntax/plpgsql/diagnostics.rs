@@ -2,8 +2,8 @@
 //! keyword.
 
 use super::{ProgramParser, read_condition};
-use crate::SqlResult;
 use crate::syntax::program::*;
+use crate::{SqlResult, sqlstate};
 
 impl ProgramParser<'_> {
     pub(super) fn read_raise(&mut self) -> SqlResult<RaiseSyntax> {
@@ -27,12 +27,12 @@ impl ProgramParser<'_> {
                 raise.arguments.push(argument);
             }
             if raise.arguments.len() + 1 != raise.format.len() {
-                bail!("42601", "RAISE needs one parameter for each % in its format");
+                bail!(sqlstate::SYNTAX_ERROR, "RAISE needs one parameter for each % in its format");
             }
         } else if !self.cursor.is_at("using") {
             let name = self.cursor.peek().to_string().to_lowercase();
             let code = read_condition(&mut self.cursor)?;
-            raise.format.push(if name == "sqlstate" { code.clone() } else { name });
+            raise.format.push(if name == "sqlstate" { code.to_string() } else { name });
             raise.code = Some(code);
         }
         while self.cursor.eat(if raise.options.is_empty() { "using" } else { "," }) {

@@ -91,7 +91,9 @@ impl OverlayWriter<'_> {
         const BUILT_BYTES_PER_STEP: usize = 2;
         let mut charge = |bytes: usize| {
             let spent = self.meter.spend(bytes / BUILT_BYTES_PER_STEP);
-            spent.map_err(|_| SqlError::new("54000", "the write exceeds its work limit"))
+            spent.map_err(|_| {
+                SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, "the write exceeds its work limit")
+            })
         };
         let row = contain_panics(|| convert(&mut charge));
         self.meter.unless_exceeded(row)?.map_err(refuse_sql)
@@ -273,7 +275,7 @@ fn find_fields<'n>(
         None => {
             let relation = &definition.name;
             let message = format!("column \"{name}\" of relation \"{relation}\" does not exist");
-            Some(Err(SqlError::new("42703", message)))
+            Some(Err(SqlError::new(sqlstate::UNDEFINED_COLUMN, message)))
         }
     };
     names.filter_map(find).collect()
@@ -314,7 +316,7 @@ fn check_assignable<'f>(
             && new[at] != *old.map_or(&SqlValue::Null, |old| &old.values[at])
         {
             let message = format!("column \"{}\" is generated: omit it", column.name);
-            return Err(SqlError::new("428C9", message));
+            return Err(SqlError::new(sqlstate::GENERATED_ALWAYS, message));
         }
     }
     Ok(())

@@ -23,9 +23,6 @@ use crate::document::body;
 use crate::document::json::Value;
 use crate::storage::state::record::DocumentRecord;
 
-/// The SQLSTATE of a trigger that skips a row.
-const TRIGGERED_ACTION_EXCEPTION: &str = "09000";
-
 /// The row of a service's table that the interpreter is writing.
 #[derive(Default)]
 pub(in crate::decide::sql) struct ServiceRow {
@@ -176,7 +173,7 @@ impl OverlayWriter<'_> {
             let message = format!(
                 "a trigger on {name} cannot skip a row: return the row or raise an exception"
             );
-            refuse_sql(SqlError::new(TRIGGERED_ACTION_EXCEPTION, message))
+            refuse_sql(SqlError::new(sqlstate::TRIGGERED_ACTION_EXCEPTION, message))
         })
     }
 

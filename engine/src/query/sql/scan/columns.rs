@@ -109,8 +109,8 @@ impl ColumnDecoder {
         self.locator.begin_document();
     }
 
-    /// Whether the document passes the tests. Returns `None` if there are none, or if a stored value
-    /// has an unusual form. The document filter then decides.
+    /// Whether the document passes the tests. Returns `None` if there are none, or if a stored
+    /// value has an unusual form. The document filter then decides.
     pub(super) fn test_document(
         &mut self,
         table: &MappedTable,

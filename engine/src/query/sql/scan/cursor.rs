@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::{ErrorKind, MemoryLease, ScanPath, ScanRequest, SqlError, SqlMeter, StoredRow};
+use aerodb_sql::{
+    ErrorKind, MemoryLease, ScanPath, ScanRequest, SqlError, SqlMeter, StoredRow, sqlstate,
+};
 
 use super::ScanError;
 use super::column_tests::ColumnTest;
@@ -170,7 +172,8 @@ impl TableScan {
             let name = &scanned.collection.name;
             let message =
                 format!("the query requires a full scan, which collection {name:?} forbids");
-            let error = SqlError::new("54000", message).with_kind(ErrorKind::Limit);
+            let error = SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message)
+                .with_kind(ErrorKind::Limit);
             let hint = "Create an index on a filtered column, or allow full_scans.";
             return Err(with_hint(error, hint).into());
         }

@@ -23,7 +23,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use aerodb_sql::{ErrorKind, ScanCursor, ScanPage, ScanPath, ScanRequest, SqlError, SqlMeter};
+use aerodb_sql::{
+    ErrorKind, ScanCursor, ScanPage, ScanPath, ScanRequest, SqlError, SqlMeter, sqlstate,
+};
 use bytes::Bytes;
 
 pub(crate) use self::columns::decode_row;
@@ -138,16 +140,20 @@ impl From<QueryError> for ScanError {
     fn from(error: QueryError) -> Self {
         match error {
             QueryError::Storage(error) => Self::Storage(error),
-            other => {
-                Self::Sql(SqlError::new("54000", other.to_string()).with_kind(ErrorKind::Limit))
-            }
+            other => Self::Sql(
+                SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, other.to_string())
+                    .with_kind(ErrorKind::Limit),
+            ),
         }
     }
 }
 
 impl From<WorkExceeded> for ScanError {
     fn from(_: WorkExceeded) -> Self {
-        let error = SqlError::new("54000", "the call exceeded steps_max while evaluating a policy");
+        let error = SqlError::new(
+            sqlstate::PROGRAM_LIMIT_EXCEEDED,
+            "the call exceeded steps_max while evaluating a policy",
+        );
         Self::Sql(error.with_kind(ErrorKind::Limit))
     }
 }
@@ -187,7 +193,7 @@ pub(crate) fn scan_page(
     };
     if source.catalog().is_restoring(scanned.collection.id) {
         let message = format!("table \"{}\" is being restored", table.table.definition.name);
-        let error = SqlError::new("55006", message).with_kind(ErrorKind::Limit);
+        let error = SqlError::new(sqlstate::OBJECT_IN_USE, message).with_kind(ErrorKind::Limit);
         return Err(with_hint(error, "Retry when the restore has finished.").into());
     }
     // Check only on the first page of a plain read. `purpose` is set for writes and row locks.
@@ -199,7 +205,11 @@ pub(crate) fn scan_page(
         None => Rc::new(RefCell::new(TableScan::open(scanned, request, access, meter)?)),
     };
     let Some(scan) = cursor.downcast_ref::<RefCell<TableScan>>() else {
-        return Err(SqlError::new("XX000", "a scan was resumed with a foreign cursor").into());
+        return Err(SqlError::new(
+            sqlstate::INTERNAL_ERROR,
+            "a scan was resumed with a foreign cursor",
+        )
+        .into());
     };
     let ordered_keys = scan.borrow().ordered_keys;
     // If the scan satisfies only a prefix of the order, the interpreter sorts each group of rows

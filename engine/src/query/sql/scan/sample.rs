@@ -1,5 +1,5 @@
-//! Samples a table for the SQL planner, by reading short runs of rows at evenly spaced IDs. A sample
-//! depends only on the rows, so the leader's plans stay deterministic.
+//! Samples a table for the SQL planner, by reading short runs of rows at evenly spaced IDs. A
+//! sample depends only on the rows, so the leader's plans stay deterministic.
 
 use std::collections::BTreeSet;
 

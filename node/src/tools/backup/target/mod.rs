@@ -1,4 +1,5 @@
-//! Backups that a cluster keeps in a target by itself (`api/support/backup-target`): restore, list, verify.
+//! Backups that a cluster keeps in a target by itself (`api/support/backup-target`): restore, list,
+//! verify.
 
 mod collection;
 mod document_sender;

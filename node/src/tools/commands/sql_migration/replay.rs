@@ -149,7 +149,7 @@ fn read_refusal(error: Error) -> anyhow::Result<ReportedError> {
     };
     let mut refusal =
         serde_json::from_value(problem.body["sql"].clone()).unwrap_or_else(|_| ReportedError {
-            sqlstate: sqlstate::INVALID_OBJECT_DEFINITION.to_owned(),
+            sqlstate: sqlstate::INVALID_OBJECT_DEFINITION.to_string(),
             message: problem.reason(),
             ..ReportedError::default()
         });
@@ -159,7 +159,7 @@ fn read_refusal(error: Error) -> anyhow::Result<ReportedError> {
 
 fn describe_duplicate() -> ReportedError {
     ReportedError {
-        sqlstate: sqlstate::DUPLICATE_OBJECT.to_owned(),
+        sqlstate: sqlstate::DUPLICATE_OBJECT.to_string(),
         message: "another file has the same version".to_owned(),
         hint: Some("Give it a version of its own.".to_owned()),
         line: None,

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use aerodb_engine::StateView;
+use aerodb_engine::sql::interpreter::sqlstate;
 
 use super::super::errors::sql_problem;
 use super::SqlMigrationFile;
@@ -32,11 +33,12 @@ pub(super) fn save_file(
     if !applied.iter().any(|it| (&it.version, &it.name, &it.checksum) == (version, name, &checksum))
     {
         let message = format!("migration {version} has not been applied with this content");
-        return Err(sql_problem("55000", message));
+        return Err(sql_problem(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     }
     let path = directory.join(format!("{version}_{name}.sql"));
-    create_file(directory, &path, sql)
-        .map_err(|error| sql_problem("58030", format!("cannot write {}: {error}", path.display())))
+    create_file(directory, &path, sql).map_err(|error| {
+        sql_problem(sqlstate::IO_ERROR, format!("cannot write {}: {error}", path.display()))
+    })
 }
 
 /// Never replaces a file, and never shows a partial one.

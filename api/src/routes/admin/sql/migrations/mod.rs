@@ -24,6 +24,7 @@ mod vault_use;
 
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_raft::ReadConsistency;
 use axum::extract::State;
 use axum::response::Response;
@@ -151,7 +152,7 @@ fn report_unfinished(progress: &MigrationProgress) -> Problem {
         "migration {} is unfinished; run `aerodb migration resume` or `aerodb migration revert`",
         progress.version
     );
-    sql_problem("55006", message)
+    sql_problem(sqlstate::OBJECT_IN_USE, message)
 }
 
 /// Lists the applied SQL migrations, and the progress of the current one.

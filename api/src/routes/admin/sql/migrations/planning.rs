@@ -10,7 +10,7 @@ use aerodb_ddl::{
 use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
 use aerodb_engine::sql::interpreter::{
-    CodeFacts, CodeFeature, QualifiedName, SqlCatalog, SqlError, SqlResult,
+    CodeFacts, CodeFeature, QualifiedName, SqlCatalog, SqlError, SqlResult, SqlState, sqlstate,
 };
 use serde_json::Value;
 
@@ -248,7 +248,9 @@ impl<'a> SimulatedCluster<'a> {
                           plan: &DefinitionPlan|
          -> SqlResult<StoredCatalog> {
             changes::check_definitions(state, view, before, plan).map_err(|problem| {
-                let sqlstate = problem.sql().map_or("42P17", |it| it.sqlstate.as_str());
+                let sqlstate = problem.sql().map_or(sqlstate::INVALID_OBJECT_DEFINITION, |it| {
+                    SqlState::decode(&it.sqlstate)
+                });
                 SqlError::new(sqlstate, problem.detail())
             })?;
             file_policies.get_or_insert_with(|| plan.file_policies_before.clone());
@@ -310,7 +312,7 @@ impl<'a> SimulatedCluster<'a> {
         {
             let message = "session_replication_role = replica needs feature level 9; finish the \
                            upgrade of the cluster first";
-            return Err(sql_problem("0A000", message));
+            return Err(sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message));
         }
         planned.requests_steps = sql.lines().any(|line| line.trim() == NO_TRANSACTION);
         Ok(MigrationPlan { script, file_policies: file_policies.unwrap_or_default(), ..planned })

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use aerodb_ddl::{DefinitionPlan, RowSelection, StepAction};
 use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::SystemWrite;
+use aerodb_engine::sql::interpreter::{SqlState, sqlstate};
 use aerodb_engine::sql::{require_vault_key, to_failure};
 use aerodb_engine::{StateView, VaultKey};
 use aerodb_proto as proto;
@@ -143,7 +144,7 @@ impl MigrationRunner<'_> {
         }
         if !has_level_9 {
             return Err(sql_problem(
-                "0A000",
+                sqlstate::FEATURE_NOT_SUPPORTED,
                 "Vault needs feature level 9: upgrade all nodes".to_owned(),
             ));
         }
@@ -157,7 +158,10 @@ impl MigrationRunner<'_> {
         if current.plan.sealed_script.is_some() {
             let message = "this node cannot decrypt the steps of the migration: start it with the \
                            original Vault key, or run `aerodb migration revert`";
-            return Err(sql_problem("55000", message.to_owned()));
+            return Err(sql_problem(
+                sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                message.to_owned(),
+            ));
         }
         while current.run.progress.phase == MigrationPhase::Running
             && started.elapsed() < ADVANCE_TIME_MAX
@@ -241,7 +245,7 @@ impl MigrationRunner<'_> {
                 self.write_batch(run, &rows, &head, fires_triggers).await
             }
             StepAction::Verify { rows, sqlstate, message } => {
-                self.verify_batch(run, &rows, &sqlstate, &message).await
+                self.verify_batch(run, &rows, SqlState::decode(&sqlstate), &message).await
             }
         };
         match result {
@@ -436,7 +440,7 @@ impl MigrationRunner<'_> {
         &self,
         run: &RunState,
         rows: &RowSelection,
-        sqlstate: &str,
+        sqlstate: SqlState,
         message: &str,
     ) -> Result<(), Problem> {
         let (condition, next) = self.select_batch(run, rows, VERIFY_BATCH_ROWS_MAX).await?;
@@ -529,13 +533,19 @@ fn is_started(view: &StateView, version: &str, checksum: &str) -> Result<bool, P
     if known == checksum {
         return Ok(true);
     }
-    Err(sql_problem("55000", format!("migration {version} has already run with other content")))
+    Err(sql_problem(
+        sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        format!("migration {version} has already run with other content"),
+    ))
 }
 
 pub(in crate::routes::admin::sql) fn exceeds_limit(problem: &Problem) -> bool {
     problem.status() == 413
         || problem.code() == Code::QueryTooExpensive
-        || problem.sql().is_some_and(|it| ["54000", "53200"].contains(&it.sqlstate.as_str()))
+        || problem.sql().is_some_and(|it| {
+            [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY]
+                .contains(&SqlState::decode(&it.sqlstate))
+        })
 }
 
 /// Whether a large transaction could not commit in time, as on a table that others keep writing to.

@@ -49,7 +49,7 @@ pub(in crate::routes::admin::sql) async fn run_in_steps(
 
 fn report_unfinished(problem: &Problem) -> Problem {
     let failure = problem.sql().cloned().unwrap_or_else(|| proto::SqlFailure {
-        sqlstate: aerodb_engine::sql::interpreter::sqlstate::OBJECT_IN_USE.to_owned(),
+        sqlstate: aerodb_engine::sql::interpreter::sqlstate::OBJECT_IN_USE.to_string(),
         message: problem.detail().to_owned(),
         ..Default::default()
     });

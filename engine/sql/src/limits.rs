@@ -196,6 +196,8 @@ pub struct SqlMeter {
     pub(crate) catalog_builds: std::collections::BTreeSet<(u32, u32)>,
     /// The path of the running scan.
     pub(crate) path: Option<ScanPath>,
+    /// The `CREATE INDEX` that would narrow the running scan.
+    pub(crate) missing_index: Option<String>,
     /// The scans so far.
     pub(crate) profile: QueryProfile,
 }
@@ -215,6 +217,7 @@ impl SqlMeter {
             session_bytes: 0,
             lease: MemoryLease::default(),
             path: None,
+            missing_index: None,
             catalog_builds: Default::default(),
             profile: QueryProfile::default(),
         }
@@ -279,6 +282,11 @@ impl SqlMeter {
     #[cold]
     fn build_step_error(&self) -> SqlError {
         SqlError::limit(sqlstate::PROGRAM_LIMIT_EXCEEDED, "steps_max", self.limits.steps_max)
+    }
+
+    /// Records the `CREATE INDEX` that would narrow the running scan.
+    pub fn report_missing_index(&mut self, statement: String) {
+        self.missing_index = Some(statement);
     }
 
     /// Records how the running scan finds its rows.

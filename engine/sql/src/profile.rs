@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{
-    ErrorCause, ScanCondition, ScanOperator, ScanPath, ScanRequest, SqlError, SqlTable, TableField,
-};
+use crate::{ErrorCause, ScanPath, SqlError, SqlTable};
 
 /// A scan that read fewer rows is not reported as the cause of an exceeded limit.
 const BLAMED_ROWS_MIN: u64 = 100;
@@ -40,7 +38,7 @@ pub struct ProfileEntry {
     pub path: ScanPath,
     /// The work.
     pub work: OperatorWork,
-    /// The keys of a missing index that would narrow the scan.
+    /// The statement that creates a missing index that would narrow the scan.
     missing_index: Option<String>,
 }
 
@@ -71,59 +69,17 @@ fn add_work<'e>(
     &mut entries[at]
 }
 
-/// Suggests the key list of a `CREATE INDEX` for a scan: the columns of its equalities, followed by
-/// one range or sort column. Without such columns, it suggests a GIN index or an index for a branch
-/// of an `OR`. Returns `None` if an index already starts with the columns.
-fn suggest_index(request: &ScanRequest<'_>, conditions: &[ScanCondition<'_>]) -> Option<String> {
-    use ScanOperator::*;
-    let table = request.table;
-    // A key is a pair of an index field and its SQL text.
-    let (mut keys, mut trailing_key, mut fallback) = (Vec::new(), None, None);
-    for condition in conditions {
-        let test = match condition {
-            ScanCondition::Test(test) => test,
-            ScanCondition::AnyOf(branches) => {
-                fallback =
-                    fallback.or_else(|| branches.iter().find_map(|it| suggest_index(request, it)));
-                continue;
-            }
-        };
-        let name = table.name_field(test.field).to_owned();
-        let source = test.functions.iter().fold(name, |key, it| format!("{}({key})", it.name()));
-        let key = (table.find_index_field(test.field, test.functions), source);
-        match test.operator {
-            Equal | In | IsNull if !keys.contains(&key) => keys.push(key),
-            Less | LessOrEqual | Greater | GreaterOrEqual => trailing_key = Some(key),
-            Contains | Overlaps => fallback = Some(format!("using gin ({})", key.1)),
-            Like | ILike => fallback = Some(format!("using gin ({} gin_trgm_ops)", key.1)),
-            _ => {}
-        }
-    }
-    let ordered = request.limit.and(request.order).and_then(|order| order.keys.first());
-    let ordered = ordered
-        .map(|(at, _)| (TableField::Column(*at), table.definition.columns[*at].name.clone()));
-    let trailing_key = trailing_key.or(ordered).filter(|key| !keys.contains(key));
-    keys.extend(trailing_key);
-    if keys.is_empty() {
-        return fallback;
-    }
-    let mut prefixes = table.definition.indexes.iter().filter_map(|it| it.fields.get(..keys.len()));
-    let exists = prefixes.any(|fields| keys.iter().all(|key| fields.contains(&key.0)));
-    let sources: Vec<_> = keys.into_iter().map(|(_, source)| source).collect();
-    (!exists).then(|| format!("({})", sources.join(", ")))
-}
-
 impl QueryProfile {
     pub(crate) fn record_page(
         &mut self,
         table: &Arc<SqlTable>,
-        request: &ScanRequest<'_>,
+        missing_index: Option<String>,
         path: ScanPath,
         work: OperatorWork,
     ) {
         let entry = add_work(&mut self.scans, Some(table), path, work);
-        if work.rows_read >= BLAMED_ROWS_MIN && entry.missing_index.is_none() {
-            entry.missing_index = suggest_index(request, request.conditions);
+        if entry.missing_index.is_none() {
+            entry.missing_index = missing_index;
         }
     }
 
@@ -152,8 +108,8 @@ impl QueryProfile {
         let (table, access) = (table.qualified_name(), scan.path.access);
         let index = scan.path.index.as_ref().map(|it| format!(" on {it}")).unwrap_or_default();
         error.detail = Some(format!("The largest scan read {table} ({access}{index})."));
-        if let Some(keys) = &scan.missing_index {
-            error.hint = Some(format!("This index may help: create index on {table} {keys};"));
+        if let Some(statement) = &scan.missing_index {
+            error.hint = Some(format!("This index may help: {statement}"));
         }
     }
 }

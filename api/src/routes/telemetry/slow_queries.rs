@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 
-use aerodb_ddl::SchemaAdvisor;
 use aerodb_engine::StateView;
 use aerodb_engine::view::IndexAdvice;
 use axum::extract::State;
@@ -175,7 +174,7 @@ pub(super) async fn collect_statistics(
 /// The statement that follows `advice`, if it is for a SQL table.
 pub(super) fn render_index(view: &StateView, advice: &IndexAdvice) -> Option<String> {
     let collection = view.collection(&advice.collection).filter(|it| it.sql_table.is_some())?;
-    SchemaAdvisor::render_index(view.sql_schema().table(collection.id)?, &advice.fields)
+    advice.render_sql(view.sql_schema().table(collection.id)?)
 }
 
 fn slow_query(view: &StateView, query: QueryStatistics) -> Result<SlowQuery, Problem> {

@@ -6,8 +6,8 @@ mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_engine::sql::{MappedTable, SqlSchema};
-use aerodb_sql::{PlanFacts, SqlFunction, SqlResult, SqlType, TableField};
+use aerodb_engine::sql::SqlSchema;
+use aerodb_sql::{PlanFacts, SqlFunction, SqlResult};
 
 pub use usage::NativePredicate;
 pub use views::ViewExposure;
@@ -223,38 +223,5 @@ impl<'s> SchemaAdvisor<'s> {
             }
         }
         fixes
-    }
-
-    /// The statement that creates a native index on `fields`, such as `email.$lower`. `None` if SQL
-    /// does not manage the table, or a field is not a column.
-    pub fn render_index(table: &MappedTable, fields: &[String]) -> Option<String> {
-        let definition = &table.table.definition;
-        if definition.is_schemaless {
-            return None;
-        }
-        let (mut keys, mut method) = (Vec::new(), "");
-        for field in fields {
-            let mut parts = field.split('.');
-            let TableField::Column(at) = table.find_column(parts.next()?)? else { return None };
-            let column = definition.columns.get(at)?;
-            let is_array = matches!(column.column_type, SqlType::Array(_));
-            if fields.len() == 1 && (is_array || field.ends_with(".$substrings")) {
-                method = " using gin";
-            }
-            let mut key = quote_name(&column.name);
-            for part in parts {
-                key = match part {
-                    "$lower" | "$upper" => format!("{}({key})", &part[1..]),
-                    "$trim" => format!("btrim({key})"),
-                    "$collate1" => format!("{key} collate \"default\""),
-                    "$substrings" => format!("{key} gin_trgm_ops"),
-                    "desc" => format!("{key} desc"),
-                    _ => return None,
-                };
-            }
-            keys.push(key);
-        }
-        let name = quote_key(&(definition.schema.clone(), definition.name.clone()));
-        Some(format!("create index on {name}{method} ({});", keys.join(", ")))
     }
 }

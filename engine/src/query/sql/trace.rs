@@ -142,12 +142,12 @@ pub(super) fn discard_trace() {
     TRACE.set(None);
 }
 
-/// Records one page of a scan. `suggest_index` is called until it returns an index.
+/// Records one page of a scan. The first advice for a scan is kept.
 pub(crate) fn trace_page(
     collection: &str,
     path: &ScanPath,
     examined: u64,
-    suggest_index: impl FnOnce() -> Option<IndexAdvice>,
+    advice: Option<IndexAdvice>,
 ) {
     TRACE.with_borrow_mut(|trace| {
         let Some(trace) = trace else { return };
@@ -158,11 +158,11 @@ pub(crate) fn trace_page(
             let scan = &mut scans[at];
             scan.examined += examined;
             if scan.advice.is_none() {
-                scan.advice = suggest_index();
+                scan.advice = advice;
             }
         } else if scans.len() < TRACED_SCANS_MAX {
             let (collection, path) = (collection.to_owned(), path.clone());
-            scans.push(TracedScan { collection, path, examined, advice: suggest_index() });
+            scans.push(TracedScan { collection, path, examined, advice });
         }
     });
 }

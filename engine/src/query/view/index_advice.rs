@@ -2,10 +2,13 @@
 //! and SQL scans share these rules. Both include the conditions of policies.
 
 use aerodb_proto::Collection;
+use aerodb_sql::names::{quote_key, quote_name};
+use aerodb_sql::{SqlType, TableField};
 use serde::{Deserialize, Serialize};
 
 use super::StateView;
 use super::list::{CountMode, ListQuery, QueryCost};
+use crate::catalog::sql::MappedTable;
 use crate::catalog::{Catalog, is_system};
 use crate::document::filter::{FieldTest, Filter, FilterCondition, HintKind};
 use crate::document::index::CompiledIndex;
@@ -48,6 +51,40 @@ impl IndexAdvice {
     /// Whether the index that `other` suggests makes this one unnecessary.
     pub fn is_covered_by(&self, other: &Self) -> bool {
         self.collection == other.collection && self.matches_prefix(other.fields.iter())
+    }
+
+    /// The statement that creates the index on `table`. `None` if SQL does not manage the table, or
+    /// a field is not a column.
+    pub fn render_sql(&self, table: &MappedTable) -> Option<String> {
+        let definition = &table.table.definition;
+        if definition.is_schemaless {
+            return None;
+        }
+        let mut keys = Vec::new();
+        let mut method = "";
+        for field in &self.fields {
+            let mut parts = field.split('.');
+            let TableField::Column(at) = table.find_column(parts.next()?)? else { return None };
+            let column = definition.columns.get(at)?;
+            let is_array = matches!(column.column_type, SqlType::Array(_));
+            if self.fields.len() == 1 && (is_array || field.ends_with(".$substrings")) {
+                method = " using gin";
+            }
+            let mut key = quote_name(&column.name);
+            for part in parts {
+                key = match part {
+                    "$lower" | "$upper" => format!("{}({key})", &part[1..]),
+                    "$trim" => format!("btrim({key})"),
+                    "$collate1" => format!("{key} collate \"default\""),
+                    "$substrings" => format!("{key} gin_trgm_ops"),
+                    "desc" => format!("{key} desc"),
+                    _ => return None,
+                };
+            }
+            keys.push(key);
+        }
+        let name = quote_key(&(definition.schema.clone(), definition.name.clone()));
+        Some(format!("create index on {name}{method} ({});", keys.join(", ")))
     }
 
     fn is_served_by(&self, index: &CompiledIndex) -> bool {

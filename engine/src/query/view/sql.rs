@@ -391,7 +391,7 @@ impl ReadingHost<'_> {
         meter.report_path(path.clone());
         let page = self.view.list(collection, &query.within(access), self.context.is_cancelled);
         let page = page.map_err(|cause| self.fail(cause))?;
-        sql::trace_page(&collection.name, &path, page.items.len() as u64, || None);
+        sql::trace_page(&collection.name, &path, page.items.len() as u64, None);
         let rows = page.items.iter().map(|body| {
             meter.count_read(body.len())?;
             sql::decode_row(table, body, meter)

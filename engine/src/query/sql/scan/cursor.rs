@@ -20,7 +20,9 @@ use crate::document::filter::{FieldTest, Filter, FilterCondition};
 use crate::document::json::{FieldPath, Value};
 use crate::document::order::{SortDirection, SortOrder};
 use crate::query::sql::trace_page;
-use crate::query::view::index_advice::{ADVISED_ROWS_MIN, MeasuredScan, list_order_fields};
+use crate::query::view::index_advice::{
+    ADVISED_ROWS_MIN, IndexAdvice, MeasuredScan, list_order_fields,
+};
 use crate::query::view::plan::{ALL, IdRangeScan, PlannedAccess};
 
 /// A scan with a `LIMIT` of at most this many rows can run even if its collection forbids full
@@ -182,25 +184,35 @@ impl TableScan {
         }
         let mut page = PageReader::new(scanned, &mut self.selection, rows_wanted, meter);
         let is_complete = match &mut self.keys {
-            RemainingKeys::Ids(ids) => page.read_ids(ids)?,
-            RemainingKeys::Walk(walk) => page.read_walk(walk, self.is_index_only)?,
+            RemainingKeys::Ids(ids) => page.read_ids(ids),
+            RemainingKeys::Walk(walk) => page.read_walk(walk, self.is_index_only),
         };
         self.rows_allowed = self.rows_allowed.saturating_sub(page.examined);
         let (examined, rows) = (page.examined as u64, std::mem::take(&mut page.rows));
         drop(page);
         self.examined += examined;
         self.matched += rows.len() as u64;
-        trace_page(&scanned.collection.name, &self.path, examined, || {
-            let scan = (self.examined >= ADVISED_ROWS_MIN).then(|| MeasuredScan {
-                filter: &self.selection.filter,
-                order: list_order_fields(&self.order),
-                limit: self.limit,
-                examined: self.examined,
-                matched: self.matched,
-            })?;
-            scan.suggest_index(scanned.source.catalog(), scanned.collection)
-        });
-        Ok((rows, is_complete))
+        // A page that has exceeded a limit is reported too, so that the error can name an index.
+        let advice = self.suggest_index(scanned);
+        if let Some(statement) = advice.as_ref().and_then(|it| it.render_sql(scanned.table)) {
+            meter.report_missing_index(statement);
+        }
+        trace_page(&scanned.collection.name, &self.path, examined, advice);
+        Ok((rows, is_complete?))
+    }
+
+    fn suggest_index(&self, scanned: ScannedTable<'_>) -> Option<IndexAdvice> {
+        if self.examined < ADVISED_ROWS_MIN {
+            return None;
+        }
+        let scan = MeasuredScan {
+            filter: &self.selection.filter,
+            order: list_order_fields(&self.order),
+            limit: self.limit,
+            examined: self.examined,
+            matched: self.matched,
+        };
+        scan.suggest_index(scanned.source.catalog(), scanned.collection)
     }
 }
 

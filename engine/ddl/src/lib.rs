@@ -77,7 +77,7 @@ pub use planning::{
 pub use rendering::settings::POSTGRES_RULES_ON;
 pub use rendering::{render_definitions_file, render_table_file};
 pub use syntax::copy_rows::{split_copy_row, unescape};
-pub use syntax::lexer::SqlLexer;
+pub use syntax::statement_scanner::StatementScanner;
 pub use syntax::targets::{InsertStart, RowTarget, attached_partition, copy_target, insert_start};
 pub use syntax::vacuum::{FullVacuum, read_full_vacuum};
 pub use system_catalog::uses_buckets;

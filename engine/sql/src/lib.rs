@@ -25,6 +25,7 @@ pub mod deparse;
 mod expression_keys;
 pub mod fuzzing;
 mod host;
+pub mod lexer;
 mod limits;
 mod locks;
 pub mod logical;

@@ -4,6 +4,11 @@ mod bare_values;
 
 use bare_values::BareValueScanner;
 
+use crate::lexer::{LexemeKind, SqlLexeme, take_lexeme};
+
+/// The words that the body of a function or a `DO` block can follow.
+const WORDS_BEFORE_BODIES: [&str; 3] = ["as", "do", "plpgsql"];
+
 /// The literals to remove.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum RedactedValues {
@@ -17,60 +22,48 @@ pub enum RedactedValues {
 /// Unterminated literals and comments are removed up to the end. The values of settings, options
 /// and trigger arguments count as strings, however they are quoted.
 pub fn redact_literals(sql: &str, values: RedactedValues) -> String {
-    let (mut redacted, mut rest, mut previous) = (String::new(), sql, "");
-    // The delimiter of the function body that is being copied, and the text that follows the body.
-    let mut enclosing: Option<(&str, &str)> = None;
+    redact_code(sql, values, &WORDS_BEFORE_BODIES)
+}
+
+/// A dollar-quoted string after one of `words_before_bodies` is treated as code.
+fn redact_code(mut sql: &str, values: RedactedValues, words_before_bodies: &[&str]) -> String {
+    let mut redacted = String::new();
+    let mut previous = "";
     let mut scanner = BareValueScanner::default();
-    loop {
-        let Some(first) = rest.chars().next() else {
-            let Some((delimiter, after)) = enclosing.take() else { return redacted };
-            redacted.push_str(delimiter);
-            (rest, previous) = (after, "");
+    while let Some(lexeme) = take_lexeme(&mut sql) {
+        let is_body = lexeme.kind == LexemeKind::DollarString
+            && words_before_bodies.iter().any(|word| word.eq_ignore_ascii_case(previous));
+        if is_body {
+            redacted.push_str(lexeme.opening_quote());
+            redacted.push_str(&redact_code(lexeme.content(), values, &[]));
+            redacted.push_str(lexeme.opening_quote());
             scanner = BareValueScanner::default();
-            continue;
-        };
-        if let Some(delimiter) = find_dollar_delimiter(rest) {
-            let body = &rest[delimiter.len()..];
-            let (body, after) = body.split_once(delimiter).unwrap_or((body, ""));
-            let is_code =
-                ["as", "do", "plpgsql"].iter().any(|it| it.eq_ignore_ascii_case(previous));
-            if is_code && enclosing.is_none() {
-                redacted.push_str(delimiter);
-                (rest, enclosing) = (body, Some((delimiter, after)));
-                scanner = BareValueScanner::default();
-            } else {
-                redacted.push_str("'?'");
-                scanner.scan_token("'?'");
-                rest = after;
-            }
-            previous = "";
-            continue;
-        }
-        let (length, replacement) = match first {
-            '\'' => (measure_string(rest, previous.eq_ignore_ascii_case("e")), Some("'?'")),
-            '"' => (rest[1..].find('"').map_or(rest.len(), |end| end + 2), None),
-            '-' if rest.starts_with("--") => (rest.find('\n').unwrap_or(rest.len()), Some("")),
+        } else if lexeme.text == "\\"
+            && !sql.get(..4).is_some_and(|name| name.eq_ignore_ascii_case("copy"))
+        {
             // A psql command, such as `\set`, has arguments without quotes. `\copy` stays, so
             // that callers can find the rows after it.
-            '\\' if !rest.get(1..5).is_some_and(|name| name.eq_ignore_ascii_case("copy")) => {
-                (rest.find('\n').unwrap_or(rest.len()), Some(""))
-            }
-            '/' if rest.starts_with("/*") => (measure_comment(rest), Some(" ")),
-            _ if is_word_character(first) => {
-                let end = rest.find(|c| !is_word_character(c) && c != '$').unwrap_or(rest.len());
-                (end, (first.is_ascii_digit() && values == RedactedValues::All).then_some("?"))
-            }
-            _ => (first.len_utf8(), None),
-        };
-        let token;
-        (token, rest) = rest.split_at(length);
-        let shown = replacement.unwrap_or(token);
-        let is_value = !shown.trim().is_empty() && scanner.scan_token(token);
-        redacted.push_str(if is_value { "?" } else { shown });
-        // The `E` of an escape string touches its quote, unlike the keyword before a body.
-        if !first.is_whitespace() || previous.eq_ignore_ascii_case("e") {
-            previous = token;
+            sql = &sql[sql.find('\n').unwrap_or(sql.len())..];
+        } else {
+            let is_value = !lexeme.kind.is_blank() && scanner.scan_token(lexeme.text);
+            redacted.push_str(if is_value { "?" } else { redact_lexeme(lexeme, values) });
         }
+        if lexeme.kind != LexemeKind::Space {
+            previous = lexeme.text;
+        }
+    }
+    redacted
+}
+
+fn redact_lexeme(lexeme: SqlLexeme<'_>, values: RedactedValues) -> &str {
+    let is_number = lexeme.text.starts_with(|first: char| first.is_ascii_digit());
+    match lexeme.kind {
+        LexemeKind::String | LexemeKind::DollarString => "'?'",
+        LexemeKind::EscapeString => "E'?'",
+        LexemeKind::LineComment => "",
+        LexemeKind::BlockComment => " ",
+        LexemeKind::Word if is_number && values == RedactedValues::All => "?",
+        _ => lexeme.text,
     }
 }
 
@@ -85,41 +78,6 @@ pub fn contains_word(sql: &str, name: &str) -> bool {
 
 fn is_word_character(character: char) -> bool {
     character.is_alphanumeric() || character == '_'
-}
-
-/// The `$tag$` at the start of `text`.
-fn find_dollar_delimiter(text: &str) -> Option<&str> {
-    let tag =
-        text.strip_prefix('$').filter(|tag| !tag.starts_with(|c: char| c.is_ascii_digit()))?;
-    let end = tag.find(|character| !is_word_character(character))?;
-    tag[end..].starts_with('$').then(|| &text[..end + 2])
-}
-
-/// The length of the quoted string at the start of `text`.
-fn measure_string(text: &str, has_escapes: bool) -> usize {
-    let (bytes, mut position) = (text.as_bytes(), 1);
-    while position < bytes.len() {
-        match bytes[position] {
-            b'\\' if has_escapes => position += 2,
-            b'\'' if bytes.get(position + 1) == Some(&b'\'') => position += 2,
-            b'\'' => return position + 1,
-            _ => position += 1,
-        }
-    }
-    text.len()
-}
-
-/// The length of the block comment at the start of `text`. Such comments nest.
-fn measure_comment(text: &str) -> usize {
-    let (bytes, mut position, mut depth) = (text.as_bytes(), 2, 1_usize);
-    while depth > 0 && position < bytes.len() {
-        match &bytes[position..] {
-            [b'/', b'*', ..] => (position, depth) = (position + 2, depth + 1),
-            [b'*', b'/', ..] => (position, depth) = (position + 2, depth - 1),
-            _ => position += 1,
-        }
-    }
-    position
 }
 
 #[cfg(test)]
@@ -166,6 +124,6 @@ mod tests {
             }
         }
         let sql = "\\set a hush\nset/**/a.b =/**/\"hu\"\"sh\"";
-        assert_eq!(redact_literals(sql, RedactedValues::All), "\nset a.b = ??");
+        assert_eq!(redact_literals(sql, RedactedValues::All), "\nset a.b = ?");
     }
 }

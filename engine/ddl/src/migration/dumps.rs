@@ -13,8 +13,8 @@ use crate::model::{DefinitionModel, describe_key};
 use crate::rendering::{quote_always, quote_key, render_foreign_key};
 use crate::syntax::copy_rows::split_copy_row;
 use crate::syntax::cursor::{StatementCursor, refuse};
-use crate::syntax::lexer::SqlLexer;
 use crate::syntax::names::ObjectKey;
+use crate::syntax::statement_scanner::StatementScanner;
 use crate::syntax::targets::{RowTarget, copy_target};
 use crate::syntax::tokens::tokenize;
 
@@ -46,7 +46,8 @@ pub(super) fn expand_copies(script: &str) -> SqlResult<Cow<'_, str>> {
     if !has(b"stdin") && !has(b"\\restrict") {
         return Ok(Cow::Borrowed(script));
     }
-    let (mut lexer, mut lines) = (SqlLexer::default(), (1..).zip(script.split_inclusive('\n')));
+    let (mut scanner, mut lines) =
+        (StatementScanner::default(), (1..).zip(script.split_inclusive('\n')));
     // `start` is where the current statement begins in `output`.
     let (mut output, mut start) = (String::with_capacity(script.len()), None);
     while let Some((number, line)) = lines.next() {
@@ -54,7 +55,7 @@ pub(super) fn expand_copies(script: &str) -> SqlResult<Cow<'_, str>> {
         output += line;
         loop {
             if start.is_none() {
-                at = lexer.skip_blanks(line.as_bytes(), at);
+                at = scanner.skip_blanks(line.as_bytes(), at);
                 if ["\\restrict ", "\\unrestrict "].iter().any(|it| line[at..].starts_with(it)) {
                     output.replace_range(offset + at.., "\n");
                     break;
@@ -62,8 +63,8 @@ pub(super) fn expand_copies(script: &str) -> SqlResult<Cow<'_, str>> {
                 start = (at < line.len()).then_some(offset + at);
             }
             let Some(first) = start else { break };
-            let Some(end) = lexer.find_end(line.as_bytes(), at) else { break };
-            lexer.next_statement();
+            let Some(end) = scanner.find_end(line.as_bytes(), at) else { break };
+            scanner.next_statement();
             (start, at) = (None, end + 1);
             let Some((target, options)) = copy_target(&output[first..offset + end]) else {
                 continue;

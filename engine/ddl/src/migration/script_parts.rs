@@ -8,7 +8,7 @@ use aerodb_sql::{CodeFacts, CodeFeature, SourcePosition, SqlError, SqlResult, sq
 
 use crate::commands::script::{ScriptStatement, StatementKind, classify_script};
 use crate::syntax::cursor::{StatementCursor, refuse};
-use crate::syntax::lexer::SqlLexer;
+use crate::syntax::statement_scanner::StatementScanner;
 use crate::syntax::targets::{InsertStart, copy_target, insert_start};
 use crate::syntax::tokens::tokenize;
 
@@ -65,7 +65,7 @@ struct OpenStatement {
 /// Takes the bytes of a script, and returns its parts.
 #[derive(Default)]
 pub struct ScriptSplitter {
-    lexer: SqlLexer,
+    scanner: StatementScanner,
     /// The bytes since the last parenthesis, semicolon or line break.
     segment: Vec<u8>,
     /// The current part.
@@ -93,7 +93,7 @@ impl ScriptSplitter {
     /// Takes the next bytes, and returns the parts that they complete.
     pub fn push(&mut self, mut bytes: &[u8]) -> SqlResult<Vec<ScriptPart>> {
         while !bytes.is_empty() {
-            let end = if self.copy_head.is_some() || self.lexer.has_line_comment {
+            let end = if self.copy_head.is_some() || self.scanner.has_line_comment {
                 memchr::memchr(b'\n', bytes)
             } else {
                 bytes.iter().position(|byte| matches!(byte, b'\n' | b'(' | b')' | b';'))
@@ -119,7 +119,7 @@ impl ScriptSplitter {
         }
         if self.statement.is_some()
             || self.copy_head.is_some()
-            || self.lexer.open_context().is_some()
+            || self.scanner.open_context().is_some()
         {
             let message =
                 "the file ends inside a statement or the rows of a COPY: it is incomplete";
@@ -144,17 +144,17 @@ impl ScriptSplitter {
         self.text += &segment;
         self.summary.expanded_bytes += segment.len();
         let is_copy_row = self.copy_head.is_some();
-        if !is_copy_row && !self.lexer.has_line_comment {
+        if !is_copy_row && !self.scanner.has_line_comment {
             self.read_code(&segment)?;
         }
         if segment.ends_with('\n') {
             self.lines += 1;
-            self.lexer.has_line_comment = false;
+            self.scanner.has_line_comment = false;
         }
         if is_copy_row {
             self.read_copy_row(&segment);
         }
-        let is_in_comment = self.lexer.has_line_comment || self.lexer.open_context().is_some();
+        let is_in_comment = self.scanner.has_line_comment || self.scanner.open_context().is_some();
         if self.statement.is_none() && self.copy_head.is_none() && !is_in_comment && self.is_full()
         {
             self.end_part("");
@@ -198,10 +198,10 @@ impl ScriptSplitter {
     fn read_code(&mut self, segment: &str) -> SqlResult<()> {
         let mut at = 0;
         if self.statement.is_none() {
-            at = self.lexer.skip_blanks(segment.as_bytes(), 0);
+            at = self.scanner.skip_blanks(segment.as_bytes(), 0);
             // A command of psql ends with its line.
-            self.lexer.has_line_comment |= segment[at..].starts_with('\\');
-            if at == segment.len() || self.lexer.has_line_comment {
+            self.scanner.has_line_comment |= segment[at..].starts_with('\\');
+            if at == segment.len() || self.scanner.has_line_comment {
                 return Ok(());
             }
         }
@@ -210,16 +210,16 @@ impl ScriptSplitter {
             line: self.lines + 1,
             ..OpenStatement::default()
         });
-        let rows = self.lexer.rows();
-        if self.lexer.find_end(segment.as_bytes(), at).is_some() {
-            self.lexer.next_statement();
+        let rows = self.scanner.rows();
+        if self.scanner.find_end(segment.as_bytes(), at).is_some() {
+            self.scanner.next_statement();
             return self.end_statement(&statement);
         }
-        if self.lexer.rows() > rows {
+        if self.scanner.rows() > rows {
             self.begin_row(&mut statement);
         } else if segment.ends_with(')')
-            && self.lexer.is_between_rows()
-            && !self.lexer.has_line_comment
+            && self.scanner.is_between_rows()
+            && !self.scanner.has_line_comment
         {
             statement.row_end = self.text.len();
         }
@@ -230,7 +230,7 @@ impl ScriptSplitter {
     /// `text` ends with the parenthesis that opens a row of `VALUES`.
     fn begin_row(&mut self, statement: &mut OpenStatement) {
         let source = &self.text[statement.start..];
-        if self.lexer.rows() == 1 {
+        if self.scanner.rows() == 1 {
             let is_insert = matches!(insert_start(source), InsertStart::Rows(_));
             statement.insert_head = is_insert.then(|| source.to_owned());
         } else if source.len() >= PART_BYTES

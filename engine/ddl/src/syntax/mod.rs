@@ -2,11 +2,11 @@
 
 pub(crate) mod copy_rows;
 pub(crate) mod cursor;
-pub(crate) mod lexer;
 pub(crate) mod names;
 pub(crate) mod options;
 pub(crate) mod restarts;
 pub(crate) mod signatures;
+pub(crate) mod statement_scanner;
 pub(crate) mod targets;
 pub(crate) mod tokens;
 pub(crate) mod trigger_events;

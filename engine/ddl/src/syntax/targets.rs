@@ -1,5 +1,7 @@
 //! Whose rows follow: the beginnings of `COPY` and `INSERT`.
 
+use aerodb_sql::lexer::{LexemeKind, SqlLexeme, skip_blanks, take_lexeme};
+
 /// A table as a statement names it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RowTarget {
@@ -73,13 +75,16 @@ struct NameCursor<'t>(&'t str);
 
 impl<'t> NameCursor<'t> {
     fn skip_blanks(&mut self) {
-        loop {
-            self.0 = self.0.trim_start();
-            if !self.0.starts_with("--") {
-                return;
-            }
-            self.0 = self.0.split_once(['\n', '\r']).map_or("", |(_, rest)| rest);
-        }
+        self.0 = skip_blanks(self.0);
+    }
+
+    /// Consumes the next lexeme if it passes `test`.
+    fn take_if(&mut self, test: impl Fn(&SqlLexeme<'t>) -> bool) -> Option<SqlLexeme<'t>> {
+        self.skip_blanks();
+        let mut rest = self.0;
+        let lexeme = take_lexeme(&mut rest).filter(test)?;
+        self.0 = rest;
+        Some(lexeme)
     }
 
     fn is_at_end(&mut self) -> bool {
@@ -88,13 +93,7 @@ impl<'t> NameCursor<'t> {
     }
 
     fn keyword(&mut self, word: &str) -> bool {
-        self.skip_blanks();
-        let end = self.0.find(|c: char| !is_name_char(c)).unwrap_or(self.0.len());
-        let is_it = self.0[..end].eq_ignore_ascii_case(word);
-        if is_it {
-            self.0 = &self.0[end..];
-        }
-        is_it
+        self.take_if(|lexeme| lexeme.text.eq_ignore_ascii_case(word)).is_some()
     }
 
     fn symbol(&mut self, symbol: char) -> bool {
@@ -105,22 +104,12 @@ impl<'t> NameCursor<'t> {
     }
 
     fn name(&mut self) -> Option<String> {
-        self.skip_blanks();
-        let Some(quoted) = self.0.strip_prefix('"') else {
-            let end = self.0.find(|c: char| !is_name_char(c)).unwrap_or(self.0.len());
-            let (name, rest) = self.0.split_at(end);
-            self.0 = rest;
-            return (!name.is_empty()).then(|| name.to_lowercase());
-        };
-        let mut from = 0;
-        loop {
-            let end = from + quoted[from..].find('"')?;
-            if !quoted[end + 1..].starts_with('"') {
-                self.0 = &quoted[end + 1..];
-                return Some(quoted[..end].replace("\"\"", "\""));
-            }
-            from = end + 2;
+        if let Some(word) = self.take_if(|lexeme| lexeme.kind == LexemeKind::Word) {
+            return Some(word.text.to_lowercase());
         }
+        let quoted = self
+            .take_if(|lexeme| lexeme.kind == LexemeKind::QuotedName && !lexeme.is_unterminated)?;
+        Some(quoted.content().replace("\"\"", "\""))
     }
 
     /// A table with its columns; `None` if the text ends in between.
@@ -141,10 +130,6 @@ impl<'t> NameCursor<'t> {
         }
         Some(target)
     }
-}
-
-fn is_name_char(c: char) -> bool {
-    c.is_alphanumeric() || c == '_' || c == '$'
 }
 
 #[cfg(test)]

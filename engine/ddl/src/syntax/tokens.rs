@@ -1,5 +1,7 @@
-//! A lexer that accepts any input, for SQL that `sqlparser` rejects: PL/pgSQL, fragments of dynamic
+//! Tokens of any input, including SQL that `sqlparser` rejects: PL/pgSQL, fragments of dynamic
 //! SQL and newer syntax. A statement that restricts access must be recognized in all of them.
+
+use aerodb_sql::lexer::{LexemeKind, SqlLexeme, skip_blanks, take_lexeme};
 
 /// What a token is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,95 +40,59 @@ impl SqlToken {
 /// Splits SQL into tokens, without comments. A placeholder of `format()`, such as `%I`, is part of
 /// a word.
 pub(crate) fn tokenize(sql: &str) -> Vec<SqlToken> {
-    let (mut tokens, mut rest) = (Vec::new(), sql.trim_start());
-    while let Some(first) = rest.chars().next() {
-        let offset = sql.len() - rest.len();
-        let mut found = None;
-        let mut push = |kind, text: String| found = Some((kind, text));
-        let is_word = |one: char| one.is_alphanumeric() || matches!(one, '_' | '%' | '$');
-        rest = if rest.starts_with("--") {
-            rest.split_once(['\n', '\r']).map_or("", |(_, after)| after)
-        } else if let Some(comment) = rest.strip_prefix("/*") {
-            skip_block_comment(comment)
-        } else if let Some((content, after)) = split_dollar_quoted(rest) {
-            push(TokenKind::Literal, content.to_owned());
-            after
-        } else if first == '\'' || first == '"' {
-            let (content, after) = split_quoted(&rest[1..], first, false);
-            push(if first == '"' { TokenKind::Quoted } else { TokenKind::Literal }, content);
-            after
-        } else if rest.starts_with("e'") || rest.starts_with("E'") {
-            let (content, after) = split_quoted(&rest[2..], '\'', true);
-            push(TokenKind::Literal, content);
-            after
-        } else if is_word(first) {
-            let (word, after) = rest.split_at(rest.find(|one| !is_word(one)).unwrap_or(rest.len()));
-            push(TokenKind::Word, word.to_lowercase());
-            after
-        } else {
-            push(TokenKind::Symbol, first.to_string());
-            &rest[first.len_utf8()..]
-        };
+    let mut tokens: Vec<SqlToken> = Vec::new();
+    let mut rest = sql;
+    while let Some(lexeme) = take_lexeme(&mut rest) {
+        let Some((kind, text)) = decode_lexeme(lexeme) else { continue };
         let end = sql.len() - rest.len();
-        tokens.extend(found.map(|(kind, text)| SqlToken { kind, text, offset, end }));
-        rest = rest.trim_start();
+        let offset = end - lexeme.text.len();
+        match tokens.last_mut() {
+            Some(last) if kind == TokenKind::Word && last.kind == kind && last.end == offset => {
+                last.text.push_str(&text);
+                last.end = end;
+            }
+            _ => tokens.push(SqlToken { kind, text, offset, end }),
+        }
     }
     tokens
 }
 
-/// Block comments nest in PostgreSQL.
-fn skip_block_comment(comment: &str) -> &str {
-    let (bytes, mut depth, mut at) = (comment.as_bytes(), 1_usize, 0);
-    while depth > 0 && at < bytes.len() {
-        match &bytes[at..] {
-            [b'/', b'*', ..] => (depth, at) = (depth + 1, at + 2),
-            [b'*', b'/', ..] => (depth, at) = (depth - 1, at + 2),
-            _ => at += 1,
-        }
-    }
-    &comment[at..]
+fn decode_lexeme(lexeme: SqlLexeme<'_>) -> Option<(TokenKind, String)> {
+    let content = lexeme.content();
+    Some(match lexeme.kind {
+        LexemeKind::Space | LexemeKind::LineComment | LexemeKind::BlockComment => return None,
+        LexemeKind::Word => (TokenKind::Word, content.to_lowercase()),
+        LexemeKind::Symbol if matches!(content, "%" | "$") => (TokenKind::Word, content.to_owned()),
+        LexemeKind::Symbol => (TokenKind::Symbol, content.to_owned()),
+        LexemeKind::QuotedName => (TokenKind::Quoted, content.replace("\"\"", "\"")),
+        LexemeKind::String => (TokenKind::Literal, content.replace("''", "'")),
+        LexemeKind::EscapeString => (TokenKind::Literal, remove_escapes(content)),
+        LexemeKind::DollarString => (TokenKind::Literal, content.to_owned()),
+    })
 }
 
-fn split_dollar_quoted(sql: &str) -> Option<(&str, &str)> {
-    let tag = sql.strip_prefix('$')?;
-    let end = tag.find(|one: char| !one.is_alphanumeric() && one != '_')?;
-    if !tag[end..].starts_with('$') || tag.starts_with(|one: char| one.is_ascii_digit()) {
-        return None;
-    }
-    let (quote, content) = sql.split_at(end + 2);
-    Some(content.split_once(quote).unwrap_or((content, "")))
-}
-
-fn split_quoted(sql: &str, quote: char, has_escapes: bool) -> (String, &str) {
-    let (mut content, mut chars) = (String::new(), sql.chars());
-    while let Some(one) = chars.next() {
-        if one == '\\' && has_escapes {
-            let is_blank = |escaped| matches!(escaped, 'n' | 'r' | 't');
-            content.extend(chars.next().map(|next| if is_blank(next) { '\n' } else { next }));
-        } else if one != quote {
-            content.push(one);
-        } else if chars.as_str().starts_with(quote) {
-            content.extend(chars.next());
-        } else {
-            break;
+/// Decodes the escapes of quotes, backslashes and white space.
+fn remove_escapes(content: &str) -> String {
+    let mut decoded = String::new();
+    let mut characters = content.chars();
+    while let Some(character) = characters.next() {
+        if !matches!(character, '\\' | '\'') {
+            decoded.push(character);
+            continue;
         }
+        decoded.extend(characters.next().map(|escaped| match escaped {
+            'n' => '\n',
+            'r' => '\r',
+            't' => '\t',
+            other => other,
+        }));
     }
-    (content, chars.as_str())
+    decoded
 }
 
 /// A statement without the comments and blanks before it.
 pub(crate) fn without_comments(text: &str) -> &str {
-    let mut text = text.trim();
-    loop {
-        let rest = if text.starts_with("--") {
-            text.split_once(['\n', '\r']).map_or("", |(_, rest)| rest)
-        } else if let Some(comment) = text.strip_prefix("/*") {
-            skip_block_comment(comment)
-        } else {
-            return text;
-        };
-        text = rest.trim_start();
-    }
+    skip_blanks(text.trim_end())
 }
 
 /// As much of a statement as a note shows.

@@ -111,7 +111,7 @@ impl<'a> BareValueScanner<'a> {
 }
 
 fn is_name(token: &str) -> bool {
-    token.starts_with(|first: char| first == '"' || is_word_character(first))
+    token.starts_with(|first: char| first == '"' || !first.is_ascii() || is_word_character(first))
 }
 
 fn is_any(token: &str, words: &[&str]) -> bool {

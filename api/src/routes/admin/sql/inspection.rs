@@ -6,6 +6,7 @@ use aerodb_engine::credential::{ADMIN, Principal};
 use aerodb_engine::json::Value;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::ExplainMode;
+use aerodb_engine::sql::interpreter::lexer::{skip_blanks, take_lexeme};
 use aerodb_engine::sql::interpreter::{SqlError, sqlstate};
 
 use super::errors::convert_error;
@@ -71,16 +72,9 @@ fn split_explain(statement: &str) -> Option<(ExplainMode, &str)> {
 
 /// What follows `token`, if `text` starts with it after whitespace and comments.
 fn strip_token<'t>(text: &'t str, token: &str) -> Option<&'t str> {
-    let mut text = text.trim_start();
-    while let Some((_, rest)) = (text.strip_prefix("--").and_then(|line| line.split_once('\n')))
-        .or_else(|| text.strip_prefix("/*")?.split_once("*/"))
-    {
-        text = rest.trim_start();
-    }
-    let (start, rest) = text.split_at_checked(token.len())?;
-    let is_in_word = |character: char| character.is_alphanumeric() || character == '_';
-    let continues_word = token.ends_with(is_in_word) && rest.starts_with(is_in_word);
-    (start.eq_ignore_ascii_case(token) && !continues_word).then_some(rest)
+    let mut rest = skip_blanks(text);
+    let first = take_lexeme(&mut rest)?;
+    first.text.eq_ignore_ascii_case(token).then_some(rest)
 }
 
 /// Resolves `as_user`. Admins are refused, so that no operator gains the rights of another.

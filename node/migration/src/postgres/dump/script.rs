@@ -12,7 +12,7 @@ use crate::postgres::dump::settings::ScriptSettings;
 use crate::postgres::dump::{DumpContent, InputFile};
 use crate::postgres::rows::{RowFormat, RowPart, RowSource, read_line, skip_copy_rows};
 use crate::{NoteCause, NoteKind, PlanNote, SourceError};
-use aerodb_ddl::{InsertStart, RowTarget, SqlLexer, copy_target, insert_start};
+use aerodb_ddl::{InsertStart, RowTarget, StatementScanner, copy_target, insert_start};
 
 /// The longest statement other than rows: functions with whole programs in them have megabytes.
 const STATEMENT_BYTES_MAX: usize = 64 << 20;
@@ -21,7 +21,7 @@ const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// Reads a script once from its beginning to its end.
 pub(crate) struct ScriptReader {
     file: Arc<InputFile>,
-    lexer: SqlLexer,
+    scanner: StatementScanner,
     settings: ScriptSettings,
     /// The number of the line that is read.
     line: u64,
@@ -56,7 +56,7 @@ impl ScriptReader {
         Self {
             settings: ScriptSettings::new(file.encoding),
             file,
-            lexer: SqlLexer::default(),
+            scanner: StatementScanner::default(),
             line: 0,
             offset: 0,
             statement: OpenStatement::default(),
@@ -102,7 +102,7 @@ impl ScriptReader {
         loop {
             if !self.statement.has_begun {
                 let start = at;
-                at = self.lexer.skip_blanks(line, at);
+                at = self.scanner.skip_blanks(line, at);
                 if at == line.len() {
                     self.settings.read_comment(&line[start..], self.line);
                     return Ok(0);
@@ -117,7 +117,7 @@ impl ScriptReader {
                 self.statement.line = self.line;
                 self.statement.start = self.offset + at as u64;
             }
-            let end = self.lexer.find_end(line, at);
+            let end = self.scanner.find_end(line, at);
             if self.statement.insert.is_none() {
                 self.statement.text.extend_from_slice(&line[at..end.unwrap_or(line.len())]);
                 self.find_insert(end.is_some())?;
@@ -132,7 +132,7 @@ impl ScriptReader {
 
     /// Looks whether the statement has rows, whose text is not kept.
     fn find_insert(&mut self, is_whole: bool) -> Result<(), SourceError> {
-        if self.lexer.begins_with("insert") && !self.statement.is_query {
+        if self.scanner.begins_with("insert") && !self.statement.is_query {
             let start = insert_start(&String::from_utf8_lossy(&self.statement.text));
             match start {
                 InsertStart::Rows(target) => {
@@ -156,9 +156,9 @@ impl ScriptReader {
     /// `COPY`.
     fn end_statement(&mut self, end: u64) -> Result<Option<RowTarget>, SourceError> {
         let statement = mem::take(&mut self.statement);
-        let rows = self.lexer.rows();
-        let is_copy = self.lexer.begins_with("copy");
-        self.lexer.next_statement();
+        let rows = self.scanner.rows();
+        let is_copy = self.scanner.begins_with("copy");
+        self.scanner.next_statement();
         if let Some(target) = statement.insert {
             self.add_insert(target, (statement.line, statement.start, end), rows);
             return Ok(None);
@@ -181,7 +181,7 @@ impl ScriptReader {
             return Ok(None);
         }
         self.settings.read_statement(text)?;
-        self.lexer.standard_strings = self.settings.standard_strings;
+        self.scanner.lexer.escapes_all_strings = !self.settings.standard_strings;
         let place = format!("{}:{}", self.file.name, statement.line);
         // pg_dump writes `DEFAULT VALUES` for rows of tables without columns.
         if statement.is_query && !text.to_ascii_lowercase().ends_with("default values") {
@@ -303,11 +303,11 @@ impl ScriptReader {
             || !self.content.statements.is_empty()
             || !self.content.rows.is_empty()
             || !self.others.is_empty();
-        if self.statement.has_begun && !is_sql && !self.lexer.begins_with_definition() {
+        if self.statement.has_begun && !is_sql && !self.scanner.begins_with_definition() {
             return Err(no_dump("a text file without SQL statements").at(&self.file.name));
         }
         if self.statement.has_begun {
-            let what = self.lexer.open_context().unwrap_or("a statement");
+            let what = self.scanner.open_context().unwrap_or("a statement");
             return Err(self.error(format!(
                 "the file ends inside {what}, in the statement that starts on line {begun}: the \
                  dump is incomplete"
@@ -340,7 +340,8 @@ impl ScriptReader {
 
 /// The statements of a text that has no rows.
 pub(crate) fn split_statements(text: &str, place: &str) -> Vec<SqlStatement> {
-    let (mut lexer, mut found, mut statement) = (SqlLexer::default(), Vec::new(), String::new());
+    let (mut scanner, mut found, mut statement) =
+        (StatementScanner::default(), Vec::new(), String::new());
     let mut add = |statement: &mut String| {
         let text = mem::take(statement);
         if !text.trim().is_empty() {
@@ -351,12 +352,12 @@ pub(crate) fn split_statements(text: &str, place: &str) -> Vec<SqlStatement> {
         let mut at = 0;
         loop {
             if statement.is_empty() {
-                at = lexer.skip_blanks(line.as_bytes(), at);
+                at = scanner.skip_blanks(line.as_bytes(), at);
             }
-            let Some(end) = lexer.find_end(line.as_bytes(), at) else { break };
+            let Some(end) = scanner.find_end(line.as_bytes(), at) else { break };
             statement.push_str(&line[at..end]);
             add(&mut statement);
-            lexer.next_statement();
+            scanner.next_statement();
             at = end + 1;
         }
         statement.push_str(&line[at..]);

@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 
-use aerodb_ddl::SqlLexer;
+use aerodb_ddl::StatementScanner;
 use aerodb_file_formats::{TempFileReader, Utf8Reader};
 
 use crate::shared::exit::UserError;
@@ -106,17 +106,17 @@ pub(crate) fn read_text_file(file: &Path) -> Result<String, UserError> {
 /// Whether all lines at the start of `script` end in CRLF, and one does so outside a literal.
 fn has_crlf_lines(script: &[u8]) -> bool {
     let sample = &script[..script.len().min(CHUNK_BYTES)];
-    let mut lexer = SqlLexer::default();
+    let mut scanner = StatementScanner::default();
     let mut has_line_ending = false;
     for line in sample.split_inclusive(|byte| *byte == b'\n').filter(|it| it.ends_with(b"\n")) {
         if !line.ends_with(b"\r\n") {
             return false;
         }
         let mut at = 0;
-        while let Some(end) = lexer.find_end(line, at) {
+        while let Some(end) = scanner.find_end(line, at) {
             at = end + 1;
         }
-        has_line_ending |= lexer.open_context().is_none();
+        has_line_ending |= scanner.open_context().is_none();
     }
     has_line_ending
 }

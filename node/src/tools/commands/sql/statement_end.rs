@@ -1,5 +1,7 @@
 //! Decides whether interactive input is ready to be sent. The server parses the statements.
 
+use aerodb_engine::sql::interpreter::lexer::take_lexeme;
+
 /// How far the input has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum InputState {
@@ -27,18 +29,19 @@ impl InputState {
 }
 
 pub(super) fn scan_input(input: &str) -> InputState {
-    let (mut rest, mut state, mut is_in_transaction) =
-        (input.trim_start(), InputState::Empty, false);
-    while !rest.is_empty() {
-        let Some(length) = measure_token(rest) else { return InputState::InQuotes };
-        let (token, after) = rest.split_at(length);
-        rest = after.trim_start();
-        if token == ";" {
+    let mut rest = input;
+    let mut state = InputState::Empty;
+    let mut is_in_transaction = false;
+    while let Some(lexeme) = take_lexeme(&mut rest) {
+        if lexeme.is_unterminated {
+            return InputState::InQuotes;
+        }
+        if lexeme.text == ";" {
             state =
                 if is_in_transaction { InputState::InTransaction } else { InputState::Complete };
-        } else if state != InputState::InStatement && !is_comment(token) {
+        } else if state != InputState::InStatement && !lexeme.kind.is_blank() {
             state = InputState::InStatement;
-            match token.to_ascii_lowercase().as_str() {
+            match lexeme.text.to_ascii_lowercase().as_str() {
                 "begin" | "start" => is_in_transaction = true,
                 "commit" | "end" | "rollback" | "abort" => is_in_transaction = false,
                 _ => {}
@@ -46,62 +49,6 @@ pub(super) fn scan_input(input: &str) -> InputState {
         }
     }
     state
-}
-
-fn is_comment(token: &str) -> bool {
-    token.starts_with("--") || token.starts_with("/*")
-}
-
-fn is_name_char(character: char) -> bool {
-    character.is_alphanumeric() || character == '_'
-}
-
-/// The bytes of the token at the start of `text`; `None` if it does not end.
-fn measure_token(text: &str) -> Option<usize> {
-    match text.as_bytes() {
-        [b'-', b'-', ..] => Some(text.find('\n').unwrap_or(text.len())),
-        [b'/', b'*', ..] => measure_block_comment(text.as_bytes()),
-        [b'e' | b'E', b'\'', ..] => measure_escape_string(text.as_bytes()),
-        // A doubled quote reads as the end of one token and the start of the next.
-        [quote @ (b'\'' | b'"'), ..] => Some(text[1..].find(char::from(*quote))? + 2),
-        [b'$', ..] => {
-            let tag_end = text[1..].find(|it| !is_name_char(it)).map_or(text.len(), |at| at + 1);
-            let is_parameter = text[1..].starts_with(|it: char| it.is_ascii_digit());
-            if is_parameter || !text[tag_end..].starts_with('$') {
-                return Some(tag_end);
-            }
-            let (tag, body) = text.split_at(tag_end + 1);
-            Some(body.find(tag)? + 2 * tag.len())
-        }
-        _ if text.starts_with(is_name_char) => {
-            Some(text.find(|it| !is_name_char(it) && it != '$').unwrap_or(text.len()))
-        }
-        _ => text.chars().next().map(char::len_utf8),
-    }
-}
-
-/// Block comments nest.
-fn measure_block_comment(text: &[u8]) -> Option<usize> {
-    let (mut at, mut depth) = (2, 1_usize);
-    while depth > 0 {
-        match text.get(at..at + 2)? {
-            b"/*" => (at, depth) = (at + 2, depth + 1),
-            b"*/" => (at, depth) = (at + 2, depth - 1),
-            _ => at += 1,
-        }
-    }
-    Some(at)
-}
-
-fn measure_escape_string(text: &[u8]) -> Option<usize> {
-    let mut at = 2;
-    loop {
-        match text.get(at..)? {
-            [b'\\', ..] | [b'\'', b'\'', ..] => at += 2,
-            [b'\'', ..] => return Some(at + 1),
-            _ => at += 1,
-        }
-    }
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use aerodb_engine::credential::ADMIN;
 use aerodb_engine::rfc3339;
+use aerodb_engine::sql::{quote_always, quote_string};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
@@ -177,8 +178,8 @@ impl AuthService {
     async fn call_sql_hook(&self, schema: &str, name: &str, body: &str) -> Result<Value, Problem> {
         // A statement, because a call would need `EXECUTE` for `service_role`, and hooks are
         // granted to `supabase_auth_admin`.
-        let literal = body.replace('\'', "''");
-        let statement = format!(r#"select "{schema}"."{name}"('{literal}'::jsonb)"#);
+        let function = format!("{}.{}", quote_always(schema), quote_always(name));
+        let statement = format!("select {function}({}::jsonb)", quote_string(body));
         let results = run_as_owner(&self.state, statement).await?;
         let result = results.results.first().ok_or_else(|| Problem::internal("no SQL result"))?;
         let rows: Value = serde_json::from_slice(&result.json).map_err(Problem::internal)?;

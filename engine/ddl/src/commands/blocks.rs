@@ -14,6 +14,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use aerodb_sql::names::quote_string;
 use aerodb_sql::{CodeFacts, CodeFeature, QualifiedName, SqlResult, SqlStatement, TableDefinition};
 use serde_json::{Map, Value};
 
@@ -87,7 +88,7 @@ impl DefinitionReader {
             return Ok(Some(Vec::new()));
         }
         let mut host = BlockHost::new(self, Some(context));
-        let body = format!("begin execute {}; end", statements::quote_text(text));
+        let body = format!("begin execute {}; end", quote_string(text));
         host.run_divided(DividedBlock { body, ..DividedBlock::default() })?;
         Ok(Some(host.effects))
     }

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use aerodb_sql::names::quote_string;
 use aerodb_sql::{SourcePosition, SqlError, SqlResult, sqlstate};
 
 use crate::commands::script::{ScriptStatement, StatementKind};
@@ -137,11 +138,11 @@ fn convert_row(row: &str) -> SqlResult<String> {
 }
 
 fn quote_on_one_line(text: &str) -> String {
-    let text = text.replace('\'', "''");
+    let text = quote_string(text);
     if !text.contains(['\n', '\r']) {
-        return format!("'{text}'");
+        return text;
     }
-    format!("e'{}'", text.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r"))
+    format!("e{}", text.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r"))
 }
 
 /// The parts of a file in which `session_replication_role` is `replica`. There, triggers do not

@@ -1,6 +1,6 @@
 //! Quotes names as PostgreSQL does. Stored definitions quote more words, such as `storage`.
 
-pub(super) use aerodb_sql::deparse::quote_identifier as quote_name;
+pub(super) use aerodb_sql::names::quote_printed as quote_name;
 
 use crate::syntax::names::ObjectKey;
 

@@ -79,7 +79,6 @@ pub(crate) use sequences::SequenceValues;
 pub use settings::STORAGE_OPERATION_SETTING;
 pub(crate) use settings::SessionSettings;
 pub use signatures::{BuiltInSignature, list_built_in_signatures};
-pub(crate) use strings::quote_identifier;
 
 use crate::catalog::SearchPath;
 use crate::plan::ValueComparison;

@@ -8,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::{AggregateKind, CallContext, FunctionRegistry};
 use crate::SqlValue::{self, *};
+use crate::names::{quote_ident, quote_string};
 use crate::sqlstate::{INVALID_PARAMETER_VALUE, NULL_VALUE_NOT_ALLOWED};
 use crate::value::bytes::decode_escapes;
 use crate::value::text::{decode_hex, encode_hex};
@@ -15,20 +16,7 @@ use crate::{SqlResult, SqlType, sqlstate};
 
 /// PostgreSQL breaks base64 into lines of this length.
 const BASE64_LINE_CHARS: usize = 76;
-/// The keywords that PostgreSQL does not accept as a name in every position.
-const QUOTED_KEYWORDS: &str = "all analyse analyze and any array as asc asymmetric authorization \
-    between bigint binary bit boolean both case cast char character check coalesce collate \
-    collation column concurrently constraint create cross current_catalog current_date \
-    current_role current_schema current_time current_timestamp current_user dec decimal default \
-    deferrable desc distinct do else end except exists extract false fetch float for foreign \
-    freeze from full grant greatest group grouping having ilike in initially inner inout int \
-    integer intersect interval into is isnull join lateral leading least left like limit \
-    localtime localtimestamp national natural nchar none normalize not notnull null nullif \
-    numeric offset on only or order out outer overlaps overlay placing position precision \
-    primary real references returning right row select session_user setof similar smallint some \
-    substring symmetric table tablesample then time timestamp to trailing treat trim true union \
-    unique user using values varchar variadic verbose when where window with";
-/// The cost of searching [`QUOTED_KEYWORDS`].
+/// The cost of checking whether a name is a keyword.
 const KEYWORD_STEPS: usize = 32;
 
 fn text(text: impl Into<std::sync::Arc<str>>) -> SqlResult<SqlValue> {
@@ -126,24 +114,13 @@ fn concatenate(
 }
 
 fn quote_literal(value: &str) -> String {
-    format!(
-        "{}'{}'",
-        if value.contains('\\') { "E" } else { "" },
-        value.replace('\\', "\\\\").replace('\'', "''")
-    )
+    let prefix = if value.contains('\\') { "E" } else { "" };
+    format!("{prefix}{}", quote_string(&value.replace('\\', "\\\\")))
 }
 
 fn quote_value(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
     let value = arguments[0].clone().cast(&SqlType::Unknown, &SqlType::Text, context.meter())?;
     text(quote_literal(value.str()))
-}
-
-/// PostgreSQL's `quote_ident`.
-pub(crate) fn quote_identifier(name: &str) -> String {
-    let is_plain = name.starts_with(|it: char| it.is_ascii_lowercase() || it == '_')
-        && name.bytes().all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'_')
-        && !QUOTED_KEYWORDS.split(' ').any(|keyword| keyword == name);
-    if is_plain { name.to_owned() } else { format!("\"{}\"", name.replace('"', "\"\"")) }
 }
 
 /// Reads the specifiers of `format`, which have the form `%[position$][-][width]type`.
@@ -220,7 +197,7 @@ impl<'t> TemplateReader<'t> {
             ),
             ('I', value) => {
                 context.spend(KEYWORD_STEPS)?;
-                quote_identifier(&context.format(value)?)
+                quote_ident(&context.format(value)?)
             }
             (_, value) => context.format(value)?,
         };
@@ -466,7 +443,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     );
     r.add("quote_ident", "text -> text", |c, a| {
         c.meter().spend(KEYWORD_STEPS)?;
-        text(quote_identifier(a[0].str()))
+        text(quote_ident(a[0].str()))
     });
     r.add_non_strict("quote_nullable", "any -> text", |c, a| {
         if a[0].is_null() { text("NULL") } else { quote_value(c, a) }

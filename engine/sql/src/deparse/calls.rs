@@ -7,10 +7,10 @@ use super::overloads::{OverloadMatch, choose_overload};
 use super::printed::{ExprForm, PrintedExpr, list_types};
 use super::printer::{DefinitionPrinter, read_ident, read_name, read_path, report_unprintable};
 use super::query::ColumnLabels;
-use super::quoting::quote_identifier;
 use super::select::{SortKey, list_sort_keys};
 use super::signatures::{TypedOverload, find_cast, list_built_in};
 use super::types::{CastCategory, ResolvedType, TypedField};
+use crate::names::quote_printed;
 use crate::syntax::rewrite::VARIADIC_ARGUMENT;
 use crate::{ObjectClass, QualifiedName, SqlResult, SqlType};
 
@@ -70,7 +70,7 @@ impl CallArguments {
         let first_named = self.values.len() - self.names.len();
         join_list(self.values.iter().enumerate().map(|(position, value)| {
             if let Some(named) = position.checked_sub(first_named) {
-                layout![quote_identifier(&self.names[named]), " => ", value.text]
+                layout![quote_printed(&self.names[named]), " => ", value.text]
             } else if self.is_spread && position + 1 == self.values.len() {
                 layout!["VARIADIC ", value.text]
             } else {
@@ -187,7 +187,7 @@ impl DefinitionPrinter<'_> {
                 .iter()
                 .any(|it| it.key.0 == "pg_catalog" && arguments.list_parameters(it) == parameters);
         let name = if is_hidden {
-            format!("{}.{}", quote_identifier(&key.0), quote_identifier(&key.1))
+            format!("{}.{}", quote_printed(&key.0), quote_printed(&key.1))
         } else {
             self.print_name(ObjectClass::Function, key)
         };

@@ -6,12 +6,12 @@ use super::layout::QUERY_INDENT;
 use super::printed::{ExprForm, PrintedExpr};
 use super::printer::{DefinitionPrinter, report_unprintable};
 use super::query::ColumnLabels;
-use super::quoting::quote_identifier;
 use super::schema::FunctionSignature;
 use super::scopes::{FromScope, QueryLevel, ScopeRelation};
 use super::types::ResolvedType;
 use crate::SqlResult;
 use crate::catalog::ObjectKey;
+use crate::names::quote_printed;
 
 /// What the names in an expression refer to.
 #[derive(Clone, Copy, Debug)]
@@ -65,7 +65,7 @@ impl DefinitionPrinter<'_> {
                     let text = if input.name.is_empty() {
                         format!("${number}")
                     } else {
-                        quote_identifier(&input.name)
+                        quote_printed(&input.name)
                     };
                     let result = input.field_type.without_modifiers();
                     self.parameters.push((

@@ -10,10 +10,10 @@ use super::printer::{
     DefinitionPrinter, read_ident, read_name, read_path, report_unprintable, strip_parentheses,
 };
 use super::query::ColumnLabels;
-use super::quoting::quote_identifier;
 use super::types::{ResolvedType, TypedField};
 use crate::SqlResult;
 use crate::limits::with_stack;
+use crate::names::quote_printed;
 
 pub(super) fn is_null(expr: &Expr) -> bool {
     matches!(strip_parentheses(expr), Expr::Value(it) if it.value == ast::Value::Null)
@@ -115,7 +115,7 @@ impl DefinitionPrinter<'_> {
             Expr::Collate { expr, collation } => {
                 let operand = self.print_expr(expr)?;
                 let operand = self.default_to_text(operand);
-                let name = quote_identifier(&read_name(collation)?.name);
+                let name = quote_printed(&read_name(collation)?.name);
                 let text = layout![self.enclose(&operand, OperandOf::Other), " COLLATE ", name];
                 Ok(PrintedExpr::new(
                     text.parenthesize_if(!self.is_pretty),
@@ -316,7 +316,7 @@ impl DefinitionPrinter<'_> {
             return Err(report_unprintable("a column that is written as (relation).column"));
         }
         let is_chained = matches!(row.form, ExprForm::Field | ExprForm::Subscript);
-        let text = layout![row.text.parenthesize_if(!is_chained), ".", quote_identifier(name)];
+        let text = layout![row.text.parenthesize_if(!is_chained), ".", quote_printed(name)];
         Ok(PrintedExpr::new(text, ExprForm::Field, field.field_type))
     }
 

@@ -9,10 +9,10 @@ use super::layout::{ITEM_INDENT, TextLayout, join_lines, join_list, start_clause
 use super::overloads::find_common_type;
 use super::printer::{DefinitionPrinter, read_ident, read_name, read_path, report_unprintable};
 use super::query::ColumnLabels;
-use super::quoting::quote_identifier;
 use super::scopes::{FromScope, QueryLevel, ScopeColumn, ScopeRelation, choose_free_name};
 use super::types::{ResolvedType, TypedField};
 use crate::limits::with_stack;
+use crate::names::quote_printed;
 use crate::syntax::normalize::OMITTED_ALIAS;
 use crate::{ObjectClass, QualifiedName, SqlResult};
 
@@ -66,7 +66,7 @@ fn name_item(item: &TableFactor) -> Option<String> {
 }
 
 pub(super) fn list_names<'n>(names: impl IntoIterator<Item = &'n String>) -> TextLayout {
-    layout!["(", join_list(names.into_iter().map(|name| quote_identifier(name))), ")"]
+    layout!["(", join_list(names.into_iter().map(|name| quote_printed(name))), ")"]
 }
 
 impl DefinitionPrinter<'_> {
@@ -158,7 +158,7 @@ impl DefinitionPrinter<'_> {
             return Err(report_unprintable("a natural join without common columns"));
         }
         if let JoinConstraint::UsingAlias(_, alias) = constraint {
-            text.push(&layout![" AS ", quote_identifier(&read_ident(alias))]);
+            text.push(&layout![" AS ", quote_printed(&read_ident(alias))]);
         }
         scope.columns.retain(|column| !shared.contains(&column.field.name));
         for (position, name) in shared.iter().enumerate() {
@@ -231,7 +231,7 @@ impl DefinitionPrinter<'_> {
         let cte = self.list_levels().flat_map(|it| &it.ctes).find(|it| it.0 == name.name).cloned();
         if let (None, Some((name, fields))) = (&name.schema, cte) {
             return Ok(ItemSource {
-                text: layout![quote_identifier(&name)],
+                text: layout![quote_printed(&name)],
                 fields,
                 kind: SourceKind::Cte,
             });
@@ -247,7 +247,7 @@ impl DefinitionPrinter<'_> {
             .find_relation(name)
             .ok_or_else(|| report_unprintable(&format!("the relation {name}")))?;
         let text = if self.list_levels().any(|it| it.cte_names.contains(&key.1)) {
-            layout![quote_identifier(&key.0), ".", quote_identifier(&key.1)]
+            layout![quote_printed(&key.0), ".", quote_printed(&key.1)]
         } else {
             layout![self.print_name(ObjectClass::Relation, &key)]
         };
@@ -335,7 +335,7 @@ impl DefinitionPrinter<'_> {
         }
         let is_named = matches!(kind, SourceKind::Table(_) | SourceKind::Cte);
         if alias.is_some() || printed_name != name || !is_named {
-            text.push(&layout![" ", quote_identifier(&printed_name)]);
+            text.push(&layout![" ", quote_printed(&printed_name)]);
         }
         let (lists_columns, row_type) = match kind {
             SourceKind::Table(row_type) => (is_renamed, Some(row_type)),
@@ -343,9 +343,9 @@ impl DefinitionPrinter<'_> {
             _ => (!columns.is_empty(), Some(ResolvedType::record(fields.clone()))),
         };
         if columns.iter().any(|column| column.data_type.is_some()) {
-            let definitions = fields.iter().map(|it| {
-                layout![quote_identifier(&it.name), " ", self.print_type(&it.field_type)]
-            });
+            let definitions = fields
+                .iter()
+                .map(|it| layout![quote_printed(&it.name), " ", self.print_type(&it.field_type)]);
             text.push(&layout!["(", join_list(definitions), ")"]);
         } else if lists_columns && !fields.is_empty() {
             text.push(&list_names(fields.iter().map(|field| &field.name)));

@@ -21,7 +21,6 @@ mod overloads;
 mod printed;
 mod printer;
 mod query;
-mod quoting;
 mod schema;
 mod scopes;
 mod select;
@@ -35,5 +34,4 @@ pub use schema::{
     DeclaredField, DefinitionSchema, FunctionSignature, RelationShape, UserTypeShape,
 };
 
-pub use quoting::quote_identifier;
 pub use types::STANDARD_TYPE_NAMES;

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use sqlparser::ast;
 
 use super::printed::PrintedExpr;
-use super::quoting::quote_identifier;
 use super::schema::DefinitionSchema;
 use super::scopes::QueryLevel;
 use super::types::TypedField;
 use crate::catalog::ObjectKey;
 use crate::limits::{BYTES_PER_STEP, too_complex};
+use crate::names::quote_printed;
 use crate::syntax::tokens::{parse_tree, tokenize};
 use crate::{ObjectClass, QualifiedName, SessionZone, SqlError, SqlResult};
 
@@ -125,9 +125,9 @@ impl<'p> DefinitionPrinter<'p> {
     /// A name, with its schema unless the reader's search path finds the object.
     pub(super) fn print_name(&self, class: ObjectClass, key: &ObjectKey) -> String {
         if key.0 == "pg_catalog" || self.schema.is_visible(class, key) {
-            quote_identifier(&key.1)
+            quote_printed(&key.1)
         } else {
-            format!("{}.{}", quote_identifier(&key.0), quote_identifier(&key.1))
+            format!("{}.{}", quote_printed(&key.0), quote_printed(&key.1))
         }
     }
 }

@@ -12,11 +12,11 @@ use super::layout::{
 use super::overloads::find_common_type;
 use super::printed::{ExprForm, PrintedExpr};
 use super::printer::{DefinitionPrinter, read_ident, report_unprintable};
-use super::quoting::quote_identifier;
 use super::select::{SortKey, find_output, list_sort_keys};
 use super::types::{ResolvedType, TypedField};
 use crate::SqlResult;
 use crate::limits::with_stack;
+use crate::names::quote_printed;
 use crate::syntax::lower_grouping::match_call;
 use crate::syntax::normalize::{QUERY_MARKER, WITH_TIES};
 
@@ -156,11 +156,7 @@ impl DefinitionPrinter<'_> {
                 _ => !labels.are_visible && name == UNNAMED_COLUMN,
             };
             let item = self.protect_row(&value, &value.text);
-            items.push(if is_implied {
-                item
-            } else {
-                layout![item, " AS ", quote_identifier(&name)]
-            });
+            items.push(if is_implied { item } else { layout![item, " AS ", quote_printed(&name)] });
             columns.push(TypedField { name, field_type: value.result });
         }
         let mut text = query.head;
@@ -242,7 +238,7 @@ impl DefinitionPrinter<'_> {
                 if columns.is_empty() { TextLayout::default() } else { list_names(&columns) };
             let hint = cte.materialized.as_ref().map(|it| format!("{it} ")).unwrap_or_default();
             items.push(layout![
-                quote_identifier(&name),
+                quote_printed(&name),
                 list,
                 " AS ",
                 hint,

@@ -4,12 +4,12 @@ use super::layout::TextLayout;
 use super::printed::{ExprForm, PrintedExpr};
 use super::printer::{DefinitionPrinter, NAME_BYTES_MAX, report_unprintable};
 use super::query::ColumnLabels;
-use super::quoting::quote_identifier;
 use super::schema::RelationShape;
 use super::types::{ResolvedType, TypeKind, TypedField};
 use crate::SqlResult;
 use crate::catalog::ObjectKey;
 use crate::limits::{VIEW_DEPTH_MAX, too_complex};
+use crate::names::quote_printed;
 
 #[derive(Clone)]
 pub(super) struct ScopeColumn {
@@ -57,9 +57,9 @@ pub(super) struct QueryLevel {
 
 impl ScopeColumn {
     pub(super) fn print_qualified(&self) -> TextLayout {
-        let name = quote_identifier(&self.field.name);
+        let name = quote_printed(&self.field.name);
         match &self.qualifier {
-            Some(relation) => layout![quote_identifier(relation), ".", name],
+            Some(relation) => layout![quote_printed(relation), ".", name],
             None => layout![name],
         }
     }
@@ -148,7 +148,7 @@ impl DefinitionPrinter<'_> {
         let text = if self.level.is_qualified {
             column.print_qualified()
         } else {
-            layout![quote_identifier(&column.field.name)]
+            layout![quote_printed(&column.field.name)]
         };
         let result = column.field.field_type.clone();
         PrintedExpr::new(text, ExprForm::Column(column), result)
@@ -159,7 +159,7 @@ impl DefinitionPrinter<'_> {
         let Some(row_type) = relation.row_type else {
             return Ok(self.print_column(relation.columns.remove(0)));
         };
-        let text = layout![quote_identifier(&relation.printed_name), ".*"];
+        let text = layout![quote_printed(&relation.printed_name), ".*"];
         Ok(PrintedExpr::new(text, ExprForm::WholeRow, row_type))
     }
 
@@ -170,7 +170,7 @@ impl DefinitionPrinter<'_> {
             && !name.is_empty()
             && self.list_levels().any(|level| !level.item_names.is_empty())
         {
-            printed.text = layout![quote_identifier(function), ".", printed.text];
+            printed.text = layout![quote_printed(function), ".", printed.text];
         }
         Some(printed)
     }

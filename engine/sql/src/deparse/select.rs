@@ -11,9 +11,9 @@ use super::printer::{
     DefinitionPrinter, read_ident, read_path, report_unprintable, strip_parentheses,
 };
 use super::query::{ColumnLabels, OpenQuery, OutputColumn};
-use super::quoting::quote_identifier;
 use super::scopes::ScopeColumn;
 use crate::SqlResult;
+use crate::names::quote_printed;
 use crate::syntax::lower_grouping::match_call;
 use crate::syntax::normalize::{DISTINCT_SETS, GROUPING_SETS};
 
@@ -124,7 +124,7 @@ impl DefinitionPrinter<'_> {
                 .level
                 .windows
                 .iter()
-                .map(|(name, it)| layout![quote_identifier(name), " AS ", it]);
+                .map(|(name, it)| layout![quote_printed(name), " AS ", it]);
             tail.push(&layout![start_line(1), " WINDOW ", join_list(windows)]);
         }
         let mut keys = Vec::new();

@@ -4,10 +4,10 @@ use sqlparser::ast;
 
 use super::layout::{TextLayout, join_list, join_with};
 use super::printer::{DefinitionPrinter, read_ident};
-use super::quoting::quote_identifier;
 use super::select::{SortKey, list_sort_keys, remove_repeats};
 use super::types::{CastCategory, ResolvedType};
 use crate::SqlResult;
+use crate::names::quote_printed;
 use crate::syntax::lower_window::read_bound;
 use crate::syntax::window_frame::{FrameBound, FrameExclusion, WindowFrame};
 
@@ -24,13 +24,13 @@ impl DefinitionPrinter<'_> {
                 }
             }
         };
-        Ok(layout![quote_identifier(&name)])
+        Ok(layout![quote_printed(&name)])
     }
 
     pub(super) fn print_window(&mut self, window: &ast::WindowSpec) -> SqlResult<TextLayout> {
         let mut clauses = Vec::new();
         if let Some(base) = &window.window_name {
-            clauses.push(layout![quote_identifier(&read_ident(base))]);
+            clauses.push(layout![quote_printed(&read_ident(base))]);
         }
         let partition = self.print_all(&window.partition_by)?;
         if !partition.is_empty() {

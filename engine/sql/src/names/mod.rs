@@ -15,7 +15,8 @@ use std::collections::BTreeSet;
 
 pub use objects::{CatalogObject, InputType, ObjectRename};
 pub use qualifiers::remove_column_schemas;
-pub use quoting::{quote_always, quote_key, quote_name, quote_string};
+pub(crate) use quoting::quote_ident;
+pub use quoting::{quote_always, quote_key, quote_name, quote_printed, quote_string};
 pub use row_expressions::{RowReference, list_row_references};
 pub use source_tokens::{SourceEdit, apply_edits};
 

@@ -13,6 +13,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use super::QueryFrame;
 use crate::bind::bind_query;
 use crate::limits::with_stack;
+use crate::names::quote_always;
 use crate::plan::{BoundExpr, BoundQuery, ExprKind, PlanNode};
 use crate::syntax::definitions::{TopLevelSyntax, parse_standalone};
 use crate::syntax::tokens::{TokenCursor, tokenize, with_parser_stack};
@@ -50,9 +51,12 @@ impl RowCondition {
     pub fn bind(catalog: &SqlCatalog, table: Option<&SqlTable>, source: &str) -> SqlResult<Self> {
         // This also ensures that `source` cannot close the parenthesis around it.
         Self::check_syntax(source)?;
-        let quote = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
         let from = table.map_or_else(String::new, |table| {
-            format!("from {}.{}", quote(&table.definition.schema), quote(&table.definition.name))
+            format!(
+                "from {}.{}",
+                quote_always(&table.definition.schema),
+                quote_always(&table.definition.name)
+            )
         });
         // `and true` forces a boolean type, and the newline ends a trailing `--` comment.
         let statement = SqlStatement::parse(&format!("select ({source}\n) and true {from}"))?;

@@ -5,11 +5,12 @@
 //! view.
 
 use crate::catalog::{SearchPath, TriggerAction};
+use crate::names::quote_always;
 use crate::syntax::tree::QualifiedName;
 use crate::{MATERIALIZED_SCHEMA, SqlResult, SqlSession, sqlstate};
 
 fn quote_relation(schema: &str, name: &str) -> String {
-    format!("\"{}\".\"{}\"", schema.replace('"', "\"\""), name.replace('"', "\"\""))
+    format!("{}.{}", quote_always(schema), quote_always(name))
 }
 
 /// How a materialized view is refreshed.

@@ -4,6 +4,7 @@
 //! Some syntax is encoded as a reserved quoted name, which later stages recognize. For example,
 //! `(row).*` becomes `(row)."all fields"`.
 
+use crate::names::{quote_always, quote_string};
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
 use super::tokens::TokenCursor;
@@ -27,11 +28,9 @@ pub(super) fn write_tokens(tokens: &[TokenWithSpan]) -> String {
         end = Some(span.end);
         source += &match token {
             Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => {
-                format!("'{}'", text.replace('\'', "''"))
+                quote_string(text)
             }
-            Token::Word(word) if word.quote_style.is_some() => {
-                format!("\"{}\"", word.value.replace('"', "\"\""))
-            }
+            Token::Word(word) if word.quote_style.is_some() => quote_always(&word.value),
             other => other.to_string(),
         };
     }
@@ -88,13 +87,12 @@ pub(super) fn rewrite_refresh(mut cursor: TokenCursor<'_>) -> crate::SqlResult<V
     let origin = cursor.position();
     cursor.expect("refresh materialized view")?;
     let is_concurrent = cursor.eat("concurrently");
-    let name = write_tokens(cursor.take_until(&["with"])).replace('\'', "''");
+    let name = quote_string(&write_tokens(cursor.take_until(&["with"])));
     let has_data = cursor.eat_any(&["with no data", "with data"]) != Some("with no data");
     // An internal clause, generated only for `CREATE MATERIALIZED VIEW IF NOT EXISTS`.
     let is_initial = cursor.eat("aerodb if new");
     cursor.expect_end()?;
-    let call =
-        format!("aerodb_guards.refresh('{name}', {has_data}, {is_initial}, {is_concurrent})");
+    let call = format!("aerodb_guards.refresh({name}, {has_data}, {is_initial}, {is_concurrent})");
     super::tokens::tokenize_at(&format!("select {call}"), origin)
 }
 
@@ -107,12 +105,7 @@ pub(super) fn rewrite_set_constraints(
     let mut names = Vec::new();
     if !cursor.eat("all") {
         let paths = cursor.read_list(",", |it| it.read_list(".", TokenCursor::read_name))?;
-        names.extend(
-            paths
-                .iter()
-                .filter_map(|it| it.last())
-                .map(|it| format!("'{}'", it.replace('\'', "''"))),
-        );
+        names.extend(paths.iter().filter_map(|it| it.last()).map(|it| quote_string(it)));
     }
     let mode = cursor.eat_any(&["deferred", "immediate"]);
     let is_deferred = mode.ok_or_else(|| cursor.reject("DEFERRED or IMMEDIATE"))? == "deferred";

@@ -274,7 +274,7 @@ fn read_value(cursor: &mut TokenCursor<'_>, name: &str) -> SqlResult<Option<Stri
     }
     let mut items = cursor.read_list(",", read_item)?;
     if name == "search_path" {
-        items = items.iter().map(|schema| crate::builtins::quote_identifier(schema)).collect();
+        items = items.iter().map(|schema| crate::names::quote_ident(schema)).collect();
     }
     Ok(Some(items.join(", ")))
 }

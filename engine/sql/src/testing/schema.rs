@@ -81,7 +81,7 @@ fn read_source(cursor: &mut TokenCursor<'_>) -> String {
         "stored",
     ]);
     let write = |token: &Token| match token {
-        Token::SingleQuotedString(text) => format!("'{}'", text.replace('\'', "''")),
+        Token::SingleQuotedString(text) => crate::names::quote_string(text),
         other => other.to_string(),
     };
     tokens.iter().map(|token| write(&token.token)).collect::<Vec<_>>().join(" ")

@@ -2,6 +2,7 @@
 //! tables, views and function results all use this SQL, so they have the same meaning.
 
 use aerodb_search::text::{SearchSyntax, TextAnalysis};
+use aerodb_sql::names::quote_string;
 use aerodb_sql::{SqlError, SqlResult, SqlType, sqlstate};
 
 /// The operators whose right side is one literal.
@@ -48,11 +49,6 @@ pub struct ColumnComparison {
     pub operator: String,
     /// The literal. It is an array for `in`, and a keyword for `is`.
     pub literal: String,
-}
-
-/// `text` as a SQL string.
-pub fn quote_string(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
 }
 
 impl ColumnComparison {

@@ -19,13 +19,14 @@ mod service_privileges;
 mod tests;
 mod trace;
 
-pub use crate::document::filter::comparison::{ColumnComparison, JsonStep, quote_string};
+pub use crate::document::filter::comparison::{ColumnComparison, JsonStep};
 pub use access::{
     affects_no_rows, authorize_definer, check_privilege, check_write_support, describe_caller,
     is_delete_unread,
 };
 pub(crate) use access::{check_available, decide_access};
 pub use aerodb_sql as interpreter;
+pub use aerodb_sql::names::{quote_always, quote_string};
 pub(crate) use connection::{ConnectionStatement, StatementMode};
 pub use connection::{
     encode_connection_state, pack_columns, unpack_columns, update_connection_state,

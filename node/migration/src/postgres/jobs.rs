@@ -1,6 +1,7 @@
 //! The jobs of `pg_cron`, which are the rows of `cron.job`.
 
 use aerodb_ddl::AdoptionPlan;
+use aerodb_sql::names::quote_string;
 
 use crate::postgres::table_reader::{NamedRow, TableReader};
 use crate::{NoteCause, NoteKind, NoteSubject, PlanNote, SourceError};
@@ -36,10 +37,6 @@ fn read_job(row: &NamedRow<'_>) -> Result<SourceJob, SourceError> {
         database: row.text("database").unwrap_or_else(|| DATABASE.to_owned()),
         is_active: !matches!(row.get("active"), Some("f" | "false")),
     })
-}
-
-fn quote_string(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
 }
 
 /// Adds the active jobs to `adoption`, and a note about each job.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_engine::sql::quote_string;
 use anyhow::Context;
 use serde_json::{Map, Value, json};
 
@@ -356,8 +357,7 @@ fn build_sql_change(key: &str, effect: String, sql: &str) -> ConfigChange {
 
 fn build_exposure(schemas: &[String]) -> ConfigChange {
     let list = schemas.join(", ");
-    let sql =
-        format!("alter role authenticator set pgrst.db_schemas = '{}'", list.replace('\'', "''"));
+    let sql = format!("alter role authenticator set pgrst.db_schemas = {}", quote_string(&list));
     let effect = if schemas.is_empty() {
         "hiding all schemas".to_owned()
     } else {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use aerodb_ddl::{DeclaredTable, TableRelationship, list_relationships, list_storage_policies};
 use aerodb_engine::StateView;
-use aerodb_engine::sql::SqlSchema;
 use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType};
+use aerodb_engine::sql::{SqlSchema, quote_always};
 use aerodb_proto as proto;
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -320,9 +320,8 @@ fn describe_relationships(view: &StateView) -> Vec<SqlRelationshipDescription> {
 
 /// The composite types with their qualified names, which the interpreter's types do not have.
 fn list_row_types(types: &[proto::SqlCompositeType], schema: &SqlSchema) -> Vec<NamedRowType> {
-    let quote = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
     let resolve = |found: &proto::SqlCompositeType| {
-        let quoted = format!("{}.{}", quote(&found.schema), quote(&found.name));
+        let quoted = format!("{}.{}", quote_always(&found.schema), quote_always(&found.name));
         let Ok(SqlType::Row(row)) = schema.catalog().parse_type(&quoted) else { return None };
         Some((row, format!("{}.{}", found.schema, found.name)))
     };

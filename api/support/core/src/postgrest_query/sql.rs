@@ -6,16 +6,12 @@ use std::sync::Arc;
 
 use aerodb_engine::search::text::TextLanguage;
 use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType};
+pub use aerodb_engine::sql::quote_always as quote_name;
 use aerodb_engine::sql::{ColumnComparison, quote_string};
 
 use super::condition::typed::format_array;
 use super::condition::{ColumnCondition, ColumnOperator};
 use super::{QueryParameters, QuerySyntaxError, RowCondition, path, scan};
-
-/// `name` as an SQL identifier.
-pub fn quote_name(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
-}
 
 fn is_number(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte))

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use aerodb_sql::names::quote_string;
 use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
     BlockQuery, CodeFacts, CodeFeature, ErrorKind, FieldUse, QualifiedName, QueryResult,
@@ -19,7 +20,7 @@ use sha2::{Digest, Sha256};
 use super::BlockContext;
 use super::bucket_table::{BUCKET_TABLE, is_bucket_table};
 use super::deferral::{DividedBlock, MARKER, divide_block};
-use super::statements::{insert_parameters, quote_text, render_scan, render_statements};
+use super::statements::{insert_parameters, render_scan, render_statements};
 use crate::commands::buckets::{build_row, write_row};
 use crate::commands::data_statements::check_statement;
 use crate::commands::materialized_views::split_creation;
@@ -320,7 +321,7 @@ impl<'h> BlockHost<'h> {
         let expected = self.run_query(query, digest)?.rows.concat();
         let expected = expected.first().map(ToString::to_string).unwrap_or_default();
         self.assumed_scans.clear();
-        Ok(format!("({digest}) <> {}", quote_text(&expected)))
+        Ok(format!("({digest}) <> {}", quote_string(&expected)))
     }
 
     fn sample_rows(&mut self, table: &SqlTable) -> Vec<StoredRow> {

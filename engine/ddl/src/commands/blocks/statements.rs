@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_sql::names::quote_string;
 use aerodb_sql::{
     ScanCondition, ScanOperator, ScanRequest, ScanTest, SqlType, SqlValue, StatementOutline,
     TableField,
@@ -13,16 +14,13 @@ use crate::syntax::tokens::{TokenCursor, tokenize};
 /// The variables of a block, innermost first, or the unnamed parameters of `EXECUTE`.
 pub(super) type BlockVariables<'v> = [(&'v str, &'v SqlValue, &'v SqlType)];
 
-pub(super) fn quote_text(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
-}
-
 fn render_type(value_type: &SqlType) -> String {
     if *value_type == SqlType::Unknown { "text".to_owned() } else { value_type.to_string() }
 }
 
 fn render_value(value: &SqlValue, value_type: &SqlType) -> String {
-    let literal = if value.is_null() { "null".to_owned() } else { quote_text(&value.to_string()) };
+    let literal =
+        if value.is_null() { "null".to_owned() } else { quote_string(&value.to_string()) };
     format!("({literal}::{})", render_type(value_type))
 }
 
@@ -57,7 +55,7 @@ pub(super) fn render_scan(request: &ScanRequest<'_>, conditions: &[ScanCondition
         }) = condition
             && *at < table.columns.len()
         {
-            tests.push(format!("{} = {}", name_column(*at), quote_text(value)));
+            tests.push(format!("{} = {}", name_column(*at), quote_string(value)));
         }
     }
     format!(

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use aerodb_api::SqlBackupScripts;
 use aerodb_engine::StateView;
-use aerodb_engine::sql::{RowLayout, SQL_COLLECTION};
+use aerodb_engine::sql::{RowLayout, SQL_COLLECTION, quote_always, quote_string};
 use aerodb_proto::{Collection, SqlSequence};
 use serde_json::{Value, json};
 
@@ -96,8 +96,8 @@ pub(super) async fn restore_sequences(
 }
 
 fn build_advance(sequence: &SqlSequence, last: i64) -> String {
-    let [schema, name] = [&sequence.schema, &sequence.name].map(|name| name.replace('"', "\"\""));
-    let name = format!("\"{schema}\".\"{name}\"").replace('\'', "''");
+    let name = format!("{}.{}", quote_always(&sequence.schema), quote_always(&sequence.name));
+    let name = quote_string(&name);
     let further = if sequence.increment < 0 { "least" } else { "greatest" };
-    format!("select setval('{name}', {further}(nextval('{name}'), {last}))")
+    format!("select setval({name}, {further}(nextval({name}), {last}))")
 }

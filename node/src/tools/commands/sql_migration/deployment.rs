@@ -11,6 +11,7 @@ use crate::shared::client::ClusterClient;
 use crate::shared::output::CommandOutput;
 use crate::tools::postgres_rules::{DEFINITIONS, PostgresRules, read_json, run_sql};
 use crate::tools::supabase_config::{RemoteArgs, SupabaseConfig};
+use aerodb_engine::sql::quote_always;
 
 /// Reads the migrations once, so that it applies those that it has previewed.
 pub(crate) struct SqlDeployment<'a> {
@@ -68,7 +69,7 @@ impl<'a> SqlDeployment<'a> {
             let name = table["name"].as_str().unwrap_or_default();
             let is_published = own.get(&(schema.to_owned(), name.to_owned()));
             if is_published.copied().unwrap_or(schema == "public") {
-                let table = [schema, name].map(|it| format!("\"{}\"", it.replace('"', "\"\"")));
+                let table = [schema, name].map(quote_always);
                 let table = table.join(".");
                 self.publications
                     .push(format!("alter publication supabase_realtime add table {table}"));

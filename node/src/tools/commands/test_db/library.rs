@@ -1,7 +1,7 @@
 //! The functions in the schema `tap`, which stand for pgTAP's.
 
 use aerodb_ddl::TestLibrary;
-use aerodb_engine::sql::quote_string;
+use aerodb_engine::sql::{quote_always, quote_string};
 use serde_json::Value;
 
 /// The functions of the extension `supabase_test_helpers`.
@@ -69,8 +69,7 @@ pub(super) fn list_names() -> TestLibrary {
 
 /// The script that creates the schema. `definitions` lists the enums that tests can compare.
 pub(super) fn render_script(definitions: &Value) -> String {
-    let quote =
-        |name: &Value| format!("\"{}\"", name.as_str().unwrap_or_default().replace('"', "\"\""));
+    let quote = |name: &Value| quote_always(name.as_str().unwrap_or_default());
     let enums = definitions["enums"].as_array().into_iter().flatten();
     let enums = enums.map(|it| format!("{}.{}", quote(&it["schema"]), quote(&it["name"])));
     let mut script = [RUNTIME, ASSERTIONS].concat();

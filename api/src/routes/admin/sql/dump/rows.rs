@@ -8,7 +8,7 @@ use aerodb_engine::credential::{ADMIN, USER_SECRETS, USERS};
 use aerodb_engine::ids::parse_integer_id;
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::sql::interpreter::{ColumnSource, SqlType, SqlValue};
-use aerodb_engine::sql::{MappedTable, TableKind};
+use aerodb_engine::sql::{MappedTable, TableKind, quote_always};
 use aerodb_proto::Collection;
 
 use super::copy_text::{CopyText, replace_nul_escapes};
@@ -94,7 +94,7 @@ impl RowSource {
             _ => !GENERATED_SERVICE_COLUMNS.contains(&column.name.as_str()),
         });
         let (positions, names): (Vec<_>, Vec<_>) =
-            stored.map(|(at, it)| (at, format!("\"{}\"", it.name.replace('"', "\"\"")))).unzip();
+            stored.map(|(at, it)| (at, quote_always(&it.name))).unzip();
         Self::new(collection, table, &names.join(", "), RowForm::Columns(mapped.clone(), positions))
     }
 

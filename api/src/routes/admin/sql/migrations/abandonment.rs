@@ -6,12 +6,13 @@
 use aerodb_ddl::CollectionChange;
 use aerodb_engine::StateView;
 use aerodb_engine::column_changes::follow_field;
+use aerodb_engine::sql::quote_always;
 use aerodb_proto as proto;
 use proto::{SqlColumn, SqlColumnSource};
 
 use super::super::builds::StartedBuilds;
 use super::super::{changes, run_planner, stored};
-use super::definitions::{self, quote_name};
+use super::definitions;
 use super::records::MigrationPhase;
 use super::runner::{CurrentMigration, MigrationRunner};
 use aerodb_api_http::error::{Code, Problem};
@@ -146,7 +147,7 @@ fn find_danger(view: &StateView, change: &CollectionChange, start: u64) -> Optio
     }
     let table = view.sql_schema().table(collection.id).map(|it| &it.table.definition);
     // Without a name the query fails, which counts as an affected row.
-    let name = table.map(|it| format!("{}.{}", quote_name(&it.schema), quote_name(&it.name)));
+    let name = table.map(|it| format!("{}.{}", quote_always(&it.schema), quote_always(&it.name)));
     let (name, condition) = (name.unwrap_or_default(), conditions.join(" or "));
     let query = format!("select 'affected'::text from {name} where {condition} limit 1");
     Some(EndangeredTable { collection: collection.name.clone(), query })
@@ -161,7 +162,7 @@ fn implies(now: &SqlColumn, earlier: &SqlColumn) -> bool {
 /// The condition that a client has chosen the value of `column`. `None` if it cannot.
 fn render_is_assigned(column: &SqlColumn) -> Option<String> {
     let SqlColumn { name, sql_type, expression, .. } = column;
-    let name = quote_name(name);
+    let name = quote_always(name);
     match column.source() {
         SqlColumnSource::Generated => None,
         SqlColumnSource::Default if !expression.is_empty() => {

@@ -13,7 +13,7 @@ use aerodb_ddl::{
 };
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemCollection;
-use aerodb_engine::sql::SQL_COLLECTION;
+use aerodb_engine::sql::{SQL_COLLECTION, quote_always};
 use aerodb_proto as proto;
 use serde_json::Value;
 
@@ -162,7 +162,7 @@ pub(super) fn close_functions(
 }
 
 fn add_temporary_column(table: &mut proto::SqlTableSchema, column: &TemporaryColumn) {
-    let expression = format!("\"{}\" is null", column.vacated.replace('"', "\"\""));
+    let expression = format!("{} is null", quote_always(&column.vacated));
     table.checks = vec![proto::SqlCheck { name: MOVE_CHECK.to_owned(), expression }];
     table.domain_columns.clear();
     for other in table.columns.iter_mut().filter(|it| !table.primary_key.contains(&it.name)) {
@@ -279,16 +279,12 @@ fn note_dropped_sequences(
             && let Some(stored) = SEQUENCE_VALUES.get::<Value>(view, &format!("{schema}.{name}"))?
             && let Some(last) = stored["last"].as_i64()
         {
-            let quoted = format!("{}.{}", quote_name(schema), quote_name(name));
+            let quoted = format!("{}.{}", quote_always(schema), quote_always(name));
             run.dropped_sequences.entry(quoted).or_insert(last);
             (run.progress.has_writes, run.only_drops_columns) = (true, false);
         }
     }
     Ok(())
-}
-
-pub(super) fn quote_name(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 /// Plans the return to the earlier definitions. While `awaits_rows`, the tables stay closed, and

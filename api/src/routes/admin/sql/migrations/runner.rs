@@ -7,7 +7,7 @@ use aerodb_ddl::{DefinitionPlan, RowSelection, StepAction};
 use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::{SqlState, sqlstate};
-use aerodb_engine::sql::{require_vault_key, to_failure};
+use aerodb_engine::sql::{quote_string, require_vault_key, to_failure};
 use aerodb_engine::{StateView, VaultKey};
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
@@ -387,7 +387,7 @@ impl MigrationRunner<'_> {
         let column = encode(format!("{alias}.{key}"));
         let compare = |operator: &str, value: &Option<String>| match value {
             Some(value) => {
-                let bound = encode(format!("'{}'", value.replace('\'', "''")));
+                let bound = encode(quote_string(value));
                 format!("{column} {operator} {bound}")
             }
             None => "true".to_owned(),
@@ -486,8 +486,8 @@ impl MigrationRunner<'_> {
         };
         let has_level_9 = current.view.feature_level() >= proto::FEATURE_LEVEL_9;
         let sequences = current.run.dropped_sequences.iter().filter(|_| has_level_9);
-        let restarts = sequences
-            .map(|(name, last)| format!("select setval('{}', {last})", name.replace('\'', "''")));
+        let restarts =
+            sequences.map(|(name, last)| format!("select setval({}, {last})", quote_string(name)));
         let (started, revision) =
             self.define(&current, "sql_defined", restarts.collect(), plan_revert).await?;
         started.wait(self.state, revision).await?;

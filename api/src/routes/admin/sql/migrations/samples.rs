@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use aerodb_ddl::RowSampler;
 use aerodb_engine::StateView;
-use aerodb_engine::sql::SqlReadContext;
 use aerodb_engine::sql::interpreter::TableDefinition;
+use aerodb_engine::sql::{SqlReadContext, quote_always};
 use aerodb_proto as proto;
 
-use super::definitions::quote_name;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::note_audited_reads;
 use aerodb_api_core::state::ApiState;
@@ -35,11 +34,11 @@ fn read_sample(
 ) -> Option<Vec<Vec<Option<String>>>> {
     let stored = view.sql_schema().catalog().table(&wanted.schema, &wanted.name)?;
     let columns = wanted.columns.iter().map(|column| match stored.row_type.find(&column.name) {
-        Some(_) => format!("{}::text", quote_name(&column.name)),
+        Some(_) => format!("{}::text", quote_always(&column.name)),
         None => "null::text".to_owned(),
     });
     let columns = columns.collect::<Vec<_>>().join(", ");
-    let (schema, name) = (quote_name(&wanted.schema), quote_name(&wanted.name));
+    let (schema, name) = (quote_always(&wanted.schema), quote_always(&wanted.name));
     let query = format!("select {columns} from {schema}.{name} limit {SAMPLE_ROWS_MAX}");
     let (who, now_ms) = (caller.who(view).ok()?, state.now_ms());
     let context =

@@ -100,6 +100,7 @@ pub(super) fn join(
         slots.reverse();
     }
     scope.relations.extend(other.relations);
+    scope.hidden_locked.extend(other.hidden_locked);
     scope.columns.extend(other.columns);
     let kind = if kind == JoinKind::Right { JoinKind::Left } else { kind };
     Ok((JoinPlan::new(kind, sides, slots, is_lateral), scope))
@@ -182,7 +183,11 @@ impl QueryBinder<'_> {
             }
             FromSyntax::AliasedJoin(join, alias) => {
                 let (plan, scope) = self.bind_from(join, clause_start)?;
-                self.copy_columns(plan, &scope.columns, alias)
+                let (plan, mut named) = self.copy_columns(plan, &scope.columns, alias)?;
+                let hidden = scope.relations.into_iter().chain(scope.hidden_locked);
+                named.hidden_locked =
+                    hidden.filter(|it| self.find_locking_clause(&it.name).is_some()).collect();
+                Ok((plan, named))
             }
             FromSyntax::AliasedUsing { join, alias, column_count } => {
                 let (plan, mut scope) = self.bind_from(join, clause_start)?;

@@ -98,6 +98,8 @@ struct BoundRelation {
 #[derive(Clone, Default)]
 struct NameScope {
     relations: Vec<BoundRelation>,
+    /// The relations to lock whose names the alias of a join hides.
+    hidden_locked: Vec<BoundRelation>,
     /// What unqualified names and `*` refer to.
     columns: Vec<(String, BoundExpr)>,
 }
@@ -317,13 +319,13 @@ impl BoundRelation {
 
 impl NameScope {
     fn from_relation(relation: BoundRelation) -> Self {
-        Self { columns: relation.list_columns(), relations: vec![relation] }
+        Self { columns: relation.list_columns(), relations: vec![relation], ..Self::default() }
     }
 
     fn list_slots(&self) -> Vec<usize> {
         let list =
             |it: &BoundRelation| (it.base..it.base + it.row_type.fields.len()).chain([it.marker]);
-        self.relations.iter().flat_map(list).collect()
+        self.relations.iter().chain(&self.hidden_locked).flat_map(list).collect()
     }
 }
 

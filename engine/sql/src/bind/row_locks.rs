@@ -41,7 +41,7 @@ impl QueryBinder<'_> {
         let text = |value: &str| BoundExpr::constant(SqlValue::text(value), SqlType::Text);
         let number = |value: i64| BoundExpr::constant(SqlValue::Int(value), SqlType::Int4);
         let mut calls = RowLockCalls::default();
-        for relation in &scope.relations {
+        for relation in scope.relations.iter().chain(&scope.hidden_locked) {
             let Some(clause) = self.find_locking_clause(&relation.name) else { continue };
             let Some(table) = relation.table.as_ref().filter(|it| !it.is_system) else { continue };
             let mut arguments = vec![

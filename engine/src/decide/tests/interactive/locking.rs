@@ -98,6 +98,15 @@ fn locking_clauses_lock_only_the_returned_rows() {
 }
 
 #[test]
+fn the_alias_of_a_join_does_not_hide_its_rows_from_locking() {
+    play(
+        "
+        a select id from (c x join c y using (id)) j order by id desc limit 1 for update => [[2]]
+        b select id from c for update skip locked => [[1]]",
+    );
+}
+
+#[test]
 fn table_locks_block_writers_but_not_readers() {
     play(
         "

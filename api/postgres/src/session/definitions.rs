@@ -6,7 +6,8 @@ use std::sync::Arc;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
-use aerodb_engine::StateView;
+use aerodb_engine::snapshots::SNAPSHOTS;
+use aerodb_engine::{StateView, prepare};
 use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{SqlNotice, SqlTransaction, SystemWrite};
 use aerodb_sql::{SqlResult, sqlstate};
@@ -125,12 +126,26 @@ impl DatabaseSession {
         Ok(())
     }
 
+    /// The first commit with an automatic snapshot would otherwise create this collection. A commit
+    /// cannot wait for the lock on the catalog, so it would fail the transaction that holds it.
+    async fn create_snapshot_store(&self) -> Result<(), Problem> {
+        // A transaction on the leader may hold that lock already, or have a fixed snapshot.
+        let has_begun = self.transaction.leader.is_some();
+        if has_begun || self.state.local()?.system_collection(SNAPSHOTS.name).is_some() {
+            return Ok(());
+        }
+        let write = prepare::SystemWrite::new().create(&SNAPSHOTS)?;
+        self.state.write_as_service(write, None).await.map(drop)
+    }
+
     async fn stage_definition(&mut self, text: &str) -> SqlResult<()> {
         // They refer to the current definitions of their tables.
         self.fire_deferred_triggers().await?;
         let earlier = match self.transaction.effects.definitions.clone() {
             Some(earlier) => earlier,
             None => {
+                let created = Box::pin(self.create_snapshot_store()).await;
+                created.map_err(|problem| self.report_write_problem(&problem))?;
                 self.run_step(Action::LockCatalog(true)).await?;
                 let view = self.read_current().await?;
                 self.definitions.begin(&self.state, &self.caller, view)

@@ -2,9 +2,11 @@
 //! order.
 //!
 //! ```text
-//! waiting ──first entry of my term applied──▶ epoch ──refused or void──▶ standstill ──confirmed──▶
-//! epoch    ▲                                          │ term over, transfer                │ term
-//! over    └──────────────────────────────────────────┴────────────────────────────────────┘ ```
+//! waiting ──first entry of my term applied──▶ epoch ──refused or void──▶ standstill
+//!    ▲                                         │ ▲                          │ │
+//!    │                     term over, transfer │ └────────confirmed─────────┘ │ term over
+//!    └─────────────────────────────────────────┴──────────────────────────────┘
+//! ```
 //!
 //! Commands that arrive while entries are in flight are batched into the next entry, together with
 //! those of clients that have just received a response.

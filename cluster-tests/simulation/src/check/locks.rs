@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::decide::SQL_OUTBOX;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::{SqlState, sqlstate};
 use aerodb_proto as proto;
 use serde_json::Value;
 
@@ -72,7 +72,7 @@ impl ObservedLocking {
 
     /// Counts a refusal that proves contention.
     pub fn count_refusal(&self, coverage: &mut SimCoverage) {
-        match self.find_refusal() {
+        match self.find_refusal().and_then(SqlState::parse) {
             Some(sqlstate::DEADLOCK_DETECTED) => coverage.deadlocks += 1,
             Some(sqlstate::EXCLUSION_VIOLATION) => coverage.overlaps_refused += 1,
             Some(sqlstate::RAISE_EXCEPTION) => coverage.guards_held += 1,
@@ -81,14 +81,14 @@ impl ObservedLocking {
     }
 
     fn may_fail_with(&self, code: &str) -> bool {
+        let Some(code) = SqlState::parse(code) else { return code == "upgrade_unfinished" };
         match code {
             sqlstate::DEADLOCK_DETECTED => self.work != LockingWork::Reserve,
             sqlstate::EXCLUSION_VIOLATION => self.work == LockingWork::Reserve,
             sqlstate::RAISE_EXCEPTION => self.work == LockingWork::Join,
             sqlstate::SERIALIZATION_FAILURE
             | sqlstate::LOCK_NOT_AVAILABLE
-            | sqlstate::QUERY_CANCELED
-            | "upgrade_unfinished" => true,
+            | sqlstate::QUERY_CANCELED => true,
             _ => false,
         }
     }

@@ -1,4 +1,5 @@
-// Runs the commands of docs/getting-started/tutorial.md in one shell, on other ports.
+// Runs the commands of docs/getting-started/tutorial.md in one shell, on other ports. The first
+// examples of the guides also need a quickstart, so they run on the same one.
 const assert = require("node:assert/strict")
 const { spawn, spawnSync } = require("node:child_process")
 const fs = require("node:fs")
@@ -9,8 +10,9 @@ const { waitFor } = require("./wait.cjs")
 const { AERODB_BIN, NODE_PATH, PATH } = process.env
 // The quickstart needs consecutive ports, so they are below the range that the harness leases.
 const port = 7_600 + (process.pid % 60) * 6
-const page = fs.readFileSync(join(__dirname, "../../../../../docs/getting-started/tutorial.md"), "utf8")
+const readPage = (name) => fs.readFileSync(join(__dirname, `../../../../../docs/${name}.md`), "utf8")
   .replace(/:740(\d)/g, (_, node) => `:${port + Number(node) - 1}`)
+const page = readPage("getting-started/tutorial")
 const listBlocks = (language) => page.split("```" + language).slice(1).map((rest) => rest.split("```")[0])
 const [start, define, install, runApp, readAnonymously, failOver, stop, ...others] = listBlocks("sh")
 assert.deepEqual(others, [])
@@ -36,12 +38,30 @@ async function run(script) {
   await waitFor(script, () => output.includes("BLOCK_DONE"))
 }
 
+// Guides whose first example is SQL or shell commands, needs no other server, and ends by itself.
+const GUIDES = [
+  "access-control", "audit-log", "auth-email", "auth-hooks", "collections", "documents",
+  "field-permissions", "indexes", "queries", "rate-limits", "references", "row-level-security",
+  "schemas", "search", "sql-functions", "sql-indexes", "transactions", "views",
+]
+
+async function runGuideExamples() {
+  await run(`curl() { command curl --silent --show-error --fail "$@"; }`)
+  await run(`auth="Authorization: Bearer $AERODB_TOKEN"; aerodb collection create notes`)
+  for (const guide of GUIDES) {
+    const [, language, example] = readPage(`guides/${guide}`).match(/```(\w*)\n(.*?)```/s)
+    console.error(`running the example of ${guide}.md`)
+    await run(language === "sql" ? `aerodb sql -f - <<'SQL'\n${example}SQL` : `{ ${example}} </dev/null`)
+  }
+}
+
 async function main() {
   await run(`aerodb() { "$AERODB_BIN" "$@"; }; npm() { ln -s "$NODE_PATH" node_modules; }`)
   for (const script of [start, define, install, runApp]) await run(script)
   await waitFor("a live update", () => /new task \d/.test(output))
   await run(readAnonymously)
   assert.match(output, /^\[\]/m)
+  await runGuideExamples()
   await run(failOver)
   output = ""
   await waitFor("live updates after the failover", () => output.match(/new task \d/g)?.length >= 2)

@@ -13,6 +13,7 @@ use super::host::{HostError, OverlayHost};
 use super::index_lookups::{LOOKUP_STEPS, READ_BYTES_PER_STEP};
 use crate::catalog::sql::MappedTable;
 use crate::decide::index_entries::refuse_duplicate;
+use crate::decide::locks::LockTarget;
 use crate::decide::stored::parse_members;
 use crate::document::index::CompiledIndex;
 use crate::document::json::{JsonType, Value};
@@ -57,6 +58,9 @@ impl OverlayHost<'_, '_> {
         if !has_json_null_key(index, members) {
             return Ok(None);
         }
+        // Writes lock only the values that an index claims.
+        let value = LockTarget::of_value(collection, (index.definition.id, values));
+        self.writer.overlay.request_lock(value, LockMode::Exclusive);
         // An index does not tell JSON `null` from `NULL`, so the documents must be read.
         let key = keys::index_entry(collection, index.definition.id, values, &[]);
         for id in self.list_indexed_ids((collection, index), &key, usize::MAX, meter)? {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use aerodb_api_core::sql::note_collection_reads;
+use aerodb_api_core::state::choose_read_priority;
 use aerodb_engine::StateView;
 use aerodb_engine::sql::{
     ConnectionRead, ExplainMode, SqlInspection, SqlReadContext, from_refusal,
@@ -93,6 +94,7 @@ impl DatabaseSession {
         let caller = self.caller.clone();
         let activity = self.activity.clone();
         let work = move |is_cancelled: &(dyn Fn() -> bool + Sync)| {
+            choose_read_priority(&view.choose_read_limits(&who));
             let context = SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled };
             let inspection = SqlInspection { assumed: None, explain };
             let mut forwarder = ForwardingSink(if has_rows { Some(&mut sink) } else { None });

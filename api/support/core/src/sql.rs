@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::audit::{AuditedReader, command_with_audit_entry};
 use crate::caller::Caller;
-use crate::state::{ApiState, Freshness, FreshnessMode};
+use crate::state::{ApiState, Freshness, FreshnessMode, choose_read_priority};
 use aerodb_api_http::error::convert::refusal_problem;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::headers::ReadRevision;
@@ -189,6 +189,7 @@ async fn run_on_view(
         if view.sql_schema().can_write(&sql) == Ok(true) {
             return Ok(None);
         }
+        choose_read_priority(&view.choose_read_limits(&who));
         let context = SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled };
         let Some((state, caller)) = &operator else {
             return view.inspect_sql(&sql, &context, &inspection).map(Some);

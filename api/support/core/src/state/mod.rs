@@ -65,6 +65,7 @@ use query_memory::QueryMemory;
 pub use query_permits::QueryPermit;
 use query_permits::QueryPermits;
 use query_threads::QueryThreads;
+pub use query_threads::choose_read_priority;
 pub(crate) use query_threads::keep_priority;
 use services::ServiceRegistry;
 

@@ -14,6 +14,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
+use aerodb_engine::sql::interpreter::SqlLimits;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
@@ -26,6 +27,9 @@ const SHORT_TURNS_MAX: u32 = 10;
 const SLOT_TURNS: u32 = 20;
 /// The nice value of low-priority threads.
 const NICENESS: i32 = 10;
+/// The nice value of a long report, which gives it five times the scheduling weight of other long
+/// queries. With less, a busy node would starve it until its deadline.
+const REPORT_NICENESS: i32 = 3;
 /// An idle thread exits after this time.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
@@ -52,24 +56,43 @@ impl LongQuerySlot {
     }
 }
 
+/// How a query is scheduled once it counts as long.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum LongQueryPriority {
+    /// It runs at [`NICENESS`], and needs a slot.
+    #[default]
+    Low,
+    /// It runs at [`REPORT_NICENESS`], and needs a slot.
+    Report,
+    /// It runs like a short query.
+    Normal,
+}
+
 /// The time slices used by this thread's current query.
 #[derive(Clone, Copy, Default)]
 struct QueryTurns {
     /// When the current time slice started.
     began: Option<Instant>,
     count: u32,
-    keeps_priority: bool,
+    priority: LongQueryPriority,
 }
 
 impl QueryTurns {
     fn is_lowered(self) -> bool {
-        self.count > SHORT_TURNS_MAX && !self.keeps_priority
+        self.count > SHORT_TURNS_MAX && self.priority != LongQueryPriority::Normal
     }
 }
 
 /// Keeps this thread's query at normal priority, however long it runs.
 pub(crate) fn keep_priority() {
-    TURNS.set(QueryTurns { keeps_priority: true, ..TURNS.get() });
+    TURNS.set(QueryTurns { priority: LongQueryPriority::Normal, ..TURNS.get() });
+}
+
+/// Lets this thread's SQL read keep most of its priority, if its caller has no step limit.
+pub fn choose_read_priority(limits: &SqlLimits) {
+    if limits.is_timed {
+        TURNS.set(QueryTurns { priority: LongQueryPriority::Report, ..TURNS.get() });
+    }
 }
 
 /// Yields to other threads if the current time slice has ended.
@@ -83,8 +106,10 @@ pub(super) fn give_way(now: Instant) {
     }
     let turns = QueryTurns { count: before.count.saturating_add(1), ..before };
     if turns.is_lowered() && !before.is_lowered() {
+        let lowered =
+            if turns.priority == LongQueryPriority::Report { REPORT_NICENESS } else { NICENESS };
         // This affects only the current thread. If it fails, the work runs at normal priority.
-        let _ = rustix::process::setpriority_process(None, NICENESS.max(niceness()));
+        let _ = rustix::process::setpriority_process(None, lowered.max(niceness()));
     }
     if turns.is_lowered() && (turns.count - SHORT_TURNS_MAX - 1).is_multiple_of(SLOT_TURNS) {
         SLOT.with_borrow_mut(|slot| slot.as_mut().map(LongQuerySlot::renew));
@@ -207,6 +232,21 @@ mod tests {
 
     fn run(threads: &QueryThreads, turns: u32) -> (ThreadId, i32) {
         threads.spawn(move || take_turns(turns)).unwrap().blocking_recv().unwrap().unwrap()
+    }
+
+    #[test]
+    fn reports_of_trusted_callers_keep_more_priority() {
+        let threads = QueryThreads::new();
+        for (limits, expected) in
+            [(SqlLimits::timed(1 << 20), REPORT_NICENESS), (SqlLimits::READING, NICENESS)]
+        {
+            let query = threads.spawn(move || {
+                choose_read_priority(&limits);
+                take_turns(SHORT_TURNS_MAX + 1)
+            });
+            let (_, found) = query.unwrap().blocking_recv().unwrap().unwrap();
+            assert_eq!(found, expected.max(niceness()));
+        }
     }
 
     #[test]

@@ -71,7 +71,7 @@ pub(crate) const PAGE_ROWS_MAX: usize = 256;
 pub(crate) const INTERRUPT_INTERVAL_STEPS: u64 = 50_000;
 /// Bytes that count as one step when they are read or written.
 pub(crate) const BYTES_PER_STEP: usize = 16;
-/// The most steps that a sort costs for each byte of its rows. A sort cannot be interrupted.
+/// The most steps that a sort costs for each byte of its rows. It is charged in advance.
 const SORT_STEPS_PER_BYTE_MAX: u64 = 2;
 /// Values above this size count as memory until their statement ends.
 const TRANSIENT_BYTES_MAX: usize = 4_096;

@@ -80,7 +80,7 @@ struct GroupTable {
     keys: KeyTable,
     carried: PackedRows,
     /// One state for each call of each group.
-    states: Vec<AggregateState>,
+    states: PackedRows<AggregateState>,
     /// For each call with `DISTINCT`, the arguments so far, followed by their group's number.
     seen: Vec<KeyTable>,
     /// The memory that is retained besides that of `keys`.
@@ -100,7 +100,7 @@ impl GroupTable {
             + call_count * size_of::<AggregateState>();
         meter.retain(bytes)?;
         self.bytes += bytes;
-        self.states.resize_with((group + 1) * call_count, AggregateState::default);
+        self.states.push(repeat_n(AggregateState::default(), call_count));
         Ok(())
     }
 }
@@ -254,10 +254,12 @@ impl<'a> SqlSession<'a> {
             // arguments. The stable sort below then applies `ORDER BY`.
             let first = call.order.len();
             self.charge_collation(&[(first + 1, Default::default())], &inputs)?;
-            inputs.sort_by(|a, b| SqlValue::collate_lists(&a[first..], &b[first..]));
+            self.sort_interruptibly(&mut inputs, &|a, b| {
+                SqlValue::collate_lists(&a[first..], &b[first..])
+            })?;
         }
         self.charge_collation(&call.directions, &inputs)?;
-        inputs.sort_by(|a, b| compare_rows(&call.directions, a, b));
+        self.sort_interruptibly(&mut inputs, &|a, b| compare_rows(&call.directions, a, b))?;
         if let FunctionBody::Window(kind) = call.function.body {
             return Ok(rank_hypothetical_row(kind, call, &inputs));
         }
@@ -331,7 +333,7 @@ impl<'a> SqlSession<'a> {
                             &mut values,
                         )?
                     {
-                        let state = &mut table.states[group * calls.len() + position];
+                        let state = &mut table.states.get_mut(group)[position];
                         session.add_input(call, state, &values)?;
                     }
                 }
@@ -367,9 +369,11 @@ impl<'a> SqlSession<'a> {
                 )?;
             }
         }
+        let mut groups: Vec<usize> = (0..table.keys.count()).collect();
+        self.sort_interruptibly(&mut groups, &|a, b| table.keys.get(*a).cmp(table.keys.get(*b)))?;
         let mut wants_more = true;
         let mut row = Vec::new();
-        for group in table.keys.list_sorted() {
+        for group in groups {
             row.extend_from_slice(table.carried.get(group));
             let key = table.keys.get(group);
             let mut key_slots: &[usize] = &[];
@@ -379,7 +383,7 @@ impl<'a> SqlSession<'a> {
                 key_slots = &set.key_slots;
                 row.extend_from_slice(key);
             }
-            for (call, state) in calls.iter().zip(&mut table.states[group * calls.len()..]) {
+            for (call, state) in calls.iter().zip(table.states.get_mut(group)) {
                 frame.slots[call.slot] = self.finish_aggregate(call, &mut std::mem::take(state))?;
             }
             let slots = carried.iter().chain(key_slots).copied();

@@ -439,7 +439,7 @@ impl SqlSession<'_> {
                 self.meter.release(SqlValue::count_bytes(&items));
                 if subquery.kind == SubqueryKind::Rows {
                     self.charge_sort(items.len(), SqlValue::count_bytes(&items))?;
-                    items.sort();
+                    self.sort_interruptibly(&mut items, &SqlValue::cmp)?;
                     items.dedup();
                     items.shrink_to_fit();
                 }

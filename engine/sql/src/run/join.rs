@@ -49,10 +49,11 @@ struct JoinBuffer {
 impl JoinBuffer {
     /// Finds or adds `key`, and returns its number.
     fn add_key(&mut self, key: &[SqlValue], meter: &mut SqlMeter) -> SqlResult<usize> {
-        let bytes = count_row_bytes(key);
+        let mut bytes = count_row_bytes(key);
         if let Some(number) = self.keys.find(key) {
             return meter.reserve(bytes).map(|()| number);
         }
+        bytes += size_of::<RowChain>();
         meter.retain(bytes)?;
         self.bytes += bytes;
         self.chains.push(RowChain { first: NO_ROW, last: NO_ROW });

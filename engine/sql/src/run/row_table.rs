@@ -1,43 +1,80 @@
-//! The containers of joins, groups and `DISTINCT`. They keep all rows in one array, so adding a row
-//! allocates only when that array doubles, and finding one never does.
+//! The containers of joins, groups and `DISTINCT`. They keep rows in segments, so adding a row
+//! rarely allocates, finding one never does, and at most one segment has unused memory.
 //!
 //! Rows are numbered in the order in which they were added. The hash function has a random seed,
 //! but no result or charge depends on it.
 
 use std::hash::BuildHasher;
+use std::ops::Range;
 
 use hashbrown::{DefaultHashBuilder, HashTable};
 
 use super::count_row_bytes;
 use crate::{SqlResult, SqlSession, SqlValue};
 
+/// The size of a segment, unless one row is larger.
+const SEGMENT_BYTES_MAX: usize = 32 << 10;
+
 /// Rows of equal width.
 #[derive(Default)]
-pub(super) struct PackedRows {
-    values: Vec<SqlValue>,
+pub(super) struct PackedRows<T = SqlValue> {
+    segments: Vec<Vec<T>>,
+    /// A full segment has `1 << segment_bits` rows.
+    segment_bits: u32,
     width: usize,
     count: usize,
 }
 
-impl PackedRows {
+impl<T> PackedRows<T> {
     /// Appends a row, and returns its number.
-    pub(super) fn push(&mut self, row: impl ExactSizeIterator<Item = SqlValue>) -> usize {
-        assert!(self.count == 0 || self.width == row.len(), "rows differ in width");
-        self.width = row.len();
-        self.values.extend(row);
+    pub(super) fn push(&mut self, row: impl ExactSizeIterator<Item = T>) -> usize {
+        if self.count == 0 {
+            self.width = row.len();
+            let row_bytes = self.width.max(1) * size_of::<T>();
+            self.segment_bits = (SEGMENT_BYTES_MAX / row_bytes).max(1).ilog2();
+            // The first segment grows on demand, because most tables are small.
+            self.segments.push(Vec::with_capacity(self.width));
+        }
+        assert_eq!(self.width, row.len(), "rows differ in width");
+        let segment = self.count >> self.segment_bits;
+        if segment == self.segments.len() {
+            self.segments.push(Vec::with_capacity(self.width << self.segment_bits));
+        }
+        self.segments[segment].extend(row);
         self.count += 1;
         self.count - 1
     }
 
+    /// The position of a row in its segment.
     #[inline]
-    pub(super) fn get(&self, number: usize) -> &[SqlValue] {
-        &self.values[number * self.width..(number + 1) * self.width]
+    fn locate_row(&self, number: usize) -> Range<usize> {
+        let start = (number & ((1 << self.segment_bits) - 1)) * self.width;
+        start..start + self.width
+    }
+
+    #[inline]
+    pub(super) fn get(&self, number: usize) -> &[T] {
+        &self.segments[number >> self.segment_bits][self.locate_row(number)]
+    }
+
+    #[inline]
+    pub(super) fn get_mut(&mut self, number: usize) -> &mut [T] {
+        let range = self.locate_row(number);
+        &mut self.segments[number >> self.segment_bits][range]
     }
 }
 
+/// An entry of the hash index. Even a half-empty index fits into the overhead that
+/// [`count_row_bytes`] counts for each key.
 struct HashedKey {
-    hash: u64,
-    number: usize,
+    hash: u32,
+    number: u32,
+}
+
+/// [`HashTable`] takes the bucket from the low bits of a hash, and a tag from the high ones.
+#[inline]
+fn widen_hash(hash: u32) -> u64 {
+    (u64::from(hash) << u32::BITS) | u64::from(hash)
 }
 
 /// A set of keys of equal width, in which nulls are equal.
@@ -64,24 +101,18 @@ impl KeyTable {
         if self.count() <= 1 {
             return (self.count() == 1 && self.get(0) == key).then_some(0);
         }
-        let hash = self.hasher.hash_one(key);
-        let found = self.index.find(hash, |it| it.hash == hash && self.get(it.number) == key);
-        found.map(|it| it.number)
+        let hash = self.hasher.hash_one(key) as u32;
+        let is_match = |it: &HashedKey| it.hash == hash && self.get(it.number as usize) == key;
+        self.index.find(widen_hash(hash), is_match).map(|it| it.number as usize)
     }
 
     /// Adds a key that is not in the table, and returns its number.
     pub(super) fn insert(&mut self, key: &[SqlValue]) -> usize {
-        let hash = self.hasher.hash_one(key);
+        let hash = self.hasher.hash_one(key) as u32;
         let number = self.keys.push(key.iter().cloned());
-        self.index.insert_unique(hash, HashedKey { hash, number }, |it| it.hash);
+        let entry = HashedKey { hash, number: number.try_into().expect("memory limits the keys") };
+        self.index.insert_unique(widen_hash(hash), entry, |it| widen_hash(it.hash));
         number
-    }
-
-    /// The numbers of all keys, in the order of the keys.
-    pub(super) fn list_sorted(&self) -> Vec<usize> {
-        let mut numbers: Vec<usize> = (0..self.count()).collect();
-        numbers.sort_by_key(|number| self.get(*number));
-        numbers
     }
 }
 

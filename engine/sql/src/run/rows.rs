@@ -225,7 +225,7 @@ impl<'a> SqlSession<'a> {
         let mut rows: Vec<_> = values.iter().map(|value| vec![value.clone()]).collect();
         self.charge_sort(rows.len(), SqlValue::count_bytes(values))?;
         self.charge_collation(&keys, &rows)?;
-        rows.sort_by(|a, b| compare_rows(&keys, a, b));
+        self.sort_interruptibly(&mut rows, &|a, b| compare_rows(&keys, a, b))?;
         Ok(rows.concat())
     }
 

@@ -6,11 +6,18 @@
 //! - Vector search: a sort by distance reads only the nearest candidates from the index, and
 //!   retries once with more if filters leave too few.
 
+use std::cmp::Ordering;
+
 use super::rows::{compare_rows, count_collation_steps};
 use super::{QueryFrame, RowList, RowSink, count_row_bytes};
 use crate::limits::{BYTES_PER_STEP, NEAREST_ROWS_MAX, NEAREST_ROWS_MIN};
 use crate::plan::SortPlan;
 use crate::{OperatorWork, SqlResult, SqlSession};
+
+/// The items that are sorted without a check for an interrupt.
+const UNINTERRUPTED_ITEMS_MAX: usize = 16_384;
+/// The number of parts into which a longer list is split.
+const MERGED_PARTS: usize = 8;
 
 /// The state of one run of a sort.
 struct SortRun<'p> {
@@ -32,12 +39,30 @@ impl SortPlan {
 }
 
 impl<'a> SqlSession<'a> {
+    /// A stable sort that checks for interrupts. A long list is sorted in parts, which the standard
+    /// sort then only has to merge.
+    pub(super) fn sort_interruptibly<T>(
+        &mut self,
+        items: &mut [T],
+        compare: &impl Fn(&T, &T) -> Ordering,
+    ) -> SqlResult<()> {
+        if items.len() > UNINTERRUPTED_ITEMS_MAX {
+            let part_length = items.len().div_ceil(MERGED_PARTS);
+            for part in items.chunks_mut(part_length) {
+                self.sort_interruptibly(part, compare)?;
+                self.host.check_interrupt()?;
+            }
+        }
+        items.sort_by(compare);
+        Ok(())
+    }
+
     /// Sorts the collected rows, and drops those beyond the limit.
     fn trim_rows(&mut self, run: &mut SortRun<'_>) -> SqlResult<()> {
         let (rows, keys) = (&mut run.rows, &run.sort.keys);
         self.charge_sort(rows.len(), rows.iter().map(|row| count_row_bytes(row)).sum())?;
         self.charge_collation(keys, rows)?;
-        rows.sort_by(|a, b| compare_rows(keys, a, b));
+        self.sort_interruptibly(rows, &|a, b| compare_rows(keys, a, b))?;
         if rows.len() >= run.rows_max {
             self.meter.release(rows.drain(run.rows_max..).map(|row| count_row_bytes(&row)).sum());
             run.cutoff = run.rows_max.checked_sub(1);

@@ -119,7 +119,9 @@ impl<'a> SqlSession<'a> {
                 inputs.iter().map(|input| count_row_bytes(input)).sum(),
             )?;
             self.charge_collation(&call.directions, inputs)?;
-            order.sort_by(|a, b| compare_rows(&call.directions, &inputs[*a], &inputs[*b]));
+            self.sort_interruptibly(&mut order, &|a, b| {
+                compare_rows(&call.directions, &inputs[*a], &inputs[*b])
+            })?;
             let partition_keys = call.window.map_or(0, |(partition_keys, _)| partition_keys);
             for partition in
                 order.chunk_by(|a, b| inputs[*a][..partition_keys] == inputs[*b][..partition_keys])

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use aerodb_sql::testing::{BuiltInOverload, MemoryDatabase, cast_value};
 use aerodb_sql::{
-    EnumType, ErrorKind, RowType, SqlLimits, SqlResult, SqlSession, SqlType, SqlValue,
-    StructuredType,
+    EnumType, ErrorKind, RowType, SqlLimits, SqlResult, SqlSession, SqlStatement, SqlType,
+    SqlValue, StructuredType,
 };
 
 use samples::list_samples;
@@ -135,4 +135,26 @@ fn casts_are_charged_for_their_work() {
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn hash_tables_use_about_the_memory_that_they_count() {
+    // Just over a power of two, where an array that doubles is half empty.
+    let numbers =
+        "(select a * 129 + b as n from generate_series(0, 128) a, generate_series(0, 128) b)";
+    for source in [
+        format!("select count(*) from (select n, sum(n), max(n) from {numbers} x group by n) y"),
+        format!("select count(*) from (select distinct n, -n from {numbers} x) y"),
+        format!("select count(y.n) from {numbers} x left join {numbers} y on y.n = x.n"),
+    ] {
+        let statement = SqlStatement::parse(&source).unwrap();
+        MemoryDatabase { limits: SqlLimits::READING, ..Default::default() }.with_session(
+            |session| {
+                let (result, _, bytes) = usage::measure(|| session.execute(&statement, &[]));
+                assert_eq!(result.unwrap().rows, [[SqlValue::Int(129 * 129)]]);
+                let counted = session.meter().peak_bytes();
+                assert!(bytes < counted * 5 / 4, "{source}: {bytes} bytes for {counted}");
+            },
+        );
+    }
 }

@@ -107,6 +107,22 @@ fn direct_decoding_agrees_with_the_general_conversion() {
 }
 
 #[test]
+fn invalid_utf8_never_reaches_a_reused_string() {
+    let column = ScalarExpression::parse_type("text").unwrap();
+    let mut decoded = SqlValue::text("é");
+    assert!(!ValueDecoder::default().decode_string(b"\xc3\x28", &column, &mut decoded));
+    assert_eq!(decoded, SqlValue::text("é"));
+}
+
+#[test]
+fn long_lists_are_sorted_in_parts() {
+    let source = "select count(*) from (select n, row_number() over (order by -n) as place
+        from (select g * 7919 % 20000 as n from generate_series(1, 20000) g group by 1) grouped
+        ) ranked where n + place = 20000";
+    assert_eq!(query(&TestLeader::new(), source), "[[20000]]");
+}
+
+#[test]
 fn only_trusted_callers_read_without_a_step_limit() {
     let mut leader = TestLeader::new();
     accept(&mut leader, &sign_in(ANN, "authenticated", "{}"));

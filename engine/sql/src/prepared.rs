@@ -6,14 +6,17 @@
 
 mod cache;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(crate) use self::cache::StatementCache;
-use crate::bind::{bind_query, infer_parameter_types};
+use crate::bind::{bind_query, infer_parameter_types, trace_origins};
 use crate::catalog::ProgramCache;
 use crate::run::QueryContext;
 use crate::syntax::definitions::TopLevelSyntax;
 use crate::syntax::program::{ProgramSyntax, VariableSyntax};
+use crate::system::SystemCatalog;
+use crate::wire::WireColumn;
 use crate::{
     DeclaredType, QueryResult, RowType, SqlCatalog, SqlResult, SqlSession, SqlStatement, SqlType,
     SqlValue, contain_panics, sqlstate,
@@ -73,6 +76,20 @@ impl PreparedStatement {
             );
         }
         Ok(columns)
+    }
+
+    /// The column of a table that each column of the result copies. The list is empty if the
+    /// statement uses a view, because the plan has only the tables behind it.
+    pub fn identify_origins(&self, catalog: &dyn SystemCatalog) -> Vec<Option<WireColumn>> {
+        let query = self.program_cache.plans.first().and_then(|variants| variants[0].get());
+        let Some(query) = query.filter(|query| query.views.is_empty()) else { return Vec::new() };
+        let mut origins = BTreeMap::new();
+        trace_origins(&query.plan, &mut origins);
+        let columns = query.outputs.iter().map(|output| {
+            let (table, name) = *origins.get(&output.as_slot()?)?;
+            catalog.identify_column(table, name)
+        });
+        columns.collect()
     }
 
     /// Infers the parameter types and binds the plan. A failure is only recorded, because the

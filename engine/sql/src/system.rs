@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 use crate::builtins::{BuiltInFunction, FunctionRegistry};
 use crate::catalog::{SearchPath, expand_search_path};
 use crate::syntax::tree::QualifiedName;
-use crate::wire::WireType;
+use crate::wire::{WireColumn, WireType};
 use crate::{
     DeclaredType, ScanPage, ScanRequest, SqlMeter, SqlResult, SqlSession, SqlTable, SqlType,
     SqlValue, StructuredType,
@@ -66,6 +66,11 @@ pub trait SystemCatalog: Send + Sync {
     /// How clients know a type. A domain is described as its base type.
     fn identify_type(&self, _resolved: &SqlType, _declared: &DeclaredType) -> WireType {
         WireType::UNKNOWN
+    }
+
+    /// How clients know a column of a table.
+    fn identify_column(&self, _table: &SqlTable, _name: &str) -> Option<WireColumn> {
+        None
     }
 
     /// The type that a client names by its OID.

@@ -10,10 +10,10 @@ use aerodb_api_core::sql::CatalogExtension;
 use aerodb_api_core::state::ApiState;
 use aerodb_proto as proto;
 use aerodb_sql::system::{RELATION_OID_FUNCTION, SourceAccess, SystemCatalog, SystemContext};
-use aerodb_sql::wire::WireType;
+use aerodb_sql::wire::{WireColumn, WireType};
 use aerodb_sql::{
-    DeclaredType, ScanPage, ScanRequest, SqlError, SqlResult, SqlType, SqlValue, StoredRow,
-    StructuredType, sqlstate,
+    DeclaredType, ScanPage, ScanRequest, SqlError, SqlResult, SqlTable, SqlType, SqlValue,
+    StoredRow, StructuredType, sqlstate,
 };
 use tokio::runtime::Handle;
 
@@ -234,6 +234,10 @@ impl SystemCatalog for ActivityCatalog {
 
     fn identify_type(&self, resolved: &SqlType, declared: &DeclaredType) -> WireType {
         self.inner.identify_type(resolved, declared)
+    }
+
+    fn identify_column(&self, table: &SqlTable, name: &str) -> Option<WireColumn> {
+        self.inner.identify_column(table, name)
     }
 
     fn find_type(&self, oid: u32) -> SqlResult<SqlType> {

@@ -62,8 +62,13 @@ impl ClientConnection<'_> {
                 is_last: position + 1 == statements.len(),
             };
             let StatementResult { tag, rows, .. } = self.run_statement(statement, input).await?;
-            if let Some(row_type) = &rows.row_type {
-                let columns = ResultColumns::identify(row_type, &*self.session.system_catalog()?);
+            if let Some(row_type) = &rows.row_type
+                && let Some(source) = &statement.source
+            {
+                let columns = match self.find_columns(statement) {
+                    Some(prepared) => prepared,
+                    None => self.identify_columns(source, &[], row_type).await?,
+                };
                 self.transport.send(&columns.describe(&formats));
             }
             self.send_rows(rows.spool).await?;

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use aerodb_api_core::sql::wait_for_definitions;
 use aerodb_sql::protocol_commands::ProtocolCommand;
 use aerodb_sql::wire::WireType;
-use aerodb_sql::{DeclaredType, ObjectClass, SqlError, SqlResult, SqlType, SqlValue, sqlstate};
+use aerodb_sql::{
+    DeclaredType, ObjectClass, RowType, SqlError, SqlResult, SqlType, SqlValue, sqlstate,
+};
 use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{Parse, ParseComplete};
 
@@ -148,11 +150,21 @@ impl ClientConnection<'_> {
             description = self.session.describe(&source, &declared).await?;
         }
         if let Some(row_type) = &description.columns {
-            statement.columns =
-                Some(ResultColumns::identify(row_type, &*self.session.system_catalog()?));
+            let columns = self.identify_columns(&source, &description.parameters, row_type).await?;
+            statement.columns = Some(columns);
         }
         statement.description = Some(description);
         Ok(())
+    }
+
+    pub(super) async fn identify_columns(
+        &mut self,
+        source: &SessionStatement,
+        parameters: &[SqlType],
+        row_type: &Arc<RowType>,
+    ) -> SqlResult<Arc<ResultColumns>> {
+        let origins = self.session.identify_origins(source, parameters, row_type).await?;
+        Ok(ResultColumns::identify(row_type, origins, &*self.session.system_catalog()?))
     }
 
     fn identify_parameters(

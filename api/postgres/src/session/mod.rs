@@ -11,6 +11,7 @@ mod idle;
 mod interrupt;
 mod leader;
 mod notifications;
+mod origins;
 mod queries;
 mod reads;
 mod settings;

@@ -85,7 +85,7 @@ impl<'a> BoundQuery<'a> {
 }
 
 impl DatabaseSession {
-    async fn prepare(
+    pub(super) async fn prepare(
         &self,
         view: &StateView,
         text: &str,

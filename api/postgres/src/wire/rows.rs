@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aerodb_sql::system::SystemCatalog;
-use aerodb_sql::wire::{ValueEncoder, WireFormat, WireType};
+use aerodb_sql::wire::{ValueEncoder, WireColumn, WireFormat, WireType};
 use aerodb_sql::{
     DeclaredType, RowType, SessionZone, SqlError, SqlResult, SqlType, SqlValue, sqlstate,
 };
@@ -51,14 +51,20 @@ impl FormatList {
 pub(crate) struct ResultColumns {
     pub(crate) row_type: Arc<RowType>,
     pub(crate) wire_types: Vec<WireType>,
+    /// The table column that each one copies. Empty if none is known.
+    origins: Vec<Option<WireColumn>>,
 }
 
 impl ResultColumns {
-    pub(crate) fn identify(row_type: &Arc<RowType>, catalog: &dyn SystemCatalog) -> Arc<Self> {
+    pub(crate) fn identify(
+        row_type: &Arc<RowType>,
+        origins: Vec<Option<WireColumn>>,
+        catalog: &dyn SystemCatalog,
+    ) -> Arc<Self> {
         let types = row_type.fields().iter().zip(row_type.declared_types());
         let wire_types =
             types.map(|((_, resolved), declared)| catalog.identify_type(resolved, declared));
-        Arc::new(Self { row_type: row_type.clone(), wire_types: wire_types.collect() })
+        Arc::new(Self { row_type: row_type.clone(), wire_types: wire_types.collect(), origins })
     }
 
     pub(crate) fn describe(&self, formats: &FormatList) -> RowDescription {
@@ -66,8 +72,9 @@ impl ResultColumns {
         let fields = columns.map(|(position, ((name, _), wire_type))| {
             let WireType { oid, length, modifier, .. } = *wire_type;
             let format = formats.get(position) as i16;
-            // The zeros say that the column's table is unknown.
-            FieldDescription::new(name.clone(), 0, 0, oid, length, modifier, format)
+            let origin = self.origins.get(position).copied().flatten().unwrap_or_default();
+            let table = origin.table_oid.cast_signed();
+            FieldDescription::new(name.clone(), table, origin.number, oid, length, modifier, format)
         });
         RowDescription::new(fields.collect())
     }

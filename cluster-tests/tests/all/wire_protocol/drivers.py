@@ -44,6 +44,17 @@ class DriverTest(unittest.TestCase):
             self.assertEqual(self.query(SELECT, binary=binary), ROWS)
         self.assertEqual([it.type_code for it in self.cursor.description], [23, 1043, 1700, 1009])
 
+    def test_columns_name_their_table(self):
+        [(table,)] = self.query("select 'goods'::regclass::oid")
+        for sql in [
+            "select b.price as cost, a.id + 1, a.id from goods a join goods b using (name) order by 1",
+            "update goods set name = name returning price, id + 1, id",
+        ]:
+            for prepare in [False, True]:
+                result = self.cursor.execute(sql, prepare=prepare).pgresult
+                origins = [(result.ftable(at), result.ftablecol(at)) for at in range(3)]
+                self.assertEqual(origins, [(table, 3), (0, 0), (table, 1)], sql)
+
     def test_copy_round_trips(self):
         for options in ["", "binary", "csv header", "(format csv, delimiter ';', escape '\\')"]:
             with self.cursor.copy(f"copy goods to stdout {options}") as source:

@@ -5,8 +5,10 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use aerodb_engine::sql::{SqlSchema, TableKind};
 use aerodb_sql::system::{SystemCatalog, SystemContext};
-use aerodb_sql::wire::WireType;
-use aerodb_sql::{DeclaredType, ScanPage, ScanRequest, SqlCatalog, SqlResult, SqlType, SqlValue};
+use aerodb_sql::wire::{WireColumn, WireType};
+use aerodb_sql::{
+    DeclaredType, ScanPage, ScanRequest, SqlCatalog, SqlResult, SqlTable, SqlType, SqlValue,
+};
 
 use super::declarations::Oid;
 use super::objects::{
@@ -84,6 +86,12 @@ impl SystemCatalog for CatalogSnapshot {
 
     fn identify_type(&self, resolved: &SqlType, declared: &DeclaredType) -> WireType {
         self.find_wire_type(resolved, declared)
+    }
+
+    fn identify_column(&self, table: &SqlTable, name: &str) -> Option<WireColumn> {
+        let relation = self.relations().find(&table.definition.schema, &table.definition.name)?;
+        let number = self.find_column(relation, name)?.number.try_into().ok()?;
+        Some(WireColumn { table_oid: relation.oid, number })
     }
 
     fn find_type(&self, oid: Oid) -> SqlResult<SqlType> {

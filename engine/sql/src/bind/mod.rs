@@ -66,7 +66,7 @@ pub(crate) use join_costs::{
 pub(crate) use join_graph::JoinGraph;
 pub(crate) use parameters::infer_parameter_types;
 pub(crate) use search::is_call_of;
-pub(crate) use view::describe_view;
+pub(crate) use view::{describe_view, trace_origins};
 
 use crate::catalog::SearchPath;
 use crate::limits::{PLAN_NODES_MAX, too_complex};

@@ -10,7 +10,7 @@ use crate::plan::*;
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tree::AliasSyntax;
 use crate::view::find_program;
-use crate::{RowType, SqlCatalog, SqlResult, SqlType, SqlView, ViewDefinition, sqlstate};
+use crate::{RowType, SqlCatalog, SqlResult, SqlTable, SqlType, SqlView, ViewDefinition, sqlstate};
 
 /// The view whose query is being bound.
 #[derive(Clone, Copy, Default)]
@@ -24,6 +24,9 @@ pub(super) struct ViewContext {
 
 /// A table's id and the name of one of its columns.
 type ColumnOrigin = (u32, String);
+
+/// The table and column that each slot copies.
+type SlotOrigins<'p> = BTreeMap<usize, (&'p SqlTable, &'p str)>;
 
 /// Binds the query of a new view. Returns its columns, and which columns of tables they copy.
 pub(crate) fn describe_view(
@@ -41,8 +44,11 @@ pub(crate) fn describe_view(
     }
     let mut origins = BTreeMap::new();
     trace_origins(&output.plan, &mut origins);
-    let columns = output.columns.iter();
-    Ok((row_type, columns.map(|(_, column)| origins.get(&column.as_slot()?).cloned()).collect()))
+    let columns = output.columns.iter().map(|(_, column)| {
+        let (table, name) = *origins.get(&column.as_slot()?)?;
+        Some((table.definition.id, name.to_owned()))
+    });
+    Ok((row_type, columns.collect()))
 }
 
 fn name_columns(output: &QueryOutput, definition: &ViewDefinition) -> SqlResult<Arc<RowType>> {
@@ -63,20 +69,20 @@ fn name_columns(output: &QueryOutput, definition: &ViewDefinition) -> SqlResult<
 
 /// Records which slots (positions of row values) hold unchanged columns of tables. The columns of a
 /// set operation have no origin, as in PostgREST.
-fn trace_origins(plan: &PlanNode, origins: &mut BTreeMap<usize, ColumnOrigin>) {
+pub(crate) fn trace_origins<'p>(plan: &'p PlanNode, origins: &mut SlotOrigins<'p>) {
     with_stack(|| match plan {
-        PlanNode::Scan(scan) => {
-            for ((name, _), slot) in scan.table.row_type.fields.iter().zip(scan.base..) {
-                origins.insert(slot, (scan.table.definition.id, name.clone()));
-            }
+        PlanNode::Scan(scan) => record_table(&scan.table, scan.base, origins),
+        PlanNode::Modify(modify) => {
+            trace_origins(&modify.input, origins);
+            record_table(&modify.table, modify.base, origins);
         }
         PlanNode::Project(input, outputs, base) => {
             trace_origins(input, origins);
             for (output, slot) in outputs.iter().zip(*base..) {
-                let find = |expr: &BoundExpr| origins.get(&expr.as_slot()?).cloned();
+                let find = |expr: &BoundExpr| origins.get(&expr.as_slot()?).copied();
                 let origin = match &output.kind {
                     ExprKind::Member(name) => {
-                        find(&output.operands[0]).map(|(table, _)| (table, name.clone()))
+                        find(&output.operands[0]).map(|(table, _)| (table, name.as_str()))
                     }
                     _ => find(output),
                 };
@@ -89,7 +95,7 @@ fn trace_origins(plan: &PlanNode, origins: &mut BTreeMap<usize, ColumnOrigin>) {
         }
         PlanNode::Buffered { cte, base, .. } => {
             for (source, slot) in cte.iter().flat_map(|cte| &cte.slots).zip(*base..) {
-                let origin = origins.get(source).cloned();
+                let origin = origins.get(source).copied();
                 origins.extend(origin.map(|origin| (slot, origin)));
             }
         }
@@ -106,9 +112,14 @@ fn trace_origins(plan: &PlanNode, origins: &mut BTreeMap<usize, ColumnOrigin>) {
         PlanNode::Unit
         | PlanNode::Values(..)
         | PlanNode::SetOperation { .. }
-        | PlanNode::Merge(_)
-        | PlanNode::Modify(_) => {}
+        | PlanNode::Merge(_) => {}
     });
+}
+
+fn record_table<'p>(table: &'p SqlTable, base: usize, origins: &mut SlotOrigins<'p>) {
+    for ((name, _), slot) in table.row_type.fields.iter().zip(base..) {
+        origins.insert(slot, (table, name.as_str()));
+    }
 }
 
 impl<'a> QueryBinder<'a> {

@@ -63,6 +63,15 @@ impl WireType {
     pub const UNKNOWN: Self = Self { oid: 705, element_oid: 0, modifier: -1, length: -2 };
 }
 
+/// A column as `pg_attribute` and the protocol identify it. The default stands for no column.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WireColumn {
+    /// The OID of its table.
+    pub table_oid: u32,
+    /// Its number in that table.
+    pub number: i16,
+}
+
 /// Writes the values of one column in a client's format.
 #[derive(Clone, Copy)]
 pub struct ValueEncoder<'a> {

@@ -27,4 +27,4 @@ mod wire;
 pub use listener::{PostgresListener, serve, serve_stream};
 pub use logins::build_local_url;
 pub use routes::admin_routes;
-pub use service::{close_connections, set_paused, start};
+pub use service::{drain_connections, resume_connections, start};

@@ -22,7 +22,7 @@ use tokio_rustls::rustls::ServerConfig;
 use crate::activity::ActivityRegistry;
 use crate::connection::ClientConnection;
 use crate::limits::STARTUP_TIME_MAX;
-use crate::service::{PostgresService, close_connections};
+use crate::service::{PostgresService, drain_connections};
 use crate::startup::{ClientOrigin, ClientStartup};
 use crate::wire::errors::{ConnectionError, ConnectionResult};
 use crate::wire::transport::ClientTransport;
@@ -76,7 +76,7 @@ pub async fn serve(listener: PostgresListener, state: ApiState, drain: Duration)
         }
     }
     drop(tcp);
-    close_connections(&state);
+    drain_connections(&state);
     let _ = timeout(drain, async { while tasks.join_next().await.is_some() {} }).await;
 }
 

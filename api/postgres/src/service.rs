@@ -1,6 +1,6 @@
 //! The state that the connections of a node share.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
 
 use aerodb_api_core::sql::CatalogExtensionCell;
@@ -22,7 +22,6 @@ pub(crate) struct PostgresService {
     pub(crate) definitions: Arc<dyn DefinitionService>,
     pub(crate) metrics: ConnectionMetrics,
     pub(crate) logins: LoginGuard,
-    pub(crate) is_paused: AtomicBool,
 }
 
 type ServiceCell = OnceLock<Arc<PostgresService>>;
@@ -37,25 +36,19 @@ pub fn start(state: &ApiState, definitions: Arc<dyn DefinitionService>) {
         let extension = ActivityExtension(tokio::runtime::Handle::current());
         state.service::<CatalogExtensionCell>().get_or_init(|| Box::new(extension));
         tokio::spawn(serve_peer_requests(state.clone()));
-        Arc::new(PostgresService {
-            definitions,
-            metrics,
-            logins: LoginGuard::default(),
-            is_paused: AtomicBool::new(false),
-        })
+        Arc::new(PostgresService { definitions, metrics, logins: LoginGuard::default() })
     });
 }
 
-/// Refuses new connections on the port, or accepts them again.
-pub fn set_paused(state: &ApiState, is_paused: bool) {
-    if let Some(service) = PostgresService::find(state) {
-        service.is_paused.store(is_paused, Ordering::Relaxed);
-    }
+/// Refuses new connections on the port, so that drivers try their next host, and closes each open
+/// one as soon as it is outside a transaction.
+pub fn drain_connections(state: &ApiState) {
+    state.service::<ActivityRegistry>().drain();
 }
 
-/// Closes each connection on the port as soon as it is outside a transaction.
-pub fn close_connections(state: &ApiState) {
-    state.service::<ActivityRegistry>().drain();
+/// Accepts connections again after [`drain_connections`].
+pub fn resume_connections(state: &ApiState) {
+    state.service::<ActivityRegistry>().resume();
 }
 
 impl PostgresService {

@@ -2,7 +2,6 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use aerodb_api_core::caller::{Caller, Identity, RouteAccess, ScramVerifier};
 use aerodb_api_core::state::ApiState;
@@ -15,7 +14,7 @@ use pgwire::api::auth::sasl::scram::{ScramSecret, ScramServerAuth};
 use pgwire::messages::startup::{Authentication, NegotiateProtocolVersion, SASLInitialResponse};
 use tokio_rustls::TlsAcceptor;
 
-use crate::activity::{ConnectionSignal, signal_connection};
+use crate::activity::{ActivityRegistry, ConnectionSignal, signal_connection};
 use crate::connection::AuthenticatedClient;
 use crate::logins::{DATABASE_NAME, THROTTLE_DELAY, find_login};
 use crate::service::PostgresService;
@@ -133,11 +132,7 @@ impl ClientStartup<'_> {
         if user.is_empty() {
             return Err(refuse_client("no user name specified in the startup message"));
         }
-        if self.service.is_paused.load(Ordering::Relaxed) {
-            let message = "this node is paused: connect to another node";
-            return Err(SqlError::new(sqlstate::CANNOT_CONNECT_NOW, message).into());
-        }
-        Ok(())
+        Ok(self.state.service::<ActivityRegistry>().check_accepting()?)
     }
 
     async fn authenticate(&mut self, user: &str, address: IpAddr) -> ConnectionResult<Caller> {

@@ -274,7 +274,7 @@ async fn until_it_ends(state: &ApiState, door: &SwitchService, wait: Duration) -
             Some(MaintenanceKind::Leave) => return ShutdownReason::Removed,
             Some(MaintenanceKind::Drain) => {
                 door.close_connections();
-                postgres::close_connections(state);
+                postgres::drain_connections(state);
                 drained = true;
                 tracing::info!("this node is drained: it reports not ready until it is stopped");
             }
@@ -290,7 +290,7 @@ async fn pause(state: &ApiState, door: &SwitchService, wait: Duration, is_paused
     state.handle().set_paused(is_paused);
     if !is_paused {
         door.set_paused(false);
-        postgres::set_paused(state, false);
+        postgres::resume_connections(state);
         tracing::info!(event = "node_resumed", "node resumed: serving application traffic");
         return;
     }
@@ -300,9 +300,8 @@ async fn pause(state: &ApiState, door: &SwitchService, wait: Duration, is_paused
     );
     tokio::time::sleep(wait).await;
     door.set_paused(true);
-    postgres::set_paused(state, true);
     door.close_connections();
-    postgres::close_connections(state);
+    postgres::drain_connections(state);
 }
 
 fn engine_limits(config: &ServerConfig) -> EngineLimits {

@@ -1,6 +1,7 @@
 //! The open connections of this node.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use aerodb_api_core::state::ApiState;
@@ -107,6 +108,8 @@ pub(crate) struct ActivityRegistry {
     /// Where clients reach the port, if it is open.
     pub(crate) address: OnceLock<String>,
     connections: Mutex<BTreeMap<i32, Arc<SharedConnection>>>,
+    /// Whether the port refuses new connections.
+    is_draining: AtomicBool,
 }
 
 impl ActivityRegistry {
@@ -129,8 +132,21 @@ impl ActivityRegistry {
         true
     }
 
+    pub(crate) fn check_accepting(&self) -> SqlResult<()> {
+        if self.is_draining.load(Ordering::SeqCst) {
+            let message = "this node is paused or drained: connect to another node";
+            return Err(SqlError::new(sqlstate::CANNOT_CONNECT_NOW, message));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn resume(&self) {
+        self.is_draining.store(false, Ordering::SeqCst);
+    }
+
     /// The connections of functions are left to end with their invocations.
     pub(crate) fn drain(&self) {
+        self.is_draining.store(true, Ordering::SeqCst);
         for connection in self.connections.lock().values() {
             if connection.activity.lock().client_address.is_some() {
                 connection.draining.cancel();
@@ -156,6 +172,10 @@ impl ActivityEntry {
     ) -> SqlResult<Self> {
         let registry = state.service::<ActivityRegistry>();
         let mut connections = registry.connections.lock();
+        // A drain may have started while the client authenticated.
+        if activity.client_address.is_some() {
+            registry.check_accepting()?;
+        }
         if connections.len() >= CONNECTIONS_MAX {
             let message = format!(
                 "sorry, too many clients already: this node has connections_max ({CONNECTIONS_MAX})"

@@ -2,6 +2,7 @@
 
 mod drivers;
 mod logins;
+mod maintenance;
 mod messages;
 
 use std::time::Duration;

@@ -55,13 +55,19 @@ const HOOK: &str = r#"Deno.serve(async (request) => {
 struct SupabaseRepository {
     root: tempfile::TempDir,
     port: PortLease,
+    database_port: PortLease,
 }
 
 impl SupabaseRepository {
     fn create() -> Self {
-        let app = Self { root: tempfile::tempdir().unwrap(), port: PortLease::take().unwrap() };
+        let app = Self {
+            root: tempfile::tempdir().unwrap(),
+            port: PortLease::take().unwrap(),
+            database_port: PortLease::take().unwrap(),
+        };
+        let database = format!("[db]\nport = {}", app.database_port.port());
         for (file, content) in [
-            ("config.toml", &*format!("[api]\nport = {}\n{CONFIG}", app.port.port())),
+            ("config.toml", &*format!("[api]\nport = {}\n{database}\n{CONFIG}", app.port.port())),
             (".env", "APP_URL=http://localhost:5173"),
             ("migrations/1_notes.sql", NOTES),
             ("seed.sql", "insert into notes values (1);"),
@@ -142,6 +148,13 @@ async fn list_notes(client: &TestClient) -> Vec<u64> {
     rows.as_array().unwrap().iter().map(|row| row["id"].as_u64().unwrap()).collect()
 }
 
+async fn count_notes(database_url: &str) -> i64 {
+    let (client, connection) =
+        tokio_postgres::connect(database_url, tokio_postgres::NoTls).await.unwrap();
+    tokio::spawn(connection);
+    client.query_one("select count(*) from notes", &[]).await.unwrap().get(0)
+}
+
 async fn wait_for_body(client: &TestClient, path: &str, expected: Value) {
     let look = || async {
         let body = client.get(path).await?.body;
@@ -163,6 +176,10 @@ async fn start_applies_a_supabase_directory_and_reset_keeps_the_keys() {
     let variables = app.run(&["status", "-o", "env", "--override-name=auth.anon_key=KEY"], 0);
     let legacy_key = variables.lines().find_map(|line| line.strip_prefix("KEY=")).unwrap();
     assert_eq!(list_notes(&app.connect(legacy_key.trim_matches('"'))).await, [1]);
+    let database_url =
+        format!("postgresql://postgres:postgres@{}/postgres", app.database_port.addr());
+    assert!(output.contains(&database_url), "{output}");
+    assert!(variables.contains(&format!("DB_URL=\"{database_url}\"")), "{variables}");
     let anyone = visitor.with_token(None);
     wait_for_body(&anyone, "/storage/v1/object/public/avatars/team/ada.json", json!("Ada")).await;
 
@@ -185,9 +202,11 @@ async fn start_applies_a_supabase_directory_and_reset_keeps_the_keys() {
     app.write("seeds/more.sql", "insert into missing values (1);");
     assert!(app.run(&["db", "reset"], 1).contains("seeds/more.sql"));
     assert_eq!(list_notes(&service).await, [1, 2, 7]);
+    assert_eq!(count_notes(&database_url).await, 3);
     app.write("seeds/more.sql", "insert into notes values (3);");
     app.run(&["db", "reset"], 0);
     assert_eq!(list_notes(&service).await, [1, 3]);
+    assert_eq!(count_notes(&database_url).await, 2);
     wait_for_body(&anyone, "/functions/v1/hook", json!("saved")).await;
 
     assert!(app.run(&["start"], 1).contains("already running"));

@@ -221,3 +221,25 @@ impl ClientTransport {
         let _ = timeout(CLOSE_TIME_MAX, closing).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_stall<T>(result: &ConnectionResult<T>) -> bool {
+        matches!(result, Err(ConnectionError::Fatal(it)) if it.code == sqlstate::CONNECTION_FAILURE)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_can_be_idle_but_not_stall() {
+        let (mut client, server) = tokio::io::duplex(16);
+        let mut transport = ClientTransport::new(server);
+        assert!(timeout(STALL_TIME_MAX * 2, transport.read_frame()).await.is_err());
+
+        client.write_all(&[tag::QUERY, 0]).await.unwrap();
+        assert!(is_stall(&transport.read_frame().await));
+
+        transport.send_encoded(&[0; 17]);
+        assert!(is_stall(&transport.flush().await));
+    }
+}

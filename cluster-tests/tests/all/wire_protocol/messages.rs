@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_postgres::{Config, NoTls};
 
-use super::{SOON, start_cluster};
+use super::{SOON, read_sqlstate, start_cluster};
 
 async fn open_raw(login: &DatabaseLogin, node: &TestNode) -> Result<TcpStream> {
     let mut stream = TcpStream::connect(node.postgres_addr()).await?;
@@ -106,4 +106,24 @@ async fn the_result_of_a_client_that_stops_reading_waits_on_disk() -> Result<()>
         Ok(())
     };
     cluster.wait_until(SOON, "the spools to be released", is_released).await
+}
+
+#[tokio::test]
+async fn portals_cannot_exceed_the_memory_of_their_connection() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let mut client = login.connect(cluster.node(1)).await?;
+    let statement = client.prepare("select length($1::bytea)").await?;
+    let value = vec![0_u8; 4 << 20];
+    let transaction = client.transaction().await?;
+    let mut portals = Vec::new();
+    let refusal = loop {
+        match transaction.bind(&statement, &[&value]).await {
+            Ok(portal) if portals.len() < 32 => portals.push(portal),
+            result => break read_sqlstate(result),
+        }
+    };
+    assert_eq!(refusal, "53400");
+    transaction.rollback().await?;
+    client.execute(&statement, &[&value]).await?;
+    Ok(())
 }

@@ -51,8 +51,18 @@ pub(crate) struct BoundExpr {
 /// field.
 impl PartialEq for BoundExpr {
     fn eq(&self, other: &Self) -> bool {
-        self.kind == other.kind && with_stack(|| self.operands == other.operands)
+        let is_same_kind = match (&self.kind, &other.kind) {
+            (ExprKind::Constant(a), ExprKind::Constant(b)) => is_same_constant(a, b),
+            (a, b) => a == b,
+        };
+        is_same_kind && with_stack(|| self.operands == other.operands)
     }
+}
+
+/// Whether one constant can replace the other. `1 month` equals `30 days`, but adds differently.
+fn is_same_constant(a: &SqlValue, b: &SqlValue) -> bool {
+    let has_one_form = matches!(a, SqlValue::Null | SqlValue::Int(_) | SqlValue::Text(_));
+    a == b && (has_one_form || a.to_string() == b.to_string())
 }
 
 #[derive(Clone, Debug, PartialEq)]

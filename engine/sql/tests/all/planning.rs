@@ -213,3 +213,13 @@ fn rows_that_a_query_does_not_need_cannot_fail_it() {
     let spying = "select count(*) from sales join items i on i.id = item where spy(i.id)";
     assert_eq!(run_sorted(&mut database, spying), ["(50)"]);
 }
+
+#[test]
+fn equal_constants_are_not_interchangeable() {
+    let mut database =
+        create_database("create table t (day date); insert into t values ('2026-01-01')");
+    let either = "select count(*) from t
+        where day + interval '30 days' > '2026-01-31' or day + interval '1 month' > '2026-01-31'";
+    assert_eq!(run_sorted(&mut database, either), ["(1)"]);
+    assert_eq!(run_sorted(&mut database, "select sum(1.0), sum(1.00) from t"), ["(1.0,1.00)"]);
+}

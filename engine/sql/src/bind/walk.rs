@@ -227,6 +227,7 @@ impl SlotUses {
 
     fn add_plan(&mut self, plan: &PlanNode) {
         let mut exprs = plan.list_exprs();
+        let mut inputs = plan.list_inputs();
         match plan {
             PlanNode::Project(_, outputs, base) => {
                 exprs.clear();
@@ -244,8 +245,11 @@ impl SlotUses {
                 self.add_slots(sort.keys.iter().map(|(at, _)| sort.slots.start + at))
             }
             // Another order can test a condition above the projection that the candidates push it
-            // into.
-            PlanNode::Choice(_, Some(group)) => exprs = group.list_exprs(),
+            // into. So can a join within an input, which is then optimized again.
+            PlanNode::Choice(_, Some(group)) => {
+                exprs = group.list_exprs();
+                inputs.extend(group.inputs.iter().rev().map(|input| &input.plan));
+            }
             PlanNode::Distinct(_, slots) => self.add_slots(slots.iter().copied()),
             PlanNode::SetOperation { slots, .. } => self.add_slots(slots.clone()),
             PlanNode::Modify(it) => self.add_slots(it.base..=it.base + it.table.width()),
@@ -253,7 +257,7 @@ impl SlotUses {
         }
         with_stack(|| {
             exprs.into_iter().for_each(|expr| self.add_expr(expr));
-            plan.list_inputs().into_iter().for_each(|input| self.add_plan(input));
+            inputs.into_iter().for_each(|input| self.add_plan(input));
         });
     }
 }

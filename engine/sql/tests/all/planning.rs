@@ -223,3 +223,13 @@ fn equal_constants_are_not_interchangeable() {
     assert_eq!(run_sorted(&mut database, either), ["(1)"]);
     assert_eq!(run_sorted(&mut database, "select sum(1.0), sum(1.00) from t"), ["(1.0,1.00)"]);
 }
+
+#[test]
+fn a_nested_join_keeps_its_keys_when_it_is_planned_again() {
+    let mut database = create_shop();
+    let query = "select count(*) from sales a join (
+          select s.id from sales s join (select id as code, label from items) i on i.code = s.item
+          where i.label = 'item 7'
+        ) b on b.id = a.id";
+    assert_eq!(run_sorted(&mut database, query), ["(10)"]);
+}

@@ -49,13 +49,9 @@ fn request_order(plan: &mut PlanNode, keys: &SortKeys) -> Option<usize> {
         // Among alternative join orders, ask the first that can provide the sort order. Skip those
         // whose first table has the sort column but no index on it.
         PlanNode::Choice(candidates, _) => {
-            let has_alternatives = candidates.len() > 1;
             candidates.iter_mut().filter(|it| it.can_provide_order).find_map(|candidate| {
                 let start = candidate.plan.find_first_scan();
-                if has_alternatives
-                    && start
-                        .is_some_and(|it| it.find_field(first).is_some() && !it.is_indexed(first))
-                {
+                if start.is_some_and(|it| it.find_field(first).is_some() && !it.is_indexed(first)) {
                     return None;
                 }
                 let scan = request_order(&mut candidate.plan, keys)?;

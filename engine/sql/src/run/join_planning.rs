@@ -36,6 +36,15 @@ pub(super) enum ChosenJoin {
     Planned(Rc<PlanNode>),
 }
 
+/// Whether `candidate` filters an input that it does not start with. It can then read any number of
+/// rows before it reaches a small limit.
+fn has_late_filter(group: &JoinGroup, candidate: &JoinCandidate) -> bool {
+    let first = candidate.positions[0];
+    group.conditions.iter().any(|(_, inputs)| {
+        matches!(inputs[..], [input] if input != first && group.inputs[input].is_movable())
+    })
+}
+
 impl<'a> SqlSession<'a> {
     /// Runs a join. Its plan is kept for the statement, by the memory address of `candidates`.
     pub(super) fn run_choice(
@@ -76,7 +85,8 @@ impl<'a> SqlSession<'a> {
         let limit = if is_sorted { None } else { rows_wanted };
         if let Some(group) = group
             && !is_final
-            && rows_wanted.is_none_or(|rows| rows > SORTED_ROWS_MAX)
+            && (rows_wanted.is_none_or(|rows| rows > SORTED_ROWS_MAX)
+                || has_late_filter(group, candidate))
             && self.meter.remaining_steps() > STEPS_PER_INPUT_MIN * group.inputs.len() as u64
             && self.can_be_large(frame, candidate)?
             && let Some(plan) = self.plan_from_data(frame, group, candidate, limit)?

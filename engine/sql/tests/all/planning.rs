@@ -179,6 +179,11 @@ fn reports_read_few_rows_however_they_are_written() {
     for (rows, count, examined_max) in [
         ("sales join items i on i.id = item where label = 'item 7'", 10, 300),
         ("items i join sales on i.id = item where label = 'item 7'", 10, 300),
+        (
+            "(select from sales join items i on i.id = item where label = 'item 7' limit 20) s",
+            10,
+            300,
+        ),
         (format!("sales, items i where {either}").as_str(), 10, 300),
         ("items i where (select count(*) from sales where buyer = i.id) = 0", 51, 7_000),
         ("items i where i.id not in (select cents from sales where buyer = i.id)", 51, 7_000),

@@ -163,6 +163,18 @@ pub(in crate::decide) struct RecordingSnapshot {
     is_cancelled: Arc<AtomicBool>,
 }
 
+/// Restores a read set when it is dropped, even by a panic.
+struct SavedReads<'s> {
+    snapshot: &'s RecordingSnapshot,
+    reads: ReadSet,
+}
+
+impl Drop for SavedReads<'_> {
+    fn drop(&mut self) {
+        self.snapshot.set_reads(std::mem::take(&mut self.reads));
+    }
+}
+
 impl RecordingSnapshot {
     pub(super) fn new(
         inner: Arc<dyn KvSnapshot>,
@@ -178,6 +190,12 @@ impl RecordingSnapshot {
 
     pub(super) fn set_reads(&self, reads: ReadSet) {
         *self.reads.lock() = reads;
+    }
+
+    /// Calls `read` without recording its reads. No result of the run may depend on them.
+    pub(in crate::decide) fn read_unrecorded<T>(&self, read: impl FnOnce() -> T) -> T {
+        let _saved = SavedReads { snapshot: self, reads: self.take_reads() };
+        read()
     }
 
     pub(super) fn measure_reads(&self) -> usize {

@@ -457,7 +457,9 @@ impl SqlHost for OverlayHost<'_, '_> {
         let table = self.schema.mapped(request.table)?;
         self.attempt_read(meter, |host, meter| {
             let access = host.find_access(table, AccessOperation::Select, PolicySide::Before)?;
-            Ok(sql::sample_rows(&host.source(), table, request, &access, meter)?)
+            Ok(host.read_statistics(|source| {
+                sql::sample_rows(source, table, request, &access, meter)
+            })?)
         })
     }
 
@@ -470,7 +472,9 @@ impl SqlHost for OverlayHost<'_, '_> {
         let table = self.schema.mapped(request.table)?;
         self.attempt_read(meter, |host, meter| {
             let access = host.find_access(table, AccessOperation::Select, PolicySide::Before)?;
-            Ok(sql::estimate_rows(&host.source(), table, (request, rows_max), &access, meter)?)
+            Ok(host.read_statistics(|source| {
+                sql::estimate_rows(source, table, (request, rows_max), &access, meter)
+            })?)
         })
     }
 

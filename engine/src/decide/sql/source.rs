@@ -44,6 +44,15 @@ impl OverlayHost<'_, '_> {
         OverlaySource { overlay: self.writer.overlay, applied: &self.applied, visibility }
     }
 
+    /// Calls `read` for an estimate. That only chooses a plan, so its reads cause no conflict.
+    pub(super) fn read_statistics<T>(&self, read: impl FnOnce(&OverlaySource<'_>) -> T) -> T {
+        let source = self.source();
+        match &source.overlay.detached {
+            Some(state) => state.snapshot.read_unrecorded(|| read(&source)),
+            None => read(&source),
+        }
+    }
+
     /// The state that the current statement reads.
     pub(super) fn statement_source(&self) -> OverlaySource<'_> {
         OverlaySource {

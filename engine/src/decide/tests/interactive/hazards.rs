@@ -4,6 +4,20 @@ use super::*;
 use crate::testing::{create_index, delete};
 
 #[test]
+fn rows_that_only_an_estimate_has_read_cause_no_conflict() {
+    let mut clients = TestClients::new(IsolationLevel::Serializable);
+    clients.play(
+        "
+        http insert into c select g::text, 0, g from generate_series(3, 300) g
+        a select count(*) from generate_series(1, 100) g left join c on c.id = 'x' || g => [[100]]
+        a insert into loose (id) values ('a')
+        http update c set n = 0 where id = '1'
+        a commit",
+    );
+    clients.finish();
+}
+
+#[test]
 fn a_constraint_that_searches_its_table_locks_its_equal_columns() {
     play(
         "

@@ -82,6 +82,7 @@ impl OpenRun {
                 self.overlay().request_catalog_lock();
                 self.raise_provisional_revision()?;
             }
+            self.overlay().locks.locks_scanned_tables = matches!(&step.action, Some(sql_transaction_step::Action::Run(run)) if run.is_internal);
             self.step(step)?;
             let overlay = self.overlay();
             overlay.request_definition_locks();

@@ -84,6 +84,8 @@ pub(in crate::decide) struct CommandLocks {
     session_counts: BTreeMap<LockRequest, u64>,
     /// Whether the attempt has scanned a table.
     pub(in crate::decide) has_scanned: bool,
+    /// The running statement validates, rewrites or deletes all rows of a table for a definition.
+    pub(in crate::decide) locks_scanned_tables: bool,
     pub(in crate::decide) sequences: SequenceDraws,
 }
 
@@ -101,6 +103,7 @@ impl CommandLocks {
             conflict: None,
             session_counts: BTreeMap::new(),
             has_scanned: false,
+            locks_scanned_tables: false,
             sequences: SequenceDraws::default(),
         }
     }
@@ -324,6 +327,7 @@ impl CommandLocks {
         self.conflict = None;
         self.session_counts.clear();
         self.has_scanned = false;
+        self.locks_scanned_tables = false;
         self.sequences.begin_attempt();
     }
 

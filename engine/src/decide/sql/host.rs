@@ -485,8 +485,7 @@ impl SqlHost for OverlayHost<'_, '_> {
             let select = AccessOperation::Select;
             sql::check_service_revocation(self.writer.overlay.catalog(), collection, select)?;
         }
-        self.writer.overlay.locks.has_scanned = true;
-        self.lock_searched_values(request);
+        self.lock_for_scan(request);
         self.attempt_read(meter, |host, meter| host.scan_rows(request, meter))
     }
 

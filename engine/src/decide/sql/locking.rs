@@ -95,9 +95,21 @@ impl OverlayHost<'_, '_> {
         taken.map_err(HostError::Request)
     }
 
+    /// Requests locks if the scan must not miss the rows that other transactions are writing.
+    pub(super) fn lock_for_scan(&mut self, request: &ScanRequest<'_>) {
+        let overlay = &mut *self.writer.overlay;
+        overlay.locks.has_scanned = true;
+        if overlay.locks.locks_scanned_tables
+            && let Ok(table) = self.schema.mapped(request.table)
+        {
+            overlay.request_lock(LockTarget::Table(table.id()), LockMode::ShareRowExclusive);
+        }
+        self.lock_searched_values(request);
+    }
+
     /// Locks what a constraint's search for a conflicting row examines. Two rows can only conflict
     /// if their searches have the same equality conditions, so those name the lock.
-    pub(super) fn lock_searched_values(&self, request: &ScanRequest<'_>) {
+    fn lock_searched_values(&self, request: &ScanRequest<'_>) {
         let Some(constraint) = &self.searched_constraint else { return };
         if planted!("constraint-unlocked") {
             return;

@@ -34,6 +34,24 @@ fn a_definition_waits_for_writers_and_then_blocks_them() {
 }
 
 #[test]
+fn a_truncation_waits_for_the_rows_that_it_cannot_see_yet() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    clients.play("a insert into loose (id) values ('x')");
+    let action = proto::sql_transaction_step::Action::Run(proto::SqlStatementStep {
+        statements: vec!["delete from loose".to_owned()],
+        is_internal: true,
+        ..Default::default()
+    });
+    let truncation = proto::SqlTransaction {
+        catalog_revision: clients.leader.node.view().catalog_revision(),
+        steps: vec![proto::SqlTransactionStep { action: Some(action) }],
+    };
+    assert_eq!(clients.run(b'b'.into(), Action::Define(truncation)), "waits");
+    clients.play("a commit \n b resume \n b commit \n http select count(*) from loose => [[0]]");
+    clients.finish();
+}
+
+#[test]
 fn commits_are_checked_against_indexes_that_were_built_meanwhile() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     clients.play("http insert into loose (id, n, parent) values ('x', 1, '1'), ('z', 2, '2')");

@@ -1,19 +1,15 @@
 //! What happens to connections when their node is paused or drained.
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Cluster, Options};
 use serde_json::json;
 use tokio::time::timeout;
 use tokio_postgres::NoTls;
 
-use super::{SOON, read_sqlstate};
+use super::{SOON, read_sqlstate, start_cluster};
 
 #[tokio::test]
 async fn maintenance_lets_transactions_finish_and_refuses_new_connections() -> Result<()> {
-    let args = vec!["--limit=drain_wait_ms=1".to_owned()];
-    let cluster =
-        Cluster::start(3, Options { postgres: true, args, ..Options::unproxied() }).await?;
-    let login = cluster.create_login("app", "service").await?;
+    let (cluster, login) = start_cluster(3).await?;
     let leader = cluster.wait_leader(SOON).await?.id;
     let operator = cluster.client(leader);
     let follower = cluster.node(leader % 3 + 1);

@@ -48,7 +48,13 @@ async fn psql_verifies_the_certificate_and_early_plaintext_is_refused() -> Resul
     let create_login = || async {
         let mut command = Command::new(binary()?);
         command.args(["api-key", "create", "app", "--kind=service", "--database-user=app"]);
-        command.args(["--json", "--url", &format!("https://{}", http.addr()), "--ca", &authority]);
+        command.args([
+            "--output=json",
+            "--url",
+            &format!("https://{}", http.addr()),
+            "--ca",
+            &authority,
+        ]);
         read_output(command.env("AERODB_TOKEN", SERVICE_KEY)).await
     };
     let login: Value = serde_json::from_str(&wait_until(SOON, "a login", create_login).await?)?;

@@ -19,6 +19,7 @@ const DEFINITIONS: &str = r#"
     create policy computed on notes for select using (md5(topic) = 'hush');
     create policy files on storage.objects for select using (bucket_id = 'hush');
     create view topics as select id from notes where topic = 'hush';
+    create view unprintable as values ('hush'), /* hush */ ($$hush$$) order by 1;
     create function peek(token text default 'hush') returns text
       language sql security definer as $$ select $a$hush$a$::text $$;
     create function stamp() returns trigger language plpgsql as $$
@@ -39,6 +40,8 @@ const REVEALING_PATHS: &[&str] = &[
 const CATALOG_QUERIES: &[&str] = &[
     "select * from pg_policies",
     "select * from pg_indexes",
+    "select to_json(v) from pg_views v where viewname = 'unprintable'",
+    "select pg_get_expr(polqual, polrelid) from pg_policy",
     "select * from pg_views where schemaname = 'public'",
     "select * from information_schema.columns where table_name = 'notes'",
     "select *, pg_get_constraintdef(oid) from pg_constraint",

@@ -525,6 +525,12 @@ pub trait SqlHost {
         refuse!("reading the system catalog in this context", "Read it in a query or a function.")
     }
 
+    /// Fails with `reason` if the call must not see a definition that PostgreSQL prints
+    /// differently, because a migration could branch on that text.
+    fn accept_inexact_definition(&mut self, _reason: &SqlError) -> SqlResult<()> {
+        Ok(())
+    }
+
     /// Whether the caller can read redacted definitions without having the owner's rights.
     fn can_list_definitions(&self) -> bool {
         false

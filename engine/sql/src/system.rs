@@ -12,8 +12,8 @@ use crate::catalog::{SearchPath, expand_search_path};
 use crate::syntax::tree::QualifiedName;
 use crate::wire::{WireColumn, WireType};
 use crate::{
-    DeclaredType, ScanPage, ScanRequest, SqlMeter, SqlResult, SqlSession, SqlTable, SqlType,
-    SqlValue, StructuredType,
+    DeclaredType, ScanPage, ScanRequest, SqlError, SqlMeter, SqlResult, SqlSession, SqlTable,
+    SqlType, SqlValue, StructuredType,
 };
 
 /// The schemas of the system relations.
@@ -154,6 +154,14 @@ impl SystemContext<'_, '_> {
     pub fn charge_build(&mut self, key: (u32, u32), steps: usize) -> SqlResult<()> {
         let meter = &mut self.session.meter;
         if meter.catalog_builds.insert(key) { meter.spend(steps) } else { Ok(()) }
+    }
+
+    /// Warns that a definition is not printed as in PostgreSQL, or fails if the host needs that.
+    pub fn report_inexact_definition(&mut self, reason: &SqlError) -> SqlResult<()> {
+        self.session.host.accept_inexact_definition(reason)?;
+        let message = format!("a definition is shown as it was written: {}", reason.message);
+        self.session.host.report_notice("warning", &message);
+        Ok(())
     }
 
     /// The session's time zone.

@@ -14,7 +14,7 @@ use std::sync::LazyLock;
 
 use aerodb_sql::deparse::{DefinitionPrinter, TextStyle};
 use aerodb_sql::system::{SourceAccess, SystemContext, SystemFunction};
-use aerodb_sql::{ErrorKind, SessionZone, SqlResult, SqlType, SqlValue};
+use aerodb_sql::{SessionZone, SqlError, SqlResult, SqlType, SqlValue};
 
 use super::declarations::Oid;
 use super::objects::SearchPath;
@@ -22,7 +22,6 @@ use super::printing::{CatalogPrinter, VisibleSchema};
 use super::row_set::CatalogCell;
 use super::snapshot::CatalogSnapshot;
 use super::source_access::{authorize_source, redact_value};
-use crate::syntax::cursor::refuse;
 
 /// The fixed cost of a call.
 const CALL_STEPS: usize = 32;
@@ -38,6 +37,8 @@ struct FunctionCall<'f> {
     zone: &'f SessionZone,
     /// Receives the work of printing a definition.
     printer_steps: &'f Cell<usize>,
+    /// Receives the reason why a printed definition differs from PostgreSQL's.
+    deviation: &'f Cell<Option<SqlError>>,
     /// Fails unless the role has `USAGE` on a schema.
     authorize_schema: &'f dyn Fn(&str) -> SqlResult<()>,
     /// The size in bytes of the table with this ID.
@@ -67,22 +68,17 @@ impl FunctionCall<'_> {
     /// Prints a definition in the style of the optional last argument `pretty`. `None` is null.
     fn print(
         &self,
-        print: impl FnOnce(&mut CatalogPrinter<'_>) -> Option<SqlResult<String>>,
+        print: impl FnOnce(&mut CatalogPrinter<'_>) -> Option<String>,
     ) -> SqlResult<CatalogCell> {
         let is_pretty = matches!(self.arguments.last(), Some(SqlValue::Bool(true)));
         let style = if is_pretty { TextStyle::Pretty } else { TextStyle::Plain };
         let schema = VisibleSchema { catalog: self.catalog, path: self.path };
         let sql = DefinitionPrinter::new(&schema, style, self.zone.clone());
         let mut printer = CatalogPrinter { catalog: self.catalog, path: self.path, style, sql };
-        let printed = print(&mut printer).transpose();
+        let printed = print(&mut printer);
         self.printer_steps.set(printer.sql.steps());
-        match printed {
-            // Such an error could quote a literal, and a handler could catch it.
-            Err(error) if error.kind == ErrorKind::Ordinary => {
-                Err(refuse("printing this definition", "Exclude this object from the query."))
-            }
-            other => Ok(other?.into()),
-        }
+        self.deviation.set(printer.sql.take_deviation());
+        Ok(printed.into())
     }
 
     /// The result of a function that returns a set of rows.
@@ -140,6 +136,11 @@ pub(super) fn reads_definitions(name: &str) -> bool {
     FUNCTIONS.0.get(name).is_some_and(|function| function.reads_definitions)
 }
 
+pub(super) fn prints_definition(name: &str) -> bool {
+    let column = FUNCTIONS.0.get(name).and_then(|function| function.source_column);
+    column == Some(definitions::DEFINITION_COLUMN)
+}
+
 pub(super) fn call_function(
     catalog: &CatalogSnapshot,
     name: &str,
@@ -158,6 +159,7 @@ pub(super) fn call_function(
     context.meter().check_memory(argument_bytes.saturating_mul(TOKEN_BYTES))?;
     let session: &SystemContext<'_, '_> = context;
     let printer_steps = Cell::new(0);
+    let deviation = Cell::new(None);
     let CatalogCell { value } = (function.body)(&FunctionCall {
         catalog,
         arguments,
@@ -166,12 +168,16 @@ pub(super) fn call_function(
         role: session.role(),
         zone: session.zone(),
         printer_steps: &printer_steps,
+        deviation: &deviation,
         authorize_schema: &|schema| session.authorize_schema(schema),
         measure_table: &|id| session.measure_table(id),
     })?;
     context
         .meter()
         .spend(printer_steps.get() + SqlValue::count_bytes(std::slice::from_ref(&value)))?;
+    if let Some(deviation) = deviation.take() {
+        context.report_inexact_definition(&deviation)?;
+    }
     let Some(column) = function.source_column else { return Ok(value) };
     Ok(if access == SourceAccess::Full { value } else { redact_value(column, &value) })
 }

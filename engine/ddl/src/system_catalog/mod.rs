@@ -48,3 +48,10 @@ pub(crate) fn uses_catalog(facts: &CodeFacts) -> bool {
         || facts.calls.iter().any(reads_definitions)
         || uses_buckets(facts)
 }
+
+/// Whether code names a column or calls a function whose value is a printed definition.
+pub(crate) fn uses_printed_text(facts: &CodeFacts) -> bool {
+    let mut columns = declarations::list_declarations().flat_map(|relation| &relation.columns);
+    columns.any(|column| column.is_printed && facts.identifiers.contains(column.name))
+        || facts.calls.iter().any(|call| functions::prints_definition(&call.name))
+}

@@ -1,5 +1,5 @@
 //! Prints the definitions of a snapshot as PostgreSQL does. `aerodb_sql::deparse` prints their
-//! expressions and queries, or fails with `0A000`.
+//! expressions and queries.
 
 mod constraints;
 mod indexes;
@@ -9,7 +9,6 @@ mod routines;
 mod schema;
 mod triggers;
 
-use aerodb_sql::SqlResult;
 use aerodb_sql::deparse::{DefinitionPrinter, RowContext, TextStyle};
 
 pub(super) use references::{REDACTED_MARK, TextKind, TextReference};
@@ -32,7 +31,7 @@ pub(crate) struct CatalogPrinter<'p> {
 }
 
 impl CatalogPrinter<'_> {
-    fn print_condition(&mut self, table: &ObjectKey, source: &str) -> SqlResult<String> {
+    fn print_condition(&mut self, table: &ObjectKey, source: &str) -> String {
         self.sql.print_expression(source, "boolean", RowContext::Table(table))
     }
 

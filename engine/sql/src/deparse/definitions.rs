@@ -40,6 +40,15 @@ pub struct PrintedKey {
 }
 
 impl DefinitionPrinter<'_> {
+    /// The result of `print`, or `source` if that fails.
+    fn print_or_copy(
+        &mut self,
+        source: &str,
+        print: impl FnOnce(&mut Self) -> SqlResult<String>,
+    ) -> String {
+        self.attempt(print).unwrap_or_else(|| source.trim().to_owned())
+    }
+
     fn enter_context(&mut self, context: RowContext<'_>) -> SqlResult<()> {
         self.level = QueryLevel::default();
         self.function_name = None;
@@ -115,74 +124,91 @@ impl DefinitionPrinter<'_> {
         source: &str,
         type_name: &str,
         context: RowContext<'_>,
-    ) -> SqlResult<String> {
-        let indent = if matches!(context, RowContext::Trigger(_)) { QUERY_INDENT } else { 0 };
-        Ok(self.print_assigned(source, type_name, context)?.uncast().indent(indent).render())
+    ) -> String {
+        self.print_or_copy(source, |this| {
+            let indent = if matches!(context, RowContext::Trigger(_)) { QUERY_INDENT } else { 0 };
+            Ok(this.print_assigned(source, type_name, context)?.uncast().indent(indent).render())
+        })
     }
 
     /// Prints the default of a parameter or a domain.
-    pub fn print_inline_default(&mut self, source: &str, type_name: &str) -> SqlResult<String> {
-        Ok(self.print_assigned(source, type_name, RowContext::Empty)?.uncast().render_single_line())
+    pub fn print_inline_default(&mut self, source: &str, type_name: &str) -> String {
+        self.print_or_copy(source, |this| {
+            Ok(this
+                .print_assigned(source, type_name, RowContext::Empty)?
+                .uncast()
+                .render_single_line())
+        })
     }
 
     /// Prints an expression in the key of an index or of a partitioned table.
-    pub fn print_table_key(&mut self, source: &str, table: &ObjectKey) -> SqlResult<PrintedKey> {
-        let key = self.print_source(source, RowContext::Table(table))?;
-        if matches!(key.form, ExprForm::Collated) {
-            return Err(report_unprintable("COLLATE inside a key"));
-        }
-        let is_closed =
-            matches!(key.form, ExprForm::Column(_) | ExprForm::Call | ExprForm::Construct);
-        Ok(PrintedKey {
-            expression: key.text.render(),
-            enclosed: key.text.parenthesize_if(!is_closed).render(),
-            type_name: self.print_type(key.result.base()),
+    pub fn print_table_key(&mut self, source: &str, table: &ObjectKey) -> PrintedKey {
+        let printed = self.attempt(|this| {
+            let key = this.print_source(source, RowContext::Table(table))?;
+            if matches!(key.form, ExprForm::Collated) {
+                return Err(report_unprintable("COLLATE inside a key"));
+            }
+            let is_closed =
+                matches!(key.form, ExprForm::Column(_) | ExprForm::Call | ExprForm::Construct);
+            Ok(PrintedKey {
+                expression: key.text.render(),
+                enclosed: key.text.parenthesize_if(!is_closed).render(),
+                type_name: this.print_type(key.result.base()),
+            })
+        });
+        printed.unwrap_or_else(|| PrintedKey {
+            expression: source.to_owned(),
+            enclosed: format!("({source})"),
+            type_name: String::new(),
         })
     }
 
     /// Prints a value in the bound of a partition, whose key has the given type.
-    pub fn print_bound(&mut self, source: &str, type_name: &str) -> SqlResult<String> {
-        let target = self.parse_type(type_name)?;
-        let mut value = self.print_source(source, RowContext::Empty)?;
-        // PostgreSQL stores the converted value, so convert a number by its text.
-        if let ExprForm::Constant(number) = &value.form
-            && matches!(value.result.built_in_name(), "int4" | "int8" | "numeric")
-        {
-            value = super::casts::make_literal(Some(number.trim_matches('\'').to_owned()));
-        }
-        let is_resized = !target.modifiers.is_empty() && !target.is("varchar");
-        match self.convert(value, &target)?.form {
-            ExprForm::Constant(literal) if !is_resized => Ok(literal),
-            _ => Err(report_unprintable("a partition bound that must be computed")),
-        }
+    pub fn print_bound(&mut self, source: &str, type_name: &str) -> String {
+        self.print_or_copy(source, |this| {
+            let target = this.parse_type(type_name)?;
+            let mut value = this.print_source(source, RowContext::Empty)?;
+            // PostgreSQL stores the converted value, so convert a number by its text.
+            if let ExprForm::Constant(number) = &value.form
+                && matches!(value.result.built_in_name(), "int4" | "int8" | "numeric")
+            {
+                value = super::casts::make_literal(Some(number.trim_matches('\'').to_owned()));
+            }
+            let is_resized = !target.modifiers.is_empty() && !target.is("varchar");
+            match this.convert(value, &target)?.form {
+                ExprForm::Constant(literal) if !is_resized => Ok(literal),
+                _ => Err(report_unprintable("a partition bound that must be computed")),
+            }
+        })
     }
 
     /// Prints the query of a view that has these columns, without a semicolon.
-    pub fn print_view(&mut self, source: &str, columns: &[String]) -> SqlResult<String> {
-        self.enter_context(RowContext::Empty)?;
-        let labels = ColumnLabels { names: columns, are_visible: true };
-        Ok(self.with_query(source, |this, query| this.print_query(query, labels))?.text.render())
+    pub fn print_view(&mut self, source: &str, columns: &[String]) -> String {
+        self.print_or_copy(source, |this| {
+            this.enter_context(RowContext::Empty)?;
+            let labels = ColumnLabels { names: columns, are_visible: true };
+            Ok(this
+                .with_query(source, |this, query| this.print_query(query, labels))?
+                .text
+                .render())
+        })
     }
 
     /// Prints the expression after `RETURN` in a SQL-standard function body.
-    pub fn print_returned(
-        &mut self,
-        source: &str,
-        function: &FunctionSignature,
-    ) -> SqlResult<String> {
-        let value = self.print_source(source, RowContext::Function(function))?;
-        Ok(self.default_to_text(value).text.render_single_line())
+    pub fn print_returned(&mut self, source: &str, function: &FunctionSignature) -> String {
+        self.print_or_copy(source, |this| {
+            let value = this.print_source(source, RowContext::Function(function))?;
+            Ok(this.default_to_text(value).text.render_single_line())
+        })
     }
 
     /// Prints a statement of `BEGIN ATOMIC`, without a semicolon.
-    pub fn print_statement(
-        &mut self,
-        source: &str,
-        function: &FunctionSignature,
-    ) -> SqlResult<String> {
-        self.enter_context(RowContext::Function(function))?;
-        let query =
-            self.with_query(source, |this, query| this.print_query(query, ColumnLabels::HIDDEN))?;
-        Ok(query.text.indent(1).render())
+    pub fn print_statement(&mut self, source: &str, function: &FunctionSignature) -> String {
+        self.print_or_copy(source, |this| {
+            this.enter_context(RowContext::Function(function))?;
+            let query = this
+                .with_query(source, |this, query| this.print_query(query, ColumnLabels::HIDDEN))?;
+            Ok(query.text.indent(1).render())
+        })
     }
 }

@@ -1,7 +1,7 @@
-//! Prints definitions as PostgreSQL 18 does in `pg_get_expr` and `pg_get_viewdef`, or fails with
-//! `0A000`.
+//! Prints definitions as PostgreSQL 18 does in `pg_get_expr` and `pg_get_viewdef`. What it cannot
+//! print is returned as written, and reported by [`DefinitionPrinter::take_deviation`].
 //!
-//! That text shows the overloads and implicit casts that PostgreSQL chooses, and syntax that a plan
+//! PostgreSQL shows the overloads and implicit casts that it has chosen, and syntax that a plan
 //! no longer has. So the printer starts from the parser's tree, and types it with PostgreSQL's
 //! signatures instead of the interpreter's. Its input has been validated by the binder, and its
 //! output never decides what a definition means.

@@ -12,7 +12,7 @@ use crate::catalog::ObjectKey;
 use crate::limits::{BYTES_PER_STEP, too_complex};
 use crate::names::quote_printed;
 use crate::syntax::tokens::{parse_tree, tokenize};
-use crate::{ObjectClass, QualifiedName, SessionZone, SqlError, SqlResult};
+use crate::{ErrorKind, ObjectClass, QualifiedName, SessionZone, SqlError, SqlResult};
 
 /// The work of one printer. Text is repeated, as for `BETWEEN`, so it can grow exponentially.
 const PRINTER_STEPS_MAX: usize = 1_000_000;
@@ -44,6 +44,8 @@ pub struct DefinitionPrinter<'p> {
     pub(super) known_columns: BTreeMap<ObjectKey, Vec<TypedField>>,
     pub(super) view_depth: usize,
     pub(super) steps: usize,
+    /// The first reason why a result differs from PostgreSQL's.
+    deviation: Option<SqlError>,
 }
 
 /// The error for a definition whose text in PostgreSQL is unknown. `what` must have no literal,
@@ -51,7 +53,7 @@ pub struct DefinitionPrinter<'p> {
 pub(super) fn report_unprintable(what: &str) -> SqlError {
     SqlError::unsupported(
         format!("printing a definition with {what}"),
-        "Exclude this object from the query. `aerodb db dump` shows its source.",
+        "A migration cannot depend on this text. Select the object by its name instead.",
     )
 }
 
@@ -88,12 +90,41 @@ impl<'p> DefinitionPrinter<'p> {
             known_columns: BTreeMap::new(),
             view_depth: 0,
             steps: 0,
+            deviation: None,
         }
     }
 
     /// The work so far, which the caller charges to its meter.
     pub fn steps(&self) -> usize {
         self.steps
+    }
+
+    /// Why a result differs from PostgreSQL's, as the error for a caller that needs exact text.
+    pub fn take_deviation(&mut self) -> Option<SqlError> {
+        self.deviation.take()
+    }
+
+    /// Records that a result differs from PostgreSQL's, because the definition has `what`.
+    pub fn record_deviation(&mut self, what: &str) {
+        self.deviation.get_or_insert_with(|| report_unprintable(what));
+    }
+
+    /// The result of `print`. If that fails, records a deviation.
+    pub(super) fn attempt<T>(
+        &mut self,
+        print: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> Option<T> {
+        match print(self) {
+            Ok(printed) => return Some(printed),
+            // Such an error could quote a literal, and a handler could catch it.
+            Err(error) if error.kind == ErrorKind::Ordinary => self.record_deviation("this syntax"),
+            Err(error) => {
+                self.deviation.get_or_insert(error);
+            }
+        }
+        self.outer_levels.clear();
+        self.view_depth = 0;
+        None
     }
 
     pub(super) fn spend(&mut self, steps: usize) -> SqlResult<()> {

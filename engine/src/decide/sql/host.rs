@@ -427,6 +427,14 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.writer.overlay.catalog().compile_sql().open_system_catalog()
     }
 
+    /// Any script can be a step of a migration.
+    fn accept_inexact_definition(&mut self, reason: &SqlError) -> SqlResult<()> {
+        let is_script = self
+            .request
+            .is_some_and(|run| run.call.is_none() && run.connection.is_none() && !run.is_generated);
+        if is_script { Err(reason.clone()) } else { Ok(()) }
+    }
+
     fn set_definer(&mut self, is_definer: bool) {
         self.is_definer = is_definer;
     }

@@ -30,7 +30,7 @@ use crate::model::DefinitionModel;
 use crate::rendering::quote_key;
 use crate::syntax::cursor::{advise, exceed, refuse};
 use crate::syntax::tokens::{TokenCursor, tokenize};
-use crate::system_catalog::{CatalogSnapshot, uses_buckets, uses_catalog};
+use crate::system_catalog::{CatalogSnapshot, uses_buckets, uses_catalog, uses_printed_text};
 
 /// The work of a block's control flow, and of each of its queries.
 const BLOCK_LIMITS: SqlLimits =
@@ -86,6 +86,8 @@ pub(super) struct BlockHost<'h> {
     assumed_scans: BTreeSet<String>,
     /// Whether the running query has read the clock or drawn random bytes.
     is_volatile: Cell<bool>,
+    /// Set once a query has read a definition that PostgreSQL prints differently.
+    inexact_definition: Option<SqlError>,
     caller: SqlCaller,
 }
 
@@ -155,6 +157,7 @@ impl<'h> BlockHost<'h> {
             reads_settings: false,
             assumed_scans: BTreeSet::new(),
             is_volatile: Cell::new(false),
+            inexact_definition: None,
             caller: SqlCaller { role: "postgres".to_owned(), claims: None, is_owner: true },
         }
     }
@@ -220,6 +223,7 @@ impl<'h> BlockHost<'h> {
             .written_tables
             .extend(statements.iter().flat_map(|it| CodeFacts::of_script(it).writes));
         for statement in statements {
+            self.check_inexact_definition(&statement)?;
             check_statement(self.reader.compile()?, &statement).map_err(|mut error| {
                 error.position = None;
                 error
@@ -349,6 +353,18 @@ impl<'h> BlockHost<'h> {
         rows.iter().map(|row| StoredRow { key: "".into(), values: row.clone() }).collect()
     }
 
+    /// A block can read an inexact definition with `SELECT *`, but must not use its text.
+    fn check_inexact_definition(&mut self, source: &str) -> SqlResult<()> {
+        let Some(reason) = &self.inexact_definition else { return Ok(()) };
+        let mut facts = CodeFacts::of_script(source);
+        self.reader.compile()?.catalog().add_reachable_code(&mut facts);
+        // The facts do not include the columns that a view uses.
+        let mut views = self.reader.model.views.keys();
+        let reads_view =
+            views.any(|(schema, name)| facts.reads.iter().any(|read| read.can_mean(schema, name)));
+        if reads_view || uses_printed_text(&facts) { Err(reason.clone()) } else { Ok(()) }
+    }
+
     fn list_buckets(&self) -> SqlResult<Vec<StoredRow>> {
         let context = self.context.as_ref().ok_or_else(require_migration)?;
         Ok(context.buckets.iter().map(|(id, settings)| build_row(id, settings)).collect())
@@ -378,6 +394,7 @@ impl SqlHost for BlockHost<'_> {
         self.reads_settings = !facts.read_settings.is_empty();
         let was_repeatable = self.is_repeatable;
         let result = self.run_query(query, source);
+        self.check_inexact_definition(source)?;
         if self.is_volatile.take() && self.context.is_none() {
             return Err(require_migration());
         }
@@ -500,6 +517,11 @@ impl SqlHost for BlockHost<'_> {
         let snapshot = Arc::new(snapshot);
         self.system_catalog = Some(snapshot.clone());
         Ok(snapshot)
+    }
+
+    fn accept_inexact_definition(&mut self, reason: &SqlError) -> SqlResult<()> {
+        self.inexact_definition = Some(reason.clone());
+        Ok(())
     }
 
     fn read_row(&mut self, _table: &SqlTable, key: &str) -> SqlResult<Option<StoredRow>> {

@@ -421,11 +421,22 @@ fn an_unprintable_definition_fails_only_the_queries_that_use_its_text() {
         create view sorted as values (2), (1) order by 1";
     cluster.migrate(script).unwrap();
     cluster.assert_true("(select definition ~ 'teams' from pg_views where viewname ~ '^plain')");
-    let script = "do $$ begin
-          perform 1 from pg_views where definition like '%teams%';
-        exception when others then null; end $$";
-    let error = cluster.migrate(script).unwrap_err();
-    assert!(error.message.contains("printing a definition"), "{error}");
+    let build_block = |body: &str| {
+        format!("do $$ declare r record; begin {body}; exception when others then null; end $$")
+    };
+    for body in [
+        "perform 1 from pg_views where definition like '%teams%'",
+        "perform pg_get_viewdef('sorted')",
+        "for r in select * from pg_views loop
+           if r.definition ~ 'ORDER' then drop view plain; end if; end loop",
+    ] {
+        let error = cluster.migrate(&build_block(body)).expect_err(body);
+        assert!(error.message.contains("printing a definition"), "{body}: {error}");
+    }
+    let body = "for r in select * from pg_views where schemaname = 'public' loop
+        execute format('drop view %I', r.viewname); end loop";
+    cluster.migrate(&build_block(body)).unwrap();
+    cluster.assert_true("to_regclass('sorted') is null");
 }
 
 #[test]

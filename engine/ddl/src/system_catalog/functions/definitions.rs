@@ -10,7 +10,7 @@ use crate::system_catalog::quoting::quote_name;
 use crate::system_catalog::row_set::CatalogCell;
 use crate::system_catalog::source_access::{COMMENT_COLUMN, redact_value};
 
-const DEFINITION_COLUMN: &str = "definition";
+pub(super) const DEFINITION_COLUMN: &str = "definition";
 const BY_OID: &str = "oid -> text";
 const WITH_STYLE: &str = "oid -> text; oid, bool -> text";
 
@@ -29,10 +29,7 @@ fn print_column(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     }
 }
 
-fn print_index(
-    call: &FunctionCall<'_>,
-    printer: &mut CatalogPrinter<'_>,
-) -> Option<SqlResult<String>> {
+fn print_index(call: &FunctionCall<'_>, printer: &mut CatalogPrinter<'_>) -> Option<String> {
     let entry = call.catalog.relations().get(call.oid(0))?;
     let index = entry.index.as_ref()?;
     let Some(position) = usize::try_from(call.integer(1).unwrap_or(0)).ok()?.checked_sub(1) else {
@@ -42,7 +39,7 @@ fn print_index(
         return Some(printer.print_index_key(call.catalog.find_root(entry), key));
     }
     let included = index.included.get(position - index.keys.len());
-    Some(Ok(included.map(|name| quote_name(name)).unwrap_or_default()))
+    Some(included.map(|name| quote_name(name)).unwrap_or_default())
 }
 
 fn print_view(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {

@@ -1,6 +1,5 @@
 //! Prints the definitions of constraints.
 
-use aerodb_sql::SqlResult;
 use aerodb_sql::deparse::RowContext;
 
 use super::CatalogPrinter;
@@ -13,7 +12,7 @@ use crate::system_catalog::quoting::list_names;
 
 impl CatalogPrinter<'_> {
     /// The condition of a check of the table or domain `parent`.
-    pub(super) fn print_check(&mut self, parent: &ObjectKey, source: &str) -> SqlResult<String> {
+    pub(super) fn print_check(&mut self, parent: &ObjectKey, source: &str) -> String {
         let Some(domain) = self.catalog.model.domains.get(parent) else {
             return self.print_condition(parent, source);
         };
@@ -21,41 +20,41 @@ impl CatalogPrinter<'_> {
     }
 
     /// PostgreSQL's `pg_get_constraintdef`.
-    pub(crate) fn print_constraint(&mut self, constraint: &ConstraintEntry) -> SqlResult<String> {
+    pub(crate) fn print_constraint(&mut self, constraint: &ConstraintEntry) -> String {
         let (_, keywords) = constraint.name_kind();
-        let mut text = format!("{keywords} {}", self.print_constraint_body(constraint)?);
+        let mut text = format!("{keywords} {}", self.print_constraint_body(constraint));
         text += &constraint.timing().clause().to_uppercase();
         if self.catalog.has_clause(constraint, AnnotationKind::NotValid) {
             text += " NOT VALID";
         }
-        Ok(text)
+        text
     }
 
-    fn print_constraint_body(&mut self, constraint: &ConstraintEntry) -> SqlResult<String> {
+    fn print_constraint_body(&mut self, constraint: &ConstraintEntry) -> String {
         let catalog = self.catalog;
         let index = match &constraint.kind {
             ConstraintKind::Key { index, .. } => index,
-            ConstraintKind::Foreign(key) => return Ok(self.print_foreign_key(constraint, key)),
+            ConstraintKind::Foreign(key) => return self.print_foreign_key(constraint, key),
             ConstraintKind::Check(check) => {
                 let mut text =
-                    format!("({})", self.print_check(&constraint.parent, &check.expression)?);
+                    format!("({})", self.print_check(&constraint.parent, &check.expression));
                 let is_local = catalog.has_clause(constraint, AnnotationKind::NoInherit);
                 text.extend(is_local.then_some(" NO INHERIT"));
                 text.extend(check.is_unvalidated.then_some(" NOT VALID"));
-                return Ok(text);
+                return text;
             }
         };
         let table = catalog.find_relation(&constraint.parent).expect("the table of an index");
         if !constraint.is_exclusion() {
             let nulls = if index.has_equal_nulls { "NULLS NOT DISTINCT " } else { "" };
             let columns = list_names(&catalog.list_constrained(constraint));
-            return Ok(format!("{nulls}({columns}){}", self.print_included(table, index)?));
+            return format!("{nulls}({columns}){}", self.print_included(table, index));
         }
-        let mut text = self.print_index_body(table, index, &index.operators)?;
+        let mut text = self.print_index_body(table, index, &index.operators);
         if let Some(source) = &index.condition {
-            text += &format!(" WHERE ({})", self.print_condition(&table.key, source)?);
+            text += &format!(" WHERE ({})", self.print_condition(&table.key, source));
         }
-        Ok(text)
+        text
     }
 
     fn print_foreign_key(&self, constraint: &ConstraintEntry, key: &ForeignKey) -> String {

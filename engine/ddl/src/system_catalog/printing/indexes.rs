@@ -1,12 +1,9 @@
 //! Prints the definitions of indexes.
 
-use aerodb_sql::SqlResult;
-
 use super::CatalogPrinter;
 use super::schema::is_on_path;
 use crate::model::{IndexKey, ModelIndex};
 use crate::rendering::quote_string;
-use crate::syntax::cursor::refuse;
 use crate::system_catalog::objects::{KeyOptions, RelationEntry, RelationKind};
 use crate::system_catalog::quoting::{list_names, quote_name};
 
@@ -23,15 +20,11 @@ fn print_options<'o>(options: impl IntoIterator<Item = &'o str>) -> String {
 
 impl CatalogPrinter<'_> {
     /// A column or an expression, without its options.
-    pub(crate) fn print_index_key(
-        &mut self,
-        table: &RelationEntry,
-        key: &IndexKey,
-    ) -> SqlResult<String> {
+    pub(crate) fn print_index_key(&mut self, table: &RelationEntry, key: &IndexKey) -> String {
         if key.is_expression {
-            Ok(self.sql.print_table_key(&key.source, &table.key)?.enclosed)
+            self.sql.print_table_key(&key.source, &table.key).enclosed
         } else {
-            Ok(quote_name(&key.source))
+            quote_name(&key.source)
         }
     }
 
@@ -39,12 +32,12 @@ impl CatalogPrinter<'_> {
         &mut self,
         table: &RelationEntry,
         index: &ModelIndex,
-    ) -> SqlResult<String> {
+    ) -> String {
         let mut expressions = Vec::new();
         for key in index.keys.iter().filter(|key| key.is_expression) {
-            expressions.push(self.sql.print_table_key(&key.source, &table.key)?.expression);
+            expressions.push(self.sql.print_table_key(&key.source, &table.key).expression);
         }
-        Ok(expressions.join(", "))
+        expressions.join(", ")
     }
 
     fn print_key_options(&self, key: &IndexKey, options: &KeyOptions<'_>) -> String {
@@ -71,20 +64,16 @@ impl CatalogPrinter<'_> {
         }
     }
 
-    pub(super) fn print_included(
-        &self,
-        table: &RelationEntry,
-        index: &ModelIndex,
-    ) -> SqlResult<String> {
+    pub(super) fn print_included(&mut self, table: &RelationEntry, index: &ModelIndex) -> String {
         if index.included.is_empty() {
-            return Ok(String::new());
+            return String::new();
         }
         // The columns of a constraint are only recorded, and do not follow a rename.
         if index.included.iter().any(|name| self.catalog.find_column(table, name).is_none()) {
-            let what = "printing a constraint whose INCLUDE column was renamed or dropped";
-            return Err(refuse(what, "Drop the constraint and add it again."));
+            self.sql.record_deviation("an INCLUDE column that was renamed or dropped");
+            return String::new();
         }
-        Ok(format!(" INCLUDE ({})", list_names(&index.included)))
+        format!(" INCLUDE ({})", list_names(&index.included))
     }
 
     /// The part of a definition that starts with `USING`. An exclusion constraint has `operators`.
@@ -93,44 +82,35 @@ impl CatalogPrinter<'_> {
         table: &RelationEntry,
         index: &ModelIndex,
         operators: &[String],
-    ) -> SqlResult<String> {
+    ) -> String {
         let mut keys = Vec::new();
         for (position, key) in index.keys.iter().enumerate() {
-            let mut text = self.print_index_key(table, key)?;
+            let mut text = self.print_index_key(table, key);
             text +=
                 &self.print_key_options(key, &self.catalog.describe_key(table, index, position));
             text.extend(operators.get(position).map(|operator| format!(" WITH {operator}")));
             keys.push(text);
         }
-        Ok(format!(
-            "USING {} ({}){}",
-            index.method,
-            keys.join(", "),
-            self.print_included(table, index)?
-        ))
+        format!("USING {} ({}){}", index.method, keys.join(", "), self.print_included(table, index))
     }
 
     /// PostgreSQL's `pg_get_indexdef`. `entry` is that of the index.
-    pub(crate) fn print_index(
-        &mut self,
-        entry: &RelationEntry,
-        index: &ModelIndex,
-    ) -> SqlResult<String> {
+    pub(crate) fn print_index(&mut self, entry: &RelationEntry, index: &ModelIndex) -> String {
         let table = self.catalog.find_root(entry);
         let target = self.print_target(&table.key);
         let unique = if index.is_unique { "UNIQUE " } else { "" };
         let only = if table.kind == RelationKind::PartitionedTable { "ONLY " } else { "" };
         let mut text =
             format!("CREATE {unique}INDEX {} ON {only}{target} ", quote_name(&index.name));
-        text += &self.print_index_body(table, index, &[])?;
+        text += &self.print_index_body(table, index, &[]);
         text.extend(index.has_equal_nulls.then_some(" NULLS NOT DISTINCT"));
         let options = self.catalog.list_options(entry);
         if !options.is_empty() {
             text += &format!(" WITH {}", print_options(options));
         }
         if let Some(condition) = &index.condition {
-            text += &format!(" WHERE {}", self.print_condition(&table.key, condition)?);
+            text += &format!(" WHERE {}", self.print_condition(&table.key, condition));
         }
-        Ok(text)
+        text
     }
 }

@@ -1,9 +1,7 @@
 //! Rows have references instead of printed definitions. A definition is therefore printed with the
-//! reader's search path, and can fail only the queries that use its text.
+//! reader's search path, and only for the queries that use its text.
 
 use std::fmt;
-
-use aerodb_sql::SqlResult;
 
 use super::{CatalogPrinter, EMPTY_PATH};
 use crate::model::PartKind;
@@ -86,10 +84,7 @@ impl TextReference {
 
 impl CatalogPrinter<'_> {
     /// `None` if the object does not exist, or has no such text.
-    pub(crate) fn print_reference(
-        &mut self,
-        reference: TextReference,
-    ) -> Option<SqlResult<String>> {
+    pub(crate) fn print_reference(&mut self, reference: TextReference) -> Option<String> {
         let catalog = self.catalog;
         let TextReference { kind, object, part } = reference;
         let relation = catalog.relations().get(object);
@@ -102,7 +97,7 @@ impl CatalogPrinter<'_> {
                 self.print_check(&constraint.parent, &check.expression)
             }
             TextKind::ColumnExpression => self.print_column_expression(relation?, column()?)?,
-            TextKind::ColumnNotNull => Ok(format!("{} IS NOT NULL", quote_name(&column()?.name))),
+            TextKind::ColumnNotNull => format!("{} IS NOT NULL", quote_name(&column()?.name)),
             TextKind::DomainDefault => {
                 let domain = catalog.model.domains.get(&catalog.types().get(object)?.key)?;
                 self.sql.print_inline_default(domain.default.as_ref()?, &render_type(&domain.base))
@@ -124,9 +119,7 @@ impl CatalogPrinter<'_> {
             TextKind::PolicyCheck | TextKind::PolicyUsing => {
                 self.print_policy(relation?, reference)?
             }
-            TextKind::TriggerAction => {
-                Ok(self.print_trigger_action(catalog.triggers().get(&object)?))
-            }
+            TextKind::TriggerAction => self.print_trigger_action(catalog.triggers().get(&object)?),
             TextKind::TriggerCondition => {
                 self.print_trigger_condition(catalog.triggers().get(&object)?)?
             }
@@ -134,11 +127,7 @@ impl CatalogPrinter<'_> {
         })
     }
 
-    fn print_policy(
-        &mut self,
-        table: &RelationEntry,
-        reference: TextReference,
-    ) -> Option<SqlResult<String>> {
+    fn print_policy(&mut self, table: &RelationEntry, reference: TextReference) -> Option<String> {
         let catalog = self.catalog;
         let mut policies = catalog.model.list_policies_on(&table.key).iter();
         let policy = policies.find(|it| {

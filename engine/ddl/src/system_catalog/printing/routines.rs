@@ -1,6 +1,6 @@
 //! Prints the signatures and definitions of functions as PostgreSQL does.
 
-use aerodb_sql::{SqlResult, split_script};
+use aerodb_sql::split_script;
 
 use super::schema::describe_signature;
 use super::{CatalogPrinter, EMPTY_PATH};
@@ -69,11 +69,7 @@ impl CatalogSnapshot {
 }
 
 impl CatalogPrinter<'_> {
-    pub(crate) fn print_arguments(
-        &mut self,
-        routine: &RoutineEntry,
-        list: ArgumentList,
-    ) -> SqlResult<String> {
+    pub(crate) fn print_arguments(&mut self, routine: &RoutineEntry, list: ArgumentList) -> String {
         let header = self.catalog.read_header(routine);
         let mut arguments = Vec::new();
         for parameter in &header.parameters {
@@ -95,66 +91,62 @@ impl CatalogPrinter<'_> {
                 && let Some(default) = &parameter.default
             {
                 let type_name = self.catalog.print_type(parameter.type_oid, EMPTY_PATH);
-                text +=
-                    &format!(" DEFAULT {}", self.sql.print_inline_default(default, &type_name)?);
+                text += &format!(" DEFAULT {}", self.sql.print_inline_default(default, &type_name));
             }
             arguments.push(text);
         }
-        Ok(arguments.join(", "))
+        arguments.join(", ")
     }
 
     /// What follows `RETURNS`. A procedure has none.
-    pub(crate) fn print_result(&mut self, routine: &RoutineEntry) -> Option<SqlResult<String>> {
+    pub(crate) fn print_result(&mut self, routine: &RoutineEntry) -> Option<String> {
         let header = self.catalog.read_header(routine);
         if header.is_procedure() {
             return None;
         }
         if header.parameters.iter().any(|parameter| parameter.mode == ParameterMode::Table) {
             let columns = self.print_arguments(routine, ArgumentList::Columns);
-            return Some(columns.map(|columns| format!("TABLE({columns})")));
+            return Some(format!("TABLE({columns})"));
         }
         let set = if header.returns_set { "SETOF " } else { "" };
-        Some(Ok(format!("{set}{}", self.catalog.print_type(header.result, self.path))))
+        Some(format!("{set}{}", self.catalog.print_type(header.result, self.path)))
     }
 
     /// Prints a body that starts with `RETURN` or `BEGIN ATOMIC`.
-    pub(crate) fn print_standard_body(
-        &mut self,
-        routine: &RoutineEntry,
-        body: &str,
-    ) -> SqlResult<String> {
+    pub(crate) fn print_standard_body(&mut self, routine: &RoutineEntry, body: &str) -> String {
         let signature = describe_signature(self.catalog, routine);
         if let [begin, atomic, .., end] = &tokenize(body)[..]
             && begin.is("begin")
         {
             let mut text = "BEGIN ATOMIC\n".to_owned();
-            for statement in split_script(&body[atomic.end..end.offset])? {
-                text += &format!("{};\n", self.sql.print_statement(statement, &signature)?);
+            let script = &body[atomic.end..end.offset];
+            for statement in split_script(script).unwrap_or_else(|_| vec![script]) {
+                text += &format!("{};\n", self.sql.print_statement(statement, &signature));
             }
-            return Ok(text + "END");
+            return text + "END";
         }
         let expression = body["return".len()..].trim_end_matches(';');
-        Ok(format!("RETURN {}", self.sql.print_returned(expression, &signature)?))
+        format!("RETURN {}", self.sql.print_returned(expression, &signature))
     }
 
     /// PostgreSQL's `pg_get_functiondef`.
-    pub(crate) fn print_routine(&mut self, routine: &RoutineEntry) -> SqlResult<String> {
+    pub(crate) fn print_routine(&mut self, routine: &RoutineEntry) -> String {
         let header = self.catalog.read_header(routine);
         let kind = if header.is_procedure() { "PROCEDURE" } else { "FUNCTION" };
-        let arguments = self.print_arguments(routine, ArgumentList::WithDefaults)?;
+        let arguments = self.print_arguments(routine, ArgumentList::WithDefaults);
         let name = quote_key(&routine.key);
         let mut text = format!("CREATE OR REPLACE {kind} {name}({arguments})\n");
         if let Some(result) = self.print_result(routine) {
-            text += &format!(" RETURNS {}\n", result?);
+            text += &format!(" RETURNS {result}\n");
         }
         text += &format!(" LANGUAGE {}\n{}", header.language, header.print_options());
         if let Some(body) = &header.standard_body {
-            return Ok(format!("{text}{}\n", self.print_standard_body(routine, body)?));
+            return format!("{text}{}\n", self.print_standard_body(routine, body));
         }
         let mut tag = format!("${}", kind.to_lowercase());
         while header.body.contains(&tag) {
             tag.push('x');
         }
-        Ok(format!("{text}AS {tag}${}{tag}$\n", header.body))
+        format!("{text}AS {tag}${}{tag}$\n", header.body)
     }
 }

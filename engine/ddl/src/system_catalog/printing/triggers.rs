@@ -1,6 +1,5 @@
 //! Prints the definitions of triggers.
 
-use aerodb_sql::SqlResult;
 use aerodb_sql::deparse::RowContext;
 
 use super::CatalogPrinter;
@@ -10,10 +9,7 @@ use crate::system_catalog::objects::{TriggerEntry, print_name};
 use crate::system_catalog::quoting::{list_names, quote_name};
 
 impl CatalogPrinter<'_> {
-    pub(super) fn print_trigger_condition(
-        &mut self,
-        trigger: &TriggerEntry,
-    ) -> Option<SqlResult<String>> {
+    pub(super) fn print_trigger_condition(&mut self, trigger: &TriggerEntry) -> Option<String> {
         let context = RowContext::Trigger(&trigger.table);
         Some(self.sql.print_expression(trigger.condition.as_ref()?, "boolean", context))
     }
@@ -25,7 +21,7 @@ impl CatalogPrinter<'_> {
     }
 
     /// PostgreSQL's `pg_get_triggerdef`.
-    pub(crate) fn print_trigger(&mut self, trigger: &TriggerEntry) -> SqlResult<String> {
+    pub(crate) fn print_trigger(&mut self, trigger: &TriggerEntry) -> String {
         let mut events = trigger.list_events().join(" OR ");
         if !trigger.columns.is_empty() {
             events =
@@ -48,8 +44,8 @@ impl CatalogPrinter<'_> {
         }
         text += &format!(" FOR EACH {}", trigger.level());
         if let Some(condition) = self.print_trigger_condition(trigger) {
-            text += &format!(" WHEN ({})", condition?);
+            text += &format!(" WHEN ({condition})");
         }
-        Ok(format!("{text} {}", self.print_trigger_action(trigger)))
+        format!("{text} {}", self.print_trigger_action(trigger))
     }
 }

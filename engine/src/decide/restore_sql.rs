@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto::catalog_change::Change;
 use aerodb_proto::{self as proto, ChangeCatalog, Collection, Effect, NewDocument, SnapshotSql};
+use aerodb_sql::CodeFacts;
 
 use super::error::DecideError;
 use super::overlay::Overlay;
@@ -153,17 +154,17 @@ pub(super) fn select_sequences(
 ) -> BTreeMap<String, i64> {
     let catalog = overlay.catalog();
     let tables = job.collections.iter().filter_map(|target| catalog.by_id(target.id));
-    let defaults: Vec<String> = tables
-        .flat_map(|table| list_sql_columns(table))
-        .map(|column| column.expression.replace(['"', '\''], ""))
-        .collect();
+    let columns = tables.flat_map(|table| list_sql_columns(table));
+    let defaults: BTreeSet<_> = columns.map(|column| column.expression.as_str()).collect();
+    let mut facts = CodeFacts::default();
+    for default in defaults.into_iter().filter(|default| !default.is_empty()) {
+        facts.merge(&CodeFacts::of_expression(default));
+    }
     let current = catalog.sql_definitions().into_iter().flat_map(|it| &it.sequences);
     let current: BTreeSet<_> = current.map(|it| format!("{}.{}", it.schema, it.name)).collect();
     let mut values = snapshot.read_sql().unwrap_or_default().sequence_values;
     values.retain(|name, _| {
-        let unqualified = name.split_once('.').map_or("", |(_, name)| name);
-        let calls = [format!("nextval({name}"), format!("nextval({unqualified}")];
-        defaults.iter().any(|default| calls.iter().any(|call| default.contains(call.as_str())))
+        name.split_once('.').is_some_and(|(schema, name)| facts.can_advance(schema, name))
             || (begin.definitions.is_some() && !current.contains(name))
     });
     values

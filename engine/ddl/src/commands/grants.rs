@@ -17,7 +17,7 @@ use crate::syntax::names::ObjectKey;
 
 /// The roles in one statement.
 const ROLES_MAX: usize = 64;
-pub(crate) const SERVICE_ROLE_WARNING: &str = "REVOKE from service_role is not enforced for \
+const SERVICE_ROLE_WARNING: &str = "REVOKE from service_role is not enforced for \
     columns, sequences and the schema public, or in SQL scripts and the native API; for tables, \
     views and other schemas, it needs aerodb.postgres_rules";
 const PRIVILEGES: [&str; 16] = [
@@ -456,7 +456,10 @@ impl DefinitionReader {
     }
 
     fn warn_of_service_role(&mut self) {
-        self.notify("warning", SERVICE_ROLE_WARNING.to_owned());
+        // A rendered function resets all its privileges, whatever its author revoked.
+        if !self.is_reading_files {
+            self.notify("warning", SERVICE_ROLE_WARNING.to_owned());
+        }
     }
 
     fn warn_of_unenforced(&mut self, change: &PrivilegeChange) {

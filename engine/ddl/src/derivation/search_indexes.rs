@@ -3,6 +3,7 @@
 use aerodb_engine::prepare::define_text_index;
 use aerodb_engine::search::text::{TextAnalysis, TextLanguage};
 use aerodb_proto::{Index, TextField, VectorIndex};
+use aerodb_sql::CodeFacts;
 use sqlparser::ast::Expr;
 
 use super::native_table::TableTranslation;
@@ -10,7 +11,6 @@ use crate::model::plan::NoteSubject;
 use crate::model::{
     DefinitionModel, ElementType, ModelColumn, ModelIndex, ModelTable, ValueSource,
 };
-use crate::syntax::tokens::{TokenKind, tokenize};
 use crate::translation::indexes::add_index;
 use crate::translation::sql::{arguments, bare, name_of, parse_expression, parts_of};
 
@@ -113,10 +113,6 @@ fn find_searched_column(expression: &Expr) -> Option<String> {
 /// The first language that a call of `to_tsvector` names. `None` if text indexes do not have it.
 /// Released versions built their indexes by this rule, so it must not change.
 fn find_language(source: &str) -> Option<TextLanguage> {
-    let tokens = tokenize(source);
-    let written = tokens.windows(3).find_map(|call| {
-        let is_call = call[0].name() == Some("to_tsvector") && call[2].kind == TokenKind::Literal;
-        is_call.then_some(call[2].text.as_str())
-    });
-    TextLanguage::from_name(written.unwrap_or(DEFAULT_LANGUAGE))
+    let written = CodeFacts::of_expression(source).search_configuration;
+    TextLanguage::from_name(written.as_deref().unwrap_or(DEFAULT_LANGUAGE))
 }

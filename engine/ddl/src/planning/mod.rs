@@ -22,7 +22,6 @@ pub(crate) mod upgrade;
 use aerodb_proto::{ChangeColumns, NativeTable, Policy, SqlDefinitions, SqlNotice, SqlTableSchema};
 use aerodb_sql::{SqlError, contain_panics};
 
-use crate::commands::grants::SERVICE_ROLE_WARNING;
 use crate::commands::reader::DefinitionReader;
 use crate::commands::script::{ScriptStatement, StatementKind};
 use crate::model::CopyOnWrite;
@@ -182,11 +181,6 @@ pub fn plan_earlier_files(
                 reader.model.inherit_stored(&old.model, origins);
                 ownership::accept_kept_policies(&old, &mut reader.model);
                 plan_changes(&old, reader, Some(origins))
-            })
-            .map(|mut plan| {
-                // A rendered function resets all its privileges, whatever its author revoked.
-                plan.notices.retain(|notice| notice.message != SERVICE_ROLE_WARNING);
-                plan
             })
             .map_err(|mut failure| {
                 if let Some((file, at)) = failure.statement.take().and_then(|at| statements.get(at))

@@ -63,6 +63,12 @@ pub struct CodeFacts {
     pub read_settings: BTreeSet<Option<String>>,
     /// Likewise for `set_config`.
     pub changed_settings: BTreeSet<Option<String>>,
+    /// The settings that `ALTER ROLE` changes, each with whether its last change is a `SET`.
+    pub role_settings: BTreeMap<String, bool>,
+    /// The sequences that it passes to `nextval` as literals.
+    pub sequences: BTreeSet<QualifiedName>,
+    /// The first configuration that it passes to `to_tsvector` as a literal.
+    pub search_configuration: Option<String>,
     /// The table of each `schema.table.column`, by its position in the statement.
     pub(crate) column_qualifiers: BTreeMap<SourcePosition, QualifiedName>,
     pub(super) features: BTreeSet<CodeFeature>,
@@ -83,6 +89,11 @@ impl CodeFacts {
         self.reads.iter().chain(&self.writes)
     }
 
+    /// Whether it can call `nextval` on the sequence `schema.name`.
+    pub fn can_advance(&self, schema: &str, name: &str) -> bool {
+        self.sequences.iter().any(|sequence| sequence.can_mean(schema, name))
+    }
+
     /// Adds the facts of further code.
     pub fn merge(&mut self, other: &Self) {
         self.reads.extend(other.reads.iter().cloned());
@@ -93,6 +104,11 @@ impl CodeFacts {
         self.identifiers.extend(other.identifiers.iter().cloned());
         self.read_settings.extend(other.read_settings.iter().cloned());
         self.changed_settings.extend(other.changed_settings.iter().cloned());
+        self.role_settings.extend(other.role_settings.clone());
+        self.sequences.extend(other.sequences.iter().cloned());
+        if self.search_configuration.is_none() {
+            self.search_configuration.clone_from(&other.search_configuration);
+        }
         self.features.extend(&other.features);
         self.templates.extend_from_slice(&other.templates);
     }

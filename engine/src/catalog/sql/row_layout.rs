@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use aerodb_proto::{Collection, SqlColumnSource, SqlTableSchema};
+use aerodb_sql::lexer::{LexemeKind, take_lexeme};
 use serde::{Deserialize, Serialize};
 
 use crate::catalog::column_changes::follow_field;
@@ -143,7 +144,9 @@ impl RowLayout {
             };
             differences.extend(change.map(|it| format!("column \"{}\" {it}", column.name)));
         }
-        if !is_same_sql(&self.primary_key.join(","), &current.primary_key.join(","), &renamed) {
+        let saved_key = self.primary_key.iter().map(String::as_str);
+        let renamed_key = saved_key.map(|name| renamed.get(name).copied().unwrap_or(name));
+        if !renamed_key.eq(current.primary_key.iter().map(String::as_str)) {
             differences.push("the primary key was changed".to_owned());
         }
         for (name, definition) in &current.constraints {
@@ -206,15 +209,19 @@ fn was_added_with_default<'a>(
 
 /// Whether two expressions differ at most in the names of renamed columns.
 fn is_same_sql(saved: &str, current: &str, renamed: &RenamedColumns<'_>) -> bool {
-    let is_separator = |it: char| !it.is_alphanumeric() && it != '_';
-    // Apply the renames to each word of `saved` outside string literals, and compare without
-    // quotes.
-    let (mut translated, mut is_in_string) = (String::new(), false);
-    for part in saved.split_inclusive(is_separator) {
-        let word = part.strip_suffix(is_separator).unwrap_or(part);
-        translated.push_str(renamed.get(word).copied().filter(|_| !is_in_string).unwrap_or(word));
-        translated.push_str(&part[word.len()..]);
-        is_in_string ^= part.ends_with('\'');
+    list_lexemes(saved, renamed) == list_lexemes(current, &RenamedColumns::new())
+}
+
+/// The lexemes of an expression, with its names unquoted and renamed.
+fn list_lexemes<'a>(mut sql: &'a str, renamed: &RenamedColumns<'a>) -> Vec<&'a str> {
+    let mut lexemes = Vec::new();
+    while let Some(lexeme) = take_lexeme(&mut sql) {
+        if matches!(lexeme.kind, LexemeKind::Word | LexemeKind::QuotedName) {
+            let name = lexeme.content();
+            lexemes.push(renamed.get(name).copied().unwrap_or(name));
+        } else if !lexeme.kind.is_blank() {
+            lexemes.push(lexeme.text);
+        }
     }
-    translated.replace('"', "") == current.replace('"', "")
+    lexemes
 }

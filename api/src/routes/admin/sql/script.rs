@@ -8,10 +8,10 @@ use std::sync::Arc;
 use aerodb_ddl::{
     AccessSnapshot, DefinitionPlan, FullVacuum, ScriptStatement, StatementKind, StoredCatalog,
     classify_script, list_early_restrictions, plan_statements, read_full_vacuum,
-    split_mixed_statement,
+    split_mixed_statement, uses_buckets,
 };
 use aerodb_engine::StateView;
-use aerodb_engine::sql::interpreter::{SourcePosition, SqlError, SqlState, sqlstate};
+use aerodb_engine::sql::interpreter::{CodeFacts, SourcePosition, SqlError, SqlState, sqlstate};
 use aerodb_proto as proto;
 use serde_json::{Value, json};
 
@@ -423,9 +423,7 @@ fn group_statements(
 /// Many Supabase migrations create their buckets with `INSERT`. It would fail only after the
 /// statements before it have committed.
 fn writes_buckets(statement: &str) -> bool {
-    let words = statement.split(|c: char| c.is_whitespace() || c == '(');
-    let mut words = words.filter(|word| !word.is_empty()).take(3);
-    words.any(|word| word.replace('"', "").eq_ignore_ascii_case("storage.buckets"))
+    uses_buckets(&CodeFacts::of_head(statement))
 }
 
 /// Admins who cannot read documents or secrets can read the audit log, so it gets no literals.

@@ -90,6 +90,9 @@ impl Definition {
 /// Whether `source` can contain the name or label `name`. This only saves the work of binding
 /// everything: it must never miss a use, and the binder discards the false matches.
 fn can_name(source: &str, name: &str) -> bool {
+    if has_composed_string(source) {
+        return true;
+    }
     // Quotes and backslashes are written with escapes.
     let plain = name.split(['"', '\'', '\\']).max_by_key(|part| part.len()).unwrap_or_default();
     if !contains_ignoring_case(source.as_bytes(), plain.as_bytes()) && !has_code_escape(source) {
@@ -109,6 +112,25 @@ fn can_name(source: &str, name: &str) -> bool {
         }
         TokenKind::Symbol => false,
     })
+}
+
+/// Whether a string continues on another line, or has its own escape character.
+fn has_composed_string(source: &str) -> bool {
+    let mut quotes = memchr::memchr2_iter(b'\'', b'"', source.as_bytes());
+    let is_possible = quotes.any(|position| {
+        let after = &source[position + 1..];
+        source[..position].ends_with('&') || is_string_after_line_break(after)
+    });
+    let is_composed = |pair: &[SqlToken]| {
+        pair[1].kind == TokenKind::Literal
+            && (pair[0].kind == TokenKind::Literal || pair[0].is("uescape"))
+    };
+    is_possible && tokenize(source).windows(2).any(is_composed)
+}
+
+fn is_string_after_line_break(sql: &str) -> bool {
+    let next = sql.trim_start();
+    next.starts_with("--") || next.starts_with('\'') && sql[..sql.len() - next.len()].contains('\n')
 }
 
 fn contains_ignoring_case(text: &[u8], part: &[u8]) -> bool {

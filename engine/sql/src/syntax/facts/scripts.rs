@@ -26,11 +26,18 @@ impl CodeFacts {
         for source in split_script(script).unwrap_or_else(|_| vec![script]) {
             if contain_panics(|| facts.add_statement(source)).is_err() {
                 facts.features.insert(CodeFeature::InvalidSyntax);
-                let head = tokenize_start(&source[..source.floor_char_boundary(HEAD_BYTES)]);
-                facts.add_write_targets(TokenCursor::new(&head));
+                facts.merge(&Self::of_head(source));
             }
             facts.templates.clear();
         }
+        facts
+    }
+
+    /// Only the targets that the start of a write names. The cost does not depend on its size.
+    pub fn of_head(statement: &str) -> Self {
+        let head = tokenize_start(&statement[..statement.floor_char_boundary(HEAD_BYTES)]);
+        let mut facts = Self::default();
+        facts.add_write_targets(TokenCursor::new(&head));
         facts
     }
 
@@ -89,6 +96,7 @@ impl CodeFacts {
         let cursor = TokenCursor::new(tokens);
         if DEFINITION_VERBS.iter().any(|verb| cursor.is_at(verb)) {
             self.features.insert(CodeFeature::Definition);
+            self.role_settings.extend(read_role_setting(cursor));
             return;
         }
         if starts_query(&cursor) {
@@ -170,6 +178,18 @@ impl FunctionSyntax {
         }
         self
     }
+}
+
+/// The setting that an `ALTER ROLE` changes, and whether it gets a value.
+fn read_role_setting(mut cursor: TokenCursor<'_>) -> Option<(String, bool)> {
+    cursor.eat_any(&["alter role", "alter user"])?;
+    cursor.advance();
+    if cursor.eat("in database") {
+        cursor.advance();
+    }
+    let is_set = cursor.eat_any(&["set", "reset"])? == "set";
+    let name = cursor.read_list(".", TokenCursor::read_name).ok()?;
+    Some((name.join(".").to_ascii_lowercase(), is_set))
 }
 
 fn is_regclass(declared: &TypeSyntax) -> bool {

@@ -48,3 +48,30 @@ fn the_names_of_settings_are_evaluated() {
     );
     assert_eq!(Vec::from_iter(facts.read_settings), [None, Some("request.path".to_owned())]);
 }
+
+#[test]
+fn the_last_change_of_a_role_setting_counts() {
+    for (script, expected) in [
+        ("select 1 /* alter role a set b.c = 1 */", None),
+        ("alter role a in database d set \"B.c\" to '--'", Some(true)),
+        ("do $$ begin alter role a set b.c = 1; alter role a reset b.c; end $$", Some(false)),
+        ("do $$ begin execute format('alter role a set b.c = %L', f()); end $$", Some(true)),
+    ] {
+        let settings = CodeFacts::of_script(script).role_settings;
+        assert_eq!(settings.get("b.c").copied(), expected, "{script}");
+    }
+}
+
+#[test]
+fn literal_arguments_name_sequences_and_configurations() {
+    let facts = CodeFacts::of_expression(r#"'nextval(a)' || NEXTVAL ('s."a_b"'::regclass)"#);
+    assert!(facts.can_advance("s", "a_b") && !facts.can_advance("s", "a"));
+    for source in [
+        "setweight(to_tsvector('german', a), 'A') || to_tsvector('simple', b)",
+        r#"to_tsvector(a || b) || "to_tsvector"('german'::"regconfig", (c)::text)"#,
+        "pg_catalog.to_tsvector('german'::regconfig, a)",
+    ] {
+        let configuration = CodeFacts::of_expression(source).search_configuration;
+        assert_eq!(configuration.as_deref(), Some("german"), "{source}");
+    }
+}

@@ -6,9 +6,9 @@ use std::ops::ControlFlow;
 use std::ptr;
 
 use sqlparser::ast::{
-    AccessExpr, ArrayElemTypeDef, AssignmentTarget, BinaryOperator, DataType, Expr, FromTable,
-    FunctionArg, FunctionArguments, Ident, MergeAction, ObjectName, Query, SelectItem, SetExpr,
-    Statement, TableFactor, TableObject, Update, Visit, Visitor,
+    AccessExpr, ArrayElemTypeDef, AssignmentTarget, BinaryOperator, CastKind, DataType, Expr,
+    FromTable, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, MergeAction, ObjectName,
+    Query, SelectItem, SetExpr, Statement, TableFactor, TableObject, Update, Visit, Visitor,
 };
 
 use super::templates::{COMPUTED_NAME, build_first_argument, build_template};
@@ -88,6 +88,19 @@ fn is_relative_time(expr: &Expr) -> bool {
     literal.is_some_and(|literal| has_relative_word(&literal))
 }
 
+/// The first argument, if it is written as `'text'` or `'text'::type`.
+fn find_first_literal(arguments: &[FunctionArg]) -> Option<String> {
+    let FunctionArg::Unnamed(FunctionArgExpr::Expr(first)) = arguments.first()? else {
+        return None;
+    };
+    let mut operand = first;
+    while let Expr::Cast { kind: CastKind::DoubleColon, expr, .. } = operand {
+        operand = expr;
+    }
+    let Expr::Value(literal) = operand else { return None };
+    literal.value.clone().into_string()
+}
+
 fn fold_case(ident: &Ident) -> String {
     if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_ascii_lowercase() }
 }
@@ -109,6 +122,11 @@ impl FactCollector<'_> {
             self.facts.read_settings.insert(read_setting());
         } else if name.can_mean("pg_catalog", "set_config") {
             self.facts.changed_settings.insert(read_setting());
+        } else if name.can_mean("pg_catalog", "nextval") {
+            let written = build_first_argument(arguments);
+            self.facts.sequences.extend(written.and_then(|name| QualifiedName::parse(&name).ok()));
+        } else if name.name == "to_tsvector" && self.facts.search_configuration.is_none() {
+            self.facts.search_configuration = find_first_literal(arguments);
         }
         self.facts.calls.insert(name);
     }

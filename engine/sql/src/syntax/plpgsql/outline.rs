@@ -111,7 +111,7 @@ impl StatementOutline {
             } else {
                 facts.merge(&statement.facts);
             }
-            pending.extend(statement.lists.iter().flatten());
+            pending.extend(statement.lists.iter().flatten().rev());
         }
         facts.add_executed_strings();
         facts

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use aerodb_api::SqlBackupScripts;
 use aerodb_engine::StateView;
+use aerodb_engine::sql::interpreter::CodeFacts;
 use aerodb_engine::sql::{RowLayout, SQL_COLLECTION, quote_always, quote_string};
 use aerodb_proto::{Collection, SqlSequence};
 use serde_json::{Value, json};
@@ -76,12 +77,13 @@ pub(super) async fn restore_sequences(
     };
     let present: Value = client.send(&ApiRequest::get("/admin/sql/definitions")).await?.json()?;
     let tables = collections.iter().filter_map(|name| backup.collection(name)?.sql_table.clone());
-    let columns: Vec<_> = tables.flat_map(|table| table.columns).collect();
+    let columns = tables.flat_map(|table| table.columns).filter(|it| !it.expression.is_empty());
+    let defaults: Vec<_> = columns.map(|it| CodeFacts::of_expression(&it.expression)).collect();
     for sequence in backup.sql_definitions().sequences {
         let SqlSequence { schema, name, .. } = &sequence;
         let mut known = present["sequences"].as_array().into_iter().flatten();
         // The statements do not name the sequence of a `serial` or identity column.
-        let is_used = scripts.uses(name) || columns.iter().any(|it| it.expression.contains(name));
+        let is_used = scripts.uses(name) || defaults.iter().any(|it| it.can_advance(schema, name));
         if !is_used || !known.any(|it| it["schema"] == *schema && it["name"] == *name) {
             continue;
         }

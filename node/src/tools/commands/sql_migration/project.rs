@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use aerodb_ddl::POSTGRES_RULES_ON;
+use aerodb_engine::sql::interpreter::CodeFacts;
 use anyhow::Context;
 
 use super::default_grants::{EXPOSURE_KEY, ExposureGuard, are_revoked_elsewhere};
@@ -337,12 +338,11 @@ impl MigrationProject {
 
     /// Whether the last `SET` or `RESET` of `setting` in the files is a `SET`.
     fn sets(&self, setting: &str) -> bool {
-        let lines = self.files.iter().flat_map(|file| file.sql.lines());
-        let code = lines.map(|line| line.split("--").next().unwrap_or_default());
-        let words = code.flat_map(|line| line.split([' ', '\t', '"', '=', ';']));
-        let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
-        let last = words.windows(2).rfind(|pair| pair[1].eq_ignore_ascii_case(setting));
-        last.is_some_and(|pair| pair[0].eq_ignore_ascii_case("set"))
+        let scripts = self.files.iter().rev().map(|file| file.sql.trim_start_matches('\u{feff}'));
+        // Parsing a whole history would be slow.
+        let mut candidates = scripts.filter(|sql| sql.to_ascii_lowercase().contains(setting));
+        candidates.find_map(|sql| CodeFacts::of_script(sql).role_settings.remove(setting))
+            == Some(true)
     }
 }
 

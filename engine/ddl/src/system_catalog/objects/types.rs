@@ -1,5 +1,6 @@
 //! The entries of `pg_type`.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use aerodb_sql::SqlType;
@@ -75,8 +76,16 @@ impl TypeEntry {
         })
     }
 
-    fn describe_array(&self) -> Self {
-        let key = (self.key.0.clone(), format!("_{}", truncate_name(&self.key.1, 1)));
+    /// Its array type, whose name is added to `taken`. A number makes that name unique.
+    fn describe_array(&self, taken: &mut BTreeSet<ObjectKey>) -> Self {
+        let (schema, name) = &self.key;
+        let mut key = (schema.clone(), format!("_{}", truncate_name(name, 1)));
+        let mut number = 0_u32;
+        while !taken.insert(key.clone()) {
+            number += 1;
+            let suffix = format!("_{number}");
+            key.1 = format!("_{}{suffix}", truncate_name(name, 1 + suffix.len()));
+        }
         Self {
             array: 0,
             element: self.oid,
@@ -146,7 +155,9 @@ impl CatalogSnapshot {
                 });
             }
             let elements = entries.iter().filter(|entry| entry.array != 0);
-            let mut arrays: Vec<_> = elements.map(TypeEntry::describe_array).collect();
+            let mut taken: BTreeSet<_> = entries.iter().map(|entry| entry.key.clone()).collect();
+            let mut arrays: Vec<_> =
+                elements.map(|entry| entry.describe_array(&mut taken)).collect();
             entries.append(&mut arrays);
             ObjectDirectory::new(entries, |entry| (entry.oid, &entry.key))
         })

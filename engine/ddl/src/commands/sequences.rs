@@ -62,6 +62,15 @@ pub(crate) fn remove_type_bounds(model: &mut DefinitionModel) -> bool {
     has_removed
 }
 
+fn read_cache_size(cursor: &mut StatementCursor<'_>) -> SqlResult<i64> {
+    let size = cursor.read_integer()?;
+    if size < 1 {
+        let message = format!("CACHE ({size}) must be greater than zero");
+        return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
+    }
+    Ok(size)
+}
+
 impl DefinitionReader {
     pub(super) fn create_sequence(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let (is_optional, key) = (cursor.eat("if not exists"), cursor.read_key()?);
@@ -268,7 +277,7 @@ impl DefinitionReader {
             } else if let Some(option) = cursor.eat_any(&["cycle", "no cycle"]) {
                 bounds.cycles = option == "cycle";
             } else if cursor.eat("cache") {
-                stated.cache = Some(cursor.read_integer()?);
+                stated.cache = Some(read_cache_size(cursor)?);
             } else if cursor.eat("as") {
                 // The bounds of the former type give way to those of the new one.
                 let former_maximum = bounds.maximum;

@@ -26,6 +26,7 @@ mod rewrite_from;
 pub(crate) mod session_commands;
 mod settings;
 pub(crate) mod sql_json;
+mod string_literals;
 pub(crate) mod table_commands;
 mod time_syntax;
 pub(crate) mod tokens;

@@ -7,6 +7,7 @@ use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
 
 use super::dialect::MeteredDialect;
 use super::lower_expr::TreeLowering;
+use super::string_literals;
 use super::tree::{QualifiedName, QuerySyntax, SyntaxSummary, TypeSyntax};
 use crate::limits::{
     CHAIN_TOKENS_MAX, NUMERIC_DIGITS_MAX, PARSE_ATTEMPTS_PER_TOKEN_MAX, SCRIPT_BYTES_MAX,
@@ -87,21 +88,10 @@ pub(crate) fn tokenize_at(source: &str, origin: SourcePosition) -> SqlResult<Vec
     let tokens = Tokenizer::new(&dialect, source).tokenize_with_location();
     let mut tokens = tokens.map_err(|error| {
         let at = shift(error.location);
-        error!(sqlstate::SYNTAX_ERROR, "syntax error: {}", error.message)
-            .at(locate(Span::new(at, at)))
+        string_literals::report_invalid_token(source, &error).at(locate(Span::new(at, at)))
     })?;
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
-    // Concatenate string literals that are separated by a line break, as SQL requires.
-    tokens.dedup_by(|next, first| match (&mut first.token, &next.token) {
-        (Token::SingleQuotedString(text), Token::SingleQuotedString(more))
-            if next.span.start.line > first.span.end.line =>
-        {
-            text.push_str(more);
-            first.span.end = next.span.end;
-            true
-        }
-        _ => false,
-    });
+    tokens.dedup_by(|next, first| string_literals::append_continuation(first, next));
     for token in &mut tokens {
         token.span = Span::new(shift(token.span.start), shift(token.span.end));
     }

@@ -5,11 +5,13 @@ use super::tokens::TokenCursor;
 use crate::SqlResult;
 use crate::names::quote_string;
 
-/// A `SET` statement. No setting outlasts its request, so `LOCAL` makes no difference.
+/// A `SET` statement.
 pub(super) struct SettingSyntax {
     pub(super) name: String,
     /// Empty for `DEFAULT`.
     pub(super) values: Vec<String>,
+    /// Whether the value ends with the transaction.
+    is_local: bool,
 }
 
 impl SettingSyntax {
@@ -18,6 +20,7 @@ impl SettingSyntax {
     }
 
     pub(super) fn read(cursor: &mut TokenCursor<'_>) -> SqlResult<Self> {
+        let is_local = cursor.is_at("set local");
         cursor.eat_any(&["set local", "set session", "set"]);
         let mut name = "timezone".to_owned();
         if !cursor.eat("time zone") {
@@ -34,11 +37,17 @@ impl SettingSyntax {
         if !cursor.is_done() && !cursor.is_at(";") {
             refuse!(format!("this form of SET {name}"), "Write SET name TO value.");
         }
-        Ok(Self { name, values })
+        Ok(Self { name, values, is_local })
     }
 
     pub(super) fn write_call(&self) -> String {
-        let value = quote_string(&self.values.join(", "));
-        format!("pg_catalog.set_config({}, {value}, true)", quote_string(&self.name))
+        let name = quote_string(&self.name);
+        // A null resets the setting.
+        let value = if self.values.is_empty() {
+            "null".to_owned()
+        } else {
+            quote_string(&self.values.join(", "))
+        };
+        format!("pg_catalog.set_config({name}, {value}, {})", self.is_local)
     }
 }

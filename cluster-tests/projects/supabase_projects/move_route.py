@@ -36,7 +36,10 @@ def move_project(node: AeroNode, project: SupabaseProject, dumps: Path) -> list[
 def list_exposed_schemas(project: SupabaseProject) -> list[str]:
     """The project's own schemas that config.toml exposes through the REST API."""
     path = project.supabase_dir / "config.toml"
-    config = tomllib.loads(path.read_text("utf-8-sig")) if path.exists() else {}
+    try:
+        config = tomllib.loads(path.read_text("utf-8-sig"))
+    except (FileNotFoundError, tomllib.TOMLDecodeError):
+        return []
     return [it for it in config.get("api", {}).get("schemas", []) if it not in _PLATFORM_SCHEMAS]
 
 

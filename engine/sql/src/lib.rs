@@ -17,6 +17,7 @@
 #[macro_use]
 mod error;
 
+mod absent;
 mod bind;
 mod builtins;
 mod catalog;
@@ -49,6 +50,7 @@ mod value;
 mod view;
 pub mod wire;
 
+pub use absent::is_absent_type;
 pub use bind::{CallerFilter, ExpressionContext, PlanFacts, ScanFacts};
 pub use builtins::STORAGE_OPERATION_SETTING;
 pub use builtins::{BuiltInSignature, list_built_in_signatures};

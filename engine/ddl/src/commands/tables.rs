@@ -121,6 +121,10 @@ impl DefinitionReader {
             })?;
         }
         cursor.expect(")")?;
+        // The constraints can name inherited columns, which would be reported as missing.
+        if cursor.is_at("inherits") {
+            return Err(cursor.refuse_next("List all columns, or copy them with LIKE."));
+        }
         for mut constraint in constraints {
             self.add_constraint(&mut constraint, &key, None)?;
             if !constraint.is_at(",") && !constraint.is_at(")") {
@@ -386,6 +390,10 @@ impl DefinitionReader {
         }
         let switches = ["enable trigger", "enable always trigger", "disable trigger"];
         if let Some(switch) = cursor.eat_any(&switches) {
+            if switch == "enable always trigger" {
+                let message = "ALWAYS has no effect: no trigger fires in replica mode";
+                self.notify("warning", message.to_owned());
+            }
             self.annotate_firing(*cursor, key, switch)?;
             return self.switch_triggers(cursor, key, switch.starts_with("enable"));
         }

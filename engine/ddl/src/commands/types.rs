@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_sql::{SqlCatalog, SqlError, SqlResult, SqlStatement, SqlType, sqlstate};
+use aerodb_sql::{
+    SqlCatalog, SqlError, SqlResult, SqlStatement, SqlType, is_absent_type, sqlstate,
+};
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 
@@ -15,9 +17,6 @@ use crate::translation::sql::type_text;
 
 /// The labels of one enum.
 const LABELS_MAX: usize = 10_000;
-/// Built-in types of PostgreSQL that a column cannot have.
-const ABSENT_TYPES: [&str; 10] =
-    ["box", "circle", "line", "lseg", "oidvector", "path", "pg_lsn", "polygon", "tid", "xid"];
 /// Types as they are rendered. Every plan reads all stored columns, so these skip the parsers.
 const COMMON_TYPES: [&str; 9] = [
     "bigint",
@@ -101,7 +100,7 @@ impl DefinitionReader {
                     start.locate(refuse("a table's row type here", "Use a composite type."))
                 );
             }
-            _ if ABSENT_TYPES.contains(&key.1.as_str()) => {
+            _ if is_absent_type(&key.1) || key.1 == "oidvector" => {
                 return Err(
                     start.locate(refuse(&format!("the type {}", key.1), "Use text or jsonb."))
                 );

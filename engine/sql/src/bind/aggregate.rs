@@ -176,6 +176,13 @@ impl QueryBinder<'_> {
         if self.catalog.has_postgres_rules {
             check_postgres_rules(call, &aggregate)?;
         }
+        if !call.has_within_group {
+            for key in &mut aggregate.order {
+                if let Some(bytes) = self.bind_name_order(key)? {
+                    *key = bytes;
+                }
+            }
+        }
         Ok(aggregate)
     }
 

@@ -8,8 +8,10 @@ use std::sync::Arc;
 
 use super::QueryBinder;
 use super::expr::{build_row, compare, convert, evaluate_once, read_field, unify};
+use super::name_order::is_extreme_name;
 use super::recorder::RecordedSource;
 use super::type_names::{find_polymorphic_result, unify_declared};
+use crate::absent;
 use crate::builtins::{self, BuiltInFunction, FunctionBody, TypePattern};
 use crate::names::{NameForm, NamePin, NameTarget};
 use crate::plan::*;
@@ -479,7 +481,10 @@ impl QueryBinder<'_> {
                 .map(|operand| convert(operand, &common))
                 .collect::<SqlResult<_>>()?;
         }
-        Ok(resolve_built_in(symbol, &list_types(&operands), true)?.apply(operands)?.0)
+        let types = list_types(&operands);
+        let candidate = resolve_built_in(symbol, &types, true)
+            .map_err(|error| absent::explain_failed_operation(symbol, &types, error))?;
+        Ok(candidate.apply(operands)?.0)
     }
 
     /// Resolves a call, including special forms such as `COALESCE`. Returns the expression, and
@@ -615,6 +620,7 @@ impl QueryBinder<'_> {
                         return Ok((bound, function.returns_set()));
                     }
                     self.note_other_call(&call.name);
+                    let error = absent::explain_failed_call(name, &types, error);
                     return Ok((self.skip_unresolved(name, error)?, false));
                 }
             },
@@ -732,7 +738,7 @@ impl QueryBinder<'_> {
     /// their own plan nodes, so they are added to `self.pending` and replaced by their result slot.
     pub(super) fn bind_call(&mut self, call: &CallSyntax) -> SqlResult<BoundExpr> {
         let (windows_before, first_read) = (self.count_window_calls(), self.read_slots.len());
-        let (bound, returns_set) = if call.is_hypothetical_set() {
+        let (mut bound, returns_set) = if call.is_hypothetical_set() {
             (self.resolve_hypothetical_set(call)?, false)
         } else {
             self.resolve_call(call)?
@@ -741,6 +747,11 @@ impl QueryBinder<'_> {
         if let ExprKind::BuiltIn(function) = bound.kind
             && function.combines_rows()
         {
+            let is_encoded = is_extreme_name(&bound);
+            if is_encoded {
+                bound.operands = vec![self.encode_name(bound.operands.remove(0))?];
+                bound.result = SqlType::Bytea;
+            }
             let mut aggregate = self.describe_aggregate(call, function, bound)?;
             self.check_aggregate_inputs(call, &aggregate, windows_before, first_read)?;
             let slot = self.allocate_slots(1)?;
@@ -766,7 +777,11 @@ impl QueryBinder<'_> {
                 aggregate.result.clone(),
             );
             calls.extend((!is_repeated).then_some(AggregateCall { slot, ..aggregate }));
-            return Ok(output.declared_as(declared));
+            return if is_encoded {
+                self.decode_name(output)
+            } else {
+                Ok(output.declared_as(declared))
+            };
         }
         if call.is_star
             || call.is_distinct

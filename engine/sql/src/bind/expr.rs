@@ -388,17 +388,7 @@ impl QueryBinder<'_> {
             }
             SyntaxExpr::Call(call) => self.bind_call(call).map_err(|error| error.at(call.position)),
             SyntaxExpr::Operator(symbol, operands, position) => {
-                let is_argv =
-                    matches!(&operands[0], SyntaxExpr::Name(path, _) if path[..] == ["tg_argv"]);
-                let mut operands = self.bind_all(operands)?;
-                if is_argv && symbol == "[]" {
-                    // `tg_argv` is the only array whose subscripts start at 0.
-                    let index = vec![
-                        operands.remove(1),
-                        BoundExpr::constant(SqlValue::Int(1), SqlType::Int4),
-                    ];
-                    operands.push(self.bind_operator("+", index)?);
-                }
+                let operands = self.bind_all(operands)?;
                 self.bind_operator(symbol, operands)
                     .or_else(|error| self.skip_unresolved(symbol, error.at(*position)))
             }
@@ -673,6 +663,9 @@ impl QueryBinder<'_> {
                 })
                 .collect()
         };
+        if matches!(symbol, "<" | "<=" | ">" | ">=" | "between") {
+            operands = self.encode_compared_names(operands)?;
+        }
         match symbol {
             "and" => Ok(combine(ExprKind::And, to_conditions(operands)?)),
             "or" => Ok(combine(ExprKind::Or, to_conditions(operands)?)),

@@ -31,6 +31,7 @@ mod logical_form;
 mod logical_sources;
 mod merge;
 mod modify;
+mod name_order;
 mod narrow;
 mod optimize;
 mod order;

@@ -62,6 +62,18 @@ pub(super) fn convert_subscripts(operands: &mut [BoundExpr]) -> SqlResult<()> {
 }
 
 impl QueryBinder<'_> {
+    /// `TG_ARGV` starts at 0, which a stored array cannot. Triggers of earlier versions could store
+    /// it, so it is renumbered from 1 by a slice without bounds.
+    fn bind_stored_arguments(&mut self, name: &SyntaxExpr) -> SqlResult<BoundExpr> {
+        let arguments = self.bind_expr(name)?;
+        if arguments.result.element().is_none() {
+            return Ok(arguments);
+        }
+        let [lower, upper] =
+            OMITTED_BOUNDS.map(|bound| BoundExpr::constant(SqlValue::Int(bound), SqlType::Int8));
+        self.bind_built_in_operator("[:]", vec![arguments, lower, upper])
+    }
+
     /// Binds the value of a column, which [`assign_whole`] must then cast. An `UPDATE` names the
     /// `column` whose other parts it keeps.
     pub(super) fn bind_parts(
@@ -71,6 +83,9 @@ impl QueryBinder<'_> {
     ) -> SqlResult<BoundExpr> {
         let operands = match value {
             SyntaxExpr::Operator(symbol, operands, _) if symbol == ASSIGN_PART => operands,
+            SyntaxExpr::Name(path, _) if path[..] == ["tg_argv"] => {
+                return self.bind_stored_arguments(value);
+            }
             _ => return self.bind_expr(value),
         };
         let base = match (&operands[0], column) {

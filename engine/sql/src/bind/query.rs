@@ -140,10 +140,7 @@ impl QueryBinder<'_> {
         let (visible, outer_locks) =
             (self.ctes.len(), std::mem::replace(&mut self.locks, query.locks.clone()));
         self.locks.extend(self.next_query_lock.take());
-        let mut ctes = Vec::new();
-        for (alias, body) in &query.ctes {
-            ctes.push(self.bind_cte(alias, body, query.is_recursive, can_write)?);
-        }
+        let ctes = self.bind_ctes(query, can_write)?;
         let mut output = with_stack(|| match &query.body {
             QueryBody::Select(select) => self.bind_select(select, &query.order),
             QueryBody::Modify(modify) if can_write => {
@@ -172,8 +169,7 @@ impl QueryBinder<'_> {
                 ),
             };
             let keys = query.order.iter().map(find).collect::<SqlResult<_>>()?;
-            let base = output.columns.first().and_then(|(_, column)| column.as_slot()).unwrap_or(0);
-            output.plan = sort_rows(output.plan, base..base + output.columns.len(), keys);
+            output = self.sort_output(output, keys)?;
         }
         if query.limit.is_some() || query.offset.is_some() {
             let mut bind = |count: &SyntaxExpr| {
@@ -199,6 +195,13 @@ impl QueryBinder<'_> {
         Ok(output)
     }
 
+    fn bind_ctes(&mut self, query: &QuerySyntax, can_write: bool) -> SqlResult<Vec<Arc<BoundCte>>> {
+        let items = query.ctes.iter();
+        items
+            .map(|(alias, body)| self.bind_cte(alias, body, query.is_recursive, can_write))
+            .collect()
+    }
+
     /// Binds one `WITH` item, and makes its name visible to the rest of the query.
     fn bind_cte(
         &mut self,
@@ -210,15 +213,19 @@ impl QueryBinder<'_> {
         let has_nested_write = query.ctes.iter().any(|(_, nested)| is_write(nested));
         let is_write = is_write(query);
         self.has_writing_cte |= is_write;
-        let is_bare = query.ctes.is_empty()
-            && query.order.is_empty()
-            && query.limit.is_none()
-            && query.offset.is_none();
+        let is_bare = query.order.is_empty() && query.limit.is_none() && query.offset.is_none();
         let (output, outer_slots) = self.track_outer(|this| match &query.body {
             QueryBody::SetOperation { operator: SetOperator::Union, is_all, sides }
                 if is_recursive && is_bare =>
             {
-                this.bind_recursion(alias, *is_all, sides)
+                let visible = this.ctes.len();
+                let nested = this.bind_ctes(query, false)?;
+                let mut output = this.bind_recursion(alias, *is_all, sides)?;
+                this.ctes.truncate(visible);
+                if !nested.is_empty() {
+                    output.plan = PlanNode::With(nested, Box::new(output.plan));
+                }
+                Ok(output)
             }
             _ => this.bind_statement(query, can_write && is_write && !has_nested_write),
         })?;

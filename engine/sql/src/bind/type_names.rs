@@ -158,23 +158,6 @@ impl QueryBinder<'_> {
         Ok(bound.declared_as(self.catalog.resolve_declared(target, self.path)))
     }
 
-    /// The sort key for `value`, if it has a type that sorts by bytes instead of by the collation.
-    pub(super) fn bind_name_order(&mut self, value: &BoundExpr) -> SqlResult<Option<BoundExpr>> {
-        let is_name =
-            matches!(value.declared.string_type, Some(StringType::Name | StringType::Char));
-        if !is_name || value.result != SqlType::Text || value.is_volatile() {
-            return Ok(None);
-        }
-        let encoding = BoundExpr::constant(SqlValue::text("UTF8"), SqlType::Text);
-        let mut nodes = 0;
-        value.any(&mut |_| {
-            nodes += 1;
-            false
-        });
-        self.count_nodes(nodes)?;
-        self.call_built_in("convert_to", vec![value.clone(), encoding]).map(Some)
-    }
-
     /// Finishes a cast to `target`, whose operand is already converted to `text`.
     fn truncate_string(&mut self, text: BoundExpr, target: StringType) -> SqlResult<BoundExpr> {
         let bytes_max = match target {

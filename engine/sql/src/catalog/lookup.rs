@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use super::{ObjectKey, SearchPath, SqlCatalog, SqlFunction, expand_search_path};
+use crate::absent::{is_absent_type, report_absent};
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
 use crate::{
     ColumnSource, DeclaredType, SqlResult, SqlTable, SqlType, SqlView, builtins, sqlstate, system,
@@ -170,6 +171,9 @@ impl SqlCatalog {
                     && let Some(table) = system::find_relation(name, path)?
                 {
                     return Ok(SqlType::Row(table.row_type.clone()));
+                }
+                if named.is_none() && is_absent_type(&name.name) {
+                    return Err(report_absent(&format!("the type {name}"), "Use text or jsonb."));
                 }
                 named.cloned().ok_or_else(|| {
                     error!(sqlstate::UNDEFINED_OBJECT, "type \"{name}\" does not exist")

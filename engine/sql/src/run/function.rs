@@ -249,7 +249,7 @@ impl SqlSession<'_> {
             if arguments.is_empty() {
                 SqlValue::Null
             } else {
-                SqlValue::array(arguments.iter().map(|it| SqlValue::text(&**it)).collect())
+                SqlValue::array_from(0, arguments.iter().map(|it| SqlValue::text(&**it)).collect())
             },
             transitions,
         ];

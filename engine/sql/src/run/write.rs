@@ -83,8 +83,8 @@ impl PendingWrite<'_> {
     fn matches_row_trigger(&self, trigger: &SqlTrigger, is_before: bool) -> bool {
         trigger.syntax.firing.is_per_row
             && trigger.syntax.is_before == is_before
-// A rule applies to statements, not to the halves of a move.
-&& !(self.is_move && trigger.action == TriggerAction::DoNothing)
+            // A rule applies to statements, not to the halves of a move.
+            && !(self.is_move && trigger.action == TriggerAction::DoNothing)
             && matches_trigger_event(trigger, self.table, self.operation(), &self.assigned)
     }
 }

@@ -1,0 +1,91 @@
+//! Orders `name` and `"char"` by their bytes, as their collation `C` does. They share the values of
+//! `text`, so they are converted to `bytea` wherever their order matters.
+
+use super::query::sort_rows;
+use super::{QueryBinder, QueryOutput};
+use crate::builtins::{AggregateKind, FunctionBody};
+use crate::plan::{BoundExpr, ExprKind, PlanNode};
+use crate::{SortDirection, SqlResult, SqlType, SqlValue, StringType};
+
+fn is_name(value: &BoundExpr) -> bool {
+    value.result == SqlType::Text
+        && matches!(value.declared.string_type, Some(StringType::Name | StringType::Char))
+}
+
+/// Whether `call` is `min` or `max` of a name.
+pub(super) fn is_extreme_name(call: &BoundExpr) -> bool {
+    let ExprKind::BuiltIn(function) = call.kind else { return false };
+    matches!(function.body, FunctionBody::Aggregate(AggregateKind::Extreme(_)))
+        && call.operands.iter().all(is_name)
+}
+
+fn build_encoding() -> BoundExpr {
+    BoundExpr::constant(SqlValue::text("UTF8"), SqlType::Text)
+}
+
+impl QueryBinder<'_> {
+    pub(super) fn encode_name(&mut self, name: BoundExpr) -> SqlResult<BoundExpr> {
+        self.call_built_in("convert_to", vec![name, build_encoding()])
+    }
+
+    pub(super) fn decode_name(&mut self, bytes: BoundExpr) -> SqlResult<BoundExpr> {
+        self.call_built_in("convert_from", vec![bytes, build_encoding()])
+    }
+
+    /// The sort key for `value`, if it is a name.
+    pub(super) fn bind_name_order(&mut self, value: &BoundExpr) -> SqlResult<Option<BoundExpr>> {
+        if !is_name(value) || value.is_volatile() {
+            return Ok(None);
+        }
+        let mut nodes = 0;
+        value.any(&mut |_| {
+            nodes += 1;
+            false
+        });
+        self.count_nodes(nodes)?;
+        self.encode_name(value.clone()).map(Some)
+    }
+
+    /// Converts the operands of an inequality if one is a name. Checks, generated columns and
+    /// policies keep the order with which earlier versions evaluated them.
+    pub(super) fn encode_compared_names(
+        &mut self,
+        operands: Vec<BoundExpr>,
+    ) -> SqlResult<Vec<BoundExpr>> {
+        let is_string =
+            |it: &BoundExpr| matches!(it.result.base(), SqlType::Text | SqlType::Unknown);
+        let is_stored = self.program.is_resolved_early || self.logical_rules.is_some();
+        if is_stored || !operands.iter().any(is_name) || !operands.iter().all(is_string) {
+            return Ok(operands);
+        }
+        operands.into_iter().map(|operand| self.encode_name(operand)).collect()
+    }
+
+    /// Sorts a query other than a `SELECT` by the output columns at the positions in `keys`.
+    pub(super) fn sort_output(
+        &mut self,
+        mut output: QueryOutput,
+        mut keys: Vec<(usize, SortDirection)>,
+    ) -> SqlResult<QueryOutput> {
+        let mut encoded = Vec::new();
+        for (at, _) in &mut keys {
+            if let Some(bytes) = self.bind_name_order(&output.columns[*at].1)? {
+                *at = output.columns.len() + encoded.len();
+                encoded.push(bytes);
+            }
+        }
+        let width = output.columns.len() + encoded.len();
+        let mut base = output.columns.first().and_then(|(_, column)| column.as_slot()).unwrap_or(0);
+        if !encoded.is_empty() {
+            base = self.allocate_slots(width)?;
+            let columns = output.columns.iter().map(|(_, column)| column.clone());
+            let values = columns.chain(encoded).collect();
+            output.plan = PlanNode::Project(Box::new(output.plan), values, base);
+            for ((_, column), slot) in output.columns.iter_mut().zip(base..) {
+                column.kind = ExprKind::Slot(slot);
+            }
+        }
+        output.plan = sort_rows(output.plan, base..base + width, keys);
+        Ok(output)
+    }
+}

@@ -750,6 +750,8 @@ pub(crate) struct ModifyPlan {
     /// Whether each row is written before the next is computed, for a volatile function that reads
     /// the table.
     pub(crate) is_interleaved: bool,
+    /// Whether values and defaults are computed together in column order, as `currval` can observe.
+    pub(crate) keeps_column_order: bool,
     /// The first slots of `old` and `new`, if `RETURNING` can read them.
     pub(crate) version_bases: Vec<usize>,
 }
@@ -786,6 +788,7 @@ impl ModifyPlan {
             has_instead_trigger: false,
             reads_earlier_rows: false,
             is_interleaved: false,
+            keeps_column_order: false,
             version_bases: Vec::new(),
         }
     }

@@ -11,6 +11,7 @@ use super::system_columns::SystemColumn;
 use super::write_targets::BoundTarget;
 use super::{NameScope, QueryBinder, QueryOutput};
 use crate::plan::*;
+use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tree::*;
 use crate::{RowOperation, SqlResult, SqlState, SqlTable, SqlType, TableField, sqlstate};
 
@@ -60,6 +61,11 @@ pub(super) fn assign_rows(
         plan.rows.push(assigned);
     }
     Ok(())
+}
+
+/// Whether `program` can tell when a default draws a number from a sequence.
+fn reads_sequence_state(program: &ProgramSyntax) -> bool {
+    program.summary.calls.iter().any(|call| matches!(call.name.as_str(), "currval" | "lastval"))
 }
 
 /// Resolves column names. A duplicate fails with the SQLSTATE `repeated_code`.
@@ -155,6 +161,16 @@ impl QueryBinder<'_> {
         self.check_rules(&plan, modify)?;
         let is_one_row = matches!(plan.input, PlanNode::Unit) && plan.rows.len() == 1;
         plan.is_interleaved = !is_one_row && self.needs_interleaving(&target.table);
+        if plan.operation == RowOperation::Insert && !plan.has_instead_trigger {
+            let in_values = reads_sequence_state(self.program);
+            let in_defaults = plan.table.sources.iter().flatten().any(reads_sequence_state);
+            // PostgreSQL computes each row of a query or a longer list before that row's defaults.
+            plan.keeps_column_order = in_defaults || (in_values && is_one_row);
+            if !is_one_row && (in_values || in_defaults) {
+                plan.is_interleaved = true;
+                self.writing_calls += 1;
+            }
+        }
         Ok(self.finish_write(plan, target))
     }
 

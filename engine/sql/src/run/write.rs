@@ -9,6 +9,7 @@
 //! [`SqlSession::finish_statement`] then runs foreign key actions, constraint checks and AFTER
 //! triggers. Rows that do not come from SQL take the same steps, through [`typed_rows`].
 
+mod column_order;
 mod conflicts;
 mod generated;
 mod inputs;

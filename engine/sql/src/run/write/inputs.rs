@@ -123,7 +123,11 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<()> {
         for row in &plan.rows {
             let carried = self.retain_row(frame.save(plan.carried.iter().copied()))?;
-            let fields = self.eval_assignments(frame, row)?;
+            let fields = if plan.keeps_column_order {
+                self.eval_in_column_order(frame, &plan.table, row)?
+            } else {
+                self.eval_assignments(frame, row)?
+            };
             queue.pending.push(QueuedWrite { plan, old: old.take(), fields, carried });
             if plan.is_interleaved {
                 // Writing overwrites slots that the input still needs.

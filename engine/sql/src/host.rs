@@ -779,9 +779,10 @@ pub trait SqlHost {
         Err(read_only())
     }
 
-    /// Stores a notification, which listeners receive after the commit.
-    fn send_notification(&mut self, _channel: &str, _payload: &str) -> SqlResult<()> {
-        Err(read_only())
+    /// Queues a notification, which listeners receive after the commit. Returns whether that has
+    /// written a row. The default discards it, because a policy is evaluated unpredictably often.
+    fn send_notification(&mut self, _channel: &str, _payload: &str) -> SqlResult<bool> {
+        Ok(false)
     }
 
     /// Queues a message, to be broadcast after the commit.

@@ -211,6 +211,12 @@ impl DatabaseSession {
         Ok(query.complete(sink, result.row_count))
     }
 
+    /// Runs the statement that sends the notifications of a local read.
+    pub(super) async fn send_notifications(&mut self, text: &str) -> SqlResult<()> {
+        let query = BoundQuery { verb: "NOTIFY", text, ..BoundQuery::default() };
+        self.run_on_leader(&query, QueryEffect::Write).await.map(drop)
+    }
+
     async fn run_on_leader(
         &mut self,
         query: &BoundQuery<'_>,

@@ -105,16 +105,21 @@ impl DatabaseSession {
             };
             let outcome = view.stream_sql(&request, &context, &inspection, Some(&mut read));
             note_collection_reads(&state, &caller, &read.audited);
-            let results = match outcome {
-                Err(QueryError::OutOfTime { .. }) => Err(report_timeout()),
-                other => other?.result.map_err(|refusal| from_refusal(&refusal)),
-            };
-            Ok((sink, results))
+            match outcome {
+                Err(QueryError::OutOfTime { .. }) => Ok((sink, None)),
+                other => Ok((sink, Some(other?))),
+            }
         };
         let running = self.state.blocking_for(Some(&self.caller), TRANSACTION_TIME_MAX, work);
         let finished = self.interrupt.guard(running).await?;
-        let (sink, results) = finished.map_err(|problem| self.report_problem(&problem))?;
-        Ok((sink, self.accept_results(results?).await?))
+        let (sink, outcome) = finished.map_err(|problem| self.report_problem(&problem))?;
+        let outcome = outcome.ok_or_else(report_timeout)?;
+        let results = outcome.result.map_err(|refusal| from_refusal(&refusal))?;
+        let result = self.accept_results(results).await?;
+        if let Some(statement) = &outcome.notifying_statement {
+            Box::pin(self.send_notifications(statement)).await?;
+        }
+        Ok((sink, result))
     }
 
     /// Reports how the query reads the committed rows.

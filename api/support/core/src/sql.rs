@@ -126,11 +126,22 @@ pub async fn run_sql(
         age: request.freshness.shows_age().then_some(age),
     };
     let (sql, budgets) = (Arc::new(std::mem::take(&mut request.sql)), state.front().budgets());
-    while let Some(results) = run_on_view(state, caller, &view, &sql, &request.inspection).await? {
+    while let Some(outcome) = run_on_view(state, caller, &view, &sql, &request.inspection).await? {
+        let results =
+            outcome.result.map_err(|refusal| refusal_problem(refusal, view.revision()))?;
         let bytes = results.results.iter().map(|result| result.json.len()).sum();
         // A large result is computed again if it has to wait for a build slot.
         if let Some(results) = budgets.admit_read(results, bytes).await? {
             budgets.reserve_response(bytes).await?;
+            if let Some(statement) = outcome.notifying_statement
+                && !request.inspection.is_active()
+            {
+                let statements = vec![statement];
+                let sql = proto::RunSql { statements, is_generated: true, ..Default::default() };
+                let sending =
+                    SqlRequest { idempotency: request.idempotency, ..SqlRequest::new(sql) };
+                Box::pin(submit_to_leader(state, caller, sending)).await?;
+            }
             return Ok(SqlOutcome { results, at, is_write: false });
         }
     }
@@ -161,7 +172,9 @@ pub async fn run_as_owner(
         let context = SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled };
         view.run_sql(&read, &context).map(Some)
     };
-    if let Some(outcome) = state.blocking_of(None, run).await? {
+    if let Some(outcome) = state.blocking_of(None, run).await?
+        && outcome.notifying_statement.is_none()
+    {
         return outcome.result.map_err(|refusal| refusal_problem(refusal, revision));
     }
     state.acquire_write()?;
@@ -178,8 +191,9 @@ async fn run_on_view(
     view: &Arc<StateView>,
     sql: &Arc<proto::RunSql>,
     inspection: &SqlInspection,
-) -> Result<Option<proto::SqlResults>, Problem> {
-    let (who, now_ms, revision) = (caller.who(view)?, state.now_ms(), view.revision());
+) -> Result<Option<SqlReadOutcome>, Problem> {
+    let who = caller.who(view)?;
+    let now_ms = state.now_ms();
     let (view, sql, inspection) = (view.clone(), sql.clone(), inspection.clone());
     let is_script = sql.call.is_none() && !sql.is_generated;
     let operator = is_script.then(|| (state.clone(), caller.clone()));
@@ -204,7 +218,7 @@ async fn run_on_view(
     };
     let Some(outcome) = state.blocking_of(Some(caller), run).await? else { return Ok(None) };
     note_audited_reads(state, caller, &outcome);
-    outcome.result.map(Some).map_err(|refusal| refusal_problem(refusal, revision))
+    Ok(Some(outcome))
 }
 
 /// Records the reads of collections whose reads are audited.

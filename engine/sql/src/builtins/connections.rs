@@ -28,8 +28,12 @@ fn notify(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResul
     if channel.len() > CHANNEL_BYTES_MAX {
         bail!(sqlstate::INVALID_PARAMETER_VALUE, "channel name too long");
     }
-    session.meter.count_request(channel.len() + payload.len())?;
-    session.host.send_notification(channel, payload).map(|()| Null)
+    if session.host.send_notification(channel, payload)? {
+        session.meter.count_request(channel.len() + payload.len())?;
+    } else {
+        session.meter.spend(channel.len() + payload.len())?;
+    }
+    Ok(Null)
 }
 
 /// Adds to the time for which the connection waits after the statement. No thread sleeps.

@@ -109,9 +109,6 @@ impl SqlCatalog {
             if test(summary) {
                 return true;
             }
-            if self.has_listeners && summary.calls.iter().any(|call| call.name == "pg_notify") {
-                return true;
-            }
             for call in summary.calls.iter().filter(|call| seen.insert(&call.name)) {
                 let overloads = self
                     .functions

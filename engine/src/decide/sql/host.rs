@@ -714,8 +714,8 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.attempt(|host| host.stage_job_cancellation((target, key), meter))
     }
 
-    fn send_notification(&mut self, channel: &str, payload: &str) -> SqlResult<()> {
-        self.attempt(|host| host.stage_notification(channel, payload))
+    fn send_notification(&mut self, channel: &str, payload: &str) -> SqlResult<bool> {
+        self.attempt(|host| host.stage_notification(channel, payload)).map(|()| true)
     }
 
     fn enqueue_broadcast(&mut self, message: &aerodb_sql::ChannelMessage<'_>) -> SqlResult<()> {

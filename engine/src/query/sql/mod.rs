@@ -9,6 +9,7 @@ mod execute;
 mod explain;
 mod field_privileges;
 mod narrowing;
+mod notifications;
 pub(crate) mod population;
 mod random;
 mod render;
@@ -38,6 +39,7 @@ pub(crate) use explain::{ScanReport, record_policy_lookup};
 pub(crate) use field_privileges::authorize_fields;
 pub use narrowing::is_indexable;
 pub(crate) use narrowing::narrow_conditions;
+pub(crate) use notifications::PendingNotifications;
 pub use random::SqlRandom;
 pub use row_forms::{ParsedRow, RowCodec, RowForm, RowInput, parse_cell, render_json_value};
 pub(crate) use scan::{

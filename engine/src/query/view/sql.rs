@@ -64,6 +64,8 @@ pub struct SqlReadOutcome {
     /// The collections that were read and whose reads are audited. The caller must record them even
     /// if SQL failed, because an error message can contain data.
     pub audited: Vec<Arc<Collection>>,
+    /// If the SQL has called `pg_notify`, the statement that the leader must run to send that.
+    pub notifying_statement: Option<String>,
 }
 
 impl StateView {
@@ -185,6 +187,7 @@ impl StateView {
             policies: BTreeMap::new(),
             audited: BTreeMap::new(),
             notices: NoticeLog::default(),
+            notifications: sql::PendingNotifications::default(),
             failure: None,
             report: inspection.explain.map(ScanReport::new),
         };
@@ -220,6 +223,7 @@ impl StateView {
         }
         Ok(SqlReadOutcome {
             steps: output.steps,
+            notifying_statement: host.notifications.render_statement(),
             result: output.into_result(host.notices.into_notices()),
             audited: host.audited.into_values().collect(),
         })
@@ -306,6 +310,7 @@ struct ReadingHost<'a> {
     policies: BTreeMap<(u32, &'static str, Option<String>), Rc<DocumentAccess>>,
     audited: BTreeMap<u32, Arc<Collection>>,
     notices: NoticeLog,
+    notifications: sql::PendingNotifications,
     /// The cause of an error of the kind [`ErrorKind::Host`].
     failure: Option<QueryError>,
     /// The scans so far, for `EXPLAIN`.
@@ -594,6 +599,24 @@ impl SqlHost for ReadingHost<'_> {
 
     fn authorize_setting(&mut self, name: &str) -> SqlResult<()> {
         crate::catalog::policy::record_setting_change(name)
+    }
+
+    fn open_savepoint(&mut self) {
+        self.notifications.open_savepoint();
+    }
+
+    fn close_savepoint(&mut self, is_kept: bool) {
+        self.notifications.close_savepoint(is_kept);
+    }
+
+    fn send_notification(&mut self, channel: &str, payload: &str) -> SqlResult<bool> {
+        let who = self.context.who;
+        if who.is_read_only_key() || (who.operator().is_some() && !who.is_developer()) {
+            self.notices.push("warning", "the notifications of a read-only caller are not sent");
+        } else if self.report.is_none() {
+            self.notifications.push(channel, payload)?;
+        }
+        Ok(false)
     }
 
     fn report_notice(&mut self, level: &str, message: &str) {

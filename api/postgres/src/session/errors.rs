@@ -2,7 +2,7 @@
 
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_engine::sql::from_refusal;
-use aerodb_proto::Refusal;
+use aerodb_proto::{Refusal, SqlFailure};
 use aerodb_raft::TransactionError;
 use aerodb_sql::{SqlError, SqlState, sqlstate};
 
@@ -55,7 +55,15 @@ impl DatabaseSession {
     /// Converts `problem`, and ends the session if the login is no longer valid.
     pub(super) fn report_problem(&mut self, problem: &Problem) -> SqlError {
         self.is_closed |= problem.sql().is_none() && problem.status() == 401;
+        self.keep_notices(problem.sql());
         convert_problem(problem)
+    }
+
+    /// Queues the notices that a statement raised before it failed.
+    pub(super) fn keep_notices(&mut self, failure: Option<&SqlFailure>) {
+        if let Some(failure) = failure {
+            self.notices.extend_from_slice(&failure.notices);
+        }
     }
 
     /// Like [`Self::report_problem`], for a write that may have been committed nevertheless.

@@ -232,6 +232,7 @@ impl DatabaseSession {
             let message = "LOCK TABLE can only be used in transaction blocks";
             return Err(SqlError::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, message));
         }
+        let notice_count = self.notices.len();
         if effect == QueryEffect::Write && !self.leader.holds_session_locks() {
             match self.submit_autocommit(query).await {
                 // It has to wait, or is too large for the leader's decide task.
@@ -242,6 +243,7 @@ impl DatabaseSession {
         let variables = self.variables.clone();
         let mut retries = FailoverRetries::default();
         loop {
+            self.notices.truncate(notice_count);
             match self.run_as_transaction(query).await {
                 Ok(result) => return Ok(result),
                 Err(error) => self.prepare_repetition(error, &mut retries).await?,

@@ -114,7 +114,10 @@ impl DatabaseSession {
         let finished = self.interrupt.guard(running).await?;
         let (sink, outcome) = finished.map_err(|problem| self.report_problem(&problem))?;
         let outcome = outcome.ok_or_else(report_timeout)?;
-        let results = outcome.result.map_err(|refusal| from_refusal(&refusal))?;
+        let results = outcome.result.map_err(|refusal| {
+            self.keep_notices(refusal.sql.as_deref());
+            from_refusal(&refusal)
+        })?;
         let result = self.accept_results(results).await?;
         if let Some(statement) = &outcome.notifying_statement {
             Box::pin(self.send_notifications(statement)).await?;

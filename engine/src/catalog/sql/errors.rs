@@ -50,6 +50,7 @@ pub fn to_failure(error: &SqlError) -> SqlFailure {
         is_constraint_declared: error.constraint.is_some() && error.cause != ErrorCause::Raised,
         audited_collections: Vec::new(),
         may_quote_secret: false,
+        notices: Vec::new(),
         object_names: names.collect(),
         message_template: shorten(&error.message_template),
     }

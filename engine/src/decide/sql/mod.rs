@@ -307,7 +307,7 @@ fn run_request(
     let guards: Vec<_> = slots.map(|_| OnceCell::new()).collect();
     let assumed = AssumedCallers { original: writer.principal, callers: &callers, guards: &guards };
     let mut inner = OverlayWriter { overlay: &mut *writer.overlay, ..*writer };
-    let results = with_host(&mut inner, Some(request), |schema, host, limits| {
+    let mut results = with_host(&mut inner, Some(request), |schema, host, limits| {
         host.assumed = is_script.then_some(assumed);
         host.notices = std::mem::take(notices);
         let SqlOutput { result, steps, failed_statement } =
@@ -317,6 +317,9 @@ fn run_request(
         index = failed_statement;
         (result, steps)
     });
+    if let Err(DecideError::Refused(refusal)) = &mut results {
+        notices.attach_to(refusal, request);
+    }
     results.map_err(|error| match index {
         Some(index) => error.with_index(index as usize),
         None => error,

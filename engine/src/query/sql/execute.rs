@@ -54,6 +54,15 @@ impl NoticeLog {
         }
     }
 
+    /// Moves the notices into `refusal`, if `run` comes from a connection.
+    pub(crate) fn attach_to(&mut self, refusal: &mut Refusal, run: &RunSql) {
+        if let Some(failure) = &mut refusal.sql
+            && run.connection.is_some()
+        {
+            failure.notices = std::mem::take(self).into_notices();
+        }
+    }
+
     /// The notices, followed by a warning if some were omitted.
     pub fn into_notices(mut self) -> Vec<SqlNotice> {
         if self.omitted > 0 {
@@ -80,10 +89,16 @@ impl SqlOutput {
     ///
     /// # Errors
     /// The refusal if it failed, with the position of the statement as its index.
-    pub fn into_result(self, notices: Vec<SqlNotice>) -> Result<SqlResults, Refusal> {
+    pub fn into_result(self, run: &RunSql, mut notices: NoticeLog) -> Result<SqlResults, Refusal> {
         match self.result {
-            Ok(results) => Ok(SqlResults { results, notices, ..Default::default() }),
-            Err(error) => Err(Refusal { index: self.failed_statement, ..to_refusal(&error) }),
+            Ok(results) => {
+                Ok(SqlResults { results, notices: notices.into_notices(), ..Default::default() })
+            }
+            Err(error) => {
+                let mut refusal = Refusal { index: self.failed_statement, ..to_refusal(&error) };
+                notices.attach_to(&mut refusal, run);
+                Err(refusal)
+            }
         }
     }
 }

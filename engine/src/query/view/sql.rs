@@ -224,7 +224,7 @@ impl StateView {
         Ok(SqlReadOutcome {
             steps: output.steps,
             notifying_statement: host.notifications.render_statement(),
-            result: output.into_result(host.notices.into_notices()),
+            result: output.into_result(run, host.notices),
             audited: host.audited.into_values().collect(),
         })
     }

@@ -183,14 +183,15 @@ impl ClientConnection<'_> {
             tokio::time::sleep(DISCONNECT_GRACE).await;
             transport.wait_for_disconnect().await;
         };
-        let mut outcome = tokio::select! {
+        let outcome = tokio::select! {
             biased;
-            outcome = Box::pin(self.session.execute(run, sink)) => outcome?,
+            outcome = Box::pin(self.session.execute(run, sink)) => outcome,
             () = disconnected => return Err(ConnectionError::Disconnected),
         };
-        if input.is_last && !self.is_in_block() && !outcome.tag.starts_with("SELECT") {
+        if input.is_last && self.session.has_committed() {
             self.phase = ExchangePhase::Committed;
         }
+        let mut outcome = outcome?;
         if source.discards_all() {
             self.deallocate(None)?;
             self.close_cursor(None)?;

@@ -14,7 +14,7 @@ use aerodb_sql::{SqlResult, sqlstate};
 use futures::future::BoxFuture;
 
 use super::DatabaseSession;
-use super::errors::advise;
+use super::errors::{advise, report_unknown_outcome};
 use super::interrupt::FailoverRetries;
 
 /// The schemas that can precede `public` without changing what the names of a definition mean.
@@ -121,6 +121,15 @@ impl DatabaseSession {
     pub(super) async fn run_without_transaction(&mut self, text: &str) -> SqlResult<()> {
         let running = self.definitions.run_without_transaction(&self.state, &self.caller, text);
         let result = running.await;
+        // The statement takes several commands, and the cluster can fail after any of them.
+        if let Err(problem) = &result
+            && problem.status().is_server_error()
+        {
+            let mut error = report_unknown_outcome();
+            error.detail = Some(self.report_problem(problem).message.clone());
+            self.is_closed = true;
+            return Err(error);
+        }
         let notices = result.map_err(|problem| self.report_write_problem(&problem))?;
         self.notices.extend(notices);
         Ok(())

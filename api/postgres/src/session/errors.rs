@@ -40,7 +40,7 @@ pub(super) fn advise(code: SqlState, message: impl Into<String>, hint: &str) -> 
     error
 }
 
-fn report_unknown_outcome() -> SqlError {
+pub(super) fn report_unknown_outcome() -> SqlError {
     let hint = "Reconnect, and check whether it took effect before you repeat it.";
     advise(sqlstate::STATEMENT_COMPLETION_UNKNOWN, "the outcome of the write is unknown", hint)
 }

@@ -112,6 +112,7 @@ impl DatabaseSession {
         run: StatementRun<'_>,
         sink: S,
     ) -> SqlResult<StatementOutcome<S>> {
+        self.has_committed = false;
         let timeout = self.variables.settings.read_timeout("statement_timeout");
         let deadline = timeout.map(|timeout| Instant::now() + timeout);
         self.interrupt = StatementInterrupt { cancel: run.cancel.clone(), deadline };

@@ -184,6 +184,7 @@ impl DatabaseSession {
         let revision = outcome.revision;
         self.read_outcome(outcome).map_err(|problem| self.report_problem(&problem))?;
         self.transaction.leader = None;
+        self.has_committed = true;
         if let Some(staged) = definitions {
             // The transaction has committed, so an interrupt only ends the wait.
             let warnings = self.interrupt.guard(staged.wait_for_builds(revision)).await;

@@ -77,6 +77,8 @@ pub struct DatabaseSession {
     transaction: SessionTransaction,
     ended_transactions: u64,
     was_rolled_back: bool,
+    /// Whether the leader has committed something since the latest statement began.
+    has_committed: bool,
     /// Ends the waits of the running statement.
     interrupt: StatementInterrupt,
     listener: NotificationListener,
@@ -103,6 +105,7 @@ impl DatabaseSession {
             transaction: SessionTransaction::default(),
             ended_transactions: 0,
             was_rolled_back: false,
+            has_committed: false,
             interrupt: StatementInterrupt::default(),
             listener: NotificationListener::default(),
             notices: Vec::new(),

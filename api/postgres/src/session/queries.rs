@@ -198,15 +198,8 @@ impl DatabaseSession {
         }
         drop(view);
         let result = Box::pin(self.run_on_leader(query, effect)).await?;
-        if returns_rows(query.verb)
-            && let Err(mut error) = send_result(&mut sink, &result)
-        {
-            // An ordinary error would tell the client that the write had no effect.
-            if self.transaction.leader.is_none() {
-                self.is_closed = true;
-                error.detail = Some("The statement has been committed.".to_owned());
-            }
-            return Err(error);
+        if returns_rows(query.verb) {
+            send_result(&mut sink, &result)?;
         }
         Ok(query.complete(sink, result.row_count))
     }
@@ -259,6 +252,7 @@ impl DatabaseSession {
             let op = Op::RunSql(self.build_request(query));
             let problem = match self.state.write(&self.caller, None, op).await {
                 Ok(outcome) => {
+                    self.has_committed = true;
                     self.wait_for_own_notifications(outcome.revision).await;
                     let results = read_sql_outcome(&self.state, &self.caller, outcome);
                     return results.map_err(|problem| self.report_write_problem(&problem));

@@ -128,6 +128,11 @@ impl DatabaseSession {
         self.was_rolled_back
     }
 
+    /// Whether the latest statement has committed, even if it then failed to deliver its rows.
+    pub fn has_committed(&self) -> bool {
+        self.has_committed
+    }
+
     /// Records that the client has been sent an error.
     pub fn fail(&mut self) {
         self.transaction.is_failed = self.transaction.start.is_some();

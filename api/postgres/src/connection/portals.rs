@@ -40,6 +40,8 @@ pub(super) struct ClientPortal {
     pub(super) position: u64,
     tag: String,
     pub(super) lifetime: PortalLifetime,
+    /// The number of the latest savepoint before it.
+    savepoint: u64,
     pub(super) listed: Option<ListedRow>,
     pub(super) memory: QuotaLease,
 }
@@ -104,6 +106,7 @@ impl ClientConnection<'_> {
             position: 0,
             tag: String::new(),
             lifetime: PortalLifetime::Transaction,
+            savepoint: self.session.count_created_savepoints(),
             listed: None,
             memory: self.storage.memory.lease(bytes)?,
         })
@@ -266,8 +269,11 @@ impl ClientConnection<'_> {
         Ok(part)
     }
 
-    /// Closes the portals of a transaction that has just ended.
+    /// Closes the portals of a transaction that has just ended, or of its undone part.
     pub(super) fn close_ended_portals(&mut self) {
+        if let Some(restored) = self.session.take_restored_savepoint() {
+            self.portals.retain(|_, portal| portal.savepoint < restored);
+        }
         let ended = self.session.count_ended_transactions();
         if std::mem::replace(&mut self.ended_transactions, ended) == ended {
             return;

@@ -77,6 +77,9 @@ pub struct DatabaseSession {
     transaction: SessionTransaction,
     ended_transactions: u64,
     was_rolled_back: bool,
+    created_savepoints: u64,
+    /// The number of the savepoint whose later portals have yet to be closed.
+    restored_savepoint: Option<u64>,
     /// Whether the leader has committed something since the latest statement began.
     has_committed: bool,
     /// Ends the waits of the running statement.
@@ -105,6 +108,8 @@ impl DatabaseSession {
             transaction: SessionTransaction::default(),
             ended_transactions: 0,
             was_rolled_back: false,
+            created_savepoints: 0,
+            restored_savepoint: None,
             has_committed: false,
             interrupt: StatementInterrupt::default(),
             listener: NotificationListener::default(),

@@ -76,6 +76,8 @@ pub(super) struct TransactionEffects {
 
 pub(super) struct SessionSavepoint {
     name: String,
+    /// Its position among all savepoints of the session, from 1.
+    number: u64,
     pub(super) settings: ConnectionSettings,
     effects: TransactionEffects,
 }
@@ -126,6 +128,16 @@ impl DatabaseSession {
     /// Whether the latest transaction that ended was rolled back.
     pub fn was_rolled_back(&self) -> bool {
         self.was_rolled_back
+    }
+
+    /// The number of the latest savepoint that the session has created.
+    pub fn count_created_savepoints(&self) -> u64 {
+        self.created_savepoints
+    }
+
+    /// The number of the savepoint that `ROLLBACK TO` has restored since the last call.
+    pub fn take_restored_savepoint(&mut self) -> Option<u64> {
+        self.restored_savepoint.take()
     }
 
     /// Whether the latest statement has committed, even if it then failed to deliver its rows.
@@ -276,7 +288,9 @@ impl DatabaseSession {
             let message = format!("the transaction exceeds savepoints_max ({SAVEPOINTS_MAX})");
             return Err(advise(sqlstate::PROGRAM_LIMIT_EXCEEDED, message, "Release savepoints."));
         }
+        self.created_savepoints += 1;
         self.transaction.savepoints.push(SessionSavepoint {
+            number: self.created_savepoints,
             name: truncate_name(name).to_owned(),
             settings: self.variables.settings.clone(),
             effects: self.transaction.effects.clone(),
@@ -290,6 +304,7 @@ impl DatabaseSession {
         self.restore_leader_savepoint(depth).await?;
         self.transaction.savepoints.truncate(depth + 1);
         let savepoint = &self.transaction.savepoints[depth];
+        self.restored_savepoint = Some(savepoint.number);
         self.variables.settings = savepoint.settings.clone();
         self.transaction.effects = savepoint.effects.clone();
         self.transaction.is_failed = false;

@@ -24,7 +24,3 @@ pub(crate) const NODE_MEMORY_BYTES_MAX: usize = 512 << 20;
 pub(crate) const CONNECTION_MEMORY_BYTES_MAX: usize = 128 << 20;
 /// The part of a query that `pg_stat_activity` shows.
 pub(crate) const ACTIVITY_QUERY_BYTES_MAX: usize = 1_024;
-/// The rows that `COPY FROM` inserts with one statement.
-pub(crate) const COPY_BATCH_ROWS_MAX: usize = 10_000;
-/// The size at which such a batch ends early.
-pub(crate) const COPY_BATCH_BYTES_MAX: usize = 2 << 20;

@@ -16,6 +16,8 @@ pub struct SessionState {
     sequence_values: SequenceValues,
     /// The triggers that the statements of a connection have deferred until the commit.
     deferred_triggers: Vec<Arc<[(RowChange, usize)]>>,
+    /// The leading parts of the next statement's packed parameters.
+    pub parameter_parts: Vec<Arc<[u8]>>,
 }
 
 impl SessionState {
@@ -42,6 +44,7 @@ impl SqlSession<'_> {
             seeded_generator: self.seeded_generator,
             sequence_values: self.sequence_values.clone(),
             deferred_triggers: Vec::new(),
+            parameter_parts: Vec::new(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Runs `COPY`. `COPY TO` is a query, and `COPY FROM` inserts batches of rows in one transaction.
+//! Runs `COPY`. `COPY TO` is a query, and `COPY FROM` is one `INSERT` of all its rows.
 
 use std::sync::Arc;
 
@@ -13,32 +13,27 @@ use super::execution::StatementInput;
 use super::sink::RowOutput;
 use super::statements::ClientStatement;
 use crate::copy::{CopyDirection, CopyFormat, CopyReader};
-use crate::limits::{COPY_BATCH_BYTES_MAX, COPY_BATCH_ROWS_MAX, MESSAGE_BYTES_MAX};
+use crate::limits::MESSAGE_BYTES_MAX;
+use crate::quota::QuotaLease;
 use crate::wire::errors::{ConnectionError, ConnectionResult, report_violation};
 use crate::wire::messages::ClientMessage;
 use crate::wire::rows::{FormatList, ResultColumns};
 
-/// The rows of `COPY FROM` that have not been inserted yet.
-struct CopyBatch {
+/// The rows of `COPY FROM` so far.
+struct CopiedRows {
     reader: CopyReader,
     decoder: ValueDecoder,
     format: WireFormat,
     row_type: Arc<RowType>,
     rows: Vec<SqlValue>,
-    bytes: usize,
-    /// The rows of all batches so far.
-    decoded_rows: u64,
+    memory: QuotaLease,
 }
 
-impl CopyBatch {
-    fn is_full(&self) -> bool {
-        self.rows.len() >= COPY_BATCH_ROWS_MAX || self.bytes >= COPY_BATCH_BYTES_MAX
-    }
-
-    /// Decodes the rows that have arrived, until the batch is full.
+impl CopiedRows {
+    /// Decodes the rows that have arrived.
     fn fill(&mut self) -> SqlResult<()> {
-        while !self.is_full() {
-            let number = self.decoded_rows + 1;
+        loop {
+            let number = self.rows.len() + 1;
             let locate = |error| add_location(error, format!("In row {number} of the data."));
             let Some(fields) = self.reader.read_row().map_err(locate)? else { break };
             let mut charge = limit_conversion();
@@ -50,9 +45,9 @@ impl CopyBatch {
                     self.decoder.decode(field.as_deref(), value_type, self.format, &mut charge);
                 values.push(value.map_err(locate)?);
             }
-            self.bytes += SqlValue::count_bytes(&values);
-            self.rows.push(SqlValue::row(&self.row_type, values));
-            self.decoded_rows = number;
+            let row = SqlValue::row(&self.row_type, values);
+            self.memory.grow(SqlValue::count_bytes(std::slice::from_ref(&row)))?;
+            self.rows.push(row);
         }
         Ok(())
     }
@@ -170,39 +165,28 @@ impl ClientConnection<'_> {
     ) -> ConnectionResult<u64> {
         let (insert, row_type) = self.prepare_insert(table, condition).await?;
         let format = CopyFormat::new(options, &row_type, CopyDirection::FromClient)?;
-        let _memory = self.storage.memory.lease(MESSAGE_BYTES_MAX + COPY_BATCH_BYTES_MAX)?;
+        let memory = self.storage.memory.lease(MESSAGE_BYTES_MAX)?;
         let codes = vec![format.value_format() as i16; row_type.fields().len()];
         self.transport.send(&CopyInResponse::new(
             format.value_format() as i8,
             codes.len() as i16,
             codes,
         ));
-        let mut batch = CopyBatch {
+        let mut copied = CopiedRows {
             format: format.value_format(),
             reader: CopyReader::new(format),
             decoder: self.build_decoder(),
             row_type,
             rows: Vec::new(),
-            bytes: 0,
-            decoded_rows: 0,
+            memory,
         };
-        let mut inserted = 0;
-        loop {
-            batch.fill()?;
-            let is_full = batch.is_full();
-            if !is_full && !batch.reader.is_complete() {
-                self.receive_copy_data(&mut batch.reader).await?;
-                continue;
-            }
-            batch.bytes = 0;
-            let parameters = vec![SqlValue::array(std::mem::take(&mut batch.rows))];
-            let input = StatementInput { parameters, output: RowOutput::Packed, is_last: false };
-            inserted +=
-                self.run_in_session(&insert, input).await.map_err(recommend_import)?.row_count;
-            if !is_full {
-                return Ok(inserted);
-            }
+        while !copied.reader.is_complete() {
+            self.receive_copy_data(&mut copied.reader).await?;
+            copied.fill().map_err(|error| recommend_import(error.into()))?;
         }
+        let parameters = vec![SqlValue::array(std::mem::take(&mut copied.rows))];
+        let input = StatementInput { parameters, output: RowOutput::Packed, is_last: false };
+        Ok(self.run_in_session(&insert, input).await.map_err(recommend_import)?.row_count)
     }
 
     async fn receive_copy_data(&mut self, reader: &mut CopyReader) -> ConnectionResult<()> {

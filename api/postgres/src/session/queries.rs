@@ -24,6 +24,8 @@ use super::leader::KEEPALIVE_INTERVAL;
 use super::statement::INLINE_SOURCE_BYTES_MAX;
 use super::{DatabaseSession, ResultSink, StatementDescription, StatementOutcome, StatementRun};
 
+/// Larger parameters, such as the rows of `COPY`, are sent to the leader in several steps.
+const PARAMETER_PART_BYTES_MAX: usize = 2 << 20;
 /// The statements that always write rows.
 const WRITE_VERBS: [&str; 4] = ["INSERT", "UPDATE", "DELETE", "MERGE"];
 
@@ -217,9 +219,7 @@ impl DatabaseSession {
     ) -> SqlResult<SqlResultSet> {
         if !self.commits_alone() {
             self.transaction.effects.has_written |= effect == QueryEffect::Write;
-            let request = self.build_request(query);
-            let results = self.run_step(Action::Run(request)).await?;
-            return self.accept_results(results).await;
+            return self.run_in_transaction(query).await;
         }
         if query.verb == "LOCK TABLE" && self.transaction.is_autocommit {
             let message = "LOCK TABLE can only be used in transaction blocks";
@@ -266,10 +266,22 @@ impl DatabaseSession {
     }
 
     async fn run_as_transaction(&mut self, query: &BoundQuery<'_>) -> SqlResult<SqlResultSet> {
-        let request = self.build_request(query);
-        let results = self.run_step(Action::Run(request)).await?;
-        let result = self.accept_results(results).await?;
+        let result = self.run_in_transaction(query).await?;
         self.commit_on_leader().await.map(|()| result)
+    }
+
+    async fn run_in_transaction(&mut self, query: &BoundQuery<'_>) -> SqlResult<SqlResultSet> {
+        let mut request = self.build_request(query);
+        while let Some(call) = &mut request.connection
+            && call.parameters.len() > PARAMETER_PART_BYTES_MAX
+        {
+            let parameters = call.parameters.split_to(PARAMETER_PART_BYTES_MAX);
+            let part = SqlConnectionCall { parameters, is_partial: true, ..Default::default() };
+            let part = RunSql { connection: Some(Box::new(part)), ..RunSql::default() };
+            self.run_step(Action::Run(part)).await?;
+        }
+        let results = self.run_step(Action::Run(request)).await?;
+        self.accept_results(results).await
     }
 
     pub(super) fn build_request(&self, query: &BoundQuery<'_>) -> RunSql {

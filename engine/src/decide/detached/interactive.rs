@@ -366,6 +366,8 @@ impl ActiveTransaction {
     fn measure_memory(&self) -> usize {
         let overlay = &self.run.context.decider.overlay;
         let read_bytes = overlay.detached.as_ref().map_or(0, |it| it.snapshot.measure_reads());
-        overlay.measure_memory() + read_bytes + self.savepoints.bytes
+        let parts = &self.run.connection.parameter_parts;
+        let parameter_bytes: usize = parts.iter().map(|part| part.len()).sum();
+        overlay.measure_memory() + parameter_bytes + read_bytes + self.savepoints.bytes
     }
 }

@@ -86,6 +86,10 @@ pub(in crate::decide) fn run_step(
     let Some(principal) = writer.principal else {
         return Err(refusal("forbidden", "SQL cannot run without a caller").into());
     };
+    if let Some(call) = request.connection.as_ref().filter(|call| call.is_partial) {
+        session.parameter_parts.push(call.parameters.to_vec().into());
+        return Ok(SqlResults::default());
+    }
     writer.overlay.sql.request_settings = Some(request.settings.clone());
     let mut notices = NoticeLog::default();
     let bytes_max = writer.overlay.result_bytes_max();

@@ -188,7 +188,14 @@ impl ConnectionStatement<'_> {
         result: &mut SqlConnectionResult,
     ) -> SqlResult<u64> {
         let types = unpack_types(&self.call.parameter_types)?;
-        let mut values = unpack_values(&self.call.parameters)?;
+        let mut values = match &mut *mode {
+            StatementMode::Step(transaction) if !transaction.parameter_parts.is_empty() => {
+                let mut packed: Vec<u8> = std::mem::take(&mut transaction.parameter_parts).concat();
+                packed.extend_from_slice(&self.call.parameters);
+                unpack_values(&packed)?
+            }
+            _ => unpack_values(&self.call.parameters)?,
+        };
         let path = settings.search_path();
         let prepared = self.schema.catalog().prepare(source, &types, path.as_deref())?;
         let columns = prepared.describe()?;

@@ -70,8 +70,8 @@ pub struct SqlCatalog {
     default_grantees: Option<Vec<String>>,
     /// The custom role that owns new functions.
     default_owner: Option<String>,
-    /// Maps each custom role that owns a function to the roles whose grants apply to it.
-    pub(crate) owner_grantees: BTreeMap<String, BTreeSet<String>>,
+    /// The roles that `CREATE ROLE` has defined.
+    pub created_roles: BTreeSet<String>,
     /// The roles with `USAGE`, by schema. A schema without an entry is open to every role.
     pub(crate) schema_grantees: BTreeMap<String, BTreeSet<String>>,
     /// The lowercase names of the settings whose database-wide values are unknown.
@@ -235,11 +235,6 @@ impl SqlCatalog {
     /// Sets the custom role that owns the functions that are created from now on.
     pub fn set_default_owner(&mut self, role: Option<String>) {
         self.default_owner = role;
-    }
-
-    /// Gives the functions that run as `role` the privileges of `grantees`.
-    pub fn add_owner_role(&mut self, role: &str, grantees: &[String]) {
-        self.owner_grantees.insert(role.to_owned(), grantees.iter().cloned().collect());
     }
 
     /// Lets only `roles` name the functions of `schema`.

@@ -458,6 +458,11 @@ pub trait SqlHost {
         None
     }
 
+    /// The grantees whose privileges apply, for a function's owner or a role that no client has.
+    fn list_role_grantees(&self) -> Option<&[String]> {
+        None
+    }
+
     /// Changes [`Self::function_owner`].
     fn set_function_owner(&mut self, _role: Option<&str>) -> SqlResult<()> {
         refuse!(

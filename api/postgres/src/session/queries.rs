@@ -177,6 +177,7 @@ impl DatabaseSession {
         query: &BoundQuery<'_>,
         mut sink: S,
     ) -> SqlResult<StatementOutcome<S>> {
+        self.check_row_security()?;
         self.transaction.has_queried |= !matches!(query.verb, "LOCK TABLE" | "SET CONSTRAINTS");
         let is_on_leader = self.transaction.effects.has_written && !self.is_read_only();
         // A function's definition decides where its call runs, so that must be current.

@@ -9,6 +9,7 @@ use aerodb_sql::{
 };
 
 use super::DatabaseSession;
+use super::errors::advise;
 
 /// The parameters whose changes are sent to the client.
 const REPORTED_PARAMETERS: [&str; 13] = [
@@ -143,6 +144,20 @@ impl DatabaseSession {
             settings.check_role(view.sql_schema().catalog())?;
         }
         self.variables.settings = settings;
+        Ok(())
+    }
+
+    /// With `row_security` off, a client relies on an error instead of silently filtered rows.
+    pub(super) fn check_row_security(&self) -> SqlResult<()> {
+        let settings = &self.variables.settings;
+        if let Some(role) = settings.assumed_role()
+            && role != "service_role"
+            && settings.get("row_security") == Some("off")
+        {
+            let message = format!("row_security = off is not supported for role \"{role}\"");
+            let hint = "Run RESET row_security or RESET ROLE.";
+            return Err(advise(sqlstate::FEATURE_NOT_SUPPORTED, message, hint));
+        }
         Ok(())
     }
 

@@ -80,7 +80,7 @@ impl DefinitionModel {
         owners.into_iter().map(|role| self.describe_owner_role(role)).collect()
     }
 
-    fn describe_owner_role(&self, role: &str) -> SqlOwnerRole {
+    pub(crate) fn describe_owner_role(&self, role: &str) -> SqlOwnerRole {
         let grantees = self.list_grantees(role);
         let has_policies = !self.bypassing_roles.contains(role);
         let usage =

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use aerodb_engine::sql::{CatalogProvider, CatalogSources, install_catalog_provider};
+use aerodb_proto::SqlOwnerRole;
 use aerodb_sql::system::{SystemCatalog, SystemFunction, SystemLibrary};
 use aerodb_sql::{SqlResult, SqlTable};
 
 use super::load::load_stored;
 use super::{StoredCatalog, StoredCollection, run_guarded};
+use crate::model::DefinitionModel;
 use crate::syntax::cursor::refuse;
 use crate::system_catalog::declarations::{PG_CATALOG, SETTINGS, find_declaration};
 use crate::system_catalog::functions::list_signatures;
@@ -46,20 +48,27 @@ impl SystemLibrary for DefinitionProvider {
 
 impl CatalogProvider for DefinitionProvider {
     fn describe(&self, sources: &CatalogSources<'_>) -> SqlResult<Arc<dyn SystemCatalog>> {
-        let collections = sources.collections.iter().map(|collection| {
-            StoredCollection {
-                name: collection.name.clone(),
-                table: collection.sql_table.as_deref().cloned(),
-                has_integer_ids: collection.integer_ids,
-            }
-            .into()
-        });
-        let stored = StoredCatalog {
-            definitions: sources.definitions.clone(),
-            collections: collections.collect(),
-            ..StoredCatalog::default()
-        };
-        let model = run_guarded(|| load_stored(&stored)).map_err(|failure| failure.error)?;
-        Ok(Arc::new(CatalogSnapshot::new(model, sources.schema)))
+        Ok(Arc::new(CatalogSnapshot::new(load_model(sources)?, sources.schema)))
     }
+
+    fn describe_role(&self, sources: &CatalogSources<'_>, name: &str) -> SqlResult<SqlOwnerRole> {
+        Ok(load_model(sources)?.describe_owner_role(name))
+    }
+}
+
+fn load_model(sources: &CatalogSources<'_>) -> SqlResult<DefinitionModel> {
+    let collections = sources.collections.iter().map(|collection| {
+        StoredCollection {
+            name: collection.name.clone(),
+            table: collection.sql_table.as_deref().cloned(),
+            has_integer_ids: collection.integer_ids,
+        }
+        .into()
+    });
+    let stored = StoredCatalog {
+        definitions: sources.definitions.clone(),
+        collections: collections.collect(),
+        ..StoredCatalog::default()
+    };
+    run_guarded(|| load_stored(&stored)).map_err(|failure| failure.error)
 }

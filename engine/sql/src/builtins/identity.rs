@@ -38,17 +38,18 @@ pub(crate) fn find_assumed_role(settings: &SessionSettings) -> Option<&Arc<str>>
 }
 
 impl SqlCatalog {
-    /// Fails unless clients can have `role`. Policies are translated only for such roles.
-    pub(crate) fn check_assumable(&self, role: &str) -> SqlResult<()> {
-        if ["anon", "authenticated", "service_role"].contains(&role)
+    /// Whether clients can have `role`. Policies are translated only for such roles.
+    pub fn is_client_role(&self, role: &str) -> bool {
+        ["anon", "authenticated", "service_role"].contains(&role)
             || self.role_grantees.contains_key(role)
-        {
-            return Ok(());
+    }
+
+    /// Fails unless `SET ROLE` accepts `role`.
+    pub(crate) fn check_assumable(&self, role: &str) -> SqlResult<()> {
+        if !self.is_client_role(role) && !self.created_roles.contains(role) {
+            bail!(sqlstate::INVALID_PARAMETER_VALUE, "role \"{role}\" does not exist");
         }
-        let mut error = error!(sqlstate::INVALID_PARAMETER_VALUE, "role \"{role}\" does not exist");
-        let hint = "A custom role must be granted to authenticator, under aerodb.postgres_rules.";
-        error.hint = Some(hint.to_owned());
-        Err(error)
+        Ok(())
     }
 }
 

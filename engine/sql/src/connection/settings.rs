@@ -130,6 +130,12 @@ impl ConnectionSettings {
     }
 
     fn normalize(&self, name: &str, value: Option<&str>) -> SqlResult<String> {
+        // An app that passes on a missing role must not get the owner's rights.
+        if let (ROLE | SESSION_ROLE, Some(role @ "")) | (SESSION_ROLE, Some(role @ "none")) =
+            (name, value)
+        {
+            bail!(sqlstate::INVALID_PARAMETER_VALUE, "role \"{role}\" does not exist");
+        }
         if name == ROLE
             && let Some(role) = value
             && let Some(login) = self.get(SESSION_ROLE)

@@ -56,8 +56,8 @@ impl SqlSession<'_> {
         if self.has_owner_rights() {
             return true;
         }
-        if let Some(role) = self.host.function_owner() {
-            return catalog.owner_grantees.get(role).is_some_and(|it| !it.is_disjoint(grantees));
+        if let Some(held) = self.host.list_role_grantees() {
+            return held.iter().any(|grantee| grantees.contains(grantee));
         }
         // A known role has the privileges that are granted to it or to a role that it inherits.
         if let Some(inherited_roles) = catalog.role_grantees.get(&caller.role) {

@@ -3,6 +3,8 @@
 //! Such a function has the role's privileges and policies, but the caller's JWT claims. The stored
 //! policies of a collection cannot serve it, because they were translated for callers whose claims
 //! match their role. The role therefore has its own policies, which are SQL predicates.
+//!
+//! `SET ROLE` uses the same rights for a role that clients cannot have, which has no translation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -101,23 +103,33 @@ impl Principal {
             let message = format!("role \"{role}\" does not exist");
             return Err(SqlError::new(sqlstate::UNDEFINED_OBJECT, message));
         };
-        let owner = FunctionOwner { role: known.clone(), caller: caller.clone() };
-        Ok(Self::User(SessionUser {
+        Ok(Self::of_custom_role(known.clone(), caller.clone()))
+    }
+
+    /// The principal that has the rights of `role`, and the claims of `caller`.
+    pub(crate) fn of_custom_role(role: Arc<OwnerRole>, caller: SqlCaller) -> Self {
+        let owner = FunctionOwner { role, caller };
+        Self::User(SessionUser {
             id: String::new(),
             session_id: String::new(),
-            role: role.to_owned(),
+            role: owner.role.stored.name.clone(),
             operator: None,
             factor: SecondFactor::Absent,
             user: Bytes::new(),
             session: Bytes::new(),
             function_owner: Some(Arc::new(owner)),
-        }))
+        })
     }
 
     /// Set if this is the principal of a function that a custom role owns.
     pub(crate) fn function_owner(&self) -> Option<&FunctionOwner> {
         let Self::User(user) = self else { return None };
         user.function_owner.as_deref()
+    }
+
+    /// The grantees whose privileges the role of [`Self::function_owner`] has.
+    pub(crate) fn list_role_grantees(&self) -> Option<&[String]> {
+        self.function_owner().map(|owner| owner.role.stored.grantees.as_slice())
     }
 
     /// The name of the role of [`Self::function_owner`].

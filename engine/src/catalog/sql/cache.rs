@@ -1,17 +1,19 @@
 //! Compiles a catalog's SQL schema on first use, and carries it over to later catalogs.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use aerodb_proto::{Collection, Index, IndexState, Schema, SqlDefinitions};
-use aerodb_sql::SqlResult;
 use aerodb_sql::system::SystemCatalog;
+use aerodb_sql::{SqlResult, contain_panics};
 use parking_lot::Mutex;
 
-use super::system::{CatalogSources, describe_catalog};
+use super::system::{CatalogSources, find_provider};
 use super::{BUCKETS_COLLECTION, OBJECTS_COLLECTION, SqlSchema};
 use crate::catalog::credential::USERS;
 use crate::catalog::is_system;
+use crate::catalog::policy::OwnerRole;
 
 /// A schema and what it was compiled from.
 pub(crate) struct CompiledSchema {
@@ -19,24 +21,36 @@ pub(crate) struct CompiledSchema {
     definitions: SqlDefinitions,
     pub(crate) schema: Arc<SqlSchema>,
     system: OnceLock<SqlResult<Arc<dyn SystemCatalog>>>,
+    /// The results of [`Self::load_role`].
+    roles: Mutex<BTreeMap<String, Arc<OwnerRole>>>,
 }
 
 impl CompiledSchema {
     /// The content of `pg_catalog`. Like the schema, it is built once, at its first use.
     pub(crate) fn open_system_catalog(&self) -> SqlResult<Arc<dyn SystemCatalog>> {
-        let describe = || {
-            describe_catalog(&CatalogSources {
-                collections: self
-                    .collections
-                    .iter()
-                    .map(Arc::as_ref)
-                    .filter(|it| !is_system(&it.name))
-                    .collect(),
-                definitions: &self.definitions,
-                schema: &self.schema,
-            })
-        };
+        let describe = || contain_panics(|| find_provider()?.describe(&self.list_sources()));
         self.system.get_or_init(describe).clone()
+    }
+
+    /// The rights of the custom role `name`, which must exist. They are derived at their first use.
+    pub(crate) fn load_role(&self, name: &str) -> SqlResult<Arc<OwnerRole>> {
+        if let Some(known) = self.roles.lock().get(name) {
+            return Ok(known.clone());
+        }
+        let derived =
+            contain_panics(|| find_provider()?.describe_role(&self.list_sources(), name))?;
+        let role = Arc::new(OwnerRole::new(derived));
+        self.roles.lock().insert(name.to_owned(), role.clone());
+        Ok(role)
+    }
+
+    fn list_sources(&self) -> CatalogSources<'_> {
+        let collections = self.collections.iter().map(Arc::as_ref);
+        CatalogSources {
+            collections: collections.filter(|it| !is_system(&it.name)).collect(),
+            definitions: &self.definitions,
+            schema: &self.schema,
+        }
     }
 }
 
@@ -84,8 +98,13 @@ impl SchemaCache {
             let previous = latest.as_ref().map(|latest| &*latest.schema);
             let schema = Arc::new(SqlSchema::compile(&collections, definitions, previous));
             let definitions = definitions.clone();
-            let compiled =
-                CompiledSchema { collections, definitions, schema, system: OnceLock::new() };
+            let compiled = CompiledSchema {
+                collections,
+                definitions,
+                schema,
+                system: OnceLock::new(),
+                roles: Mutex::default(),
+            };
             latest.insert(Arc::new(compiled)).clone()
         })
     }

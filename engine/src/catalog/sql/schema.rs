@@ -176,8 +176,9 @@ impl SqlSchema {
         for role in &definitions.roles {
             self.catalog.add_role(&role.name, &role.grantees);
         }
+        let created = definitions.declaration.iter().flat_map(|shared| &shared.roles);
+        self.catalog.created_roles = created.cloned().collect();
         for role in &definitions.owner_roles {
-            self.catalog.add_owner_role(&role.name, &role.grantees);
             self.owner_roles.insert(role.name.clone(), Arc::new(OwnerRole::new(role.clone())));
         }
         for usage in &definitions.sequence_usage {

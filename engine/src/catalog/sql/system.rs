@@ -3,9 +3,9 @@
 
 use std::sync::{Arc, OnceLock};
 
-use aerodb_proto::{Collection, SqlDefinitions};
+use aerodb_proto::{Collection, SqlDefinitions, SqlOwnerRole};
+use aerodb_sql::SqlResult;
 use aerodb_sql::system::{SystemCatalog, SystemLibrary, install_library};
-use aerodb_sql::{SqlResult, contain_panics};
 
 use super::SqlSchema;
 use super::errors::unsupported;
@@ -27,6 +27,12 @@ pub trait CatalogProvider: SystemLibrary {
     /// # Errors
     /// When the stored definitions cannot be read.
     fn describe(&self, sources: &CatalogSources<'_>) -> SqlResult<Arc<dyn SystemCatalog>>;
+
+    /// Derives the privileges and policies of the custom role `name`.
+    ///
+    /// # Errors
+    /// When the stored definitions cannot be read.
+    fn describe_role(&self, sources: &CatalogSources<'_>, name: &str) -> SqlResult<SqlOwnerRole>;
 }
 
 static PROVIDER: OnceLock<&'static dyn CatalogProvider> = OnceLock::new();
@@ -38,9 +44,7 @@ pub fn install_catalog_provider(provider: &'static dyn CatalogProvider) {
     install_library(installed);
 }
 
-pub(super) fn describe_catalog(sources: &CatalogSources<'_>) -> SqlResult<Arc<dyn SystemCatalog>> {
-    let Some(provider) = PROVIDER.get() else {
-        return Err(unsupported("this binary has no system catalog", "Run the SQL on a node."));
-    };
-    contain_panics(|| provider.describe(sources))
+pub(super) fn find_provider() -> SqlResult<&'static dyn CatalogProvider> {
+    let refuse = || unsupported("this binary has no system catalog", "Run the SQL on a node.");
+    PROVIDER.get().copied().ok_or_else(refuse)
 }

@@ -7,8 +7,8 @@ use aerodb_sql::{ErrorKind, SqlError, SqlResult, sqlstate};
 
 use super::host::OverlayHost;
 use crate::catalog::credential::Principal;
-use crate::catalog::credential::assumed::assume_claims;
 use crate::decide::guard::PolicyGuard;
+use crate::query::sql::assume_role;
 
 /// The maximum number of distinct combinations of role and claims in one transaction.
 pub(super) const ASSUMED_CALLERS_MAX: usize = 64;
@@ -30,7 +30,7 @@ impl OverlayHost<'_, '_> {
         let slots = self.assumed.ok_or_else(deny)?;
         let (mut principal, mut guard) = (slots.original, None);
         if let Some(claims) = claims {
-            let requested = assume_claims(claims).map_err(|_| deny())?;
+            let requested = assume_role(self.writer.overlay.catalog(), claims)?;
             // Reuse this caller's slot, or take the first empty one.
             let at = slots.callers.iter().position(|it| it.get().is_none_or(|it| *it == requested));
             let at = at.ok_or_else(|| {

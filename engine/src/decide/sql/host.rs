@@ -440,7 +440,11 @@ impl SqlHost for OverlayHost<'_, '_> {
     }
 
     fn function_owner(&self) -> Option<&str> {
-        self.principal()?.function_owner_name()
+        self.owner_guard.as_ref()?.principal().function_owner_name()
+    }
+
+    fn list_role_grantees(&self) -> Option<&[String]> {
+        self.principal()?.list_role_grantees()
     }
 
     fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()> {
@@ -678,7 +682,9 @@ impl SqlHost for OverlayHost<'_, '_> {
     fn close_savepoint(&mut self, is_kept: bool) {
         if let Some((savepoint, requests, modes)) = self.savepoints.pop().filter(|_| !is_kept) {
             self.writer.overlay.roll_back_to(savepoint);
-            if let Some(guard) = &self.owner_guard {
+            if let Some(guard) = self.guard()
+                && guard.principal().function_owner().is_some()
+            {
                 guard.forget_access();
             }
             self.requests.truncate(requests);

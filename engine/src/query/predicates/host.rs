@@ -223,6 +223,10 @@ impl SqlHost for LookupHost<'_> {
         self.principal().function_owner_name()
     }
 
+    fn list_role_grantees(&self) -> Option<&[String]> {
+        self.principal().list_role_grantees()
+    }
+
     fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()> {
         let assume =
             |role: &str| Principal::of_function_owner(&self.scope.schema, role, self.caller());

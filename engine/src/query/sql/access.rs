@@ -9,6 +9,7 @@ use aerodb_proto::{SQLSTATE_UNAVAILABLE, SqlClosedAccess};
 use aerodb_sql::{ErrorKind, RowOperation, SqlCaller, SqlError, SqlResult, SqlState, sqlstate};
 
 use crate::catalog::Catalog;
+use crate::catalog::credential::assumed::assume_claims;
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{
     ANON, AUTHENTICATED, DocumentAccess, PolicyVariables, find_custom_role,
@@ -62,6 +63,20 @@ pub fn describe_caller(who: &Principal) -> SqlCaller {
         claims: Some(to_sql_json(&Value::Object(claims))),
         is_owner: who.is_developer(),
     }
+}
+
+/// The caller after `SET ROLE`. `claims` name the role, which the interpreter has checked.
+pub(crate) fn assume_role(catalog: &Catalog, claims: &str) -> SqlResult<Principal> {
+    let assumed = assume_claims(claims).map_err(|_| {
+        SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied to set role")
+    })?;
+    if let Principal::User(user) = &assumed
+        && !catalog.sql().catalog().is_client_role(&user.role)
+    {
+        let role = catalog.compile_sql().load_role(&user.role)?;
+        return Ok(Principal::of_custom_role(role, describe_caller(&assumed)));
+    }
+    Ok(assumed)
 }
 
 /// Refuses callers whose limited rights a `SECURITY DEFINER` function would extend.

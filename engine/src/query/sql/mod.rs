@@ -25,7 +25,7 @@ pub use access::{
     affects_no_rows, authorize_definer, check_privilege, check_write_support, describe_caller,
     is_delete_unread,
 };
-pub(crate) use access::{check_available, decide_access};
+pub(crate) use access::{assume_role, check_available, decide_access};
 pub use aerodb_sql as interpreter;
 pub use aerodb_sql::names::{quote_always, quote_string};
 pub(crate) use connection::{ConnectionStatement, StatementMode};

@@ -18,7 +18,6 @@ use super::{ListQuery, QueryError, StateView};
 use crate::base::packed_keys::PackedKeys;
 use crate::base::vault_key::VaultKey;
 use crate::catalog::Catalog;
-use crate::catalog::credential::assumed::assume_claims;
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
 use crate::catalog::sql::errors::unsupported;
@@ -486,11 +485,10 @@ impl SqlHost for ReadingHost<'_> {
 
     fn assume_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {
         let code = aerodb_sql::sqlstate::INSUFFICIENT_PRIVILEGE;
-        let deny = || SqlError::new(code, "permission denied to set role");
         if claims.is_some() && !self.context.who.is_developer() {
-            return Err(deny());
+            return Err(SqlError::new(code, "permission denied to set role"));
         }
-        self.assumed = claims.map(assume_claims).transpose().map_err(|_| deny())?;
+        self.assumed = claims.map(|it| sql::assume_role(&self.view.catalog, it)).transpose()?;
         self.caller = sql::describe_caller(self.assumed.as_ref().unwrap_or(self.context.who));
         self.policies.clear();
         Ok(())
@@ -513,7 +511,11 @@ impl SqlHost for ReadingHost<'_> {
     }
 
     fn function_owner(&self) -> Option<&str> {
-        self.principal().function_owner_name()
+        self.owner.as_ref()?.function_owner_name()
+    }
+
+    fn list_role_grantees(&self) -> Option<&[String]> {
+        self.principal().list_role_grantees()
     }
 
     fn set_function_owner(&mut self, role: Option<&str>) -> SqlResult<()> {

@@ -20,6 +20,15 @@ use super::interrupt::FailoverRetries;
 /// The schemas that can precede `public` without changing what the names of a definition mean.
 const NEUTRAL_SCHEMAS: [&str; 3] = ["pg_catalog", "pg_temp", "extensions"];
 
+/// What a statement outside a transaction may do if it has to rewrite more rows than fit into one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RewriteMode {
+    /// It fails, and changes nothing.
+    Atomic,
+    /// It runs as a migration, whose intermediate states are visible.
+    Batched,
+}
+
 /// The planner of definitions, which belongs to the admin API.
 pub trait DefinitionService: Send + Sync {
     /// Starts the definitions of a transaction from the catalog of `view`.
@@ -36,6 +45,7 @@ pub trait DefinitionService: Send + Sync {
         state: &'a ApiState,
         caller: &'a Caller,
         statement: &'a str,
+        mode: RewriteMode,
     ) -> BoxFuture<'a, Result<Vec<SqlNotice>, Problem>>;
 }
 
@@ -119,7 +129,10 @@ impl DatabaseSession {
     }
 
     pub(super) async fn run_without_transaction(&mut self, text: &str) -> SqlResult<()> {
-        let running = self.definitions.run_without_transaction(&self.state, &self.caller, text);
+        let is_batched = self.variables.settings.get("aerodb.batched_ddl") == Some("on");
+        let mode = if is_batched { RewriteMode::Batched } else { RewriteMode::Atomic };
+        let running =
+            self.definitions.run_without_transaction(&self.state, &self.caller, text, mode);
         let result = running.await;
         // The statement takes several commands, and the cluster can fail after any of them.
         if let Err(problem) = &result

@@ -29,7 +29,7 @@ use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{ConnectionSettings, ConnectionState, SqlError, SqlResult, sqlstate};
 use tokio::time::Instant;
 
-pub use definitions::{DefinitionService, PlannedDefinition, StagedDefinitions};
+pub use definitions::{DefinitionService, PlannedDefinition, RewriteMode, StagedDefinitions};
 pub use errors::convert_problem;
 pub use execution::{ResultSink, StatementDescription, StatementOutcome, StatementRun};
 use interrupt::StatementInterrupt;

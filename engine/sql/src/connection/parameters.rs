@@ -49,6 +49,7 @@ const fn declare(name: &'static str, default: &'static str, kind: ParameterKind)
 pub(super) const PARAMETERS: &[KnownParameter] = {
     use ParameterKind::*;
     &[
+        declare("aerodb.batched_ddl", "off", Boolean),
         declare("application_name", "", Name),
         declare("bytea_output", "hex", Fixed(&["hex"])),
         declare("check_function_bodies", "on", Boolean),

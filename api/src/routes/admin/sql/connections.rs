@@ -3,7 +3,9 @@
 
 use std::sync::Arc;
 
-use aerodb_api_postgres::session::{DefinitionService, PlannedDefinition, StagedDefinitions};
+use aerodb_api_postgres::session::{
+    DefinitionService, PlannedDefinition, RewriteMode, StagedDefinitions,
+};
 use aerodb_ddl::StepAction;
 use aerodb_engine::StateView;
 use aerodb_engine::decide::CatalogPreview;
@@ -167,19 +169,35 @@ impl DefinitionService for ConnectionDefinitions {
         state: &'a ApiState,
         caller: &'a Caller,
         statement: &'a str,
+        mode: RewriteMode,
     ) -> BoxFuture<'a, Result<Vec<SqlNotice>, Problem>> {
         // The change must not stop halfway if the client disconnects.
-        let task = tokio::spawn(run_alone(state.clone(), caller.clone(), statement.to_owned()));
+        let task =
+            tokio::spawn(run_alone(state.clone(), caller.clone(), statement.to_owned(), mode));
         Box::pin(async { task.await.map_err(Problem::from_join_error)?.map_err(ensure_sqlstate) })
     }
 }
 
-/// Runs `text` as a script, which validates rows in the background. If it has to write rows, it
-/// runs as a migration.
+async fn rewrite_rows(
+    state: &ApiState,
+    caller: &Caller,
+    text: &str,
+    mode: RewriteMode,
+) -> Result<Vec<SqlNotice>, Problem> {
+    if mode == RewriteMode::Batched {
+        return migrations::run_in_steps(state, caller, text).await;
+    }
+    let message = "the statement exceeds the limits of one transaction, and has changed nothing: \
+                   use a migration, or SET aerodb.batched_ddl = on to run it without atomicity";
+    Err(sql_problem(sqlstate::PROGRAM_LIMIT_EXCEEDED, message))
+}
+
+/// Runs `text` as a script, which validates rows in the background, unless it has to write rows.
 async fn run_alone(
     state: ApiState,
     caller: Caller,
     text: String,
+    mode: RewriteMode,
 ) -> Result<Vec<SqlNotice>, Problem> {
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let planning = state.clone();
@@ -189,11 +207,11 @@ async fn run_alone(
     let script = match run_planner(&state, &caller, check).await {
         Ok((script, _)) => Arc::new(script),
         Err(problem) if problem.sql().is_none() => return Err(problem),
-        Err(_) => return migrations::run_in_steps(&state, &caller, &text).await,
+        Err(_) => return rewrite_rows(&state, &caller, &text, mode).await,
     };
     let transaction = match &script.transactions[..] {
         [only] if only.kind != TransactionKind::Steps => only,
-        _ => return migrations::run_in_steps(&state, &caller, &text).await,
+        _ => return rewrite_rows(&state, &caller, &text, mode).await,
     };
     let runner = ScriptRunner {
         state: &state,

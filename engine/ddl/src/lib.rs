@@ -64,6 +64,7 @@ pub use planning::catalog_provider::install_system_catalog;
 pub use planning::exposure::CatalogExposure;
 pub use planning::lenient::find_defined_object;
 pub use planning::restrictions::{AccessSnapshot, EarlyRestrictions, list_early_restrictions};
+pub use planning::search_path::qualify_definition;
 pub use planning::stored_state::PlannerCache;
 pub use planning::table_changes::CollectionOrigins;
 pub use planning::upgrade::{

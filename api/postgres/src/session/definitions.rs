@@ -17,9 +17,6 @@ use super::DatabaseSession;
 use super::errors::{advise, report_unknown_outcome};
 use super::interrupt::FailoverRetries;
 
-/// The schemas that can precede `public` without changing what the names of a definition mean.
-const NEUTRAL_SCHEMAS: [&str; 3] = ["pg_catalog", "pg_temp", "extensions"];
-
 /// What a statement outside a transaction may do if it has to rewrite more rows than fit into one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum RewriteMode {
@@ -45,6 +42,7 @@ pub trait DefinitionService: Send + Sync {
         state: &'a ApiState,
         caller: &'a Caller,
         statement: &'a str,
+        path: Vec<String>,
         mode: RewriteMode,
     ) -> BoxFuture<'a, Result<Vec<SqlNotice>, Problem>>;
 }
@@ -54,10 +52,12 @@ pub trait StagedDefinitions: Send + Sync {
     /// The catalog that they leave, without the transaction's rows.
     fn view(&self) -> Arc<StateView>;
 
-    /// Plans the next statement. If the transaction `has_written`, any table may have rows.
+    /// Plans the next statement under the search `path`. If the transaction `has_written`, any
+    /// table may have rows.
     fn plan<'a>(
         &'a self,
         statement: &'a str,
+        path: Vec<String>,
         has_written: bool,
     ) -> BoxFuture<'a, Result<PlannedDefinition, Problem>>;
 
@@ -82,7 +82,7 @@ pub struct PlannedDefinition {
 }
 
 impl DatabaseSession {
-    /// The planner acts as the owner, and resolves names in `public`.
+    /// The planner acts as the owner.
     pub(super) fn authorize_definition(&self, tag: &str) -> SqlResult<()> {
         if self.is_read_only() {
             return Err(self.refuse_write(tag));
@@ -91,14 +91,6 @@ impl DatabaseSession {
         if let Some(role) = settings.assumed_role() {
             let message = format!("permission denied for {tag} as role \"{role}\"");
             return Err(advise(sqlstate::INSUFFICIENT_PRIVILEGE, message, "Run RESET ROLE first."));
-        }
-        let path = settings.search_path().unwrap_or_default();
-        let first = path.iter().find(|schema| !NEUTRAL_SCHEMAS.contains(&schema.as_str()));
-        let names_only_schemas = matches!(tag, "CREATE SCHEMA" | "DROP SCHEMA");
-        if first.is_some_and(|schema| schema != "public") && !names_only_schemas {
-            let message = format!("{tag} is supported only if search_path starts with public");
-            let hint = "Reset search_path, and qualify the names that are in other schemas.";
-            return Err(advise(sqlstate::FEATURE_NOT_SUPPORTED, message, hint));
         }
         Ok(())
     }
@@ -129,10 +121,11 @@ impl DatabaseSession {
     }
 
     pub(super) async fn run_without_transaction(&mut self, text: &str) -> SqlResult<()> {
+        let path = self.search_path().unwrap_or_default();
         let is_batched = self.variables.settings.get("aerodb.batched_ddl") == Some("on");
         let mode = if is_batched { RewriteMode::Batched } else { RewriteMode::Atomic };
         let running =
-            self.definitions.run_without_transaction(&self.state, &self.caller, text, mode);
+            self.definitions.run_without_transaction(&self.state, &self.caller, text, path, mode);
         let result = running.await;
         // The statement takes several commands, and the cluster can fail after any of them.
         if let Err(problem) = &result
@@ -173,7 +166,8 @@ impl DatabaseSession {
                 self.definitions.begin(&self.state, &self.caller, view)
             }
         };
-        let planning = earlier.plan(text, self.transaction.effects.has_written);
+        let path = self.search_path().unwrap_or_default();
+        let planning = earlier.plan(text, path, self.transaction.effects.has_written);
         let planned = self.interrupt.guard(planning).await?;
         let PlannedDefinition { operation, notices, staged } =
             planned.map_err(|problem| self.report_problem(&problem))?;

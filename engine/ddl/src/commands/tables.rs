@@ -43,7 +43,7 @@ pub(crate) const COLUMN_OPTIONS: [&str; 14] = [
     "storage",
     "compression",
 ];
-const TABLE_CONSTRAINTS: [&str; 8] = [
+pub(crate) const TABLE_CONSTRAINTS: [&str; 8] = [
     "constraint",
     "not null",
     "primary key",

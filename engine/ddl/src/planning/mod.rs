@@ -15,6 +15,7 @@ mod ownership;
 mod rebound_calls;
 pub(crate) mod restrictions;
 pub(crate) mod rewrites;
+pub(crate) mod search_path;
 pub(crate) mod stored_state;
 pub(crate) mod table_changes;
 pub(crate) mod upgrade;

@@ -4,7 +4,7 @@ use super::expr::convert;
 use super::from::BoundFrom;
 use super::recorder::{NameRecorder, RecordedSource};
 use super::{NameScope, QueryBinder};
-use crate::catalog::{ObjectKey, TriggerAction};
+use crate::catalog::{ObjectKey, SearchPath, TriggerAction};
 use crate::names::{BoundNames, CatalogObject, NameForm};
 use crate::plan::PlanNode;
 use crate::syntax::definitions::parse_standalone;
@@ -32,18 +32,47 @@ impl SqlCatalog {
     /// Rewrites the query of a new view so that columns which are added to its tables later do not
     /// change its meaning: each `*` is expanded, and columns of joins are qualified.
     pub fn pin_view_query(&self, query: &str) -> SqlResult<String> {
-        contain_panics(|| self.record_query(query, RecordedSource::NewView)?.pin_view(query))
+        contain_panics(|| self.record_query(query, RecordedSource::NewView, None)?.pin_view(query))
     }
 
     /// Resolves the names in the query of a view.
     pub fn bind_query_names(&self, query: &str) -> SqlResult<BoundNames> {
-        contain_panics(|| self.record_query(query, RecordedSource::Expression))
+        contain_panics(|| self.record_query(query, RecordedSource::Expression, None))
     }
 
-    fn record_query(&self, query: &str, source: RecordedSource) -> SqlResult<BoundNames> {
+    /// Rewrites a query so that it means under the default search path what it means under `path`.
+    pub fn qualify_query(&self, query: &str, path: &[String]) -> SqlResult<String> {
+        contain_panics(|| {
+            self.record_query(query, RecordedSource::NewView, Some(path))?.qualify(query)
+        })
+    }
+
+    /// Like [`Self::qualify_query`], for an expression. Its table need not exist yet.
+    pub fn qualify_expression(
+        &self,
+        source: &str,
+        context: &ExpressionContext,
+        path: &[String],
+    ) -> SqlResult<String> {
+        let names = self.record_expression(source, context, Some(path))?;
+        // Such a call would later resolve to a function in `public`.
+        let mut functions = self.functions.keys().filter(|key| key.0 != "public");
+        if let Some((_, name)) = functions.find(|key| path.contains(&key.0) && names.lacks(&key.1))
+        {
+            refuse!(format!("resolving this call of {name} by search_path"), "Qualify its name.");
+        }
+        names.qualify(source)
+    }
+
+    fn record_query(
+        &self,
+        query: &str,
+        source: RecordedSource,
+        path: SearchPath<'_>,
+    ) -> SqlResult<BoundNames> {
         let statement = SqlStatement::parse(query)?;
         let program = find_program(&statement)?;
-        let mut binder = QueryBinder::new(self, None, program, &[]);
+        let mut binder = QueryBinder::new(self, path, program, &[]);
         binder.recorder = Some(NameRecorder::new(source));
         let output = binder.bind_statement(&program.queries[0].0, false)?;
         let mut names = binder.finish_recording();
@@ -57,12 +86,21 @@ impl SqlCatalog {
         source: &str,
         context: &ExpressionContext,
     ) -> SqlResult<BoundNames> {
+        self.record_expression(source, context, None)
+    }
+
+    fn record_expression(
+        &self,
+        source: &str,
+        context: &ExpressionContext,
+        path: SearchPath<'_>,
+    ) -> SqlResult<BoundNames> {
         contain_panics(|| {
             let value_type = self.parse_context_type(context.value_type.as_deref())?;
             let result_type = self.parse_context_type(context.result_type.as_deref())?;
             let variables: &[&str] = if value_type.is_some() { &["value"] } else { &[] };
             let program = with_parser_stack(|| parse_standalone(&tokenize(source)?, variables))?;
-            let mut binder = QueryBinder::new(self, None, &program, value_type.as_slice());
+            let mut binder = QueryBinder::new(self, path, &program, value_type.as_slice());
             binder.recorder = Some(NameRecorder::new(RecordedSource::Expression));
             if let Some(table) = &context.table {
                 binder.enter_own_table(table)?;

@@ -42,6 +42,19 @@ impl BoundNames {
         Ok(editor.finish(source))
     }
 
+    /// Returns `source` with the schema of each relation, type and function outside `public`.
+    pub(crate) fn qualify(&self, source: &str) -> SqlResult<String> {
+        let mut editor = SourceEditor::new(self, source)?;
+        for used in &self.uses {
+            if let Some(object) = used.object.as_ref().filter(|it| it.key().0 != "public")
+                && editor.qualify_use(used, object).is_none()
+            {
+                refuse!(format!("resolving this use of {object} by search_path"), "Qualify it.");
+            }
+        }
+        Ok(editor.finish(source))
+    }
+
     /// Expands each `*` of a new view, and qualifies the columns of its joins.
     pub(crate) fn pin_view(&self, source: &str) -> SqlResult<String> {
         let mut editor = SourceEditor::new(self, source)?;
@@ -123,6 +136,26 @@ impl<'n> SourceEditor<'n> {
         self.edits.push((self.tokens.bytes(span), text));
         if span.last == path.last {
             self.keep_output_name(used.position, old_name);
+        }
+        Some(())
+    }
+
+    /// `None` if the use needs a schema, but cannot be edited.
+    fn qualify_use(&mut self, used: &NameUse, object: &CatalogObject) -> Option<()> {
+        let key = quote_key(object.key());
+        match used.form {
+            NameForm::Qualified | NameForm::TypeName | NameForm::Unaliased => {
+                let path = self.tokens.find_path(self.tokens.find(used.position)?);
+                if self.tokens.name(path.last)? != object.name() {
+                    return None;
+                }
+                self.edits.push((self.tokens.bytes(path), key));
+            }
+            NameForm::RelationLiteral => {
+                let token = TokenSpan::single(self.tokens.find(used.position)?);
+                self.edits.push((self.tokens.bytes(token), quote_string(&key)));
+            }
+            _ => {}
         }
         Some(())
     }

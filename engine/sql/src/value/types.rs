@@ -179,7 +179,7 @@ impl SqlType {
     pub(crate) const TEXT_QUERY: Self = Self::Structured(StructuredType::TextQuery);
 
     /// The built-in type with this name or alias.
-    pub(crate) fn from_name(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         Some(match name {
             "bool" | "boolean" => Self::Bool,
             "int2" | "smallint" => Self::Int2,

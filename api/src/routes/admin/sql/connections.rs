@@ -6,7 +6,7 @@ use std::sync::Arc;
 use aerodb_api_postgres::session::{
     DefinitionService, PlannedDefinition, RewriteMode, StagedDefinitions,
 };
-use aerodb_ddl::StepAction;
+use aerodb_ddl::{StepAction, qualify_definition};
 use aerodb_engine::StateView;
 use aerodb_engine::decide::CatalogPreview;
 use aerodb_engine::prepare::SystemWrite;
@@ -21,7 +21,7 @@ use proto::SqlNotice;
 use proto::sql_transaction_step::Action;
 
 use super::block::BlockScript;
-use super::errors::{ensure_sqlstate, sql_problem};
+use super::errors::{convert_error, ensure_sqlstate, sql_problem};
 use super::script::{self, CheckedScript, OwnedStatement, STATEMENTS_MAX, TransactionKind};
 use super::transaction::{PlannedTransaction, wait_for_indexes};
 use super::{ScriptRunner, SqlScriptResults, migrations, run_planner, stored};
@@ -82,15 +82,16 @@ impl TransactionDefinitions {
         Err(sql_problem(sqlstate::PROGRAM_LIMIT_EXCEEDED, message))
     }
 
-    fn add_statement(mut self, text: &str) -> Result<PlannedDefinition, Problem> {
+    fn add_statement(mut self, text: &str, path: &[String]) -> Result<PlannedDefinition, Problem> {
         self.check_size()?;
         migrations::check_idle(&self.base)?;
+        let mut catalog = stored::read_catalog(&self.view);
+        let text = qualify_definition(&catalog, text, path).map_err(|it| convert_error(&it))?;
         let mut block = BlockScript::default();
-        for statement in script::split_statements(text)? {
+        for statement in script::split_statements(&text)? {
             block.push(&statement.text, 0);
             self.statements.push(Arc::new(statement));
         }
-        let mut catalog = stored::read_catalog(&self.view);
         let mut inputs = migrations::read_inputs(&self.state, &self.caller, &self.view)?;
         if self.has_written {
             inputs.populated.extend(catalog.collections.iter().map(|it| it.name.clone()));
@@ -118,11 +119,12 @@ impl StagedDefinitions for TransactionDefinitions {
     fn plan<'a>(
         &'a self,
         statement: &'a str,
+        path: Vec<String>,
         has_written: bool,
     ) -> BoxFuture<'a, Result<PlannedDefinition, Problem>> {
         let next = Self { has_written: self.has_written || has_written, ..self.clone() };
         let text = statement.to_owned();
-        let plan = move || next.add_statement(&text).map_err(ensure_sqlstate);
+        let plan = move || next.add_statement(&text, &path).map_err(ensure_sqlstate);
         Box::pin(run_planner(&self.state, &self.caller, plan))
     }
 
@@ -169,11 +171,17 @@ impl DefinitionService for ConnectionDefinitions {
         state: &'a ApiState,
         caller: &'a Caller,
         statement: &'a str,
+        path: Vec<String>,
         mode: RewriteMode,
     ) -> BoxFuture<'a, Result<Vec<SqlNotice>, Problem>> {
         // The change must not stop halfway if the client disconnects.
-        let task =
-            tokio::spawn(run_alone(state.clone(), caller.clone(), statement.to_owned(), mode));
+        let task = tokio::spawn(run_alone(
+            state.clone(),
+            caller.clone(),
+            statement.to_owned(),
+            path,
+            mode,
+        ));
         Box::pin(async { task.await.map_err(Problem::from_join_error)?.map_err(ensure_sqlstate) })
     }
 }
@@ -197,9 +205,14 @@ async fn run_alone(
     state: ApiState,
     caller: Caller,
     text: String,
+    path: Vec<String>,
     mode: RewriteMode,
 ) -> Result<Vec<SqlNotice>, Problem> {
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
+    let catalog = stored::read_catalog(&view);
+    let qualify =
+        move || qualify_definition(&catalog, &text, &path).map_err(|it| convert_error(&it));
+    let text = run_planner(&state, &caller, qualify).await?;
     let planning = state.clone();
     let author = caller.clone();
     let source = text.clone();

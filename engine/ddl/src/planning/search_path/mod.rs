@@ -1,0 +1,223 @@
+//! Resolves the names of a definition by a connection's `search_path`. Definitions are stored as
+//! SQL and read with the default path, so the schemas are written into the statement first.
+
+mod statements;
+
+use aerodb_sql::names::{SourceEdit, apply_edits, quote_key, quote_name, quote_string};
+use aerodb_sql::{ExpressionContext, SqlCatalog, SqlError, SqlResult, SqlType, sqlstate};
+
+use super::stored_state::StoredState;
+use super::{StoredCatalog, run_guarded};
+use crate::model::DefinitionModel;
+use crate::model::names::is_app_schema;
+use crate::syntax::cursor::{StatementCursor, refuse};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::tokens::{TokenKind, tokenize};
+
+/// The schemas that can be on the path without changing what the names of a definition mean.
+const NEUTRAL_SCHEMAS: [&str; 3] = ["pg_catalog", "pg_temp", "extensions"];
+
+/// How a name without a schema is resolved.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NameClass {
+    /// The object that the statement creates, in the first schema.
+    Created,
+    Relation,
+    Type,
+    Function,
+}
+
+struct NameQualifier<'q> {
+    model: &'q DefinitionModel,
+    catalog: &'q SqlCatalog,
+    /// The schemas of the path that exist.
+    path: Vec<String>,
+    cursor: StatementCursor<'q>,
+    /// The table whose row the expressions read. It need not exist yet.
+    table: Option<ObjectKey>,
+    edits: Vec<SourceEdit>,
+}
+
+/// Rewrites one statement so that it means under the default path what it means under `path`.
+///
+/// # Errors
+/// `0A000` if a name depends on the path, but cannot be rewritten.
+pub fn qualify_definition(
+    stored: &StoredCatalog,
+    text: &str,
+    path: &[String],
+) -> SqlResult<String> {
+    let mut path = path.to_vec();
+    path.retain(|schema| !NEUTRAL_SCHEMAS.contains(&schema.as_str()));
+    // A dump clears the path, and qualifies every name.
+    if path.iter().all(|schema| schema == "public") {
+        return Ok(text.to_owned());
+    }
+    let qualified = run_guarded(|| {
+        let state = StoredState::load(stored)?;
+        path.retain(|it| it == "public" || !is_app_schema(it) || state.model.schemas.contains(it));
+        let tokens = tokenize(text);
+        let mut qualifier = NameQualifier {
+            model: &state.model,
+            catalog: state.compiled.catalog(),
+            path,
+            cursor: StatementCursor::new(text, &tokens),
+            table: None,
+            edits: Vec::new(),
+        };
+        qualifier.read_statement()?;
+        Ok(apply_edits(text, qualifier.edits))
+    });
+    qualified.map_err(|failure| failure.error)
+}
+
+impl NameQualifier<'_> {
+    fn has_object(&self, class: NameClass, key: &ObjectKey) -> bool {
+        let model = self.model;
+        match class {
+            NameClass::Created => true,
+            NameClass::Relation => {
+                self.table.as_ref() == Some(key)
+                    || model.has_relation(key)
+                    || model.is_service_relation(key)
+            }
+            NameClass::Type => {
+                model.has_type(key)
+                    || model.tables.contains_key(key)
+                    || model.views.contains_key(key)
+            }
+            NameClass::Function => {
+                self.catalog.functions().any(|it| it.name() == (key.0.as_str(), key.1.as_str()))
+            }
+        }
+    }
+
+    fn find_object(&self, class: NameClass, name: &str) -> Option<ObjectKey> {
+        let mut keys = self.path.iter().map(|schema| (schema.clone(), name.to_owned()));
+        keys.find(|key| self.has_object(class, key))
+    }
+
+    /// A missing object is placed in the first schema, so that it is not found in `public`.
+    fn resolve_name(&self, class: NameClass, name: &str) -> SqlResult<ObjectKey> {
+        let found = self.find_object(class, name);
+        found.or_else(|| self.find_object(NameClass::Created, name)).ok_or_else(|| {
+            SqlError::new(sqlstate::INVALID_SCHEMA_NAME, "no schema of search_path exists")
+        })
+    }
+
+    fn insert_schema(&mut self, offset: usize, key: &ObjectKey) {
+        if key.0 != "public" {
+            self.edits.push((offset..offset, format!(" {}.", quote_name(&key.0))));
+        }
+    }
+
+    /// Reads the name of an object that the statement creates or needs.
+    fn read_object(&mut self, class: NameClass) -> SqlResult<ObjectKey> {
+        let offset = self.cursor.offset();
+        let name = self.cursor.read_name()?;
+        if self.cursor.eat(".") {
+            return Ok((name, self.cursor.read_name()?));
+        }
+        let key = self.resolve_name(class, &name)?;
+        self.insert_schema(offset, &key);
+        Ok(key)
+    }
+
+    /// Reads the name of a type or a function, which can be built in.
+    fn read_reference(&mut self, class: NameClass) -> SqlResult<()> {
+        let offset = self.cursor.offset();
+        let name = self.cursor.read_name()?;
+        if self.cursor.eat(".") {
+            return self.cursor.read_name().map(drop);
+        }
+        let is_built_in = class == NameClass::Type && SqlType::from_name(&name).is_some();
+        if !is_built_in && let Some(key) = self.find_object(class, &name) {
+            self.insert_schema(offset, &key);
+        }
+        Ok(())
+    }
+
+    /// Reads `table.column` or `schema.table.column`.
+    fn read_column(&mut self) -> SqlResult<()> {
+        let offset = self.cursor.offset();
+        let (table, _) = self.cursor.read_key()?;
+        if !self.cursor.is_at(".") {
+            let key = self.resolve_name(NameClass::Relation, &table)?;
+            self.insert_schema(offset, &key);
+        }
+        Ok(())
+    }
+
+    /// Whether `source` can name an object that the default path would miss. It never misses one.
+    fn can_depend_on_path(&self, source: &str) -> bool {
+        let tokens = tokenize(source);
+        tokens.iter().enumerate().any(|(index, token)| {
+            let is_qualified = index > 0 && tokens[index - 1].is(".");
+            let name = token.text.trim_matches('"');
+            let mut schemas = self.path.iter().filter(|schema| *schema != "public");
+            !is_qualified
+                && token.kind != TokenKind::Symbol
+                && schemas.any(|schema| {
+                    let key = (schema.clone(), name.to_owned());
+                    let classes = [NameClass::Relation, NameClass::Type, NameClass::Function];
+                    classes.into_iter().any(|class| self.has_object(class, &key))
+                })
+        })
+    }
+
+    fn refuse_path(&self) -> SqlError {
+        let hint = "Reset search_path, and qualify the names that are outside public.";
+        self.cursor.locate(refuse("this statement under a search_path with other schemas", hint))
+    }
+
+    /// Skips a part that cannot be rewritten, which must not depend on the path.
+    fn skip_independent(&mut self) -> SqlResult<()> {
+        let source = self.cursor.take_until(&[]);
+        if self.can_depend_on_path(source) { Err(self.refuse_path()) } else { Ok(()) }
+    }
+
+    /// Rewrites the source up to `stops` with the binder.
+    fn rewrite_source(
+        &mut self,
+        stops: &[&str],
+        qualify: impl FnOnce(&Self, &str) -> SqlResult<String>,
+    ) -> SqlResult<()> {
+        let start = self.cursor;
+        let source = self.cursor.take_until(stops);
+        if self.can_depend_on_path(source) {
+            let qualified = qualify(self, &self.qualify_sequences(source));
+            let qualified = qualified.map_err(|error| start.locate(error))?;
+            self.edits.push((start.offset()..start.offset() + source.len(), qualified));
+        }
+        Ok(())
+    }
+
+    fn read_query(&mut self) -> SqlResult<()> {
+        let stops = ["with data", "with no data", "with check", "with local", "with cascaded"];
+        self.rewrite_source(&stops, |this, source| this.catalog.qualify_query(source, &this.path))
+    }
+
+    fn read_expression(&mut self, stops: &[&str]) -> SqlResult<()> {
+        self.rewrite_source(stops, |this, source| {
+            let context = ExpressionContext { table: this.table.clone(), ..Default::default() };
+            this.catalog.qualify_expression(source, &context, &this.path)
+        })
+    }
+
+    /// The binder leaves the argument of `nextval` and its relatives to the run.
+    fn qualify_sequences(&self, source: &str) -> String {
+        let tokens = tokenize(source);
+        let edits = tokens.windows(3).filter_map(|window| {
+            let [function, parenthesis, argument] = window else { return None };
+            let is_call = ["nextval", "currval", "setval"].iter().any(|name| function.is(name));
+            if !is_call || !parenthesis.is("(") || argument.kind != TokenKind::Literal {
+                return None;
+            }
+            let parts = tokenize(&argument.text);
+            let [name] = parts.as_slice() else { return None };
+            let key = self.find_object(NameClass::Relation, &name.text)?;
+            Some((argument.offset..argument.end, quote_string(&quote_key(&key))))
+        });
+        apply_edits(source, edits.collect())
+    }
+}

@@ -1,0 +1,317 @@
+//! Finds the names in each kind of definition. The planner checks the rest of its syntax.
+
+use aerodb_sql::SqlResult;
+
+use super::NameClass::{Created, Function, Relation, Type};
+use super::{NameClass, NameQualifier};
+use crate::commands::tables::{COLUMN_OPTIONS, TABLE_CONSTRAINTS};
+use crate::syntax::tokens::TokenKind;
+
+const RELATIONS: [&str; 5] = ["table", "view", "materialized view", "sequence", "index"];
+const ROUTINES: [&str; 3] = ["function", "procedure", "routine"];
+/// The kinds of objects that are named together with their table.
+const TABLE_PARTS: [&str; 4] = ["policy", "trigger", "constraint trigger", "constraint"];
+/// The kinds of objects whose statements name nothing that is in a schema.
+const GLOBAL_OBJECTS: [&str; 7] =
+    ["schema", "role", "user", "extension", "database", "default privileges", "all"];
+
+impl NameQualifier<'_> {
+    pub(super) fn read_statement(&mut self) -> SqlResult<()> {
+        let verbs = ["create", "alter", "drop", "comment on", "truncate", "grant", "revoke"];
+        let Some(verb) = self.cursor.eat_any(&verbs) else { return self.read_unknown() };
+        if matches!(verb, "grant" | "revoke") {
+            self.cursor.take_until(&["on"]);
+            if !self.cursor.eat("on") {
+                return Ok(());
+            }
+        }
+        self.cursor.eat("or replace");
+        let has_kind = !matches!(verb, "truncate" | "grant" | "revoke");
+        // A table can have the name of a kind, as in `GRANT ALL ON role TO anon`.
+        let next = self.cursor.tokens.0.get(1);
+        let is_name = next.is_none_or(|next| ["to", "from", ",", "."].iter().any(|it| next.is(it)));
+        if verb == "truncate" || (!has_kind && is_name) {
+            self.cursor.eat("table");
+            return self.read_objects(Relation);
+        }
+        if self.cursor.eat_any(&GLOBAL_OBJECTS).is_some() {
+            return Ok(());
+        }
+        if self.cursor.eat_any(&TABLE_PARTS).is_some() {
+            return self.read_table_part();
+        }
+        if verb == "create" {
+            return self.read_creation();
+        }
+        if self.cursor.eat("column") {
+            return self.read_column();
+        }
+        match self.read_class() {
+            Some(class) if verb == "alter" && class != Function => self.read_alteration(class),
+            Some(class) => self.read_objects(class),
+            None if has_kind => self.read_unknown(),
+            None => self.read_objects(Relation),
+        }
+    }
+
+    /// With `public` first, the default path finds the same objects or none.
+    fn read_unknown(&self) -> SqlResult<()> {
+        let starts_with_public = self.path.first().is_some_and(|schema| schema == "public");
+        if starts_with_public { Ok(()) } else { Err(self.refuse_path()) }
+    }
+
+    fn read_class(&mut self) -> Option<NameClass> {
+        let class = if self.cursor.eat_any(&RELATIONS).is_some() {
+            Relation
+        } else if self.cursor.eat_any(&ROUTINES).is_some() {
+            Function
+        } else {
+            self.cursor.eat_any(&["type", "domain"])?;
+            Type
+        };
+        self.cursor.eat("concurrently");
+        self.cursor.eat("if exists");
+        Some(class)
+    }
+
+    fn read_objects(&mut self, class: NameClass) -> SqlResult<()> {
+        loop {
+            self.cursor.eat("only");
+            self.read_object(class)?;
+            self.cursor.eat("*");
+            self.read_group(Self::read_parameter)?;
+            if !self.cursor.eat(",") {
+                return Ok(());
+            }
+        }
+    }
+
+    fn read_creation(&mut self) -> SqlResult<()> {
+        self.cursor.eat_any(&["unlogged", "unique"]);
+        if self.cursor.is_at("index") {
+            self.read_parent()?;
+            if self.cursor.eat("using") {
+                self.cursor.read_name()?;
+            }
+            self.read_group(Self::read_index_key)?;
+            return self.read_clauses();
+        }
+        let kinds = ["table", "view", "materialized view", "sequence", "type", "domain"];
+        let kind = self.cursor.eat_any(&kinds).or_else(|| self.cursor.eat_any(&ROUTINES));
+        let Some(kind) = kind else { return self.read_unknown() };
+        self.cursor.eat("if not exists");
+        let key = self.read_object(Created)?;
+        match kind {
+            "sequence" => self.read_clauses(),
+            "type" => {
+                self.cursor.eat("as");
+                self.read_group(Self::read_element)
+            }
+            "domain" => {
+                self.cursor.eat("as");
+                self.read_reference(Type)?;
+                self.read_clauses()
+            }
+            "table" | "view" | "materialized view" => {
+                self.table = Some(key);
+                if self.cursor.eat("partition of") {
+                    return self.read_object(Relation).map(drop);
+                }
+                self.read_group(Self::read_element)?;
+                if !self.cursor.is_at("as") {
+                    self.cursor.take_until(&["as"]);
+                }
+                if self.cursor.eat("as") { self.read_query() } else { Ok(()) }
+            }
+            _ => self.read_routine(),
+        }
+    }
+
+    fn read_alteration(&mut self, class: NameClass) -> SqlResult<()> {
+        self.cursor.eat("only");
+        self.table = Some(self.read_object(class)?);
+        self.cursor.eat("*");
+        loop {
+            if class == Type && self.cursor.is_at("add value") {
+                return Ok(());
+            }
+            if self.cursor.eat_any(&["add column", "add"]).is_some() {
+                if class == Type {
+                    self.cursor.eat("attribute");
+                }
+                self.cursor.eat("if not exists");
+                self.read_element()?;
+            } else if self.cursor.eat_any(&["alter column", "alter attribute", "alter"]).is_some() {
+                self.cursor.read_name()?;
+                if self.cursor.eat_any(&["set data type", "type"]).is_some() {
+                    self.read_reference(Type)?;
+                }
+            } else if self.cursor.eat_any(&["attach partition", "detach partition"]).is_some() {
+                return self.read_object(Relation).map(drop);
+            }
+            self.read_clauses()?;
+            if !self.cursor.eat(",") {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Skips to `ON`, and reads the table after it.
+    fn read_parent(&mut self) -> SqlResult<()> {
+        self.cursor.take_until(&["on"]);
+        self.cursor.expect("on")?;
+        self.cursor.eat("only");
+        self.table = Some(self.read_object(Relation)?);
+        Ok(())
+    }
+
+    fn read_table_part(&mut self) -> SqlResult<()> {
+        self.read_parent()?;
+        self.read_clauses()?;
+        while self.cursor.eat(",") {
+            self.read_clauses()?;
+        }
+        Ok(())
+    }
+
+    /// Reads a list in parentheses, if one follows.
+    fn read_group(&mut self, read_item: fn(&mut Self) -> SqlResult<()>) -> SqlResult<()> {
+        if !self.cursor.eat("(") {
+            return Ok(());
+        }
+        while !self.is_at_item_end() {
+            read_item(self)?;
+            if !self.cursor.eat(",") {
+                break;
+            }
+        }
+        self.cursor.expect(")")
+    }
+
+    fn is_at_item_end(&self) -> bool {
+        self.cursor.is_done() || self.cursor.is_at(",") || self.cursor.is_at(")")
+    }
+
+    /// Skips a token, or a group in parentheses.
+    fn skip_token(&mut self) -> SqlResult<()> {
+        if self.cursor.is_at("(") {
+            return self.cursor.take_group().map(drop);
+        }
+        self.cursor.tokens.0 = self.cursor.tokens.0.get(1..).unwrap_or_default();
+        Ok(())
+    }
+
+    /// Reads a column, a constraint or a `LIKE` clause.
+    fn read_element(&mut self) -> SqlResult<()> {
+        if self.cursor.eat("like") {
+            self.read_object(Relation)?;
+        } else if !TABLE_CONSTRAINTS.iter().any(|start| self.cursor.is_at(start)) {
+            self.cursor.read_name()?;
+            if !self.is_at_item_end() {
+                self.read_reference(Type)?;
+            }
+        }
+        self.read_clauses()
+    }
+
+    fn read_index_key(&mut self) -> SqlResult<()> {
+        let mut ahead = self.cursor;
+        if ahead.read_key().is_ok() && ahead.is_at("(") {
+            self.read_reference(Function)?;
+        }
+        if self.cursor.eat("(") {
+            self.read_expression(&[])?;
+            self.cursor.expect(")")?;
+        }
+        self.read_clauses()
+    }
+
+    /// Reads the options of a column, a constraint, an index, a policy or a trigger.
+    fn read_clauses(&mut self) -> SqlResult<()> {
+        // These start like a clause that has names, but have none.
+        let plain = [
+            "by default",
+            "drop default",
+            "delete set default",
+            "update set default",
+            "owned by none",
+            "using index",
+        ];
+        while !self.is_at_item_end() {
+            if self.cursor.eat_any(&plain).is_some() {
+                continue;
+            }
+            if self.cursor.eat("references") {
+                self.read_object(Relation)?;
+            } else if self.cursor.eat("owned by") {
+                self.read_column()?;
+            } else if self.cursor.eat_any(&["execute function", "execute procedure"]).is_some() {
+                self.read_reference(Function)?;
+            } else if self.cursor.eat_any(&["check (", "as (", "when ("]).is_some() {
+                self.read_expression(&[])?;
+                self.cursor.expect(")")?;
+            } else if self.cursor.eat("default") {
+                self.read_expression(&COLUMN_OPTIONS)?;
+            } else if self.cursor.eat("exclude using") {
+                self.cursor.read_name()?;
+                self.read_group(Self::read_index_key)?;
+            } else if self.cursor.eat("exclude") {
+                self.read_group(Self::read_index_key)?;
+            } else if self.cursor.eat_any(&["using", "where"]).is_some() {
+                self.read_expression(&[",", "with check", "deferrable", "initially"])?;
+            } else {
+                self.skip_token()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A body in a string is resolved by the path of each call, so it stays as it is.
+    fn read_routine(&mut self) -> SqlResult<()> {
+        self.read_group(Self::read_parameter)?;
+        if self.cursor.eat("returns table") {
+            self.read_group(Self::read_parameter)?;
+        } else if self.cursor.eat_any(&["returns setof", "returns"]).is_some() {
+            self.read_signature_type()?;
+        }
+        while !self.cursor.is_done() {
+            if self.cursor.eat_any(&["return", "begin atomic"]).is_some() {
+                return self.skip_independent();
+            }
+            if self.cursor.is_at("search_path from current") {
+                return Err(self.refuse_path());
+            }
+            self.skip_token()?;
+        }
+        Ok(())
+    }
+
+    fn read_parameter(&mut self) -> SqlResult<()> {
+        self.cursor.eat_any(&["in out", "inout", "in", "out", "variadic"]);
+        let next = self.cursor.tokens.0.get(1);
+        if next.is_some_and(|next| next.kind != TokenKind::Symbol && !next.is("default")) {
+            self.cursor.read_name()?;
+            self.cursor.eat_any(&["inout", "in", "out", "variadic"]);
+        }
+        self.read_signature_type()?;
+        while !self.is_at_item_end() {
+            if self.cursor.eat_any(&["default", "="]).is_some() {
+                self.read_expression(&[","])?;
+            } else {
+                self.skip_token()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn read_signature_type(&mut self) -> SqlResult<()> {
+        let mut ahead = self.cursor;
+        // The tokenizer keeps `%TYPE` together with an unquoted column.
+        let (_, name) = ahead.read_key()?;
+        if name.ends_with("%type") || ahead.is_at("%type") {
+            self.read_column()
+        } else {
+            self.read_reference(Type)
+        }
+    }
+}

@@ -3,26 +3,10 @@
 use std::cell::Cell;
 
 use anyhow::{Context, Result, ensure};
-use tokio::sync::mpsc;
 use tokio::time::timeout;
-use tokio_postgres::{AsyncMessage, Client, NoTls};
 
+use super::messages::listen;
 use super::{OK, SOON, expect, start_cluster, wait_for_waiter, wait_until_closed};
-
-/// A connection that listens to `jobs`, and the payloads that it receives.
-async fn listen(url: &str) -> Result<(Client, mpsc::Receiver<String>)> {
-    let (client, mut connection) = tokio_postgres::connect(url, NoTls).await?;
-    let (sender, payloads) = mpsc::channel(16);
-    tokio::spawn(async move {
-        while let Some(Ok(message)) = std::future::poll_fn(|it| connection.poll_message(it)).await {
-            if let AsyncMessage::Notification(notification) = message {
-                sender.send(notification.payload().to_owned()).await.unwrap();
-            }
-        }
-    });
-    expect(&client, "listen jobs", OK).await?;
-    Ok((client, payloads))
-}
 
 #[tokio::test]
 async fn sessions_survive_the_leader_and_open_transactions_fail() -> Result<()> {

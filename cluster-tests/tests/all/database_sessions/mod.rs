@@ -2,6 +2,7 @@
 
 mod access;
 mod failover;
+mod messages;
 mod scenarios;
 
 use std::time::Duration;

@@ -1,0 +1,80 @@
+//! What a statement exchanges besides its result: notifications, notices and the data of `COPY`.
+
+use std::io::Cursor;
+use std::pin::pin;
+
+use anyhow::{Result, ensure};
+use futures::SinkExt;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tokio_postgres::{AsyncMessage, Client, NoTls};
+
+use super::{OK, SOON, expect, start_cluster};
+
+/// A connection that listens to `jobs`, and the payloads and notices that it receives.
+pub(super) async fn listen(url: &str) -> Result<(Client, mpsc::Receiver<String>)> {
+    let (client, mut connection) = tokio_postgres::connect(url, NoTls).await?;
+    let (sender, payloads) = mpsc::channel(16);
+    tokio::spawn(async move {
+        while let Some(Ok(message)) = std::future::poll_fn(|it| connection.poll_message(it)).await {
+            let text = match message {
+                AsyncMessage::Notification(notification) => notification.payload().to_owned(),
+                AsyncMessage::Notice(notice) => notice.message().to_owned(),
+                _ => continue,
+            };
+            sender.send(text).await.unwrap();
+        }
+    });
+    expect(&client, "listen jobs", OK).await?;
+    Ok((client, payloads))
+}
+
+async fn expect_message(messages: &mut mpsc::Receiver<String>, expected: &str) -> Result<()> {
+    let message = timeout(SOON, messages.recv()).await?;
+    ensure!(message.as_deref() == Some(expected), "expected {expected}, saw {message:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn reads_notify_and_failed_statements_keep_their_notices() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let sender = login.connect(cluster.node(1)).await?;
+    let definition = "create function announce(note text) returns int language plpgsql as $$ begin
+        begin perform pg_notify('jobs', 'undone'); raise 'x'; exception when others then null; end;
+        perform pg_notify('jobs', note); return 1; end $$";
+    expect(&sender, definition, OK).await?;
+    let (listener, mut messages) = listen(&login.url(cluster.node(1))).await?;
+    cluster.client(1).get("/rest/v1/rpc/announce?note=request").await?.ok()?;
+    expect_message(&mut messages, "request").await?;
+    expect(&sender, "begin; select announce('rolled back'); rollback", "1").await?;
+    expect(&sender, "begin read only; select announce('read'); commit", "1").await?;
+    expect_message(&mut messages, "read").await?;
+    for (place, script) in [
+        ("local", "do $$ begin raise notice 'local'; raise 'x'; end $$"),
+        ("alone", "do $$ begin delete from test; raise notice 'alone'; raise 'x'; end $$"),
+        ("step", "delete from test; do $$ begin raise notice 'step'; raise 'x'; end $$"),
+    ] {
+        expect(&listener, script, "P0001").await?;
+        expect_message(&mut messages, place).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_large_copy_is_one_statement() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let client = login.connect(cluster.node(1)).await?;
+    let definitions =
+        "create table parts (id int primary key, whole int references parts, note text);
+        create function tally() returns trigger language plpgsql as $$
+          begin update test set value = value + 1; return null; end $$;
+        create trigger tally after insert on parts execute function tally()";
+    expect(&client, definitions, OK).await?;
+    let mut sink = pin!(client.copy_in::<_, Cursor<String>>("copy parts from stdin").await?);
+    let note = "x".repeat(10_000);
+    for id in 1..=500 {
+        sink.send(Cursor::new(format!("{id}\t500\t{note}\n"))).await?;
+    }
+    ensure!(sink.finish().await? == 500);
+    expect(&client, "select value from test where id = 1", "11").await
+}

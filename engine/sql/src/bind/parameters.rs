@@ -49,7 +49,11 @@ pub(super) fn note_assignment(expr: &BoundExpr, target: &SqlType, declared: &Dec
 /// Records that `expr`, or each field of a row constructor, is converted to `target`.
 pub(super) fn note_conversion(expr: &mut BoundExpr, target: &SqlType) {
     if let Some(inferred_type) = expr.inferred_type.take() {
-        inferred_type.get_or_init(|| target.clone());
+        let inferred = inferred_type.get_or_init(|| target.clone());
+        // Bind the first use of a parameter like the later ones, which `GROUP BY` compares it with.
+        if matches!(expr.kind, ExprKind::Variable(_)) {
+            expr.result = inferred.base().or_text();
+        }
     }
     if let (ExprKind::Row(_), SqlType::Row(row_type)) = (&expr.kind, target) {
         for (field, (_, field_type)) in expr.operands.iter_mut().zip(&row_type.fields) {

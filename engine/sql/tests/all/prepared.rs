@@ -37,18 +37,20 @@ fn parameters_get_the_types_that_postgres_infers() {
         ("select * from t where (day, id) in (($1, $2))", "date,integer"),
         ("select coalesce($1, price), twice($2), id + $3 from t", "numeric,bigint,integer"),
         ("select case when $1 then $2 else day end from t", "boolean,date"),
+        ("select price + $1, count(*) from t group by price + $1", "numeric"),
+        ("select distinct coalesce(day, $1) from t order by coalesce(day, $1)", "date"),
         ("select id from t union select $1", "integer"),
         ("insert into t values ($1, $2), ($3, $4)", "integer,numeric,integer,numeric"),
         ("insert into t (id, day) select $1, $2 where true", "integer,date"),
         ("insert into t values ($1) on conflict (id) do update set day = $2", "integer,date"),
         ("update t set tags = $1, (day, price) = ($2, $3)", "text[],date,numeric"),
-        ("select $2", sqlstate::INDETERMINATE_DATATYPE),
-        ("select missing from t where id = $1", sqlstate::UNDEFINED_COLUMN),
+        ("select $2", sqlstate::INDETERMINATE_DATATYPE.as_str()),
+        ("select missing from t where id = $1", sqlstate::UNDEFINED_COLUMN.as_str()),
     ] {
         let prepared = database.catalog.prepare(source, &[], None).unwrap();
         let types: Vec<_> = prepared.parameter_types().iter().map(ToString::to_string).collect();
         let found =
-            prepared.describe().map_or_else(|error| error.code.clone(), |_| types.join(","));
+            prepared.describe().map_or_else(|error| error.code.to_string(), |_| types.join(","));
         if found != expected {
             differences.push((source, found));
         }

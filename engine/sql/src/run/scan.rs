@@ -142,7 +142,13 @@ impl<'a> SqlSession<'a> {
         for plan in &scan.conditions {
             match plan {
                 ConditionPlan::Test(test) if test.is_comparison() => {
-                    let value = self.eval(frame, &test.value)?;
+                    // A false guard can protect this value, as in `n <> 0 and id = 1 / n`.
+                    let value = if conditions.is_impossible {
+                        self.speculate(frame, |it, frame| it.eval(frame, &test.value))?
+                    } else {
+                        Some(self.eval(frame, &test.value)?)
+                    };
+                    let Some(value) = value else { continue };
                     if value.is_null() {
                         return Ok(None);
                     }

@@ -208,6 +208,9 @@ fn rows_that_a_query_does_not_need_cannot_fail_it() {
     let divided = "select count((select sum(1 / buyer) from sales where buyer = i.id))
         from items i where id < 6";
     assert_eq!(run_sorted(&mut database, divided), ["(5)"]);
+    let guarded = "select (select count(*) from items where n <> 0 and id = 1 / n)
+        from generate_series(0, 1) n";
+    assert_eq!(run_sorted(&mut database, guarded), ["(0)", "(1)"]);
 
     // Exceeding a limit is the one error that planning would not ignore.
     let function = "create function spy(id int) returns boolean language plpgsql stable as $$

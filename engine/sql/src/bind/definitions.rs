@@ -56,8 +56,10 @@ impl SqlCatalog {
     ) -> SqlResult<String> {
         let names = self.record_expression(source, context, Some(path))?;
         // Such a call would later resolve to a function in `public`.
-        let mut functions = self.functions.keys().filter(|key| key.0 != "public");
-        if let Some((_, name)) = functions.find(|key| path.contains(&key.0) && names.lacks(&key.1))
+        let mut functions = self.functions().map(|function| function.name());
+        let is_on_path = |schema: &str| schema != "public" && path.iter().any(|it| it == schema);
+        if let Some((_, name)) =
+            functions.find(|(schema, name)| is_on_path(schema) && names.lacks(name))
         {
             refuse!(format!("resolving this call of {name} by search_path"), "Qualify its name.");
         }

@@ -156,8 +156,8 @@ impl ClientStartup<'_> {
         let view = state.local().map_err(report_unavailable)?;
         let identity =
             login.and_then(|it| Identity::of(it.to_caller(), None, &view, state.clock()).ok());
-        let caller =
-            identity.and_then(|it| Caller::authorized(Arc::new(it), RouteAccess::OPEN).ok());
+        let caller = identity
+            .and_then(|it| Caller::authorized(Arc::new(it), RouteAccess::DATABASE_LOGIN).ok());
         let Some((signature, caller)) = signature.zip(caller) else {
             self.service.logins.record_failure(address, state.now_ms());
             let message = format!("password authentication failed for user \"{user}\"");

@@ -43,6 +43,10 @@ impl RouteAccess {
         without_leader: false,
     };
 
+    /// Allows service keys and read-only keys, which can be database logins.
+    pub const DATABASE_LOGIN: Self =
+        Self { anonymous: false, user: false, scoped: false, read_only_key: true, ..Self::OPEN };
+
     /// Rejects a caller that cannot use the route.
     pub fn check(self, who: &Principal) -> Result<(), Problem> {
         let admitted = match who {

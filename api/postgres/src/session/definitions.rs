@@ -49,7 +49,7 @@ pub trait DefinitionService: Send + Sync {
 
 /// The definitions of a transaction so far. A value never changes, so a savepoint can keep it.
 pub trait StagedDefinitions: Send + Sync {
-    /// The catalog that they leave, without the transaction's rows.
+    /// The catalog after these definitions, without the transaction's rows.
     fn view(&self) -> Arc<StateView>;
 
     /// Plans the next statement under the search `path`. If the transaction `has_written`, any
@@ -82,7 +82,7 @@ pub struct PlannedDefinition {
 }
 
 impl DatabaseSession {
-    /// The planner acts as the owner.
+    /// Refuses DDL in a read-only transaction, and after `SET ROLE`: only the owner can run it.
     pub(super) fn authorize_definition(&self, tag: &str) -> SqlResult<()> {
         if self.is_read_only() {
             return Err(self.refuse_write(tag));
@@ -95,6 +95,8 @@ impl DatabaseSession {
         Ok(())
     }
 
+    /// Runs DDL in the transaction. An autocommit statement is retried after a failover, and runs
+    /// without a transaction if it exceeds the limits of one.
     pub(super) async fn run_definition(&mut self, text: &str, tag: &str) -> SqlResult<()> {
         self.authorize_definition(tag)?;
         if !self.transaction.is_autocommit {
@@ -110,7 +112,7 @@ impl DatabaseSession {
             let Err(error) = result else { return Ok(()) };
             self.notices.truncate(notice_count);
             let limits = [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY];
-            // A block must stay atomic.
+            // A `DO` block must stay atomic.
             if limits.contains(&error.code) && tag != "DO" && !self.is_closed {
                 self.roll_back_on_leader().await;
                 self.transaction.effects = Default::default();
@@ -154,7 +156,7 @@ impl DatabaseSession {
     }
 
     async fn stage_definition(&mut self, text: &str) -> SqlResult<()> {
-        // They refer to the current definitions of their tables.
+        // Pending trigger events hold rows of the current tables, which this statement can alter.
         self.fire_deferred_triggers().await?;
         let earlier = match self.transaction.effects.definitions.clone() {
             Some(earlier) => earlier,

@@ -15,12 +15,12 @@ use super::interrupt::FailoverRetries;
 use super::queries::BoundQuery;
 use super::{DatabaseSession, convert_problem};
 
-/// How often the leader hears of a transaction that is busy on this node, lest it seem idle.
+/// The interval of the empty steps that keep the leader from aborting a busy transaction as idle.
 pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What the session knows of its transaction on the leader. Savepoints are sent only before a step.
 pub(super) struct LeaderTransaction {
-    /// The savepoints that the leader has.
+    /// The number of savepoints on the leader.
     sent_savepoints: usize,
     /// How many of them the session has not released since.
     kept_savepoints: usize,
@@ -47,6 +47,7 @@ impl DatabaseSession {
         self.attempt_step(action).await?.map_err(|problem| self.report_problem(&problem))
     }
 
+    /// Sends the savepoints that were created or released since the last step, and then `action`.
     async fn send_action(
         &mut self,
         action: Action,
@@ -148,7 +149,8 @@ impl DatabaseSession {
         }
     }
 
-    /// If this fails, the next step or the commit fails too, and reports why.
+    /// Sends an empty step if one is due. An error is dropped here, because the next step or the
+    /// commit reports it.
     pub(super) async fn keep_transaction_alive(&mut self) {
         let leader = self.transaction.leader.as_ref();
         if leader.is_some_and(|leader| leader.last_step.elapsed() >= KEEPALIVE_INTERVAL) {
@@ -167,6 +169,7 @@ impl DatabaseSession {
         Ok(())
     }
 
+    /// Fires the deferred triggers, commits, and waits for the index builds that this starts.
     pub(super) async fn commit_on_leader(&mut self) -> SqlResult<()> {
         self.check_usable()?;
         self.fire_deferred_triggers().await?;

@@ -3,6 +3,9 @@
 //! A [`DatabaseSession`] lives on the client's node, so it survives a failover. Reads run there.
 //! A write outside a transaction is one command, and a transaction moves to the leader with its
 //! first write or lock.
+//!
+//! A *block* is a transaction that `BEGIN` starts. An *implicit* transaction covers one query
+//! string, or the messages up to `Sync`. A *step* is one request within the leader's transaction.
 
 mod definitions;
 mod errors;
@@ -45,7 +48,7 @@ pub trait ActivitySource: Send + Sync {
     fn wrap_catalog(&self, inner: Arc<dyn SystemCatalog>) -> Arc<dyn SystemCatalog>;
 }
 
-/// What a session starts with.
+/// The input of [`DatabaseSession::open`].
 pub struct SessionOptions {
     /// The node.
     pub state: ApiState,
@@ -82,7 +85,7 @@ pub struct DatabaseSession {
     restored_savepoint: Option<u64>,
     /// Whether the leader has committed something since the latest statement began.
     has_committed: bool,
-    /// Ends the waits of the running statement.
+    /// The cancellation token and the deadline of the running statement.
     interrupt: StatementInterrupt,
     listener: NotificationListener,
     notices: Vec<SqlNotice>,

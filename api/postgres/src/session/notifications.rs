@@ -17,9 +17,9 @@ use super::errors::advise;
 use super::transaction::truncate_name;
 use super::{DatabaseSession, convert_problem};
 
-/// The channels of one connection.
+/// The maximum number of channels that one connection listens to.
 const CHANNELS_MAX: usize = 1_000;
-/// What a listener reads from the feed at once.
+/// The maximum number and size of the events that a listener reads from the feed at once.
 const PAGE_EVENTS_MAX: usize = 256;
 const PAGE_BYTES_MAX: usize = 128 << 10;
 

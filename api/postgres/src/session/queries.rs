@@ -119,7 +119,7 @@ impl DatabaseSession {
         })
     }
 
-    /// Fails if the statement writes or locks although the session must not.
+    /// Determines the effect of a statement. Fails if the transaction or login does not allow it.
     async fn classify(&self, view: &StateView, query: &BoundQuery<'_>) -> SqlResult<QueryEffect> {
         let is_read_only = self.is_read_only();
         let is_login_read_only = !self.caller.is_developer();
@@ -164,7 +164,7 @@ impl DatabaseSession {
             && (transaction.leader.is_some() || self.may_write_later())
     }
 
-    /// A rollback to a savepoint can end the read-only mode.
+    /// Whether the transaction can still write. `ROLLBACK TO` can undo `SET TRANSACTION READ ONLY`.
     fn may_write_later(&self) -> bool {
         let mut savepoints = self.transaction.savepoints.iter();
         let was_writable =
@@ -172,6 +172,7 @@ impl DatabaseSession {
         self.caller.is_developer() && (was_writable || !self.is_read_only())
     }
 
+    /// Runs a read on this node where possible, and every other statement on the leader.
     pub(super) async fn run_query<S: ResultSink>(
         &mut self,
         query: &BoundQuery<'_>,
@@ -213,6 +214,8 @@ impl DatabaseSession {
         self.run_on_leader(&query, QueryEffect::Write).await.map(drop)
     }
 
+    /// Runs a statement as a step of the open transaction. If it commits by itself, it is first
+    /// tried as one command, and then as a transaction that is retried after a failover.
     async fn run_on_leader(
         &mut self,
         query: &BoundQuery<'_>,

@@ -161,7 +161,7 @@ impl DatabaseSession {
         Ok(())
     }
 
-    /// A transaction that has begun to work can only become read-only.
+    /// Refuses `SET TRANSACTION` after the first query or savepoint, except for `READ ONLY`.
     fn check_mode_change(&self, name: &str, changed: &ConnectionSettings) -> SqlResult<()> {
         let transaction = &self.transaction;
         let has_begun = transaction.has_queried
@@ -195,7 +195,7 @@ impl DatabaseSession {
         Ok(vec![vec![SqlValue::text(value)]])
     }
 
-    /// Returns the command tag.
+    /// Runs `DISCARD`, and returns its command tag.
     pub(super) async fn discard(&mut self, target: DiscardTarget) -> SqlResult<&'static str> {
         Ok(match target {
             DiscardTarget::All => {

@@ -13,14 +13,14 @@ use super::{DatabaseSession, convert_problem};
 
 /// Longer SQL is parsed on a query thread, so that it does not delay other connections.
 pub(super) const INLINE_SOURCE_BYTES_MAX: usize = 4 << 10;
-/// The statements of one query string.
+/// The maximum number of statements in one query string.
 const STATEMENTS_MAX: usize = 50_000;
 
 /// One statement of a query string.
 #[derive(Debug)]
 pub struct SessionStatement {
     text: String,
-    /// The characters of the query string before it.
+    /// The number of characters before the statement in the query string.
     preceding_characters: usize,
     pub(super) action: StatementAction,
 }
@@ -80,6 +80,7 @@ fn is_plain_block(text: &str) -> bool {
     !CodeFacts::of_script(text).has(CodeFeature::Definition) && SqlStatement::parse(text).is_ok()
 }
 
+/// Decides whether the DDL planner or the interpreter runs a statement that could need either.
 fn classify_planned(text: &str) -> SqlResult<StatementAction> {
     let query = |tag| StatementAction::Command(SessionCommand::Query(tag));
     let statement = classify_script(text)?.pop();

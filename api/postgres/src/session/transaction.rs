@@ -14,7 +14,7 @@ use super::leader::LeaderTransaction;
 use super::notifications::ListenedChannels;
 use super::{DatabaseSession, StagedDefinitions};
 
-/// The open savepoints of one transaction.
+/// The maximum number of open savepoints in one transaction.
 const SAVEPOINTS_MAX: usize = 1_000;
 /// Longer names are truncated, as in PostgreSQL.
 const NAME_BYTES_MAX: usize = 63;
@@ -30,25 +30,25 @@ pub enum TransactionStatus {
     Failed,
 }
 
-/// The current transaction. The default stands for none.
+/// The current transaction. The default value means that none is open.
 #[derive(Default)]
 pub(super) struct SessionTransaction {
-    /// Set by its first statement.
+    /// `None` until the first statement runs.
     pub(super) start: Option<TransactionStart>,
-    /// Whether it ends only with `COMMIT` or `ROLLBACK`.
+    /// Whether `BEGIN` has run, so that the transaction ends only with `COMMIT` or `ROLLBACK`.
     pub(super) is_block: bool,
-    /// Whether the running statement is its first one.
+    /// Whether the running statement is the first of the transaction.
     is_at_first: bool,
-    /// Whether the running statement is its only one, so that it can be repeated unnoticed.
+    /// Whether the running statement is the whole transaction, which can then be retried.
     pub(super) is_autocommit: bool,
-    /// Whether the running statement ends it, unless it is a block.
+    /// Whether the running statement is the last one before an implicit commit.
     is_at_last: bool,
     pub(super) is_failed: bool,
     /// A refusal by the leader between statements, which fails the next one or the commit.
     pub(super) refusal: Option<SqlError>,
-    /// Whether it has read data, after which its isolation level is fixed.
+    /// Whether a query has run, after which the isolation level is fixed.
     pub(super) has_queried: bool,
-    /// What a read-only transaction reads at a stricter level than `READ COMMITTED`.
+    /// The local snapshot of a read-only `REPEATABLE READ` or `SERIALIZABLE` transaction.
     pub(super) snapshot: Option<Arc<StateView>>,
     pub(super) leader: Option<LeaderTransaction>,
     pub(super) effects: TransactionEffects,
@@ -59,7 +59,7 @@ pub(super) struct TransactionStart {
     pub(super) instant: Instant,
     /// The value of `now()`.
     pub(super) time_ms: u64,
-    /// What a rollback restores.
+    /// The settings that a rollback restores.
     settings: ConnectionSettings,
 }
 
@@ -220,7 +220,7 @@ impl DatabaseSession {
         Err(SqlError::new(sqlstate::ACTIVE_SQL_TRANSACTION, message))
     }
 
-    /// Returns the command tag.
+    /// Runs `BEGIN`, `COMMIT`, `ROLLBACK` or a savepoint command, and returns its command tag.
     pub(super) async fn control_transaction(
         &mut self,
         command: &TransactionCommand,
@@ -311,7 +311,7 @@ impl DatabaseSession {
         Ok(())
     }
 
-    /// Ends the transaction, also if the commit fails.
+    /// Commits the transaction, or rolls it back if the commit fails.
     pub(super) async fn commit(&mut self) -> SqlResult<()> {
         if self.transaction.leader.is_some()
             && let Err(error) = Box::pin(self.commit_on_leader()).await

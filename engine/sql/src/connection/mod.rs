@@ -1,4 +1,4 @@
-//! What the statements of a PostgreSQL connection have beyond those of a request. Each runs in a
+//! The state of a PostgreSQL connection, such as its settings and role. Each statement runs in a
 //! new [`SqlSession`], possibly on another node, so the connection passes its state in and out.
 
 mod parameters;

@@ -9,11 +9,12 @@ use crate::builtins::SessionSettings;
 use crate::builtins::identity::{ROLE, SESSION_ROLE, find_assumed_role};
 use crate::{SessionZone, SqlCatalog, SqlError, SqlResult, is_tuning_setting, sqlstate};
 
-/// The total size of a connection's settings, which are sent with each of its writes.
+/// The maximum total size of a connection's settings, which are sent with each of its writes.
 const SETTINGS_BYTES_MAX: usize = 64 << 10;
-/// What each setting counts beyond its name and value.
+/// The bytes that each setting counts in addition to its name and value.
 const SETTING_OVERHEAD_BYTES: usize = 128;
-/// Precedes a name in the key of the value that `SET LOCAL` has replaced. Names are lowercase.
+/// `SET LOCAL name` saves the previous value under the key `Outer name`, for the commit to restore.
+/// No setting can have such a key, because names are lowercase.
 const OUTER_PREFIX: &str = "Outer ";
 /// The parameters that `SET TRANSACTION` changes, and those that hold their defaults.
 const TRANSACTION_MODES: [(&str, &str); 3] = [

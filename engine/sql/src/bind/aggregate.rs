@@ -1,4 +1,5 @@
-//! Binds the clauses of aggregate and window calls.
+//! Binds the clauses of aggregate and window calls: `DISTINCT`, `ORDER BY`, `FILTER`, `WITHIN
+//! GROUP` and `OVER`. The function itself is resolved in `call`.
 
 use super::QueryBinder;
 use super::expr::{assign, convert, unify_types};
@@ -138,7 +139,7 @@ impl QueryBinder<'_> {
         let directions = partition
             .iter()
             .map(|_| SortDirection::default())
-            .chain(sorted.iter().map(|key| key.1));
+            .chain(sorted.iter().map(|(_, direction)| *direction));
         let mut aggregate = AggregateCall {
             function,
             direct_arguments: if call.has_within_group {
@@ -150,7 +151,7 @@ impl QueryBinder<'_> {
             result: bound.result,
             is_distinct: call.is_distinct,
             filter: self.bind_condition(call.filter.as_ref(), "argument of FILTER")?.pop(),
-            order: self.bind_all(partition.iter().chain(sorted.iter().map(|key| &key.0)))?,
+            order: self.bind_all(partition.iter().chain(sorted.iter().map(|(key, _)| key)))?,
             directions: directions.enumerate().collect(),
             window: None,
             slot: 0,

@@ -17,13 +17,14 @@ use crate::plan::*;
 use crate::syntax::tree::SubqueryKind;
 use crate::{SqlResult, SqlType};
 
-/// The number of columns that the rows of a partition can have.
+/// The maximum number of columns in the rows of a partition.
 const PARTITION_COLUMNS_MAX: usize = 64;
 
-/// The conditions of a subquery's `WHERE`.
+/// The conditions of a subquery's `WHERE`, by how they depend on the outer row.
 #[derive(Default)]
 struct SplitConditions {
     uncorrelated: Vec<BoundExpr>,
+    /// The two sides of each equality such as `t.k = outer.k`, at matching positions.
     inner_keys: Vec<BoundExpr>,
     outer_keys: Vec<BoundExpr>,
     /// The correlated conditions that are not equalities of keys.
@@ -106,6 +107,7 @@ struct SourceSearch<'s> {
 }
 
 impl SourceSearch<'_> {
+    /// Records the subquery's own slots that `expr` reads, which a partition must provide.
     fn add_reads(&mut self, expr: &BoundExpr) {
         expr.reads(|slot| {
             if !self.outer_slots.contains(&slot) {
@@ -115,7 +117,8 @@ impl SourceSearch<'_> {
         });
     }
 
-    /// If `plan` filters uncorrelated rows by keys, returns those rows and the conditions.
+    /// If `plan` is a filter with an equality to the outer row, and its input is uncorrelated,
+    /// returns that input under the uncorrelated conditions, and the remaining conditions.
     fn split_filter(&self, plan: &PlanNode) -> Option<(PlanNode, SplitConditions)> {
         let PlanNode::Filter(from, conditions) = plan else { return None };
         let mut split = SplitConditions::new(conditions.clone(), self.outer_slots);
@@ -127,7 +130,9 @@ impl SourceSearch<'_> {
         Some((PlanNode::Filter(from.clone(), std::mem::take(&mut split.uncorrelated)), split))
     }
 
-    /// If `plan` aggregates exactly the rows with the outer keys, returns the aggregation by key.
+    /// Turns `SELECT count(*) FROM t WHERE t.k = outer.k` into an aggregation grouped by `t.k`. A
+    /// key without a group gets the aggregates of no rows, so that its count is 0 and not null.
+    /// Returns `None` if `plan` has another form, or any other correlation.
     fn split_aggregate(&self, plan: &PlanNode) -> Option<PartitionSource> {
         let PlanNode::Aggregate { input, keys, sets, calls, .. } = plan else { return None };
         if !keys.is_empty()
@@ -194,7 +199,8 @@ impl SourceSearch<'_> {
 }
 
 impl QueryBinder<'_> {
-    /// Plans how the runs of `subquery`, which is not optimized yet, can share their work.
+    /// Decides what the runs of the unoptimized `subquery` can share. If it can be decorrelated,
+    /// copies its plan, and replaces the correlated filter by a read of one partition.
     pub(super) fn plan_reuse(&mut self, subquery: &BoundSubquery) -> SqlResult<SubqueryReuse> {
         if subquery.outer_slots.is_empty() || !is_repeatable(subquery) {
             return Ok(SubqueryReuse::Never);

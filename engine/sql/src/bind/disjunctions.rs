@@ -1,4 +1,6 @@
 //! Rewrites of `OR` that expose join keys and filters on single tables.
+//!
+//! In `(a AND b) OR c`, the *branches* are `a AND b` and `c`, and the *terms* are `a`, `b` and `c`.
 
 use super::optimize::split_conjunction;
 use super::search::is_call_of;
@@ -7,7 +9,7 @@ use crate::limits::with_stack;
 use crate::plan::*;
 use crate::value::types::CastContext;
 
-/// The terms of an `OR`'s first branch that are searched for in the other branches.
+/// The maximum number of terms of the first branch that are searched for in the other branches.
 const FACTORED_TERMS_MAX: usize = 32;
 /// Built-in functions that are cheap, have no effects and parse none of their input.
 const SIMPLE_FUNCTIONS: [&str; 21] = [
@@ -94,6 +96,7 @@ pub(super) fn restrict_disjunction(
     Some(BoundExpr::new(ExprKind::Or, branches, SqlType::Bool))
 }
 
+/// Whether two terms are the same, counting `x = y` and `y = x` as such.
 fn is_same_term(a: &BoundExpr, b: &BoundExpr) -> bool {
     let is_equality = a.kind == ExprKind::Compare(ValueComparison::EQUAL);
     a == b || is_equality && a.kind == b.kind && a.operands.iter().eq(b.operands.iter().rev())

@@ -15,7 +15,7 @@ use crate::plan::*;
 use crate::syntax::tree::{GroupingSyntax, SyntaxExpr};
 use crate::{IndexKind, SqlResult, SqlType, TableField, sqlstate};
 
-/// The arguments of `GROUPING`, whose result has one bit for each.
+/// The maximum number of arguments of `GROUPING`, whose result has one bit for each.
 const GROUPING_ARGUMENTS_MAX: usize = 31;
 
 /// A call of `GROUPING`.
@@ -74,7 +74,8 @@ impl BoundGrouping {
         varying.list_slots().into_iter().filter(|slot| find_key(*slot).is_none()).collect()
     }
 
-    /// Makes `expr` read the keys from `slots`. A constant is a key only as its own output.
+    /// Replaces each grouping key in `expr` by its slot in `slots`. Constants and parameters are
+    /// left alone: grouping by one affects only the output column that `GROUP BY` refers to.
     pub(super) fn replace_keys(&self, expr: &mut BoundExpr, slots: &[usize]) {
         if matches!(expr.kind, ExprKind::Constant(_) | ExprKind::Variable(_)) {
             return;
@@ -88,7 +89,8 @@ impl BoundGrouping {
         }
     }
 
-    /// The result of `call` in the set with these `members`.
+    /// The result of `call` in the grouping set that has the keys marked in `members`. Each
+    /// argument contributes one bit, which is 1 if the set lacks it.
     fn compute_mask(&self, call: &GroupingCall, members: &[bool]) -> SqlResult<i64> {
         let mut mask = 0;
         for argument in &call.arguments {
@@ -105,6 +107,8 @@ impl BoundGrouping {
 }
 
 impl QueryBinder<'_> {
+    /// Binds the keys of `GROUP BY`, merges repeated ones, and lists which keys each grouping set
+    /// has. `ROLLUP (a, b)` has the keys `a` and `b`, and the sets `(a, b)`, `(a)` and `()`.
     pub(super) fn bind_grouping(
         &mut self,
         syntax: &GroupingSyntax,
@@ -183,7 +187,8 @@ impl QueryBinder<'_> {
         Ok(BoundExpr::slot(slot, SqlType::Int4))
     }
 
-    /// Gives each key a slot. A column of this query keeps its own, where subqueries read it.
+    /// Assigns a slot to each key, and computes the results of `GROUPING` for each set. A key that
+    /// is a column of this query keeps that column's slot, because subqueries read it there.
     pub(super) fn plan_grouping_sets(
         &mut self,
         grouping: &BoundGrouping,

@@ -53,6 +53,7 @@ pub struct ScanFacts {
     pub is_in_filter: bool,
     /// How the filters of its query depend on the caller.
     pub caller_filter: CallerFilter,
+    /// The slot of the table's first column.
     base: usize,
     /// The conditions that each of its rows must meet.
     filters: Vec<BoundExpr>,
@@ -95,6 +96,8 @@ impl ScanFacts {
     }
 }
 
+/// Whether the `known` conditions imply `condition`, by comparing their structure. Each condition
+/// comes with the first slot of the row that it tests.
 fn follows_from(condition: &BoundExpr, base: usize, known: &[(&BoundExpr, usize)]) -> bool {
     let condition = unwrap_expr(condition);
     if known.iter().any(|(other, other_base)| is_same(condition, base, other, *other_base)) {
@@ -225,6 +228,7 @@ impl SqlCatalog {
         program.summary.calls.iter().flat_map(|name| self.find_functions(name, path)).collect()
     }
 
+    /// Adds what `query` reads, writes and calls to `facts`.
     pub(super) fn add_facts(&self, query: &BoundQuery, facts: &mut PlanFacts) {
         facts.views.extend(query.views.iter().map(|used| used.view.clone()));
         let mut inspector = PlanInspector {
@@ -277,6 +281,7 @@ enum ValueUse {
     Filter,
 }
 
+/// Walks one plan and its subqueries, and collects their [`PlanFacts`].
 struct PlanInspector<'a> {
     catalog: &'a SqlCatalog,
     facts: &'a mut PlanFacts,
@@ -292,7 +297,8 @@ impl PlanInspector<'_> {
         self.with_own_filters(|this| this.visit_plan(plan, ValueUse::Result, &[]));
     }
 
-    /// Applies the filters that `visit` finds only to the scans that it finds, and returns them.
+    /// Runs `visit` on a part of the plan whose filters restrict only its own scans, such as one
+    /// side of a `UNION`. Returns how those filters depend on the caller.
     fn with_own_filters(&mut self, visit: impl FnOnce(&mut Self)) -> CallerFilter {
         let outer_filter = std::mem::take(&mut self.caller_filter);
         let first_scan = self.facts.scans.len();
@@ -303,7 +309,9 @@ impl PlanInspector<'_> {
         std::mem::replace(&mut self.caller_filter, outer_filter)
     }
 
-    /// `filters` are the conditions directly above `plan`.
+    /// Records the facts of one node, and then visits its expressions and inputs. Each arm below
+    /// can remove those that it has handled itself. `filters` are the conditions directly above
+    /// `plan`.
     fn visit_plan(&mut self, plan: &PlanNode, usage: ValueUse, filters: &[BoundExpr]) {
         let mut input_filters: &[BoundExpr] = &[];
         let mut expr_usage = usage;

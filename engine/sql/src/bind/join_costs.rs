@@ -1,5 +1,11 @@
 //! The cost model of joins, and the search for the cheapest left-deep order by dynamic programming.
 //! The unit of cost is one row of a full scan.
+//!
+//! An order grows by one input at a time. The inputs that it already has are *placed*. The next
+//! input is joined to them by a *link*: index lookups or a hash table, whichever is cheaper.
+//!
+//! The *domain* of a join key is its number of distinct values. If 10,000 orders reference 100
+//! customers, the domain is 100, and each customer is expected to match 10,000 / 100 orders.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +15,8 @@ use super::optimize::reads_any;
 use crate::plan::*;
 use crate::{IndexKind, ScanOperator, SqlLimits, SqlMeter, SqlResult, TableField};
 
-/// The partial orders of each length that the search extends. It is exhaustive up to nine inputs.
+/// The maximum number of partial orders of each length that the search extends. With up to nine
+/// inputs, none is dropped.
 const PARTIAL_ORDERS_MAX: usize = 128;
 /// The steps that are charged for extending a partial order, and for estimating a new way to join.
 const EXTENSION_STEPS: usize = 8;
@@ -82,9 +89,11 @@ pub(crate) struct DistinctValues {
 #[derive(Clone, Copy)]
 struct LinkEstimate {
     is_cross_join: bool,
+    /// The expected number of matching rows.
     matches: f64,
-    /// Infinite without an index.
+    /// The cost of an index lookup, which is infinite without an index.
     lookup_cost: f64,
+    /// The cost of probing a hash table of the input.
     probe_cost: f64,
 }
 
@@ -92,16 +101,17 @@ struct LinkEstimate {
 struct KeyEstimate {
     /// The next input's column.
     slot: Option<usize>,
-    /// The columns of the placed inputs that it equals, each after its input.
+    /// The values of placed inputs that it equals, as `(input, slot)`. An expression has no slot.
     partners: Vec<(usize, Option<usize>)>,
     /// The number of values from which both sides are drawn.
     domain: f64,
 }
 
-/// An order up to one of its inputs.
+/// One input in a join order, with the estimated rows and cost of the join up to and including it.
 #[derive(Clone, Copy)]
 pub(crate) struct OrderPrefix {
     input: usize,
+    /// Set if the input is hashed. See [`JoinPlan::buffer_after`].
     buffer_after: Option<usize>,
     pub(crate) rows: f64,
     pub(crate) cost: f64,
@@ -111,11 +121,11 @@ pub(crate) struct OrderPrefix {
 pub(crate) struct JoinCosts<'g> {
     graph: &'g JoinGraph,
     inputs: Vec<RowEstimate>,
-    /// By slot.
+    /// The distinct values of the key columns, by slot.
     columns: &'g BTreeMap<usize, DistinctValues>,
     access: AccessCosts,
     hashed_rows_max: f64,
-    /// By the input, and those of its neighbors that are placed.
+    /// Caches [`Self::estimate_link`], by the input and those of its neighbors that are placed.
     links: BTreeMap<(usize, InputSet), LinkEstimate>,
 }
 
@@ -283,6 +293,8 @@ impl<'g> JoinCosts<'g> {
         self.access.lookup as f64 + rows * self.access.fetch as f64
     }
 
+    /// Estimates joining `input` to one row of the `placed` inputs. Equalities divide its rows by
+    /// their domain, and each other condition keeps [`DEFAULT_SELECTIVITY`] of the rest.
     fn estimate_link(&self, input: usize, placed: InputSet) -> LinkEstimate {
         let joined = &self.graph.group.inputs[input];
         let subquery_cost = self.access.subquery() as f64;
@@ -387,7 +399,8 @@ impl<'g> JoinCosts<'g> {
         if linked.is_empty() { allowed } else { linked }
     }
 
-    /// Finds the cheapest order.
+    /// Finds the cheapest order. Each round extends every partial order by one input, and keeps the
+    /// cheapest order for each resulting set of inputs.
     pub(crate) fn search(&mut self, meter: &mut SqlMeter) -> SqlResult<Vec<OrderPrefix>> {
         let mut orders: Vec<(InputSet, Vec<OrderPrefix>)> = vec![(0, Vec::new())];
         for _ in 0..self.inputs.len() {
@@ -411,8 +424,9 @@ impl<'g> JoinCosts<'g> {
         Ok(orders.swap_remove(0).1)
     }
 
-    /// The steps of `order`. Each costly filter goes where the sum of its own cost and that of the
-    /// joins before it, which it could have reduced, is least.
+    /// Converts `order` to join steps, and places each of the graph's costly filters. Testing one
+    /// early shrinks the later joins, but testing it after a selective join runs it on fewer rows,
+    /// so it goes to the step with the lowest total cost.
     pub(crate) fn list_steps(&self, order: &[OrderPrefix]) -> Vec<JoinStep> {
         let to_step = |it: &OrderPrefix| JoinStep {
             input: it.input,

@@ -37,7 +37,9 @@ fn collect_inputs(inputs: impl Iterator<Item = usize>) -> InputSet {
 }
 
 impl JoinGraph {
-    /// `is_costly` tells whether a condition on the given slots runs a subquery or a function.
+    /// Sorts the conditions of `group` into equivalence classes, costly filters and the rest.
+    /// `is_costly` tells whether a condition runs a subquery or function for each row of an input,
+    /// given that input's slots.
     pub(crate) fn new(group: &JoinGroup, is_costly: impl Fn(&BoundExpr, &[usize]) -> bool) -> Self {
         let mut graph = Self {
             group: group.clone(),
@@ -78,6 +80,7 @@ impl JoinGraph {
         condition.operands.iter().map(find_member).collect()
     }
 
+    /// Makes one class of `members` and all classes that share a column with them.
     fn merge_classes(&mut self, mut members: Vec<ClassMember>) {
         let overlaps = |class: &mut Vec<ClassMember>| {
             class.iter().any(|a| members.iter().any(|b| a.column == b.column))
@@ -89,6 +92,8 @@ impl JoinGraph {
         self.classes.push(members);
     }
 
+    /// The other inputs that share a class or condition with `input`, or that its `ON` clause
+    /// reads.
     fn find_neighbors(&self, input: usize) -> InputSet {
         let inputs = &self.group.inputs;
         let by_class =
@@ -120,7 +125,8 @@ impl JoinGraph {
         local.map(|(condition, _)| condition).collect()
     }
 
-    /// The equalities that the classes require when `input` is joined to `placed`.
+    /// The equalities that the classes require when `input` is joined to the inputs in `placed`.
+    /// The placed members of a class are already equal, so comparing with one of them suffices.
     pub(super) fn list_equalities(&self, input: usize, placed: InputSet) -> Vec<BoundExpr> {
         let mut equalities = Vec::new();
         for class in &self.classes {

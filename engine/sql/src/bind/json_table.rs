@@ -18,12 +18,13 @@ struct TableOutline<'s> {
     paths: Vec<&'s SyntaxExpr>,
     /// The position of each path's parent.
     parents: Vec<SqlValue>,
-    /// Each column, after the position of its path.
+    /// Pairs of a position in `paths` and a column of that path.
     columns: Vec<(usize, &'s CallSyntax)>,
     names: BTreeSet<String>,
 }
 
 impl<'s> TableOutline<'s> {
+    /// Records the name of a column or path, and fails if it is already taken.
     fn add_name(&mut self, call: &CallSyntax) -> SqlResult<()> {
         match list_names(call, JsonClause::Name).find(|name| !self.names.insert(name.clone())) {
             Some(name) => {
@@ -33,6 +34,7 @@ impl<'s> TableOutline<'s> {
         }
     }
 
+    /// Adds the path and columns of `table`, which is the call itself or a `NESTED PATH` clause.
     fn add_path(&mut self, table: &'s CallSyntax, parent: usize) -> SqlResult<()> {
         let Some(path @ SyntaxExpr::Constant(SqlValue::Text(_), ..)) = table.list_operands().last()
         else {
@@ -61,6 +63,11 @@ impl<'s> TableOutline<'s> {
 }
 
 impl QueryBinder<'_> {
+    /// Binds a call such as `JSON_TABLE(doc, '$[*]' COLUMNS (n FOR ORDINALITY, a int PATH '$.a'))`.
+    ///
+    /// The plan has three nodes: one computes the `PASSING` variables, one produces the rows, and
+    /// one computes the columns. The first two use consecutive slots: the variables, then an item
+    /// and its ordinal for each path, then the ordinal of the row.
     pub(super) fn bind_json_table(
         &mut self,
         table: &CallSyntax,
@@ -108,7 +115,8 @@ impl QueryBinder<'_> {
         self.name_relation(plan, RowType::new(fields)?, base, "json_table", alias)
     }
 
-    /// Binds a column whose item is in `slot`, followed by its number.
+    /// Binds one column. The current item of its path is in `slot`, and the item's ordinal in the
+    /// next slot. A column without a path is `FOR ORDINALITY`.
     fn bind_table_column(
         &mut self,
         column: &CallSyntax,

@@ -1,4 +1,8 @@
-//! Converts a plan that was not optimized into the types of [`crate::logical`].
+//! Converts an unoptimized plan into the types of [`crate::logical`], from which policies are
+//! translated into document filters.
+//!
+//! Only a select over inner joins of tables has such a form, as in `SELECT team FROM members WHERE
+//! member = auth.uid()`. Any other query or expression is marked as *opaque*.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,6 +16,7 @@ use crate::plan::{BoundExpr, ElementTest, ExprKind, NullHandling, PlanNode, Valu
 use crate::syntax::tree::{JoinKind, SubqueryKind};
 use crate::{SqlTable, SqlValue};
 
+/// Converts one policy condition or function body, with its subqueries.
 pub(super) struct LogicalConverter<'p> {
     /// The tables of the source, each with its first slot, in ascending order.
     tables: &'p [(usize, Arc<SqlTable>)],
@@ -28,8 +33,9 @@ impl<'p> LogicalConverter<'p> {
         Self { tables, inputs, projected: BTreeMap::new(), subject: None }
     }
 
-    /// Converts the chain of nodes that `bind_select` builds. `output` reads its result, and is
-    /// `None` under `EXISTS`.
+    /// Converts one `SELECT` by unwrapping its nodes from the top: `LIMIT`, `DISTINCT`, `ORDER BY`,
+    /// the select list, a set-returning call, and finally `FROM` and `WHERE`. `output` is the
+    /// expression that reads its result, or `None` under `EXISTS`.
     pub(super) fn convert_query(
         &mut self,
         mut plan: &'p PlanNode,
@@ -140,6 +146,7 @@ impl<'p> LogicalConverter<'p> {
         exprs.iter().map(|expr| self.convert(expr)).collect()
     }
 
+    /// Returns `None` if `expr` has no logical form.
     fn convert_node(&mut self, expr: &'p BoundExpr) -> Option<LogicalExpr> {
         Some(match (&expr.kind, &expr.operands[..]) {
             (ExprKind::Constant(value), _) => LogicalExpr::Constant(value.clone()),
@@ -198,6 +205,7 @@ impl<'p> LogicalConverter<'p> {
         })
     }
 
+    /// Resolves a slot to the select-list expression or the table column that fills it.
     fn convert_slot(&mut self, slot: usize) -> Option<LogicalExpr> {
         if let Some(projected) = self.projected.get(&slot).copied() {
             return Some(self.convert(projected));

@@ -1,4 +1,8 @@
-//! Binds a condition or the body of a function as a [`LogicalSource`].
+//! Binds a policy condition or the body of a function as a [`LogicalSource`]: its unoptimized
+//! query, and the tables, columns, functions and settings that it uses.
+//!
+//! Nothing here returns an error. SQL that does not bind becomes [`OpaqueQuery::Unbound`], and the
+//! caller decides what that means for the policy.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -70,7 +74,8 @@ impl SqlCatalog {
         bound.ok()
     }
 
-    /// Summarizes `names`. The items of `FROM` clauses are numbered from `first_item` on.
+    /// Lists the relations, columns and functions in `names`. Columns count only if they belong to
+    /// a `FROM` item numbered `first_item` or higher, which excludes the policy's own row.
     fn list_uses(&self, mut names: BoundNames, first_item: usize) -> SourceUses {
         let mut uses = SourceUses::default();
         names.uses.sort_by_key(|used| used.position);
@@ -141,6 +146,7 @@ fn list_settings(plan: &PlanNode) -> BTreeSet<String> {
 }
 
 impl QueryBinder<'_> {
+    /// Makes the binder record names, and leave subqueries unoptimized.
     fn start_logical(&mut self, rules: TypeRules) {
         self.logical_rules = Some(rules);
         self.recorder = Some(NameRecorder::new(match rules {
@@ -205,7 +211,8 @@ impl QueryBinder<'_> {
         if let [only] = overloads[..] { Some(only.clone()) } else { None }
     }
 
-    /// Binds a call of such a function. Only constants take the types of its inputs.
+    /// Binds a call of the function that [`Self::find_relaxed_function`] chose. Only constant
+    /// arguments are cast to the types of its inputs.
     pub(super) fn bind_relaxed_call(
         &mut self,
         call: &CallSyntax,

@@ -1,4 +1,7 @@
 //! Binds `MERGE`: a join of the source and the target, and one ordinary write for each action.
+//!
+//! Each side has a *marker* slot, which is null if the outer join found no row on that side. `WHEN
+//! MATCHED` requires both markers, and `WHEN NOT MATCHED` only that of the source.
 
 use super::expr::compare;
 use super::from::join;
@@ -104,6 +107,7 @@ impl QueryBinder<'_> {
         result
     }
 
+    /// Binds the `INSERT`, `UPDATE` or `DELETE` of one `WHEN` clause.
     fn bind_merge_action(
         &mut self,
         action: &ModifyAction,

@@ -9,8 +9,9 @@ use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::program::ProgramSyntax;
 use crate::{DeclaredType, SqlCatalog, SqlResult, SqlType, StringType};
 
-/// Replaces each [`SqlType::Unknown`] in `types` that the statement uses. The default is `text`.
-/// Returns what their targets declare beyond those types.
+/// Binds the statement once, and replaces each [`SqlType::Unknown`] in `types` that it uses: in
+/// `WHERE id = $1`, the parameter gets the type of `id`. The default is `text`. Returns the
+/// [`DeclaredType`] of each parameter, which tells `varchar` from `text`.
 pub(crate) fn infer_parameter_types(
     catalog: &SqlCatalog,
     path: SearchPath<'_>,
@@ -36,7 +37,8 @@ pub(crate) fn infer_parameter_types(
     Ok(targets.map(|it| DeclaredType::default().fit(it.unwrap_or(&SqlType::Text))).collect())
 }
 
-/// Records that `expr` is assigned to a column, in case that is a `varchar` without a length.
+/// Infers `varchar` for a parameter that is assigned to a `varchar` column without a length. The
+/// [`SqlType`] of such a column is `text`, which drivers would otherwise be told.
 pub(super) fn note_assignment(expr: &BoundExpr, target: &SqlType, declared: &DeclaredType) {
     if let Some(inferred_type) = &expr.inferred_type
         && *target == SqlType::Text

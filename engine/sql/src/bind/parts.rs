@@ -1,4 +1,9 @@
-//! Binds subscripts, and assignments to the parts of a column, which `lower_parts` describes.
+//! Binds array subscripts, and assignments to a *part* of a column: an element, slice or field.
+//!
+//! The parser (`syntax::lower_parts`) turns `SET items[2].price = 5` into an assignment of the
+//! whole column, whose value is the operator [`ASSIGN_PART`]. [`QueryBinder::bind_parts`] binds
+//! that as an [`ExprKind::WithPart`] with the operands `[old value, new part, subscripts..]`.
+//! [`assign_whole`] then casts the new part, once the column's type is known.
 
 use super::QueryBinder;
 use super::expr::{assign, convert};
@@ -9,6 +14,7 @@ use crate::value::dimensions::check_dimension_count;
 use crate::value::parts::PartStep;
 use crate::{SqlResult, SqlType, SqlValue};
 
+/// Returns a bound of a slice, or `None` if it is omitted, like the lower one in `a[:3]`.
 fn find_bound(bound: &SyntaxExpr) -> Option<&SyntaxExpr> {
     match bound {
         SyntaxExpr::Constant(SqlValue::Int(it), ..) if OMITTED_BOUNDS.contains(it) => None,
@@ -16,6 +22,7 @@ fn find_bound(bound: &SyntaxExpr) -> Option<&SyntaxExpr> {
     }
 }
 
+/// Appends the path from a column to `part`. For `items[2].price`, that is an index and a field.
 fn add_steps<'s>(part: &'s SyntaxExpr, steps: &mut Vec<PartStep<&'s SyntaxExpr>>) {
     match part {
         SyntaxExpr::Field(row, name, _) => {
@@ -35,7 +42,8 @@ fn add_steps<'s>(part: &'s SyntaxExpr, steps: &mut Vec<PartStep<&'s SyntaxExpr>>
     }
 }
 
-/// Like [`assign`], and completes an assignment to parts, which needs the type of its column.
+/// Casts `value` for a column of the type `whole`, like [`assign`]. If `value` replaces only a part
+/// of the column, the new part is cast to that part's type. `place` names the column in errors.
 pub(super) fn assign_whole(
     mut value: BoundExpr,
     whole: &SqlType,
@@ -74,8 +82,8 @@ impl QueryBinder<'_> {
         self.bind_built_in_operator("[:]", vec![arguments, lower, upper])
     }
 
-    /// Binds the value of a column, which [`assign_whole`] must then cast. An `UPDATE` names the
-    /// `column` whose other parts it keeps.
+    /// Binds the value that is assigned to a column. The caller must cast it with [`assign_whole`].
+    /// `column` is set for an `UPDATE`, which keeps the other parts of that column's current value.
     pub(super) fn bind_parts(
         &mut self,
         value: &SyntaxExpr,
@@ -88,7 +96,9 @@ impl QueryBinder<'_> {
             }
             _ => return self.bind_expr(value),
         };
-        let base = match (&operands[0], column) {
+        // `old_value` is an earlier assignment to the same column, or else a placeholder constant.
+        let [old_value, part, new_part] = &operands[..] else { return self.bind_expr(value) };
+        let base = match (old_value, column) {
             (SyntaxExpr::Constant(..), Some(column)) => {
                 let target = self.scopes.last().and_then(|scope| scope.relations.first());
                 let relation = target.map(|it| it.name.clone()).unwrap_or_default();
@@ -96,9 +106,10 @@ impl QueryBinder<'_> {
             }
             (earlier, _) => self.bind_parts(earlier, column)?,
         };
-        let mut bound = vec![base, self.bind_expr(&operands[2])?];
+        let mut bound = vec![base, self.bind_expr(new_part)?];
         let mut steps = Vec::new();
-        add_steps(&operands[1], &mut steps);
+        add_steps(part, &mut steps);
+        // Each subscript becomes an operand, to which its step refers by position.
         let steps = steps.iter().map(|step| {
             step.map_subscripts(|subscript| {
                 let subscript = self.bind_expr(subscript)?;

@@ -22,7 +22,7 @@ pub(super) fn make_flag(value: bool) -> BoundExpr {
     BoundExpr::constant(SqlValue::Bool(value), SqlType::Bool)
 }
 
-/// The names that the occurrences of `clause` give.
+/// The name in each occurrence of `clause`, such as `x` in `PASSING 1 AS x`.
 pub(super) fn list_names(call: &CallSyntax, clause: JsonClause) -> impl Iterator<Item = String> {
     call.list_clauses(clause).map(|name| match name {
         SyntaxExpr::Constant(name, ..) => name.to_string(),
@@ -84,6 +84,7 @@ impl QueryBinder<'_> {
         }
     }
 
+    /// Resolves the type in the `RETURNING` clause, if the call has one.
     pub(super) fn bind_returned_type(&mut self, call: &CallSyntax) -> SqlResult<Option<SqlType>> {
         let Some(SyntaxExpr::Cast(_, declared)) = call.list_clauses(JsonClause::Returning).next()
         else {
@@ -103,6 +104,7 @@ impl QueryBinder<'_> {
         Ok(Some(result))
     }
 
+    /// Binds `JSON(value)` or `JSON_SERIALIZE(value)`.
     fn bind_serialization(
         &mut self,
         call: &CallSyntax,
@@ -121,6 +123,8 @@ impl QueryBinder<'_> {
         Ok(BoundExpr { result, ..self.call_built_in("pg_catalog.json_serialize", arguments)? })
     }
 
+    /// Binds `JSON_ARRAY`, `JSON_OBJECT` or their aggregates. The null and uniqueness clauses
+    /// select a variant of an aggregate, and become the first two arguments of the other functions.
     fn bind_constructor(&mut self, call: &CallSyntax) -> SqlResult<BoundExpr> {
         let mut values = self.bind_all(call.list_operands())?;
         let is_query = call.has_clause(JsonClause::Query);
@@ -147,6 +151,7 @@ impl QueryBinder<'_> {
         Ok(BoundExpr { result, ..self.call_built_in(&function, values)? })
     }
 
+    /// Binds the document and the `PASSING` clause of a call.
     pub(super) fn bind_path_input(
         &mut self,
         call: &CallSyntax,
@@ -170,6 +175,10 @@ impl QueryBinder<'_> {
 
     /// Binds `function`, which is `json_value`, `json_query` or `json_exists`, with the clauses of
     /// `call`.
+    ///
+    /// The built-in function takes the document, the path and the variables; then, for `ON ERROR`
+    /// and for `ON EMPTY`, whether to raise an error and what to return otherwise; then the minimum
+    /// number of items that get an array wrapper, and whether to omit quotes.
     pub(super) fn bind_path_query(
         &mut self,
         function: &str,
@@ -209,7 +218,7 @@ impl QueryBinder<'_> {
         })
     }
 
-    /// The result that `behavior` stands for.
+    /// The value that an `ON EMPTY` or `ON ERROR` clause returns, such as `[]` for `EMPTY ARRAY`.
     fn bind_fallback(
         &mut self,
         function: &str,
@@ -250,6 +259,7 @@ impl QueryBinder<'_> {
         convert(value, result)
     }
 
+    /// Binds the expression in `DEFAULT value ON EMPTY` or `ON ERROR`.
     fn bind_fallback_value(
         &mut self,
         value: &SyntaxExpr,

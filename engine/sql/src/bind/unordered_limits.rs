@@ -44,6 +44,7 @@ struct CandidateRows<'p> {
 }
 
 impl<'p> CandidateRows<'p> {
+    /// Returns `None` unless `source` consists only of scans, filters and joins.
     fn collect(source: &'p PlanNode) -> Option<Self> {
         let mut rows = Self::default();
         let mut pending = vec![source];
@@ -77,6 +78,7 @@ impl<'p> CandidateRows<'p> {
         }
     }
 
+    /// Starts with all columns, and removes those that are fixed until nothing changes.
     fn find_varying_slots(&self) -> BTreeSet<usize> {
         let mut varying: BTreeSet<usize> =
             self.scans.iter().copied().flat_map(list_slots).collect();
@@ -106,7 +108,8 @@ fn list_slots(scan: &ScanPlan) -> Range<usize> {
     scan.base..scan.base + scan.table.width()
 }
 
-/// A partial index counts, and so does a computed key, because the query may well match them.
+/// Whether no column of some unique index varies. Partial and expression indexes count too: the
+/// query probably matches them, and a false warning is worse than a missing one.
 fn has_fixed_key(scan: &ScanPlan, varying: &BTreeSet<usize>) -> bool {
     let is_fixed = |field: &TableField| match field {
         TableField::Column(at) => !varying.contains(&(scan.base + at)),

@@ -44,6 +44,7 @@ pub(super) struct BoundTarget {
     pub(super) relation: BoundRelation,
 }
 
+/// The value of a marker slot. An outer join replaces it by null if the row is absent.
 pub(super) fn build_marker() -> BoundExpr {
     BoundExpr::constant(SqlValue::Bool(true), SqlType::Bool)
 }
@@ -71,10 +72,12 @@ fn find_plain_select(query: &QuerySyntax) -> Option<(&SelectSyntax, &[OrderSynta
 }
 
 impl ViewLayer {
+    /// Computes the view's columns from `rows`, without its `WHERE`.
     fn project(&self, rows: PlanNode) -> PlanNode {
         PlanNode::Project(Box::new(rows), self.outputs.clone(), self.base)
     }
 
+    /// Applies the view's `WHERE` to `rows`, and computes its columns.
     fn select(&self, rows: PlanNode) -> PlanNode {
         self.project(PlanNode::Filter(Box::new(rows), self.conditions.clone()))
     }
@@ -195,6 +198,8 @@ impl<'a> QueryBinder<'a> {
         })
     }
 
+    /// Resolves a write to `view`: its `INSTEAD OF` triggers replace the write if it has any, and
+    /// otherwise the write goes to the relation that it selects from.
     fn bind_view_target(
         &mut self,
         view: &'a Arc<SqlView>,
@@ -231,6 +236,7 @@ impl<'a> QueryBinder<'a> {
         Ok(target)
     }
 
+    /// Resolves a view with `INSTEAD OF` triggers. Only an `INSERT` does not read its rows.
     fn bind_triggered_view(
         &mut self,
         view: &'a Arc<SqlView>,
@@ -298,7 +304,9 @@ impl<'a> QueryBinder<'a> {
         Ok(target)
     }
 
-    /// The condition that a written row meets the conditions of the views that check options cover.
+    /// Builds the test of a written row for `WITH CHECK OPTION`, as an `EXISTS` that passes the row
+    /// through the views. A view's `WHERE` applies if that view has the option, or if a view around
+    /// it has a cascaded one.
     pub(super) fn build_view_check(&mut self, target: &BoundTarget) -> Option<BoundExpr> {
         let last = target.layers.iter().rposition(|it| it.view.definition.has_check_option)?;
         let cascading = target.layers.iter().rposition(|it| {

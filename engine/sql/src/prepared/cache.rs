@@ -9,11 +9,11 @@ use super::PreparedStatement;
 use crate::SqlType;
 use crate::catalog::SearchPath;
 
-/// The estimated size of all statements that a catalog keeps.
+/// The maximum estimated size of all statements that a catalog keeps.
 const CACHE_BYTES_MAX: usize = 32 << 20;
-/// Larger statements are prepared for each run.
+/// The maximum estimated size of a cached statement. A larger one is prepared for each run.
 const STATEMENT_BYTES_MAX: usize = 2 << 20;
-/// The combinations of parameter types and search path that are kept for one source.
+/// The maximum number of combinations of parameter types and search path for one source.
 const VARIANTS_MAX: usize = 64;
 
 /// Prepared statements by source, declared parameter types and search path.

@@ -15,7 +15,8 @@ use crate::{OperatorWork, ScanRequest, SqlResult, SqlSession, SqlValue, TableSam
 const ASSUMED_ROWS: f64 = 100.0;
 /// The rows of a group, and the matches of a lookup, if nothing is known about their keys.
 const ASSUMED_GROUP_ROWS: f64 = 8.0;
-/// The plan nodes that one estimate visits. CTEs can be reached on exponentially many paths.
+/// The maximum number of plan nodes that one estimate visits. CTEs can be reached on exponentially
+/// many paths.
 const VISITED_NODES_MAX: usize = 512;
 
 /// The state of one estimate of a join.
@@ -25,7 +26,7 @@ pub(super) struct EstimateContext {
     pub(super) sample_rows: usize,
     /// The slots whose distinct values are wanted.
     pub(super) key_slots: BTreeSet<usize>,
-    /// Those that are known.
+    /// The distinct values that have been estimated so far, by slot.
     pub(super) columns: BTreeMap<usize, DistinctValues>,
     /// Whether a table could not be estimated, which invalidates the result.
     pub(super) is_incomplete: bool,
@@ -58,6 +59,8 @@ fn estimate_distinct(sample: &TableSample, column: usize) -> Option<DistinctValu
 }
 
 impl SqlSession<'_> {
+    /// Estimates the rows and cost of `plan`, and adds the distinct values of its keys to
+    /// `context`.
     pub(super) fn estimate_cardinality(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -188,7 +191,11 @@ impl SqlSession<'_> {
         })
     }
 
-    /// Estimates `scan` under `conditions`, and the distinct values of its wanted columns.
+    /// Estimates `scan` under `conditions`, and the distinct values of its key columns.
+    ///
+    /// The host reports the size of the table, and how many rows the best index would examine.
+    /// Simple conditions are then tested on a sample, and each other one is assumed to keep
+    /// [`DEFAULT_SELECTIVITY`] of the rows.
     fn estimate_table(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -251,6 +258,8 @@ impl SqlSession<'_> {
         Ok(RowEstimate { total, examined, rows, cost })
     }
 
+    /// Reads the table's size and a sample of `columns`, with the rights of `scan`. Returns `None`
+    /// if the host cannot or refuses; the scan itself reports any such error.
     fn read_sample(
         &mut self,
         frame: &mut QueryFrame<'_>,

@@ -15,9 +15,11 @@ use crate::bind::{JoinCosts, JoinGraph, RowEstimate, get_cost};
 use crate::plan::{ExprKind, JoinCandidate, JoinGroup, PlanNode};
 use crate::{SqlResult, SqlSession};
 
-/// A join that costs less keeps one of the binder's orders.
+/// The minimum cost, in rows read, of a join that is planned from data. A cheaper join keeps one of
+/// the binder's orders.
 const LARGE_COST_MIN: usize = 2_000;
-/// The same for a call that can write, whose host counts the keys of each table.
+/// That minimum in a call that can write. Planning costs more there, because the host has to count
+/// the keys of each table.
 const LARGE_WRITING_COST_MIN: usize = 16_000;
 /// The steps that must be left for each input, so that planning cannot exhaust the budget.
 const STEPS_PER_INPUT_MIN: u64 = 500_000;
@@ -71,6 +73,7 @@ impl<'a> SqlSession<'a> {
         }
     }
 
+    /// Picks one of the binder's candidates, and replaces it by a plan from data if it may be slow.
     fn choose_join(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -98,6 +101,7 @@ impl<'a> SqlSession<'a> {
         Ok(ChosenJoin::Candidate(position))
     }
 
+    /// Whether `candidate` may cost enough to justify planning from data.
     fn can_be_large(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -113,7 +117,8 @@ impl<'a> SqlSession<'a> {
             || !estimate.is_complete && !can_write && !candidate.start.uses_index())
     }
 
-    /// Returns the cheapest plan for `group`, or `None` to keep `candidate`.
+    /// Returns the cheapest plan for `group`, or `None` to keep `candidate`. The loop runs at most
+    /// twice: without samples, and then with them if even the best order is costly.
     fn plan_from_data(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -181,6 +186,7 @@ impl<'a> SqlSession<'a> {
         Ok(())
     }
 
+    /// Builds the graph of `group`, and estimates each input under its own conditions.
     fn estimate_inputs(
         &mut self,
         frame: &mut QueryFrame<'_>,

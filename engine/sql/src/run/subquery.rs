@@ -15,9 +15,10 @@ use crate::plan::{
 };
 use crate::{OperatorWork, SqlResult, SqlSession, SqlValue};
 
-/// The results that are memoized before any of them has been reused. Each reuse allows one more.
+/// The maximum number of results that are memoized before any is reused. Each reuse allows one
+/// more.
 const UNUSED_RESULTS_MAX: usize = 1_024;
-/// The size of a string by which a result is memoized.
+/// The maximum size of a string in the key of a memoized result.
 const MEMO_KEY_BYTES_MAX: usize = 256;
 /// The steps that count as one row read, for a subquery that reads buffers instead of tables.
 const STEPS_PER_ROW: u64 = 64;
@@ -39,6 +40,7 @@ pub(super) struct SubqueryState {
     bytes: usize,
 }
 
+/// The rows of a decorrelated subquery, grouped by the key that outer rows look up.
 #[derive(Default)]
 struct LoadedPartitions {
     keys: KeyTable,
@@ -87,6 +89,7 @@ impl SqlSession<'_> {
         value
     }
 
+    /// Returns the earlier result for the same outer values, or computes and memoizes it.
     fn eval_memoized(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -115,6 +118,8 @@ impl SqlSession<'_> {
         Ok(value)
     }
 
+    /// Runs the subquery on a loaded partition if there is one. Otherwise runs its original plan,
+    /// and adds the cost to `state`.
     fn run_cheaper_plan(
         &mut self,
         frame: &mut QueryFrame<'_>,

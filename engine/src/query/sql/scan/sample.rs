@@ -85,6 +85,7 @@ impl ScannedTable<'_> {
         Ok(TableSample { table_rows, drawn_rows: page.examined, rows })
     }
 
+    /// An ascending walk over the IDs from `position`, or from the start of the table.
     fn walk_from(self, position: Option<Vec<u8>>) -> KeyWalk {
         let (start, end) = keys::ids_after(None);
         KeyWalk::over_ids(self.collection.id, vec![(position.unwrap_or(start), end)], false)
@@ -105,6 +106,8 @@ impl ScannedTable<'_> {
         Ok(ids)
     }
 
+    /// Picks about `count` IDs across the table without scanning it: reads its lowest and highest
+    /// IDs, interpolates positions between them, and takes a short run of IDs from each position.
     fn draw_ids(self, count: usize, meter: &mut SqlMeter) -> Result<Vec<Vec<u8>>, ScanError> {
         let backward = KeyWalk::over_ids(self.collection.id, vec![keys::ids_after(None)], true);
         let lowest = self.read_ids(self.walk_from(None), EDGE_IDS, meter)?;

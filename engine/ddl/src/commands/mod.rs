@@ -29,6 +29,7 @@ mod roles;
 mod routines;
 mod rules;
 pub(crate) mod script;
+mod sequence_options;
 pub(crate) mod sequences;
 mod stored_forms;
 pub(crate) mod table_copies;

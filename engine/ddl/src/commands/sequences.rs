@@ -1,18 +1,23 @@
-//! Sequences, including those of `serial` and identity columns.
+//! Creates, alters and drops sequences, including those of `serial` and identity columns.
+//!
+//! The model holds what `nextval` needs. The type, the cache size and the declared minimum are
+//! kept as annotations, for the system catalog and for later `ALTER SEQUENCE` statements.
 
-use aerodb_proto::SqlSequenceBounds;
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::reader::DefinitionReader;
+use super::sequence_options::{
+    BoundOption, SequenceHistory, SequenceOptions, SequenceType, is_type_maximum,
+};
 use super::tables::USE_COLLECTION_API;
 use crate::model::{
-    AnnotationKind, DefinitionModel, ElementType, ModelSequence, ObjectPart, ValueSource,
-    report_duplicate_relation, report_missing_relation,
+    AnnotationKind, DefinitionModel, ElementType, ModelSequence, ObjectName, ObjectPart,
+    ValueSource, report_duplicate_relation, report_missing_relation,
 };
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
 use crate::syntax::names::ObjectKey;
 
-/// The sequences of a cluster.
+/// The maximum number of sequences in a cluster.
 const SEQUENCES_MAX: usize = 2_000;
 const DEFAULT_SEQUENCE: ModelSequence =
     ModelSequence { start: 1, increment: 1, bounds: None, owner: None, grants: None };
@@ -29,28 +34,6 @@ const IDENTITY_ACTIONS: [&str; 8] = [
     "set no",
 ];
 
-/// The options that a statement has, as far as [`ModelSequence`] does not show them.
-#[derive(Default)]
-struct StatedOptions {
-    integer_type: Option<&'static str>,
-    cache: Option<i64>,
-    minimum: Option<i64>,
-    has_maximum: bool,
-    has_owner: bool,
-}
-
-/// What the start of a sequence is, unless a statement has one.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum DefaultStart {
-    Minimum,
-    Unchanged,
-}
-
-/// Whether `maximum` is that of `smallint` or `integer`.
-fn is_type_maximum(maximum: i64) -> bool {
-    maximum == i64::from(i16::MAX) || maximum == i64::from(i32::MAX)
-}
-
 /// Removes the bounds that nodes below feature level 10 discard when they read a definition.
 /// Returns whether there were any.
 pub(crate) fn remove_type_bounds(model: &mut DefinitionModel) -> bool {
@@ -62,36 +45,33 @@ pub(crate) fn remove_type_bounds(model: &mut DefinitionModel) -> bool {
     has_removed
 }
 
-fn read_cache_size(cursor: &mut StatementCursor<'_>) -> SqlResult<i64> {
-    let size = cursor.read_integer()?;
-    if size < 1 {
-        let message = format!("CACHE ({size}) must be greater than zero");
-        return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
-    }
-    Ok(size)
-}
-
 impl DefinitionReader {
     pub(super) fn create_sequence(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        let (is_optional, key) = (cursor.eat("if not exists"), cursor.read_key()?);
+        let is_optional = cursor.eat("if not exists");
+        let key = cursor.read_key()?;
         let mut sequence = DEFAULT_SEQUENCE;
-        let mut stated =
-            self.read_sequence_options(cursor, &mut sequence, DefaultStart::Minimum)?;
+        let mut stated = self.read_sequence_options(cursor, &mut sequence, SequenceHistory::NEW)?;
         if self.model.has_relation(&key) {
             return self.fail_unless(is_optional, report_duplicate_relation(&key));
         }
-        if self.is_strict() && !stated.has_maximum && sequence.start < stated.minimum.unwrap_or(1) {
+        // `aerodb move` states MAXVALUE without MINVALUE, even if the sequence starts below 1.
+        let may_omit_minimum = matches!(stated.maximum, BoundOption::Value(_));
+        if self.is_strict()
+            && !may_omit_minimum
+            && sequence.start < stated.new_minimum().unwrap_or(1)
+        {
             let message = format!("START {} is less than MINVALUE; lower that", sequence.start);
             return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
         }
-        stated.integer_type.get_or_insert("bigint");
+        stated.integer_type.get_or_insert(SequenceType::BIGINT);
         let key = self.add_sequence(key, sequence)?;
         self.annotate_sequence(&key, &stated);
         Ok(())
     }
 
     pub(super) fn alter_sequence(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        let (is_optional, key) = (cursor.eat("if exists"), cursor.read_key()?);
+        let is_optional = cursor.eat("if exists");
+        let key = cursor.read_key()?;
         if !self.model.sequences.contains_key(&key) {
             cursor.take_until(&[]);
             return self.fail_unless(is_optional, report_missing_relation(&key));
@@ -128,16 +108,34 @@ impl DefinitionReader {
         Ok(cursor.offset() > start)
     }
 
-    fn annotate_sequence(&mut self, key: &ObjectKey, stated: &StatedOptions) {
+    fn annotate_sequence(&mut self, key: &ObjectKey, stated: &SequenceOptions) {
         for (kind, value) in [
-            (AnnotationKind::SequenceType, stated.integer_type.map(str::to_owned)),
+            (AnnotationKind::SequenceType, stated.integer_type.map(|it| it.name.to_owned())),
             (AnnotationKind::SequenceCache, stated.cache.map(|it| it.to_string())),
-            (AnnotationKind::SequenceMinimum, stated.minimum.map(|it| it.to_string())),
+            (AnnotationKind::SequenceMinimum, stated.new_minimum().map(|it| it.to_string())),
         ] {
             if let Some(value) = value {
                 self.annotate(key, ObjectPart::WHOLE, kind, vec![value]);
             }
         }
+    }
+
+    /// Reads back what [`Self::annotate_sequence`] has recorded.
+    fn read_sequence_history(&self, key: &ObjectKey) -> SequenceHistory {
+        let mut history = SequenceHistory { is_new: false, ..SequenceHistory::NEW };
+        // Stored definitions and project files do not update annotations, which may be outdated.
+        if !self.is_strict() {
+            return history;
+        }
+        let object = ObjectName::Relation(key.clone());
+        let find = |kind| {
+            self.model.identities.find_annotation(&object, &ObjectPart::WHOLE, kind)?.first()
+        };
+        history.minimum = find(AnnotationKind::SequenceMinimum).and_then(|it| it.parse().ok());
+        history.integer_type = find(AnnotationKind::SequenceType)
+            .and_then(|name| SequenceType::from_name(name))
+            .unwrap_or(SequenceType::BIGINT);
+        history
     }
 
     fn change_sequence(
@@ -148,12 +146,15 @@ impl DefinitionReader {
         let mut sequence =
             self.model.sequences.get(key).ok_or_else(|| report_missing_relation(key))?.clone();
         let had_bounds = sequence.bounds.is_some();
-        let stated = self.read_sequence_options(cursor, &mut sequence, DefaultStart::Unchanged)?;
+        let history = self.read_sequence_history(key);
+        let stated = self.read_sequence_options(cursor, &mut sequence, history)?;
         if self.is_identity_sequence(key) && stated.has_owner {
             return Err(refuse("a new owner of an identity sequence", "Use DROP IDENTITY."));
         }
-        // The declared bounds of other sequences are not stored.
-        let has_bounds = had_bounds || (stated.minimum.is_some() && stated.has_maximum);
+        // Earlier releases did not store the declared bounds of every sequence, so the range in
+        // which it would cycle may be unknown.
+        let has_bounds = had_bounds
+            || (stated.minimum != BoundOption::Omitted && stated.maximum != BoundOption::Omitted);
         if !has_bounds && sequence.bounds.is_some_and(|it| it.cycles) {
             return Err(refuse("adding CYCLE without bounds", "State MINVALUE and MAXVALUE too."));
         }
@@ -184,13 +185,13 @@ impl DefinitionReader {
         table: &ObjectKey,
         column: &str,
     ) -> SqlResult<ObjectKey> {
-        let (mut key, mut sequence) = (self.name_sequence(table, column), DEFAULT_SEQUENCE);
+        let mut key = self.name_sequence(table, column);
+        let mut sequence = DEFAULT_SEQUENCE;
         if cursor.eat("(") {
             if cursor.eat("sequence name") {
                 key = (table.0.clone(), cursor.read_key()?.1);
             }
-            let stated =
-                self.read_sequence_options(cursor, &mut sequence, DefaultStart::Minimum)?;
+            let stated = self.read_sequence_options(cursor, &mut sequence, SequenceHistory::NEW)?;
             self.annotate_sequence(&key, &stated);
             cursor.expect(")")?;
         }
@@ -224,8 +225,9 @@ impl DefinitionReader {
         Ok(key)
     }
 
-    /// Dumps state the maximum of every `serial` and identity column. The column's type enforces
-    /// it, and only a sequence without bounds can use the collection's counter of IDs.
+    /// Removes a maximum that the type of the owning column enforces anyway. Dumps state one for
+    /// every `serial` and identity column, but only a sequence without bounds can use the
+    /// collection's counter of document IDs.
     fn remove_implied_bounds(&self, sequence: &mut ModelSequence) {
         if self.is_loading() {
             return;
@@ -243,89 +245,27 @@ impl DefinitionReader {
         });
     }
 
+    /// Reads a list of options, applies them to `sequence`, and returns them.
     fn read_sequence_options(
         &mut self,
         cursor: &mut StatementCursor<'_>,
         sequence: &mut ModelSequence,
-        default_start: DefaultStart,
-    ) -> SqlResult<StatedOptions> {
-        let mut stated = StatedOptions::default();
-        let (mut start, mut minimum) = (None, None);
-        let mut bounds = sequence.bounds.unwrap_or(SqlSequenceBounds {
-            minimum: sequence.start.min(1),
-            maximum: i64::MAX,
-            cycles: false,
-        });
-        let mut type_maximum = i64::MAX;
-        let mut maximum = None;
+        history: SequenceHistory,
+    ) -> SqlResult<SequenceOptions> {
+        let mut options = SequenceOptions::default();
         while !cursor.is_done() && ![")", ",", "set"].iter().any(|end| cursor.is_at(end)) {
-            stated.has_maximum |= cursor.is_at("maxvalue") || cursor.is_at("no maxvalue");
-            let option = *cursor;
-            if cursor.eat_any(&["start with", "start"]).is_some() {
-                start = Some(cursor.read_integer()?);
-            } else if cursor.eat_any(&["increment by", "increment"]).is_some() {
-                sequence.increment = cursor.read_integer()?;
-                if sequence.increment < 1 {
-                    return Err(option.refuse_next("Use a positive increment."));
-                }
-            } else if cursor.eat("minvalue") {
-                minimum = Some(cursor.read_integer()?);
-            } else if cursor.eat("maxvalue") {
-                maximum = Some(cursor.read_integer()?);
-            } else if cursor.eat("no maxvalue") {
-                bounds.maximum = type_maximum;
-            } else if let Some(option) = cursor.eat_any(&["cycle", "no cycle"]) {
-                bounds.cycles = option == "cycle";
-            } else if cursor.eat("cache") {
-                stated.cache = Some(read_cache_size(cursor)?);
-            } else if cursor.eat("as") {
-                // The bounds of the former type give way to those of the new one.
-                let former_maximum = bounds.maximum;
-                if is_type_maximum(bounds.maximum) {
-                    bounds.maximum = i64::MAX;
-                }
-                (type_maximum, stated.integer_type) = match cursor.read_key()?.1.as_str() {
-                    "smallint" | "int2" => (i16::MAX.into(), Some("smallint")),
-                    "integer" | "int" | "int4" => (i32::MAX.into(), Some("integer")),
-                    _ => (i64::MAX, Some("bigint")),
-                };
-                let is_type_minimum = bounds.minimum.checked_add(former_maximum) == Some(-1);
-                if is_type_minimum && is_type_maximum(former_maximum) {
-                    minimum.get_or_insert(-type_maximum - 1);
-                }
-            } else if cursor.eat("owned by") {
+            if cursor.eat("owned by") {
                 sequence.owner = self.read_owning_column(cursor)?;
-                stated.has_owner = true;
-            } else if cursor.eat("no minvalue") {
-                bounds.minimum = 1;
-                stated.minimum = Some(1);
+                options.has_owner = true;
             } else {
-                return Err(cursor.refuse_next("Remove it. RESTART needs a statement of its own."));
+                options.read_next(cursor, self.is_strict())?;
             }
         }
-        stated.minimum = minimum.or(stated.minimum);
-        sequence.start = match (start, minimum) {
-            (Some(start), _) => start,
-            (None, Some(minimum)) if default_start == DefaultStart::Minimum => minimum,
-            (None, minimum) => sequence.start.max(minimum.unwrap_or(i64::MIN)),
-        };
-        bounds.minimum = minimum.unwrap_or(bounds.minimum);
-        bounds.maximum = maximum.unwrap_or(bounds.maximum).min(type_maximum);
-        // `aerodb move` states the start and the maximum of a sequence, but not its minimum.
-        if minimum.is_none() && !bounds.cycles && is_type_maximum(bounds.maximum) {
-            bounds.minimum = bounds.minimum.min(sequence.start);
-        }
-        sequence.bounds = (bounds.cycles || bounds.maximum < i64::MAX).then_some(bounds);
-        if sequence.bounds.is_some() && !(bounds.minimum..=bounds.maximum).contains(&sequence.start)
-        {
-            return Err(SqlError::new(
-                sqlstate::INVALID_PARAMETER_VALUE,
-                "START must be between MINVALUE and MAXVALUE",
-            ));
-        }
-        Ok(stated)
+        options.apply(sequence, history, self.is_strict())?;
+        Ok(options)
     }
 
+    /// Reads what follows `OWNED BY`: `NONE` or `[schema.]table.column`.
     fn read_owning_column(
         &mut self,
         cursor: &mut StatementCursor<'_>,
@@ -359,7 +299,9 @@ impl DefinitionReader {
     pub(crate) fn drop_owned_sequences(&mut self, table: &ObjectKey, column: Option<&str>) {
         let dropped = self.model.sequences.extract_if(.., |_, sequence| {
             let owner = sequence.owner.as_ref();
-            owner.is_some_and(|it| it.0 == *table && column.is_none_or(|name| name == it.1))
+            owner.is_some_and(|(owning_table, owning_column)| {
+                owning_table == table && column.is_none_or(|name| name == owning_column)
+            })
         });
         for (key, _) in dropped {
             self.dropped_sequences.push(key);

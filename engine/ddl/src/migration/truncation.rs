@@ -1,4 +1,10 @@
-//! `TRUNCATE`, as deletions in batches that fire no triggers, and restarts of sequences.
+//! Plans `TRUNCATE`, and the `RESTART` of sequences and identity columns.
+//!
+//! The storage engine cannot truncate, so rows are deleted in batches, without firing triggers.
+//! If `books` references `authors`, then `TRUNCATE authors RESTART IDENTITY CASCADE` deletes all
+//! books, then all authors, and calls `setval` on the sequences that these tables own.
+
+use std::collections::BTreeSet;
 
 use aerodb_sql::{SourcePosition, SqlError, SqlResult, sqlstate};
 
@@ -6,7 +12,9 @@ use super::rewrite::has_text_key;
 use super::{MigrationPlanner, RowSelection, StepAction};
 use crate::commands::script::ScriptStatement;
 use crate::derivation::records::{describe_table, is_id_counter};
-use crate::model::{DefinitionModel, ValueSource, describe_key, report_missing_relation};
+use crate::model::{
+    DefinitionModel, ModelTable, ValueSource, describe_key, report_missing_relation,
+};
 use crate::rendering::{quote_always, quote_key, quote_string};
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;
@@ -16,13 +24,24 @@ use crate::syntax::trigger_events::TriggerEvents;
 
 const ALTERNATIVE: &str = "Use DELETE.";
 
+/// The other tables that have a foreign key to the table `key`.
 fn list_referencing<'m>(model: &'m DefinitionModel, key: &ObjectKey) -> Vec<&'m ObjectKey> {
     let others = model.tables.iter().filter(|(other, _)| *other != key);
     let found = others.filter(|(_, table)| table.foreign_keys.iter().any(|it| it.table == *key));
     found.map(|(other, _)| other).collect()
 }
 
-/// Empties tables that reference each other. Foreign keys are checked when a statement ends.
+/// Whether one of `tables` has a foreign key that forbids deleting referenced rows of `key`.
+fn is_deletion_blocked(model: &DefinitionModel, key: &ObjectKey, tables: &[ObjectKey]) -> bool {
+    let others = tables.iter().filter(|other| *other != key);
+    let mut foreign_keys =
+        others.filter_map(|other| model.tables.get(other)).flat_map(|it| &it.foreign_keys);
+    foreign_keys
+        .any(|it| it.table == *key && !matches!(it.on_delete.as_str(), "cascade" | "set null"))
+}
+
+/// Empties `tables` in one statement. This works even if they reference each other, because
+/// foreign keys are checked when the statement ends.
 fn delete_together(tables: &[ObjectKey]) -> StepAction {
     let deletions = tables.iter().enumerate();
     let deletions: Vec<_> = deletions
@@ -31,7 +50,62 @@ fn delete_together(tables: &[ObjectKey]) -> StepAction {
     StepAction::Load(vec![format!("with {} select 1", deletions.join(", "))])
 }
 
-fn read_truncated(
+/// Empties one table in batches.
+fn delete_all_rows(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) -> StepAction {
+    // Rows that can reference each other must be deleted in a single batch.
+    let references_itself = table.foreign_keys.iter().any(|it| it.table == *key);
+    let batch_column = if references_itself { None } else { table.primary_key.first() };
+    let (_, name) = key;
+    let rows = RowSelection {
+        table: quote_key(key),
+        alias: quote_always(name),
+        key: batch_column.map(|column| quote_always(column)),
+        is_key_text: has_text_key(&describe_table(model, key, table)),
+        filter: "true".to_owned(),
+    };
+    let head = format!("delete from {}", quote_key(key));
+    StepAction::Write { rows, head, fires_triggers: false }
+}
+
+/// A parsed `TRUNCATE` statement.
+struct Truncation {
+    /// Each table once, including those that `CASCADE` adds.
+    tables: Vec<ObjectKey>,
+    restarts_identity: bool,
+}
+
+fn read_truncation(model: &DefinitionModel, text: &str) -> SqlResult<Truncation> {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    cursor.eat_any(&["truncate table", "truncate"]);
+    let mut tables = cursor.read_list(|cursor| read_truncated_table(model, cursor))?;
+    cursor.eat("continue identity");
+    let restarts_identity = cursor.eat("restart identity");
+    let cascades = cursor.read_cascade();
+    cursor.expect_end()?;
+
+    let mut seen = BTreeSet::new();
+    tables.retain(|key| seen.insert(key.clone()));
+    // The list grows while it is visited, so indirect references are found too.
+    let mut visited = 0;
+    while let Some(key) = tables.get(visited).cloned() {
+        for referencing in list_referencing(model, &key) {
+            if !seen.insert(referencing.clone()) {
+                continue;
+            }
+            if !cascades {
+                let what =
+                    format!("truncating a table that {} references", describe_key(referencing));
+                return Err(refuse(&what, "Add CASCADE."));
+            }
+            tables.push(referencing.clone());
+        }
+        visited += 1;
+    }
+    Ok(Truncation { tables, restarts_identity })
+}
+
+fn read_truncated_table(
     model: &DefinitionModel,
     cursor: &mut StatementCursor<'_>,
 ) -> SqlResult<ObjectKey> {
@@ -93,79 +167,90 @@ impl MigrationPlanner<'_, '_> {
         model: &DefinitionModel,
         statement: &ScriptStatement<'_>,
     ) -> SqlResult<()> {
-        let tokens = tokenize(statement.text);
-        let mut cursor = StatementCursor::new(statement.text, &tokens);
-        cursor.eat_any(&["truncate table", "truncate"]);
-        let mut pending = cursor.read_list(|cursor| read_truncated(model, cursor))?;
-        cursor.eat("continue identity");
-        let (restarts, cascades) = (cursor.eat("restart identity"), cursor.read_cascade());
-        cursor.expect_end()?;
-        let mut at = 0;
-        while let Some(key) = pending.get(at).cloned() {
-            for other in list_referencing(model, &key) {
-                if !pending.contains(other) {
-                    let what =
-                        format!("truncating a table that {} references", describe_key(other));
-                    cascades.then_some(()).ok_or_else(|| refuse(&what, "Add CASCADE."))?;
-                    pending.push(other.clone());
-                }
-            }
-            at += 1;
-        }
+        let Truncation { tables: mut pending, restarts_identity } =
+            read_truncation(model, statement.text)?;
         while !pending.is_empty() {
-            // Referencing tables come first.
-            let is_free = |key| list_referencing(model, key).iter().all(|it| !pending.contains(it));
-            let next = pending.iter().position(is_free);
-            if next.is_none() && self.inputs.is_transaction {
-                self.push_internal(statement.position, delete_together(&pending));
-            }
-            let key = pending.remove(next.unwrap_or(0));
+            let key = self.take_next_table(model, &mut pending, statement.position);
+            let table = self.require_truncatable(model, &key)?;
             let collection = model.name_collection(&key);
-            for source in model.triggers.get(&collection).into_iter().flatten() {
-                if TriggerEvents::read(source)?.has_event("truncate") {
-                    let what = format!("TRUNCATE of {} with a trigger", describe_key(&key));
-                    return Err(refuse(&what, ALTERNATIVE));
-                }
-            }
-            let Some(table) = model.tables.get(&key) else {
-                let exists = model.views.contains_key(&key)
-                    || self.catalog.collections.iter().any(|found| found.name == collection);
-                if key.0 == "public" && !exists {
-                    let message = format!("relation \"{}\" does not exist", key.1);
-                    return Err(SqlError::new(sqlstate::UNDEFINED_TABLE, message));
-                }
-                return Err(refuse(&format!("TRUNCATE of {}", describe_key(&key)), ALTERNATIVE));
-            };
             if self.inputs.populated.contains(&collection) {
-                // Between steps, a new row could take a number that is then assigned again. Only a
-                // counter of IDs skips the numbers that are taken.
-                let mut sequences = table.columns.iter().filter_map(|it| it.source.sequence());
-                if restarts
-                    && !self.inputs.is_transaction
-                    && sequences.any(|sequence| !is_id_counter(model, sequence))
-                {
-                    return Err(refuse("RESTART IDENTITY of a table with rows", "Omit it."));
+                if restarts_identity {
+                    self.check_restart_is_safe(model, table)?;
                 }
+                // The table is not certainly empty afterwards, because clients can insert rows.
                 self.inputs.uncertain.insert(collection);
             }
-            let is_recursive = table.foreign_keys.iter().any(|it| it.table == key);
-            let rows = RowSelection {
-                table: quote_key(&key),
-                alias: quote_always(&key.1),
-                key: table.primary_key.first().filter(|_| !is_recursive).map(|it| quote_always(it)),
-                is_key_text: has_text_key(&describe_table(model, &key, table)),
-                filter: "true".to_owned(),
-            };
-            let head = format!("delete from {}", quote_key(&key));
-            self.push(statement.position, StepAction::Write { rows, head, fires_triggers: false });
-            if restarts {
+            self.push(statement.position, delete_all_rows(model, &key, table));
+            if restarts_identity {
                 self.restart_sequences(model, &key, statement.position)?;
             }
         }
         Ok(())
     }
 
-    /// Restarts the sequences that a table owns. A counter of IDs needs feature level 9.
+    /// Removes the table to empty next from `pending`: one that no other pending table references.
+    /// If there is none, the foreign keys form a cycle, and this may add a step that empties all
+    /// pending tables at once.
+    fn take_next_table(
+        &mut self,
+        model: &DefinitionModel,
+        pending: &mut Vec<ObjectKey>,
+        position: SourcePosition,
+    ) -> ObjectKey {
+        let is_unreferenced =
+            |key: &ObjectKey| list_referencing(model, key).iter().all(|it| !pending.contains(it));
+        if let Some(index) = pending.iter().position(is_unreferenced) {
+            return pending.remove(index);
+        }
+        // One statement must fit into one transaction, so a migration prefers batches if the
+        // foreign keys allow them. Below feature level 9, it has no `Load` step to use instead.
+        if self.inputs.is_transaction
+            || (!self.catalog.is_below_level_9 && is_deletion_blocked(model, &pending[0], pending))
+        {
+            self.push_internal(position, delete_together(pending));
+        }
+        pending.remove(0)
+    }
+
+    /// Returns the SQL table `key`. Fails for other relations, and for a table with a `TRUNCATE`
+    /// trigger, which the deletions would not fire.
+    fn require_truncatable<'m>(
+        &self,
+        model: &'m DefinitionModel,
+        key: &ObjectKey,
+    ) -> SqlResult<&'m ModelTable> {
+        let collection = model.name_collection(key);
+        for source in model.triggers.get(&collection).into_iter().flatten() {
+            if TriggerEvents::read(source)?.has_event("truncate") {
+                let what = format!("TRUNCATE of {} with a trigger", describe_key(key));
+                return Err(refuse(&what, ALTERNATIVE));
+            }
+        }
+        if let Some(table) = model.tables.get(key) {
+            return Ok(table);
+        }
+        let (schema, _) = key;
+        let exists = model.views.contains_key(key)
+            || self.catalog.collections.iter().any(|found| found.name == collection);
+        if schema == "public" && !exists {
+            return Err(report_missing_relation(key));
+        }
+        Err(refuse(&format!("TRUNCATE of {}", describe_key(key)), ALTERNATIVE))
+    }
+
+    /// Outside a transaction, a client can insert a row between the deletion and the restart, and
+    /// the sequence would later repeat that row's number. Only a collection's counter of document
+    /// IDs is safe, because it skips numbers that are in use.
+    fn check_restart_is_safe(&self, model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {
+        let mut sequences = table.columns.iter().filter_map(|it| it.source.sequence());
+        if self.inputs.is_transaction || sequences.all(|sequence| is_id_counter(model, sequence)) {
+            return Ok(());
+        }
+        Err(refuse("RESTART IDENTITY of a table with rows", "Omit it."))
+    }
+
+    /// Restarts the sequences that `table` owns. Below feature level 9, a counter of document IDs
+    /// cannot be restarted, which causes a warning.
     fn restart_sequences(
         &mut self,
         model: &DefinitionModel,
@@ -173,7 +258,7 @@ impl MigrationPlanner<'_, '_> {
         position: SourcePosition,
     ) -> SqlResult<()> {
         for (key, sequence) in &model.sequences {
-            if sequence.owner.as_ref().is_none_or(|owner| owner.0 != *table) {
+            if sequence.owner.as_ref().is_none_or(|(owner, _)| owner != table) {
                 continue;
             }
             if is_id_counter(model, key) && self.catalog.is_below_level_9 {

@@ -144,3 +144,12 @@ fn only_a_trigger_on_truncate_prevents_it() {
         assert_eq!(migrate(&mut stored, "truncate t").is_err(), is_refused, "{events}");
     }
 }
+
+#[test]
+fn truncate_empties_each_table_once_and_a_cycle_in_one_statement() {
+    let mut stored = define(LIBRARY);
+    assert_eq!(migrate(&mut stored, "truncate books, books").unwrap().len(), 1);
+    apply(&mut stored, "alter table authors add debut bigint references books");
+    let actions = migrate(&mut stored, "truncate authors, books").unwrap();
+    assert!(matches!(actions[0], StepAction::Load(_)), "{actions:?}");
+}

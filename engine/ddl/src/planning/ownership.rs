@@ -143,7 +143,7 @@ impl RecordedChange<'_> {
             let rebound = std::cell::LazyCell::new(|| list_rebound(self.wanted));
             findings.retain(|finding| match finding.outcome() {
                 SqlUpgradeOutcome::Changed => before.policies == after.policies,
-                SqlUpgradeOutcome::Rebuilt => before == after,
+                SqlUpgradeOutcome::Rebuilt | SqlUpgradeOutcome::RebuildRefused => before == after,
                 SqlUpgradeOutcome::Rebound => {
                     rebound.get(&after.name).is_some_and(|all| all.contains(&finding.policy))
                 }

@@ -1,4 +1,7 @@
-//! What an upgrade has found when it translated the SQL definitions again.
+//! Advisor findings about upgrades of SQL definitions.
+//!
+//! After an upgrade, the leader translates each SQL table into native policies and indexes again,
+//! and stores what changed or failed with the translation. This module explains those entries.
 
 use aerodb_engine::StateView;
 use aerodb_proto::{Collection, SqlTranslation, SqlUpgradeOutcome};
@@ -14,6 +17,7 @@ pub(super) fn list_findings(view: &StateView) -> Vec<AdvisorFinding> {
             findings.extend(describe_findings(&collection, translation));
         }
     }
+    // The policies of `storage.objects`. Findings about definitions outside tables are here too.
     if let Some(translation) = view.sql_definitions().file_translation {
         let objects = view.system_collection("_objects").unwrap_or_default();
         findings.extend(describe_findings(&objects, &translation));
@@ -36,9 +40,9 @@ fn describe_findings(collection: &Collection, translation: &SqlTranslation) -> V
             SqlUpgradeOutcome::Kept => (
                 AdvisorKind::PolicyTranslationKept,
                 AdvisorSeverity::Warning,
-                "This release cannot translate this SQL policy, so it keeps the translation \
-                 of the earlier release. After a change that can affect access, this one admits \
-                 no rows. Replace it with ALTER POLICY.",
+                "This release cannot translate the SQL policy, so the earlier translation stays in \
+                 force. After the next schema change that can affect access, the policy will \
+                 admit no rows. Rewrite it with ALTER POLICY.",
             ),
             SqlUpgradeOutcome::Ambiguous if exists => (
                 AdvisorKind::PolicyOwnerUnknown,
@@ -47,33 +51,46 @@ fn describe_findings(collection: &Collection, translation: &SqlTranslation) -> V
                  native policy, which SQL statements do not change. Delete it unless you created \
                  it.",
             ),
+            // The operator has since deleted the policy.
             SqlUpgradeOutcome::Ambiguous => continue,
             SqlUpgradeOutcome::Rebound => (
                 AdvisorKind::FunctionCallChanged,
                 AdvisorSeverity::Warning,
-                "If your function accepts these arguments, this now calls it, as PostgreSQL \
-                 does. Earlier releases called the built-in function of that name. To keep that, \
-                 remove the schema from the call. Otherwise, rename your function.",
+                "One of your functions has the name of a built-in function. Earlier releases \
+                 called the built-in one here. As in PostgreSQL, the call now goes to your \
+                 function if it accepts the arguments. To call the built-in function, remove the \
+                 schema from the call or rename your function.",
             ),
             SqlUpgradeOutcome::Rebuilt => (
                 AdvisorKind::IndexTranslationChanged,
                 AdvisorSeverity::Info,
-                "An upgrade has translated this differently than the earlier release. Check that \
-                 the table's indexes are ready with `aerodb index list`.",
+                "An upgrade is rebuilding or has rebuilt an index or the references of the table. \
+                 Check that its indexes are ready with `aerodb index list`.",
+            ),
+            SqlUpgradeOutcome::RebuildRefused => (
+                AdvisorKind::IndexTranslationChanged,
+                AdvisorSeverity::Warning,
+                "An upgrade could not rebuild the table's JSON Schema, indexes or references, so \
+                 those of the earlier release stay in force. Compare `aerodb index list` with the \
+                 table's definition, and drop and create any index that is missing.",
             ),
         };
-        let (object, is_shared) = match found.outcome() {
-            SqlUpgradeOutcome::Rebound => (found.policy.clone(), collection.sql_table.is_none()),
-            SqlUpgradeOutcome::Rebuilt => {
-                (format!("{} on {}", found.policy, collection.name), false)
+        // For outcomes that are not about a policy, the field `policy` describes the definition.
+        let subject = &found.policy;
+        let object = match found.outcome() {
+            SqlUpgradeOutcome::Rebound => subject.clone(),
+            SqlUpgradeOutcome::Rebuilt | SqlUpgradeOutcome::RebuildRefused => {
+                format!("{subject} on {}", collection.name)
             }
-            _ => (format!("policy {:?} on {}", found.policy, collection.name), false),
+            _ => format!("policy {subject:?} on {}", collection.name),
         };
+        let is_outside_tables =
+            found.outcome() == SqlUpgradeOutcome::Rebound && collection.sql_table.is_none();
         findings.push(AdvisorFinding {
             kind,
             severity,
             object,
-            collection: (!is_shared).then(|| collection.name.clone()),
+            collection: (!is_outside_tables).then(|| collection.name.clone()),
             detail: detail.to_owned(),
             sql: None,
         });

@@ -1,5 +1,8 @@
 //! The leader's task that upgrades stored SQL definitions from feature level 10 on.
 //!
+//! A new release may translate the same SQL into different native policies and indexes. The task
+//! finds the tables that an earlier release translated, and replaces their translations.
+//!
 //! It submits ordinary catalog changes, each of which stores a table's record together with its
 //! policies. The records are its only state, so any leader continues where another one stopped.
 
@@ -67,7 +70,8 @@ fn has_outdated_records(state: &ApiState) -> bool {
         })
 }
 
-/// An unfinished migration has closed tables, which new policies would open.
+/// An unfinished migration has removed client access from its tables. The upgrade waits for it,
+/// because installing new policies would restore that access too early.
 fn can_upgrade(view: &StateView) -> bool {
     view.feature_level() >= proto::FEATURE_LEVEL_10 && migrations::check_idle(view).is_ok()
 }
@@ -94,6 +98,7 @@ async fn upgrade_catalog(state: &ApiState) -> Result<(), Problem> {
     Ok(())
 }
 
+/// Whether the same command may succeed later, in which case no fallback must replace it.
 fn is_temporary(problem: &Problem) -> bool {
     problem.status().is_server_error()
         || problem.status() == StatusCode::TOO_MANY_REQUESTS
@@ -151,5 +156,6 @@ fn name_outcome(finding: &proto::SqlUpgradeFinding) -> &'static str {
         SqlUpgradeOutcome::Ambiguous => "ambiguous",
         SqlUpgradeOutcome::Rebound => "rebound",
         SqlUpgradeOutcome::Rebuilt => "rebuilt",
+        SqlUpgradeOutcome::RebuildRefused => "rebuild_refused",
     }
 }

@@ -1,4 +1,16 @@
-//! Compares new translations with those in force, and divides an upgrade into commands.
+//! Divides the upgrade of stored SQL definitions into commands.
+//!
+//! A SQL table is enforced through its *translation*: the policies, JSON Schema, indexes and
+//! references that AeroDB derives for its collection. The collection can also have *native*
+//! policies, which were created without SQL and which an upgrade must preserve.
+//!
+//! For each outdated table, the first of these commands that the leader accepts takes effect:
+//!
+//! 1. Install the whole new translation.
+//! 2. Install only the new policies, and keep the JSON Schema, indexes and references.
+//! 3. Keep the whole old translation.
+//!
+//! Each of them marks the table as upgraded, and stores findings for the advisors to show.
 
 use aerodb_ddl::{NewTranslation, encode_translation, plan_upgrade};
 use aerodb_engine::StateView;
@@ -17,29 +29,31 @@ use crate::routes::admin::project::policies;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
-/// The size of the tables' SQL from which a command takes no further table.
+/// Tables are added to a command until their SQL reaches this size.
 const BATCH_SOURCE_BYTES_MAX: usize = 64 << 10;
-/// What is reported if a table keeps its earlier JSON Schema, indexes and references.
-const REFUSED_REBUILD: &str = "a refused change of the schema or indexes";
+/// The subject of the finding that a table keeps its JSON Schema, indexes and references.
+const REFUSED_REBUILD: &str = "the JSON Schema, indexes and references";
 
 /// One atomic change.
 #[derive(Default)]
 pub(super) struct UpgradeCommand {
-    /// The changes of native definitions.
+    /// The changes of policies, indexes and collection settings.
     pub(super) changes: Vec<Change>,
+    /// The stored SQL definitions, with the translations that are in force afterwards.
     pub(super) records: ChangeSql,
-    /// What to report, with its collection.
+    /// Pairs of a collection name and a finding, for the log and the audit entry.
     pub(super) findings: Vec<(String, SqlUpgradeFinding)>,
 }
 
 pub(super) struct UpgradeStep {
     pub(super) command: UpgradeCommand,
-    /// Tried in order if the leader refuses it. Each keeps more of what is in force.
+    /// Tried in order if the leader refuses `command`. Each changes less than the one before.
     pub(super) fallbacks: Vec<UpgradeCommand>,
 }
 
 impl UpgradeStep {
-    /// A table that changes has its own step, so that a refusal affects no other.
+    /// Whether `next` can become part of this step's command. Only a step that changes a
+    /// collection has fallbacks. It stays separate, so that its refusal affects no other table.
     fn can_join(&self, next: &Self) -> bool {
         let tables = self.command.records.tables.iter().flat_map(|change| &change.table);
         self.fallbacks.is_empty()
@@ -48,6 +62,8 @@ impl UpgradeStep {
     }
 }
 
+/// Plans the steps for the outdated tables, and then one for the definitions outside tables,
+/// which include the policies of `storage.objects`.
 pub(super) fn plan_steps(state: &ApiState, view: &StateView) -> Result<Vec<UpgradeStep>, Problem> {
     let catalog = stored::read_catalog(view);
     let upgrade = plan_upgrade(&catalog).map_err(|error| convert_error(&error))?;
@@ -85,7 +101,7 @@ pub(super) fn plan_steps(state: &ApiState, view: &StateView) -> Result<Vec<Upgra
     Ok(steps)
 }
 
-/// The step for one collection. `store` puts a translation into its record.
+/// Plans the step for one collection. `store` wraps a translation in the change that stores it.
 fn plan_step(
     state: &ApiState,
     view: &StateView,
@@ -94,9 +110,10 @@ fn plan_step(
 ) -> Result<UpgradeStep, Problem> {
     let name = &new.plan.name;
     let live = find_collection(view, name)?;
-    let CurrentOwners { in_force, native, ambiguous } = CurrentOwners::find(view, &live, new)?;
-    let build = |table: &NativeTable, mut findings: Vec<SqlUpgradeFinding>, changes| {
-        findings.extend(list_findings(SqlUpgradeOutcome::Ambiguous, &ambiguous));
+    let owners = CurrentOwners::find(view, &live, new)?;
+    let old = owners.translation;
+    let build_command = |table: &NativeTable, mut findings: Vec<SqlUpgradeFinding>, changes| {
+        findings.extend(list_findings(SqlUpgradeOutcome::Ambiguous, &owners.ambiguous_names));
         findings.extend(list_findings(SqlUpgradeOutcome::Rebound, &new.rebound));
         UpgradeCommand {
             changes,
@@ -104,50 +121,81 @@ fn plan_step(
             findings: findings.into_iter().map(|found| (name.clone(), found)).collect(),
         }
     };
-    let keep = |causes: &[String]| {
-        build(&in_force, list_findings(SqlUpgradeOutcome::Kept, causes), Vec::new())
+    let keep_old = |policy_names: &[String]| {
+        build_command(&old, list_findings(SqlUpgradeOutcome::Kept, policy_names), Vec::new())
     };
-    let merged = new.merge(&in_force.policies, &ambiguous);
-    let Ok(wanted) = policies::add_derived(native, &merged.policies, state) else {
-        let names: Vec<_> = merged.policies.into_iter().map(|policy| policy.name).collect();
-        return Ok(UpgradeStep { command: keep(&names), fallbacks: Vec::new() });
+
+    // The commands are built in reverse order, starting with the one that changes nothing.
+    let target = new.merge(&old.policies, &owners.ambiguous_names);
+    let Ok(all_policies) = policies::add_derived(owners.native_policies, &target.policies, state)
+    else {
+        // The new policies are invalid together, so each is reported as kept.
+        let names: Vec<_> = target.policies.into_iter().map(|policy| policy.name).collect();
+        return Ok(UpgradeStep { command: keep_old(&names), fallbacks: Vec::new() });
     };
-    let changes = policies::changes(name, &live.policies, &wanted)?;
-    let changed: Vec<_> = changes.iter().filter_map(name_changed_policy).collect();
-    let mut findings = list_findings(SqlUpgradeOutcome::Changed, &changed);
+    let policy_changes = policies::changes(name, &live.policies, &all_policies)?;
+    let changed_names: Vec<_> = policy_changes.iter().filter_map(name_changed_policy).collect();
+    let mut fallbacks = Vec::new();
+    if !policy_changes.is_empty() {
+        fallbacks.push(keep_old(&changed_names));
+    }
+
+    // Install only the policies. That is all there is to do if nothing else differs.
+    let mut findings = list_findings(SqlUpgradeOutcome::Changed, &changed_names);
     findings.extend(list_findings(SqlUpgradeOutcome::Kept, &new.untranslated));
-    let mut fallbacks = Vec::from_iter((!changes.is_empty()).then(|| keep(&changed)));
-    let only_policies = NativeTable { policies: merged.policies.clone(), ..in_force.clone() };
-    if only_policies == merged {
-        return Ok(UpgradeStep { command: build(&merged, findings, changes), fallbacks });
+    let with_new_policies = NativeTable { policies: target.policies.clone(), ..old.clone() };
+    if with_new_policies == target {
+        let command = build_command(&target, findings, policy_changes);
+        return Ok(UpgradeStep { command, fallbacks });
     }
-    let refused = list_findings(SqlUpgradeOutcome::Rebuilt, &[REFUSED_REBUILD.to_owned()]);
-    let mut command = build(&only_policies, [findings.clone(), refused].concat(), changes.clone());
-    if let Ok(rebuilds) = list_rebuilds(state, &live, &in_force, &merged) {
-        let mut rebuilt: Vec<_> = rebuilds.iter().filter_map(describe_rebuild).collect();
-        rebuilt.sort();
-        rebuilt.dedup();
-        findings.extend(list_findings(SqlUpgradeOutcome::Rebuilt, &rebuilt));
-        fallbacks.insert(0, command);
-        command = build(&merged, findings, [rebuilds, changes].concat());
-    }
+    let refusal = list_findings(SqlUpgradeOutcome::RebuildRefused, &[REFUSED_REBUILD.to_owned()]);
+    let install_policies = build_command(
+        &with_new_policies,
+        [findings.clone(), refusal].concat(),
+        policy_changes.clone(),
+    );
+
+    // Install the whole translation.
+    let rebuilds = match list_rebuilds(state, &live, &old, &target) {
+        Ok(rebuilds) => rebuilds,
+        Err(problem) => {
+            log_refusal(name, &problem);
+            return Ok(UpgradeStep { command: install_policies, fallbacks });
+        }
+    };
+    let mut rebuilt: Vec<_> = rebuilds.iter().filter_map(describe_rebuild).collect();
+    rebuilt.sort();
+    rebuilt.dedup();
+    findings.extend(list_findings(SqlUpgradeOutcome::Rebuilt, &rebuilt));
+    fallbacks.insert(0, install_policies);
+    let command = build_command(&target, findings, [rebuilds, policy_changes].concat());
     Ok(UpgradeStep { command, fallbacks })
 }
 
-/// Who owns the definitions of a collection before its upgrade.
+fn log_refusal(collection: &str, problem: &Problem) {
+    tracing::warn!(
+        event = "sql_upgrade_failed",
+        collection,
+        code = problem.code().name(),
+        "the new JSON Schema, indexes or references are invalid; the table keeps its earlier ones"
+    );
+}
+
+/// The definitions of a collection before its upgrade, divided by who manages them.
 struct CurrentOwners {
-    /// What SQL owns.
-    in_force: NativeTable,
-    /// The other policies.
-    native: Vec<Policy>,
-    /// The names of those that look generated, which new translations must avoid.
-    ambiguous: Vec<String>,
+    /// What an earlier release derived from SQL.
+    translation: NativeTable,
+    native_policies: Vec<Policy>,
+    /// The native policies that look as if SQL had generated them, or whose name the new
+    /// translation also uses. The new translation must avoid these names.
+    ambiguous_names: Vec<String>,
 }
 
 impl CurrentOwners {
     fn find(view: &StateView, live: &Collection, new: &NewTranslation) -> Result<Self, Problem> {
         let name = &new.plan.name;
-        // Releases without records have derived the same indexes and references as this one.
+        // Older releases did not record their translation. They derived the same indexes and
+        // references as this one, and their JSON Schema is the one that the collection has.
         let mut in_force = ownership::read_recorded(view, name).unwrap_or_else(|| {
             let mut assumed = new.plan.clone();
             if let Some(schema) = &live.schema
@@ -165,12 +213,12 @@ impl CurrentOwners {
         ambiguous.extend(contested.map(|policy| policy.name.clone()));
         in_force.policies =
             live.policies.iter().filter(|it| !native.contains(it)).cloned().collect();
-        Ok(Self { in_force, native, ambiguous })
+        Ok(Self { translation: in_force, native_policies: native, ambiguous_names: ambiguous })
     }
 }
 
-/// The changes of the JSON Schema, the indexes and the references. One that has failed is not
-/// tried again unless its definition changes.
+/// The changes that take the JSON Schema, indexes and references from `before` to `after`. What
+/// both have in common is left alone, so an index whose build has failed is not built again.
 fn list_rebuilds(
     state: &ApiState,
     live: &Collection,

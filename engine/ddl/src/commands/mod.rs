@@ -36,7 +36,7 @@ pub(crate) mod table_copies;
 pub(crate) mod table_renames;
 pub(crate) mod tables;
 mod timeouts;
-mod triggers;
+pub(crate) mod triggers;
 pub(crate) mod type_changes;
 mod types;
 mod views;

@@ -33,6 +33,16 @@ fn check_service_table(schema: &str, table: &str) -> SqlResult<()> {
     Err(error)
 }
 
+/// Whether the `action` of a foreign key changes the referencing rows.
+pub(crate) fn is_writing_action(action: &str) -> bool {
+    !["no action", "restrict"].contains(&action)
+}
+
+pub(crate) fn refuse_suspension(foreign_key: &str) -> SqlError {
+    let what = format!("disabling the actions of foreign key \"{foreign_key}\"");
+    refuse(&what, "Use DISABLE TRIGGER USER, or drop the key and add it again.")
+}
+
 impl DefinitionReader {
     /// Skips the triggers of Supabase's own services, which schema diffs often include.
     pub(crate) fn create_trigger(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
@@ -102,13 +112,11 @@ impl DefinitionReader {
     /// In PostgreSQL, `DISABLE TRIGGER ALL` also suspends foreign keys. Here they stay in force, so
     /// a script that reloads the table would delete or change the referencing rows.
     fn check_no_key_actions(&self, target: &ObjectKey) -> SqlResult<()> {
-        let writes_rows = |action: &str| !["no action", "restrict"].contains(&action);
         for key in self.model.tables.values().flat_map(|table| &table.foreign_keys) {
-            if key.table == *target && (writes_rows(&key.on_delete) || writes_rows(&key.on_update))
+            if key.table == *target
+                && (is_writing_action(&key.on_delete) || is_writing_action(&key.on_update))
             {
-                let what = format!("disabling the actions of foreign key \"{}\"", key.name);
-                let advice = "Use DISABLE TRIGGER USER, or drop the key and add it again.";
-                return Err(refuse(&what, advice));
+                return Err(refuse_suspension(&key.name));
             }
         }
         Ok(())

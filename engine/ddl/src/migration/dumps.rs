@@ -180,7 +180,10 @@ impl ReplicaSections {
 }
 
 /// The table of `ALTER TABLE name action`.
-fn read_altered_table(statement: &ScriptStatement<'_>, action: &str) -> Option<ObjectKey> {
+pub(super) fn read_altered_table(
+    statement: &ScriptStatement<'_>,
+    action: &str,
+) -> Option<ObjectKey> {
     let tokens = (statement.command == "ALTER TABLE").then(|| tokenize(statement.text))?;
     let mut cursor = StatementCursor::new(statement.text, &tokens);
     let table = super::read_table_head(&mut cursor)?;

@@ -10,6 +10,7 @@ mod integer_keys;
 mod key_changes;
 mod rewrite;
 pub(crate) mod script_parts;
+mod suspended_keys;
 pub(crate) mod test_script;
 mod transaction;
 mod truncation;
@@ -206,6 +207,10 @@ impl MigrationPlanner<'_, '_> {
         } else {
             dumps::replace_trigger_switches(&mut statements);
         }
+        let suspensions = suspended_keys::list_suspensions(&statements);
+        for suspension in &suspensions {
+            statements[suspension.statement_index].text = &suspension.replacement;
+        }
         self.replica_sections = ReplicaSections::extract(&mut statements);
         if !self.inputs.is_transaction {
             self.skip_service_rows(&mut statements)?;
@@ -227,6 +232,9 @@ impl MigrationPlanner<'_, '_> {
             |it: &ScriptStatement<'_>| (it.kind, self.replica_sections.contains(it.position));
         let groups: Vec<_> = rest.chunk_by(|a, b| classify(a) == classify(b)).collect();
         for group in groups {
+            if group[0].kind != StatementKind::Definition {
+                self.check_suspended_keys(&suspensions, group)?;
+            }
             if group[0].kind == StatementKind::Definition {
                 self.plan_definitions(group)?;
                 self.plan_resets(group);

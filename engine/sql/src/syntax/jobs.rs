@@ -6,10 +6,9 @@ use super::tokens::{TokenCursor, split_script, tokenize};
 use crate::SqlResult;
 use crate::names::quote_string;
 
-/// The statements that have nothing to do, because storage is compacted in the background, plans
-/// use no statistics, and writes are serial.
-const NO_OP_VERBS: [&str; 7] =
-    ["vacuum", "analyze", "analyse", "reindex", "cluster", "checkpoint", "lock"];
+/// The statements that have nothing to do, because storage is compacted in the background, and
+/// plans use no stored statistics.
+const NO_OP_VERBS: [&str; 6] = ["vacuum", "analyze", "analyse", "reindex", "cluster", "checkpoint"];
 /// The schemas that do not change what a name means on the default search path.
 const DEFAULT_SCHEMAS: [&str; 5] = ["public", "extensions", "pg_catalog", "pg_temp", "$user"];
 
@@ -72,9 +71,9 @@ mod tests {
     #[test]
     fn maintenance_statements_are_converted_or_skipped() {
         let command = "begin; set search_path to public; set statement_timeout = 0; analyze t;
-                       truncate \"it's\"; delete from t; commit";
+                       truncate \"it's\"; lock t; delete from t; commit";
         let statements = split_job_command(command).unwrap();
-        assert_eq!(statements.len(), 3, "{statements:?}");
+        assert_eq!(statements.len(), 4, "{statements:?}");
         for statement in statements {
             SqlStatement::parse(&statement).unwrap();
         }

@@ -32,6 +32,7 @@ type ObjectIdentity<'o> = (ObjectKind, &'o ObjectKey, &'o str);
 enum ObjectChange {
     /// These statements take the place of its creation.
     Alter(Vec<String>),
+    /// The object is dropped and created again.
     Replace,
 }
 
@@ -109,20 +110,24 @@ fn apply_renames(stored: &StoredCatalog, renames: &[String]) -> SqlResult<Stored
 }
 
 impl CatalogPair<'_> {
+    /// Orders the migration: drops in reverse dependency order, then creations and alterations in
+    /// dependency order, and finally the drops of types and sequences that columns used until then.
+    /// Both lists are sorted by dependency, and so are the variants of `ObjectKind`.
     fn list_statements(&mut self, old: &[SchemaObject], new: &[SchemaObject]) -> Vec<String> {
         let wanted: BTreeMap<_, _> = new.iter().map(|it| (it.identity(), it)).collect();
         let mut alterations = BTreeMap::<ObjectIdentity<'_>, _>::new();
         let mut dropped: Vec<&SchemaObject> = Vec::new();
         for object in old {
             let change = wanted.get(&object.identity()).map(|new| self.compare(object, new));
-            match change.filter(|_| !self.is_dependent(object, &dropped)) {
-                Some(ObjectChange::Alter(statements)) => {
+            match change {
+                Some(ObjectChange::Alter(statements)) if !self.is_dependent(object, &dropped) => {
                     alterations.insert(object.identity(), statements);
                 }
-                Some(ObjectChange::Replace) | None => dropped.push(object),
+                _ => dropped.push(object),
             }
         }
-        let (mut statements, mut last) = (Vec::new(), Vec::new());
+        let mut statements = Vec::new();
+        let mut final_drops = Vec::new();
         let gone = dropped.iter().filter(|it| matches!(it.kind, ObjectKind::Table));
         let gone: BTreeSet<_> = gone.map(|table| &table.key).collect();
         for object in old.iter().rev() {
@@ -134,7 +139,7 @@ impl CatalogPair<'_> {
                 && !wanted.contains_key(&object.identity())
             {
                 // Columns can use these until they are altered.
-                last.extend(object.drop.clone());
+                final_drops.extend(object.drop.clone());
             } else if !gone.contains(&object.key) || !is_dropped_with_table(object) {
                 statements.extend(object.drop.clone());
             }
@@ -143,7 +148,7 @@ impl CatalogPair<'_> {
             let altered = alterations.remove(&object.identity());
             statements.extend(altered.unwrap_or_else(|| object.create.clone()));
         }
-        statements.extend(last);
+        statements.extend(final_drops);
         let columns = self.tables.iter().flat_map(|(key, table)| {
             table.dropped.iter().map(move |name| format!("column {name} of {}", describe_key(key)))
         });
@@ -156,6 +161,7 @@ impl CatalogPair<'_> {
         statements
     }
 
+    /// Records the objects and columns that are dropped, whose comments must be set again.
     fn note_replaced(&mut self, dropped: &[&SchemaObject]) {
         for object in dropped {
             if object.kind <= ObjectKind::View {
@@ -172,7 +178,8 @@ impl CatalogPair<'_> {
         }
     }
 
-    /// A catalog does not record the statements that led to it, such as a `USING` clause.
+    /// Warns of changes that can alter data. The diff cannot reproduce a `USING` clause or a
+    /// rename, because a catalog does not record the statements that led to it.
     fn warn_about_values(&mut self) {
         for (key, table) in &self.tables {
             for name in &table.converted {
@@ -196,6 +203,8 @@ impl CatalogPair<'_> {
         }
     }
 
+    /// Decides how to change an object that both catalogs have. An unchanged one gets no
+    /// statements.
     fn compare(&mut self, old: &SchemaObject, new: &SchemaObject) -> ObjectChange {
         let key = &new.key;
         let statements = match new.kind {

@@ -14,6 +14,7 @@ use crate::planning::run_guarded;
 use crate::syntax::names::ObjectKey;
 use crate::syntax::triggers::read_plain_trigger;
 
+/// The dependencies of one object in a dump or a diff.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ObjectNeeds {
     /// Tables, views, sequences and types, which share one namespace.
@@ -30,6 +31,7 @@ pub(super) struct ObjectNeeds {
 }
 
 impl ObjectNeeds {
+    /// Whether `other` is one of these dependencies.
     pub(super) fn contains(&self, other: &SchemaObject) -> bool {
         match other.kind {
             ObjectKind::Function => {

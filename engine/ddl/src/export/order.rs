@@ -1,4 +1,4 @@
-//! Sorts objects so that each follows those that it needs.
+//! Sorts the objects of a dump so that each follows its dependencies (a topological sort).
 
 use std::collections::BTreeMap;
 
@@ -9,6 +9,8 @@ use super::objects::{ObjectKind, SchemaObject};
 /// Sorts by kind, except that an object comes early if one of an earlier kind needs it.
 pub(super) fn sort_objects(mut objects: Vec<SchemaObject>) -> Vec<SchemaObject> {
     objects.sort_by(|a, b| a.identity().cmp(&b.identity()));
+    // Only the kinds up to views can depend on each other in any order. The later kinds, such as
+    // indexes and policies, keep their sorted positions at the end.
     let count = objects.partition_point(|object| object.kind <= ObjectKind::View);
     let mut by_key = BTreeMap::<_, Vec<_>>::new();
     for (index, object) in objects[..count].iter().enumerate() {
@@ -20,13 +22,15 @@ pub(super) fn sort_objects(mut objects: Vec<SchemaObject>) -> Vec<SchemaObject> 
         let found = names.filter_map(|key| by_key.get(key)).flatten().copied();
         found.filter(|other| needs.contains(&objects[*other])).collect::<Vec<_>>()
     };
-    let (mut ranks, mut is_visited) = (vec![usize::MAX; objects.len()], vec![false; count]);
+    let mut ranks = vec![usize::MAX; objects.len()];
+    let mut is_visited = vec![false; count];
     // Each entry is an object, and whether those that it needs have their ranks.
     let mut stack: Vec<_> = (0..count).rev().map(|index| (index, false)).collect();
     let mut next_rank = 0;
     while let Some((index, is_ready)) = stack.pop() {
         if is_ready {
-            (ranks[index], next_rank) = (next_rank, next_rank + 1);
+            ranks[index] = next_rank;
+            next_rank += 1;
         } else if !std::mem::replace(&mut is_visited[index], true) {
             stack.push((index, true));
             stack.extend(list_needed(index).into_iter().map(|other| (other, false)));

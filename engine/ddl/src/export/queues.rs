@@ -4,8 +4,10 @@
 use super::objects::{ObjectKind, SchemaObject};
 use crate::model::extensions::QUEUE_EXTENSION;
 
-/// The former subqueries of `read` and `pop`, each with its locking form. PostgreSQL can
-/// run the subquery of an `IN` repeatedly, which would take more messages than its limit.
+/// The exact subqueries that released versions installed in `pgmq.read` and `pgmq.pop`, each with
+/// its replacement. A subquery that a user has changed does not match, and is dumped as it is. `IN`
+/// becomes `= ANY(ARRAY(...))`, because PostgreSQL can run the subquery of an `IN` repeatedly,
+/// which would take more messages than its limit.
 const LOCKING_FORMS: [(&str, &str); 3] = [
     ("%s order by msg_id limit $2)", "%s order by msg_id limit $2 for update skip locked)"),
     // The form of `read` in earlier versions.

@@ -15,6 +15,7 @@ pub(crate) const CREATE_VERBS: [&str; 4] = [
     "create procedure",
 ];
 
+/// Consumes a function's name and optional parameter list, and returns their source text.
 pub(crate) fn read_signature<'t>(cursor: &mut StatementCursor<'t>) -> SqlResult<&'t str> {
     let start = *cursor;
     cursor.read_key()?;

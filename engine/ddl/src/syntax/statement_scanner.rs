@@ -3,10 +3,10 @@
 
 use aerodb_sql::lexer::{LexemeKind, SqlLexer};
 
-/// Words at the beginning of a statement that are remembered.
+/// The number of leading words to keep, which is enough for `CREATE OR REPLACE FUNCTION`.
 const FIRST_WORDS: usize = 4;
 
-/// Follows SQL line by line.
+/// The state of the statement that is being scanned.
 #[derive(Debug, Default)]
 pub struct StatementScanner {
     /// Tracks quotes and comments across lines.
@@ -16,8 +16,9 @@ pub struct StatementScanner {
     open_parentheses: u32,
     /// `BEGIN ATOMIC` and `CASE` of a function's body that have no `END` yet.
     open_blocks: u32,
-    /// Parentheses since `VALUES`: the rows of an `INSERT`.
+    /// The number of rows that the statement's `VALUES` list has started.
     rows: u64,
+    /// Whether the last word outside parentheses was `VALUES`.
     in_values: bool,
     /// Whether the input ended in a `--` comment, for a caller that passes parts of lines.
     pub(crate) has_line_comment: bool,
@@ -64,7 +65,7 @@ impl StatementScanner {
         Some((kind, length))
     }
 
-    /// Begins with the next statement.
+    /// Resets the state for the next statement.
     pub fn next_statement(&mut self) {
         self.words.clear();
         self.open_parentheses = 0;
@@ -78,7 +79,7 @@ impl StatementScanner {
         self.words.first().is_some_and(|first| first == word)
     }
 
-    /// Whether the statement begins as the first one of a dump may.
+    /// Whether the statement can be the first of a dump, which shows that a file contains SQL.
     pub fn begins_with_definition(&self) -> bool {
         ["set", "select", "create", "alter", "copy", "insert", "begin"]
             .iter()
@@ -105,6 +106,7 @@ impl StatementScanner {
         })
     }
 
+    /// Records a word outside parentheses, and tracks the blocks of a `BEGIN ATOMIC` body.
     fn take_word(&mut self, word: &[u8]) {
         self.in_values = word.eq_ignore_ascii_case(b"values");
         if self.words.len() < FIRST_WORDS {

@@ -1,4 +1,6 @@
-//! The functions of the system catalog. Each submodule has a table of names, signatures and bodies.
+//! The functions of the system catalog, such as `pg_get_viewdef` and `to_regclass`. Each submodule
+//! registers its functions in one table. [`call_function`] checks the caller's rights, charges for
+//! the work, and redacts the result.
 
 pub(super) mod connections;
 mod definitions;
@@ -25,9 +27,12 @@ use super::source_access::{authorize_source, redact_value};
 
 /// The fixed cost of a call.
 const CALL_STEPS: usize = 32;
-/// Each byte of an argument can become a token of this size.
+/// The memory to reserve for each byte of the arguments. Functions such as `to_regclass` tokenize
+/// them, and in the worst case each byte becomes a token.
 const TOKEN_BYTES: usize = 96;
 
+/// The arguments of one call, and the parts of the session that a function can use. The binder has
+/// checked the types of the arguments.
 struct FunctionCall<'f> {
     catalog: &'f CatalogSnapshot,
     arguments: &'f [SqlValue],
@@ -65,7 +70,8 @@ impl FunctionCall<'_> {
         if let SqlValue::Array(items) = &self.arguments[position] { items } else { &[] }
     }
 
-    /// Prints a definition in the style of the optional last argument `pretty`. `None` is null.
+    /// Runs `print`, and returns its text, or null for `None`. If the call's last argument is
+    /// `true`, as in `pg_get_viewdef(oid, true)`, the text has the pretty style.
     fn print(
         &self,
         print: impl FnOnce(&mut CatalogPrinter<'_>) -> Option<String>,
@@ -94,8 +100,10 @@ type FunctionBody = fn(&FunctionCall<'_>) -> SqlResult<CatalogCell>;
 struct CatalogFunction {
     declaration: SystemFunction,
     body: FunctionBody,
-    /// If it returns source text or a comment, the column as which that is guarded.
+    /// Set if the result is source text or a comment. It is then authorized and redacted like a
+    /// catalog column with this name.
     source_column: Option<&'static str>,
+    /// Whether the result depends on the schema, so that a migration must call it in the planner.
     reads_definitions: bool,
 }
 

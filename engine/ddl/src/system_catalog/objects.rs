@@ -40,10 +40,11 @@ use super::snapshot::CatalogSnapshot;
 use crate::model::{ObjectName, ObjectPart, PartKind};
 use crate::syntax::names::ObjectKey;
 
-/// Stored IDs are lower.
+/// The first OID that comes from a hash. All stored IDs are lower.
 const FIRST_DERIVED_OID: Oid = 1 << 30;
 
-/// The OID of an object without a stored ID. Like those, it is followed by three free numbers.
+/// The OID of an object without a stored ID. Like a stored ID, it leaves
+/// three numbers for related objects such as its row type and array type.
 pub(super) fn derive_oid(names: &[&str]) -> Oid {
     let digest = Sha256::digest(names.join("\0").as_bytes());
     let hash = u32::from_le_bytes([digest[0], digest[1], digest[2], digest[3]]);

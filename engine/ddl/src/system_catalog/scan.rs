@@ -1,4 +1,9 @@
-//! Scans a system relation. The charge depends only on the rows needed, and never on the caches.
+//! Scans a system relation. Equality conditions select the relations whose rows are built, and then
+//! the rows within that set: `attrelid = 16384` builds only one table's rows of `pg_attribute`. The
+//! relation that a row describes is its *subject*.
+//!
+//! Built rows are cached, but a scan is charged as if they were not, so that a query reaches its
+//! limits equally on all nodes.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -29,7 +34,7 @@ const TIME_ZONES: &str = "pg_timezone_names";
 /// The steps for computing those columns of one row.
 const TIME_ZONE_STEPS: usize = 64;
 
-/// Requires a column to have one of some values.
+/// A condition `column = value` or `column IN (values)`.
 struct KeyTest<'r> {
     column: usize,
     values: BTreeSet<&'r SqlValue>,

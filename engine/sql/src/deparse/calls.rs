@@ -1,4 +1,7 @@
 //! Prints calls of functions and aggregates.
+//!
+//! The arguments show their casts to the parameter types of the chosen overload. So `lower(kind)`
+//! on a `varchar` column is printed as `lower((kind)::text)`.
 
 use sqlparser::ast::{self, Expr};
 
@@ -17,16 +20,18 @@ use crate::{ObjectClass, QualifiedName, SqlResult, SqlType};
 #[derive(Clone, Default)]
 pub(super) struct CallArguments {
     pub(super) values: Vec<PrintedExpr>,
-    /// The names of the last values.
+    /// The names in `name => value`. Named arguments come last, so these belong to the last values.
     names: Vec<String>,
     /// Whether the last value follows `VARIADIC`.
     is_spread: bool,
+    /// Whether the call is written like `count(*)`.
     is_star: bool,
 }
 
+/// A call whose overload has been chosen.
 pub(super) struct ResolvedCall {
     name: String,
-    /// With their implicit casts.
+    /// The arguments, with their implicit casts.
     pub(super) arguments: CallArguments,
     pub(super) result: ResolvedType,
     pub(super) outputs: Vec<TypedField>,
@@ -134,6 +139,7 @@ impl DefinitionPrinter<'_> {
         Ok(arguments)
     }
 
+    /// The overloads of `name` that are not built into PostgreSQL.
     fn list_defined(&mut self, name: &QualifiedName) -> SqlResult<Vec<TypedOverload>> {
         let mut overloads = Vec::new();
         for signature in self.schema.find_functions(name) {
@@ -148,6 +154,8 @@ impl DefinitionPrinter<'_> {
         Ok(overloads)
     }
 
+    /// Lists the overloads of `name` in search path order, chooses one, and casts the arguments to
+    /// its parameter types.
     pub(super) fn resolve_call(
         &mut self,
         name: &QualifiedName,
@@ -182,6 +190,7 @@ impl DefinitionPrinter<'_> {
             .ok_or_else(|| report_unprintable(&format!("this call of {name}")))?;
         let key = &chosen.overload.key;
         let parameters = arguments.list_parameters(chosen.overload);
+        // A function needs its schema if a built-in one with the same parameters would hide it.
         let is_hidden = key.0 != "pg_catalog"
             && built_in
                 .iter()
@@ -192,6 +201,7 @@ impl DefinitionPrinter<'_> {
             self.print_name(ObjectClass::Function, key)
         };
         arguments.values = self.convert_all(arguments.values, &chosen.targets)?;
+        // Variadic arguments are printed as one array: `f(VARIADIC ARRAY[1, 2])`.
         let last = chosen.overload.inputs.len().saturating_sub(1);
         if chosen.overload.is_variadic
             && !arguments.is_spread
@@ -204,6 +214,8 @@ impl DefinitionPrinter<'_> {
         Ok(ResolvedCall { name, arguments, result: chosen.result(), outputs: chosen.outputs })
     }
 
+    /// Prints anything that the parser reads as a call, including `FILTER`, `OVER` and
+    /// `ARRAY(query)`.
     pub(super) fn print_function(&mut self, function: &ast::Function) -> SqlResult<PrintedExpr> {
         if let Some(printed) = self.print_construct(function)? {
             return Ok(printed);
@@ -240,7 +252,8 @@ impl DefinitionPrinter<'_> {
         Ok(printed)
     }
 
-    /// A call such as `date(value)` is a cast, unless a function performs that cast.
+    /// The target type, if PostgreSQL reads a call such as `text(5)` as a cast. It does so unless a
+    /// function implements that conversion.
     fn find_called_type(
         &self,
         name: &QualifiedName,

@@ -1,4 +1,8 @@
 //! Prints constants, and explicit and implicit casts.
+//!
+//! A *literal* is a quoted string or `NULL` without a type. Casting it gives a *constant* in
+//! canonical form: `'36h'` becomes `'36:00:00'::interval`. Casting any other expression appends the
+//! type, as in `(kind)::text`. *Modifiers* are the numbers in a type such as `varchar(8)`.
 
 use sqlparser::ast::{self, Expr};
 
@@ -10,6 +14,7 @@ use super::types::{CastCategory, ResolvedType, TypeKind};
 use crate::names::quote_string;
 use crate::{ObjectClass, QualifiedName, SqlLimits, SqlMeter, SqlResult, SqlType, SqlValue};
 
+/// An untyped string, or `NULL` for `None`.
 pub(super) fn make_literal(value: Option<String>) -> PrintedExpr {
     let text = value.as_deref().map_or_else(|| "NULL::unknown".to_owned(), quote_string);
     PrintedExpr::new(layout![text], ExprForm::Literal(value), ResolvedType::named("unknown"))
@@ -43,6 +48,7 @@ fn find_literal_type(target: &ResolvedType) -> Option<SqlType> {
 }
 
 impl DefinitionPrinter<'_> {
+    /// Prints a number, whose type is the first of `integer`, `bigint` and `numeric` that fits.
     pub(super) fn print_number(&self, digits: &str) -> SqlResult<PrintedExpr> {
         let number = crate::value::number_input::parse_numeric(digits)?;
         let is_integer = digits.contains(['x', 'X']) || !digits.contains(['.', 'e', 'E']);
@@ -81,7 +87,8 @@ impl DefinitionPrinter<'_> {
         PrintedExpr::new(text, ExprForm::Constant(literal), result)
     }
 
-    /// The canonical text of a literal.
+    /// The canonical text of a literal of type `target`. Returns `None` if that is unknown, as for
+    /// `'now'`, which PostgreSQL evaluates when the definition is created.
     fn normalize_literal(&self, text: &str, target: &ResolvedType) -> Option<String> {
         match target.built_in_name() {
             "regclass" => {
@@ -90,6 +97,7 @@ impl DefinitionPrinter<'_> {
             }
             "regconfig" | "regdictionary" | "regnamespace" | "regrole" => {
                 let name = QualifiedName::parse(text).ok()?.name;
+                // Only this dictionary comes from an extension.
                 let schema = if name == "unaccent" { "extensions" } else { "pg_catalog" };
                 return Some(self.print_name(ObjectClass::Function, &(schema.to_owned(), name)));
             }
@@ -107,6 +115,7 @@ impl DefinitionPrinter<'_> {
     /// Appends `::target` as an implicit cast.
     fn append_cast(&self, operand: &PrintedExpr, target: ResolvedType) -> PrintedExpr {
         let is_domain = *target.base() != target;
+        // Types compare without modifiers, so a cast to an equal type changes only those.
         let is_resized = operand.result == target;
         let calls_function = if is_resized {
             !target.modifiers.is_empty() && !target.is_array
@@ -143,6 +152,7 @@ impl DefinitionPrinter<'_> {
         if operand.result == *target || target.is("any") || is_any_row {
             return Ok(operand);
         }
+        // A value is cast to the base type of a domain first.
         if target.base() != target {
             let value = self.assign(operand, target.base())?;
             return Ok(self.append_cast(&value, target.clone()));
@@ -213,6 +223,7 @@ impl DefinitionPrinter<'_> {
         Ok(common)
     }
 
+    /// Applies a cast that the author wrote. Unlike an implicit one, it is never hidden.
     pub(super) fn cast_explicitly(
         &mut self,
         operand: PrintedExpr,
@@ -226,6 +237,7 @@ impl DefinitionPrinter<'_> {
         Ok(PrintedExpr { uncast_text: None, ..cast })
     }
 
+    /// Prints `operand::target`.
     pub(super) fn print_cast(
         &mut self,
         operand: &Expr,

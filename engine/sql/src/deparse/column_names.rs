@@ -11,6 +11,8 @@ use crate::SqlResult;
 pub(super) const UNNAMED_COLUMN: &str = "?column?";
 
 impl DefinitionPrinter<'_> {
+    /// PostgreSQL's name for an output column: `a` for `t.a::text`, `int4` for `'1'::integer`, and
+    /// `?column?` for `a + 1`.
     pub(super) fn name_column(&self, expr: &Expr) -> SqlResult<String> {
         if let Some(name) = self.find_own_name(expr)? {
             return Ok(name);
@@ -29,7 +31,8 @@ impl DefinitionPrinter<'_> {
         })
     }
 
-    /// The name of `expr` that an enclosing cast keeps.
+    /// The name that comes from a column, function or keyword. It takes precedence over the type
+    /// name of an enclosing cast.
     fn find_own_name(&self, expr: &Expr) -> SqlResult<Option<String>> {
         let keyword = match strip_parentheses(expr) {
             Expr::Identifier(name) => return Ok(Some(read_ident(name))),

@@ -49,6 +49,7 @@ impl DefinitionPrinter<'_> {
         self.attempt(print).unwrap_or_else(|| source.trim().to_owned())
     }
 
+    /// Resets the scope to the names that `context` provides.
     fn enter_context(&mut self, context: RowContext<'_>) -> SqlResult<()> {
         self.level = QueryLevel::default();
         self.function_name = None;
@@ -95,6 +96,7 @@ impl DefinitionPrinter<'_> {
         Ok(())
     }
 
+    /// Parses and prints one expression.
     fn print_source(&mut self, source: &str, context: RowContext<'_>) -> SqlResult<PrintedExpr> {
         self.enter_context(context)?;
         self.with_query(&format!("select ({source}\n)"), |this, query| match &*query.body {
@@ -107,6 +109,7 @@ impl DefinitionPrinter<'_> {
         })
     }
 
+    /// Like `print_source`, but converts the result to the type `type_name`.
     fn print_assigned(
         &mut self,
         source: &str,

@@ -1,4 +1,7 @@
 //! Prints each kind of expression.
+//!
+//! `print_expr` handles each kind of node in the syntax tree, operands first, because their types
+//! decide which overloads and implicit casts PostgreSQL shows.
 
 use sqlparser::ast::{self, BinaryOperator, Expr};
 

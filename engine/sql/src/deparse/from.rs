@@ -1,4 +1,5 @@
-//! Prints the items of `FROM`.
+//! Prints the items of `FROM`: tables, subqueries, functions and joins. Each item also yields the
+//! names that it brings into scope. A natural join is printed with `USING`.
 
 use std::collections::BTreeSet;
 
@@ -16,6 +17,7 @@ use crate::names::quote_printed;
 use crate::syntax::normalize::OMITTED_ALIAS;
 use crate::{ObjectClass, QualifiedName, SqlResult};
 
+/// The text of an item, and the relations and columns that it provides.
 struct PrintedItem {
     text: TextLayout,
     scope: FromScope,
@@ -31,6 +33,7 @@ struct ItemSource {
 }
 
 enum SourceKind {
+    /// A table or a view, with its row type.
     Table(ResolvedType),
     Cte,
     /// A subquery or a join.
@@ -170,7 +173,9 @@ impl DefinitionPrinter<'_> {
         Ok(PrintedItem { text, scope, is_open_join: true })
     }
 
-    /// A column of `USING` is printed as that of one side, if it always has that side's value.
+    /// The column that `USING` merges from both sides. It is printed as the column of one side if
+    /// it always has that side's value, and otherwise without a relation. Returns `None` if
+    /// PostgreSQL's spelling is unknown.
     fn merge_columns(
         &self,
         left: &ScopeColumn,
@@ -206,6 +211,7 @@ impl DefinitionPrinter<'_> {
                 source
             }
             TableFactor::Derived { lateral, subquery, .. } => {
+                // Without `LATERAL`, the subquery cannot see the earlier items.
                 let hidden = (!lateral).then(|| std::mem::take(&mut self.level.scope));
                 let query = self.print_query(subquery, ColumnLabels::VISIBLE)?;
                 if let Some(scope) = hidden {
@@ -273,6 +279,7 @@ impl DefinitionPrinter<'_> {
             }
             _ => return Err(report_unprintable("this item in FROM")),
         };
+        // A function whose arguments read an earlier item is implicitly lateral.
         let is_lateral = matches!(item, TableFactor::Function { lateral: true, .. })
             || self.level.column_reads > reads_before;
         let call = if name.schema.is_none() && name.name == "unnest" && arguments.values.len() > 1 {
@@ -294,6 +301,8 @@ impl DefinitionPrinter<'_> {
         Ok(ItemSource { text, fields, kind: SourceKind::Function(row_type) })
     }
 
+    /// The columns of a function in `FROM`: those of its column definition list, the fields of its
+    /// row type, or else a single column.
     fn list_result_fields(
         &mut self,
         item: &TableFactor,
@@ -317,6 +326,8 @@ impl DefinitionPrinter<'_> {
         Ok(vec![TypedField { name, field_type: call.result.clone() }])
     }
 
+    /// Appends the alias and, where PostgreSQL prints one, the column list, as in `jsonb_each(a)
+    /// e(key, value)`. Items must be printed in the order of [`Self::reserve_item_names`].
     fn apply_alias(&mut self, item: &TableFactor, source: ItemSource) -> SqlResult<PrintedItem> {
         let ItemSource { mut text, mut fields, kind } = source;
         let name = name_item(item).unwrap_or_default();

@@ -1,10 +1,14 @@
 //! Text with line breaks whose indentation depends on where the text is inserted.
+//!
+//! A subquery is printed before its depth in the enclosing query is known. A [`TextLayout`]
+//! therefore records changes of indentation, and [`TextLayout::render`] turns them into spaces.
 
 /// The indentation of a nested query.
 pub(super) const QUERY_INDENT: i32 = 8;
 /// The indentation of list items, joins and the arms of `CASE`.
 pub(super) const ITEM_INDENT: i32 = 4;
-/// Deeper lines start at the left margin again, and are indented in smaller steps.
+/// The maximum indentation. As in PostgreSQL, deeper lines wrap around to the left margin, with one
+/// space for each further level.
 const INDENT_MAX: i32 = 40;
 
 /// Concatenates strings, layouts and pieces.
@@ -23,13 +27,15 @@ pub(super) enum LayoutPiece {
     Indent(i32),
     /// Starts a line, with this many spaces after the indentation.
     Line(i32),
-    /// The space before a query, which single-line text lacks.
+    /// The space that PostgreSQL prints before `SELECT`. It is omitted in single-line text.
     Margin,
 }
 
+/// Text whose indentation is still relative.
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct TextLayout(Vec<LayoutPiece>);
 
+/// A value that `layout!` accepts.
 pub(super) trait LayoutPart {
     fn append_to(&self, layout: &mut TextLayout);
 }
@@ -104,7 +110,7 @@ pub(super) fn join_list<T: LayoutPart>(items: impl IntoIterator<Item = T>) -> Te
     join_with(items, ", ")
 }
 
-/// Lists items with a line for each but the first.
+/// Joins items with commas, and starts a new line before each item except the first.
 pub(super) fn join_lines(items: &[TextLayout]) -> TextLayout {
     join_list(items.iter().enumerate().map(|(position, item)| {
         if position == 0 || matches!(item.0.first(), Some(LayoutPiece::Line(_))) {

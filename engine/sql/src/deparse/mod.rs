@@ -5,6 +5,10 @@
 //! no longer has. So the printer starts from the parser's tree, and types it with PostgreSQL's
 //! signatures instead of the interpreter's. Its input has been validated by the binder, and its
 //! output never decides what a definition means.
+//!
+//! For example, with a `varchar` column, `kind != 'a'` is printed as `((kind)::text <> 'a'::text)`.
+//! Start reading at `definitions`. Each `print_*` method turns a node of the syntax tree into a
+//! `PrintedExpr`, which has the node's text and type.
 
 #[macro_use]
 mod layout;

@@ -1,4 +1,7 @@
 //! Prints operators, and the syntax that PostgreSQL expands to them, such as `IN` and `BETWEEN`.
+//!
+//! For example, `a IN (1, 2)` is printed as `(a = ANY (ARRAY[1, 2]))`, and `a BETWEEN 1 AND 2` as
+//! `((a >= 1) AND (a <= 2))`.
 
 use sqlparser::ast::{self, Expr};
 
@@ -34,6 +37,7 @@ pub(super) fn read_symbol(operator: &ast::BinaryOperator) -> String {
 }
 
 impl DefinitionPrinter<'_> {
+    /// Chooses the overload of the operator `symbol` for operands of these types.
     pub(super) fn choose_operator(
         &mut self,
         symbol: &str,
@@ -93,10 +97,13 @@ impl DefinitionPrinter<'_> {
             _ => None,
         };
         let mut parts = Vec::new();
+        // Operators associate to the left, so a right operand of equal precedence needs
+        // parentheses.
         for (operand, side) in operands.iter().zip([0, 1]) {
             let parent = precedence.map_or(OperandOf::Other, |it| OperandOf::Arithmetic(it + side));
             parts.push(self.enclose(operand, parent));
         }
+        // The operator precedes its last operand, whether it has one or two.
         parts.insert(operands.len() - 1, layout![name]);
         let text = join_with(parts, " ").parenthesize_if(!self.is_pretty);
         let form = precedence.map_or(ExprForm::Operator, ExprForm::Arithmetic);
@@ -132,6 +139,7 @@ impl DefinitionPrinter<'_> {
         symbol: &str,
         right: &Expr,
     ) -> SqlResult<PrintedExpr> {
+        // Our parser stores `ANY (...)` and `ALL (...)` as a prefix of the right operand.
         if let Expr::Prefixed { prefix, value } = right {
             let quantifier = if prefix.value == ALL_ELEMENTS { "ALL" } else { "ANY" };
             return self.print_quantified(left, QuantifiedOperator { symbol, quantifier }, value);
@@ -216,6 +224,7 @@ impl DefinitionPrinter<'_> {
         Ok(self.finish_test(&text, ExprForm::Operator))
     }
 
+    /// Prints `IS DISTINCT FROM`. Row constructors are compared field by field.
     pub(super) fn print_distinct(&mut self, left: &Expr, right: &Expr) -> SqlResult<PrintedExpr> {
         let operands = self.print_all([left, right])?;
         let pairs: Vec<Vec<PrintedExpr>> = match (&operands[0].form, &operands[1].form) {
@@ -248,6 +257,7 @@ impl DefinitionPrinter<'_> {
             OperandOf::And => ([">=", "<="], OperandOf::Or),
             _ => (["<", ">"], OperandOf::And),
         };
+        // Our parser stores `SYMMETRIC` and `ASYMMETRIC` as a prefix of the lower bound.
         if let Expr::Prefixed { prefix, value } = low {
             let mut tests = vec![self.print_between(subject, [&**value, high], connective)?];
             if prefix.value.eq_ignore_ascii_case("symmetric") {
@@ -260,8 +270,9 @@ impl DefinitionPrinter<'_> {
         self.connect(connective, vec![lower, upper])
     }
 
-    /// The items that read no column of the innermost query form an array, if there are several.
-    /// The others are compared one by one.
+    /// Prints `IN` or `NOT IN`. If several items read no column of the innermost query, they form
+    /// an array. The others are compared one by one: `a IN (1, 2, b)` becomes `a = ANY (ARRAY[1,
+    /// 2]) OR a = b`.
     pub(super) fn print_in_list(
         &mut self,
         subject: &Expr,
@@ -315,6 +326,7 @@ impl DefinitionPrinter<'_> {
         self.compare_elements(left, operator, array)
     }
 
+    /// Prints `left operator ANY (array)` or `ALL (array)`.
     fn compare_elements(
         &mut self,
         left: PrintedExpr,

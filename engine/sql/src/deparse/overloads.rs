@@ -1,4 +1,5 @@
-//! Chooses overloads and common types by the rules of the manual's chapter "Type Conversion".
+//! Chooses overloads and common types by the rules in the chapter "Type Conversion" of PostgreSQL's
+//! manual. A quoted literal has the type `unknown` until these rules give it one.
 
 use super::signatures::{TypedOverload, find_cast};
 use super::types::{CastCategory, ResolvedType, TypeKind, TypedField};
@@ -21,8 +22,11 @@ pub(super) struct ChosenOverload<'o> {
 /// What the polymorphic types of one call stand for.
 #[derive(Default)]
 struct TypeVariables {
+    /// `anyelement`, which is also the element type of `anyarray`.
     element: Option<ResolvedType>,
+    /// `anyrange`.
     range: Option<ResolvedType>,
+    /// `anycompatible`: the common type of all such arguments.
     compatible: Option<ResolvedType>,
 }
 
@@ -112,6 +116,7 @@ impl<'o> OverloadMatch<'o> {
             .count()
     }
 
+    /// Replaces the overload's polymorphic types by those that `arguments` imply.
     pub(super) fn instantiate(&self, arguments: &[ResolvedType]) -> Option<ChosenOverload<'o>> {
         let variables = TypeVariables::infer(&self.parameters, arguments)?;
         let mut outputs = self.overload.outputs.clone();
@@ -136,12 +141,13 @@ impl ChosenOverload<'_> {
     }
 }
 
+/// Keeps only the candidates with the highest score.
 fn keep_best(matches: &mut Vec<OverloadMatch<'_>>, score: impl Fn(&OverloadMatch<'_>) -> usize) {
     let best = matches.iter().map(&score).max();
     matches.retain(|it| Some(score(it)) == best);
 }
 
-/// What an untyped argument at one position is taken for.
+/// The type category that is assumed for the untyped literal at one position.
 struct LiteralGuess {
     position: usize,
     category: CastCategory,
@@ -168,7 +174,7 @@ impl LiteralGuess {
     }
 }
 
-/// `None` if no overload fits, or none is the best.
+/// Narrows the candidates step by step. Returns `None` unless exactly one remains.
 pub(super) fn choose_overload<'o>(
     mut matches: Vec<OverloadMatch<'o>>,
     arguments: &[ResolvedType],
@@ -177,6 +183,7 @@ pub(super) fn choose_overload<'o>(
         return exact.instantiate(arguments);
     }
     matches.retain(|it| it.accepts(arguments));
+    // Prefer the most exact matches, and then the most conversions to preferred types.
     keep_best(&mut matches, |it| it.count(arguments, |declared, given| declared == given));
     keep_best(&mut matches, |it| {
         it.count(arguments, |declared, given| {
@@ -184,6 +191,7 @@ pub(super) fn choose_overload<'o>(
                 || (declared.is_preferred() && declared.category() == given.category())
         })
     });
+    // Then prefer the overloads that take each literal as its most likely category.
     let literals = (0..arguments.len()).filter(|position| arguments[*position].is_unknown());
     let guesses: Option<Vec<_>> = literals.map(|it| LiteralGuess::find(&matches, it)).collect();
     keep_best(&mut matches, |it| guesses.iter().flatten().all(|guess| guess.fits(it)).into());

@@ -1,4 +1,7 @@
 //! A printed expression, and the rules for parentheses around it.
+//!
+//! In the plain style, every operator prints its own parentheses: `((a + b) * c)`. In the pretty
+//! style, an operator adds them only around the operands that need them: `(a + b) * c`.
 
 use super::layout::{TextLayout, join_list};
 use super::printer::DefinitionPrinter;
@@ -17,6 +20,7 @@ pub(super) enum ExprForm {
     WholeRow,
     /// `ROW(fields)`.
     Row(Vec<PrintedExpr>),
+    /// `(row).field`.
     Field,
     Subscript,
     /// A call of a function.
@@ -35,6 +39,7 @@ pub(super) enum ExprForm {
     /// `AND` or `NOT`.
     Conjunction,
     Disjunction,
+    /// `value COLLATE name`.
     Collated,
     /// Anything that needs parentheses wherever it is an operand.
     Open,
@@ -51,12 +56,14 @@ pub(super) enum OperandOf {
     Other,
 }
 
+/// The text of an expression, with what an enclosing expression needs to know about it.
 #[derive(Clone)]
 pub(super) struct PrintedExpr {
     pub(super) text: TextLayout,
     /// The text without the outermost implicit casts, if there are any.
     pub(super) uncast_text: Option<TextLayout>,
     pub(super) form: ExprForm,
+    /// The type that PostgreSQL gives the expression.
     pub(super) result: ResolvedType,
 }
 
@@ -82,7 +89,8 @@ impl PrintedExpr {
         Self { text, uncast_text: None, form, result }
     }
 
-    /// The text for a position that implies its type, such as a condition.
+    /// The text without implicit casts. PostgreSQL hides them where the context implies the type,
+    /// as in a `WHERE` clause or a column default.
     pub(super) fn uncast(&self) -> &TextLayout {
         self.uncast_text.as_ref().unwrap_or(&self.text)
     }
@@ -97,6 +105,7 @@ pub(super) fn list_types(items: &[PrintedExpr]) -> Vec<ResolvedType> {
 }
 
 impl DefinitionPrinter<'_> {
+    /// The text of an operand, in parentheses if the pretty style needs them inside `parent`.
     pub(super) fn enclose(&self, operand: &PrintedExpr, parent: OperandOf) -> TextLayout {
         operand.text.parenthesize_if(self.is_pretty && operand.form.needs_parentheses(parent))
     }
@@ -106,7 +115,7 @@ impl DefinitionPrinter<'_> {
         operand.uncast().parenthesize_if(self.is_pretty && operand.form.needs_parentheses(parent))
     }
 
-    /// Completes an operator with a boolean result.
+    /// Builds a boolean expression from `text`, which the plain style puts in parentheses.
     pub(super) fn finish_test(&self, text: &TextLayout, form: ExprForm) -> PrintedExpr {
         PrintedExpr::new(text.parenthesize_if(!self.is_pretty), form, ResolvedType::named("bool"))
     }

@@ -14,9 +14,10 @@ use crate::names::quote_printed;
 use crate::syntax::tokens::{parse_tree, tokenize};
 use crate::{ErrorKind, ObjectClass, QualifiedName, SessionZone, SqlError, SqlResult};
 
-/// The work of one printer. Text is repeated, as for `BETWEEN`, so it can grow exponentially.
+/// The maximum work of one printer. `BETWEEN` prints its operand twice, so nested expressions can
+/// grow exponentially.
 const PRINTER_STEPS_MAX: usize = 1_000_000;
-/// The bytes of a name that PostgreSQL keeps.
+/// The maximum length of a name in PostgreSQL.
 pub(super) const NAME_BYTES_MAX: usize = 63;
 
 /// The argument `pretty` of PostgreSQL's functions.
@@ -41,7 +42,9 @@ pub struct DefinitionPrinter<'p> {
     pub(super) function_name: Option<String>,
     /// The parameters of that function, or the `VALUE` of a domain.
     pub(super) parameters: Vec<(String, PrintedExpr)>,
+    /// The columns of the relations that have been looked up so far.
     pub(super) known_columns: BTreeMap<ObjectKey, Vec<TypedField>>,
+    /// The number of nested views whose column types are being determined.
     pub(super) view_depth: usize,
     pub(super) steps: usize,
     /// The first reason why a result differs from PostgreSQL's.
@@ -141,6 +144,7 @@ impl<'p> DefinitionPrinter<'p> {
         Ok(printed)
     }
 
+    /// Parses the query `source`, and calls `print` with its syntax tree.
     pub(super) fn with_query<T>(
         &mut self,
         source: &str,

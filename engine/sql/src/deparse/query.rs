@@ -1,4 +1,8 @@
 //! Prints queries: `WITH`, set operations, `VALUES` and limits.
+//!
+//! A query is printed in two steps, because the type of a literal can come from the other side of a
+//! set operation: `SELECT NULL UNION SELECT 1` prints `NULL::integer`. `open_query` prints
+//! everything except the select list, and `close_query` inserts that list.
 
 use sqlparser::ast::{self, Expr, SetExpr};
 
@@ -42,14 +46,16 @@ pub(super) struct OutputColumn {
 /// A query whose select list is not printed yet, because a set operation can type its literals.
 #[derive(Default)]
 pub(super) struct OpenQuery {
+    /// The text before the select list.
     pub(super) head: TextLayout,
     pub(super) outputs: Vec<OutputColumn>,
-    /// If false, `outputs` only has the names and types.
+    /// False for `VALUES` and set operations, whose `outputs` have only names and types.
     pub(super) has_select_list: bool,
+    /// The text after the select list.
     pub(super) tail: TextLayout,
     /// Whether it has `WITH`, `ORDER BY` or a limit.
     pub(super) has_clauses: bool,
-    /// Its keywords, if it is a set operation without such clauses.
+    /// The operator, such as `UNION ALL`, of a set operation without `WITH`, `ORDER BY` or a limit.
     pub(super) set_operator: Option<String>,
 }
 
@@ -58,7 +64,7 @@ pub(super) struct PrintedQuery {
     pub(super) columns: Vec<TypedField>,
 }
 
-/// A query with the clauses of all the parentheses around it.
+/// A query without its parentheses: `(SELECT a ORDER BY a) LIMIT 1` has one body and two clauses.
 struct QueryClauses<'q> {
     body: &'q SetExpr,
     with: Option<&'q ast::With>,
@@ -96,6 +102,7 @@ impl<'q> QueryClauses<'q> {
         }
         let mut clauses = Self::from_body(&query.body)?;
         let mut is_repeated = false;
+        // A CTE named `QUERY_MARKER` was inserted by our parser, and is not part of the source.
         if let Some(with) = &query.with
             && with.cte_tables.iter().all(|cte| cte.alias.name.value != QUERY_MARKER)
         {
@@ -206,6 +213,7 @@ impl DefinitionPrinter<'_> {
             text = layout![start_line(0), " OFFSET ", self.print_implied(offset, "int8")?];
         }
         let Some(limit) = clauses.limit else { return Ok(text) };
+        // Our parser represents `WITH TIES` as a call around the row count.
         let clause = match match_call(limit, WITH_TIES).and_then(|mut it| it.pop()) {
             Some(count) => {
                 layout![" FETCH FIRST (", self.print_implied(count, "int8")?, ") ROWS WITH TIES"]

@@ -1,4 +1,7 @@
 //! The relations and columns that are in scope, and how references to them are printed.
+//!
+//! PostgreSQL gives each relation a name that no enclosing query uses. In a policy on `teams`, a
+//! subquery's `FROM teams` is printed as `FROM teams teams_1`.
 
 use super::layout::TextLayout;
 use super::printed::{ExprForm, PrintedExpr};
@@ -20,7 +23,9 @@ pub(super) struct ScopeColumn {
 
 #[derive(Clone)]
 pub(super) struct ScopeRelation {
+    /// The name or alias in the source.
     pub(super) name: String,
+    /// The unique name in the output, such as `teams_1`.
     pub(super) printed_name: String,
     pub(super) columns: Vec<ScopeColumn>,
     /// `None` for a function that returns a scalar, whose name stands for its only column.
@@ -46,12 +51,17 @@ pub(super) struct QueryLevel {
     /// The names of all its CTEs, including those that are not in scope yet.
     pub(super) cte_names: Vec<String>,
     pub(super) is_recursive: bool,
+    /// The CTEs that are in scope, with their columns.
     pub(super) ctes: Vec<(String, Vec<TypedField>)>,
+    /// The windows of the `WINDOW` clause, with their printed definitions.
     pub(super) windows: Vec<(String, TextLayout)>,
     /// Whether columns are printed with their relations.
     pub(super) is_qualified: bool,
-    /// The output columns that are not simply the input columns with their names.
+    /// The output names that would hide an input column in `ORDER BY`, such as `a` in `SELECT b AS
+    /// a`. Such an input column is printed with its relation.
     pub(super) shadowing_names: Vec<String>,
+    /// Counts the references to this level's columns. Callers compare it before and after printing
+    /// an expression, to learn whether the expression reads any.
     pub(super) column_reads: usize,
 }
 
@@ -163,7 +173,8 @@ impl DefinitionPrinter<'_> {
         Ok(PrintedExpr::new(text, ExprForm::WholeRow, row_type))
     }
 
-    /// A named parameter has the name of its function wherever a column could hide it.
+    /// Prints a function's parameter. Inside a query with `FROM`, it is qualified by the function's
+    /// name, because a column could hide it.
     pub(super) fn print_parameter(&self, position: usize) -> Option<PrintedExpr> {
         let (name, mut printed) = self.parameters.get(position)?.clone();
         if let Some(function) = &self.function_name
@@ -175,7 +186,7 @@ impl DefinitionPrinter<'_> {
         Some(printed)
     }
 
-    /// Prints a dotted name.
+    /// Prints a dotted name, which is a column, a whole row, or a parameter with optional fields.
     pub(super) fn print_reference(&mut self, path: &[String]) -> SqlResult<PrintedExpr> {
         let column = self.search_scopes(|scope| match path {
             [name] => scope.find_column(name).cloned(),

@@ -1,4 +1,7 @@
 //! Prints one `SELECT`, with its grouping and sort keys.
+//!
+//! PostgreSQL prints the expression that a key refers to. So `SELECT lower(a) ... ORDER BY 1` gets
+//! `ORDER BY (lower(a))`. It also expands `*`, and drops repeated keys.
 
 use std::collections::BTreeSet;
 
@@ -99,7 +102,8 @@ fn is_column_named(expr: &Expr, name: &str) -> bool {
 }
 
 impl DefinitionPrinter<'_> {
-    /// The caller ends the indentation that this starts.
+    /// Prints the clauses of a `SELECT`, starting with `FROM`, which brings the columns into scope.
+    /// The result increases the indentation, which the caller restores after adding `LIMIT`.
     pub(super) fn print_select(
         &mut self,
         select: &ast::Select,
@@ -161,6 +165,7 @@ impl DefinitionPrinter<'_> {
                     let value = self.resolve_key(key, outputs)?;
                     keys.push(self.print_sorted(&value));
                 }
+                // PostgreSQL lists these keys in the order of `ORDER BY`.
                 keys.sort_by_cached_key(|key| {
                     order.iter().take_while(|it| it.value != *key).count()
                 });
@@ -169,6 +174,7 @@ impl DefinitionPrinter<'_> {
         }
     }
 
+    /// The name and the value of each output column of one item in the select list.
     fn expand_item<'q>(
         &mut self,
         item: &'q SelectItem,
@@ -200,6 +206,8 @@ impl DefinitionPrinter<'_> {
             .collect())
     }
 
+    /// Prints the select list. Window calls in it depend on the output names and on the `WINDOW`
+    /// clause, so both are recorded first.
     fn print_outputs(
         &mut self,
         select: &ast::Select,
@@ -260,7 +268,7 @@ impl DefinitionPrinter<'_> {
         }
     }
 
-    /// Like [`Self::print_key`], where the name of an output column would take precedence.
+    /// Prints a sort key. A column is qualified if an output column with its name would hide it.
     pub(super) fn print_sorted(&self, key: &PrintedExpr) -> TextLayout {
         match &key.form {
             ExprForm::Column(column) if self.level.shadowing_names.contains(&column.field.name) => {
@@ -270,6 +278,8 @@ impl DefinitionPrinter<'_> {
         }
     }
 
+    /// Prints the elements of `GROUP BY`. Our parser represents `ROLLUP`, `CUBE` and `GROUPING
+    /// SETS` as calls, and `DISTINCT` as a column with a reserved name.
     fn print_grouping(
         &mut self,
         elements: &[Expr],
@@ -306,6 +316,7 @@ impl DefinitionPrinter<'_> {
     ) -> SqlResult<Vec<TextLayout>> {
         let mut keys = Vec::new();
         for key in flatten_keys(list) {
+            // Unlike in `ORDER BY`, an input column takes precedence over an output column.
             let is_input = match key {
                 Expr::Identifier(name) => self.level.scope.find_column(&read_ident(name)).is_some(),
                 _ => false,

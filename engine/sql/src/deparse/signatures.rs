@@ -1,4 +1,5 @@
-//! PostgreSQL's built-in functions, operators and casts. The text files describe their formats.
+//! The signatures of PostgreSQL's built-in functions, operators and casts. They are read from
+//! `signatures.txt` and `casts.txt`, whose headers describe their formats.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -15,6 +16,7 @@ pub(super) struct TypedOverload {
     pub(super) outputs: Vec<TypedField>,
 }
 
+/// How PostgreSQL converts one type to another, according to `pg_cast`.
 #[derive(Clone, Copy, Default)]
 pub(super) struct CastRule {
     pub(super) is_implicit: bool,
@@ -31,6 +33,7 @@ fn list_entries(file: &str) -> Vec<(&str, &str)> {
     entries
 }
 
+/// Parses parameters such as `text,flags:text?`, where `?` marks a default and `*` a variadic one.
 fn parse_fields(list: &str) -> Vec<TypedField> {
     let fields = list.split_terminator(',').map(|field| {
         let (name, type_name) = field.split_once(':').unwrap_or(("", field));
@@ -72,6 +75,7 @@ pub(super) fn list_built_in(name: &str) -> &'static [TypedOverload] {
     OVERLOADS.get(name).map(Vec::as_slice).unwrap_or_default()
 }
 
+/// The cast between two types. Domains follow their base types, and arrays their elements.
 pub(super) fn find_cast(source: &ResolvedType, target: &ResolvedType) -> CastRule {
     let source = source.base();
     let target = target.base();

@@ -1,4 +1,5 @@
-//! Types as PostgreSQL distinguishes them, and their names.
+//! Types as PostgreSQL distinguishes them, and their names. The interpreter's `SqlType` does not
+//! suffice, because it merges types such as `text` and `varchar`, and has no polymorphic ones.
 
 use super::printer::{DefinitionPrinter, report_unprintable};
 use super::schema::{DeclaredField, UserTypeShape};
@@ -64,7 +65,8 @@ pub(super) enum CastCategory {
 
 #[derive(Clone)]
 pub(super) struct ResolvedType {
-    /// This and `kind` describe the elements of an array.
+    /// The schema and the name in `pg_type`. For an array, this and `kind` describe the element
+    /// type.
     pub(super) key: ObjectKey,
     pub(super) kind: TypeKind,
     pub(super) is_array: bool,
@@ -86,7 +88,7 @@ pub(super) struct TypedField {
 }
 
 impl ResolvedType {
-    /// The built-in type with this name in `pg_type`.
+    /// The built-in type with this name in `pg_type`, where `_int4` is an array of `int4`.
     pub(super) fn named(name: &str) -> Self {
         let element = name.trim_start_matches('_');
         let schema =
@@ -188,6 +190,7 @@ impl ResolvedType {
 fn find_standard_type(name: &str, modifiers: &[u32]) -> Option<ResolvedType> {
     let (_, internal) = STANDARD_TYPE_NAMES.into_iter().find(|it| it.0 == name)?;
     let modifiers = match (internal, modifiers) {
+        // `float(p)` is `real` for up to 24 bits of precision.
         ("float8", [..=24]) => return Some(ResolvedType::named("float4")),
         ("float8", _) => Vec::new(),
         ("bpchar" | "bit", []) => vec![1],
@@ -198,6 +201,7 @@ fn find_standard_type(name: &str, modifiers: &[u32]) -> Option<ResolvedType> {
 }
 
 impl DefinitionPrinter<'_> {
+    /// Resolves a type as SQL writes it, such as `timestamp(3) with time zone[]`.
     pub(super) fn parse_type(&self, written: &str) -> SqlResult<ResolvedType> {
         let tokens = tokenize(written)?;
         let mut cursor = TokenCursor::new(&tokens);
@@ -255,6 +259,7 @@ impl DefinitionPrinter<'_> {
         };
         if !printed.modifiers.is_empty() {
             let numbers: Vec<_> = printed.modifiers.iter().map(u32::to_string).collect();
+            // The precision precedes `with time zone` and `without time zone`.
             let end = name.find(" with").unwrap_or(name.len());
             name.insert_str(end, &format!("({})", numbers.join(",")));
         }

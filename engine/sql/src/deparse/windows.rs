@@ -56,11 +56,13 @@ impl DefinitionPrinter<'_> {
         Ok(layout!["(", join_with(clauses, " "), ")"])
     }
 
+    /// Prints a frame such as `ROWS 1 PRECEDING`, whose offsets are converted to `offset_type`.
     fn print_frame(
         &mut self,
         written: &ast::WindowFrame,
         offset_type: &ResolvedType,
     ) -> SqlResult<TextLayout> {
+        // The parser encodes `EXCLUDE` in a bound, from which `read_bound` moves it to `frame`.
         let mut frame = WindowFrame::DEFAULT;
         let mut bounds = Vec::new();
         for bound in [&written.start_bound].into_iter().chain(&written.end_bound) {

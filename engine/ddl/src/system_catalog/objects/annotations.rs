@@ -1,4 +1,5 @@
-//! What the catalog reports about the clauses that have no effect here.
+//! Reads annotations: clauses such as `UNLOGGED` and `WITH (fillfactor = 70)`, which have no effect
+//! in AeroDB, but are recorded so that the catalog reports them as PostgreSQL does.
 
 use super::constraints::ConstraintEntry;
 use super::relations::RelationEntry;

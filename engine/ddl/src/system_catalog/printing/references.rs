@@ -1,5 +1,8 @@
 //! Rows have references instead of printed definitions. A definition is therefore printed with the
 //! reader's search path, and only for the queries that use its text.
+//!
+//! A reference is the string `{kind object part}`. It takes the place of PostgreSQL's syntax tree
+//! in columns such as `pg_policy.polqual`, and `pg_get_expr` prints it.
 
 use std::fmt;
 
@@ -13,6 +16,7 @@ use crate::system_catalog::quoting::quote_name;
 /// Follows a reference whose reader must not see literals.
 pub(crate) const REDACTED_MARK: &str = " redacted";
 
+/// Which part of a definition a reference stands for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum TextKind {
     CheckCondition,

@@ -57,6 +57,7 @@ impl CatalogPrinter<'_> {
         Some(format!("{head} {}", self.print_view(view)?))
     }
 
+    /// Prints each column or expression of `PARTITION BY`.
     fn list_partition_keys(
         &mut self,
         table: &ObjectKey,

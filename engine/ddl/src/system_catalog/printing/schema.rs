@@ -21,7 +21,7 @@ pub(crate) struct VisibleSchema<'s> {
     pub(crate) path: SearchPath<'s>,
 }
 
-/// Supabase's default search path ends with the schema of extensions.
+/// Whether `schema` is on the search path. As in Supabase, the default path includes `extensions`.
 pub(super) fn is_on_path(schema: &str, path: SearchPath<'_>) -> bool {
     (path.is_none() && schema == EXTENSIONS_SCHEMA) || list_search_schemas(path).contains(&schema)
 }

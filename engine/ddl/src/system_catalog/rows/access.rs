@@ -13,6 +13,7 @@ fn can_log_in(role: &str) -> bool {
     is_superuser(role) || role == "authenticator"
 }
 
+/// Fills `pg_roles`.
 pub(super) fn add_roles(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for (name, oid) in catalog.roles() {
         let is_bypassing = name == "service_role" || catalog.model.bypassing_roles.contains(name);
@@ -29,6 +30,7 @@ pub(super) fn add_roles(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
+/// Fills `pg_user`.
 pub(super) fn add_users(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for (name, oid) in catalog.roles().iter().filter(|(name, _)| can_log_in(name)) {
         add_row!(rows, {
@@ -40,6 +42,7 @@ pub(super) fn add_users(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
+/// Fills `pg_auth_members`.
 pub(super) fn add_memberships(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for (role, member) in catalog.list_memberships() {
         add_row!(rows, {
@@ -55,6 +58,7 @@ fn list_policy_roles(policy: &PolicyStatement) -> Vec<&str> {
     if roles.is_empty() || roles.contains(&"public") { vec!["public"] } else { roles }
 }
 
+/// Fills `pg_policy`.
 pub(super) fn add_policies(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
     for policy in catalog.model.list_policies_on(&relation.key) {
         let oid = catalog.find_part_oid(&relation.key, PartKind::Policy, &policy.name);
@@ -80,6 +84,7 @@ pub(super) fn add_policies(catalog: &CatalogSnapshot, relation: &RelationEntry, 
     }
 }
 
+/// Fills `pg_policies`.
 pub(super) fn add_named_policies(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,
@@ -113,6 +118,7 @@ pub(super) fn add_grant(catalog: &CatalogSnapshot, (role, privilege): &Grant, ro
     });
 }
 
+/// Fills `information_schema.table_privileges` and `role_table_grants`.
 pub(super) fn add_table_grants(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,
@@ -131,6 +137,7 @@ pub(super) fn add_table_grants(
     }
 }
 
+/// Fills `information_schema.column_privileges` and `role_column_grants`.
 pub(super) fn add_column_grants(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,

@@ -9,6 +9,7 @@ use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, RowSubject};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
+/// Fills `pg_attribute`.
 pub(super) fn add_attributes(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,
@@ -54,6 +55,7 @@ pub(super) fn add_attributes(
     }
 }
 
+/// Fills `pg_attrdef`.
 pub(super) fn add_defaults(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
     for column in catalog.list_columns(relation).iter().filter(|it| it.has_expression()) {
         add_row!(rows, {
@@ -65,6 +67,7 @@ pub(super) fn add_defaults(catalog: &CatalogSnapshot, relation: &RelationEntry, 
     }
 }
 
+/// Fills `information_schema.columns`.
 pub(super) fn add_standard_columns(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,

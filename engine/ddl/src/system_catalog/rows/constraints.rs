@@ -18,6 +18,7 @@ fn abbreviate_action(action: &str) -> &'static str {
     }
 }
 
+/// Fills `pg_constraint`.
 pub(super) fn add_constraints(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,
@@ -106,6 +107,7 @@ fn list_standard(catalog: &CatalogSnapshot, relation: &RelationEntry) -> Vec<Con
     catalog.list_constraints(relation).into_iter().filter(|it| !it.is_exclusion()).collect()
 }
 
+/// Fills `information_schema.table_constraints`.
 pub(super) fn add_standard_constraints(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,
@@ -137,6 +139,7 @@ pub(super) fn add_standard_constraints(
     }
 }
 
+/// Fills `information_schema.key_column_usage`.
 pub(super) fn add_key_columns(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,
@@ -163,6 +166,7 @@ pub(super) fn add_key_columns(
     }
 }
 
+/// Fills `information_schema.constraint_column_usage`.
 pub(super) fn add_used_columns(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,
@@ -181,6 +185,7 @@ pub(super) fn add_used_columns(
     }
 }
 
+/// Fills `information_schema.referential_constraints`.
 pub(super) fn add_references(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,
@@ -202,6 +207,7 @@ pub(super) fn add_references(
     }
 }
 
+/// Fills `information_schema.check_constraints`.
 pub(super) fn add_checks(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     rows.subject = RowSubject::OwnerOnly;
     for constraint in catalog.constraints().values() {

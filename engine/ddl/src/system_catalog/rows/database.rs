@@ -11,6 +11,7 @@ use crate::system_catalog::snapshot::CatalogSnapshot;
 
 const PUBLICATION_OID: Oid = 13_030;
 
+/// Fills `pg_namespace`.
 pub(super) fn add_namespaces(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for (name, oid) in catalog.schemas() {
         let acl = print_acl(&catalog.list_schema_grants(name));
@@ -18,6 +19,7 @@ pub(super) fn add_namespaces(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
+/// Fills `information_schema.schemata`.
 pub(super) fn add_standard_schemas(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for (name, oid) in catalog.schemas() {
         rows.subject = RowSubject::Schema(*oid);
@@ -25,6 +27,7 @@ pub(super) fn add_standard_schemas(catalog: &CatalogSnapshot, rows: &mut RowSet)
     }
 }
 
+/// Fills `pg_extension`.
 pub(super) fn add_extensions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for name in catalog.list_extensions() {
         let schema = match name {
@@ -42,6 +45,7 @@ pub(super) fn add_extensions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
+/// Fills `pg_available_extensions`.
 pub(super) fn add_available_extensions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     let installed = catalog.list_extensions();
     for name in catalog.list_available_extensions() {
@@ -54,6 +58,7 @@ pub(super) fn add_available_extensions(catalog: &CatalogSnapshot, rows: &mut Row
     }
 }
 
+/// Fills `pg_available_extension_versions`.
 pub(super) fn add_extension_versions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     let installed = catalog.list_extensions();
     for name in catalog.list_available_extensions() {
@@ -65,12 +70,14 @@ pub(super) fn add_extension_versions(catalog: &CatalogSnapshot, rows: &mut RowSe
     }
 }
 
+/// Fills `pg_settings`.
 pub(super) fn add_settings(_: &CatalogSnapshot, rows: &mut RowSet) {
     for (name, value) in SETTINGS {
         add_row!(rows, { name: name, setting: value });
     }
 }
 
+/// Fills `pg_description`.
 pub(super) fn add_comments(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     let roles = find_class_oid("pg_authid");
     for (object, comment) in catalog.comments().iter().filter(|(it, _)| it.class != roles) {
@@ -83,6 +90,7 @@ pub(super) fn add_comments(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
+/// Fills `pg_shdescription`.
 pub(super) fn add_role_comments(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     let roles = find_class_oid("pg_authid");
     for (object, comment) in catalog.comments().iter().filter(|(it, _)| it.class == roles) {
@@ -90,6 +98,7 @@ pub(super) fn add_role_comments(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
+/// Fills `pg_publication`.
 pub(super) fn add_publication(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     let publication = &catalog.model.publication;
     add_row!(rows, {
@@ -102,6 +111,7 @@ pub(super) fn add_publication(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     });
 }
 
+/// Fills `pg_publication_namespace`.
 pub(super) fn add_published_schemas(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for schema in &catalog.model.publication.schemas {
         add_row!(rows, {
@@ -112,6 +122,7 @@ pub(super) fn add_published_schemas(catalog: &CatalogSnapshot, rows: &mut RowSet
     }
 }
 
+/// Fills `pg_publication_rel`.
 pub(super) fn add_publication_member(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,
@@ -126,6 +137,7 @@ pub(super) fn add_publication_member(
     }
 }
 
+/// Fills `pg_publication_tables`.
 pub(super) fn add_published_table(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,
@@ -143,7 +155,7 @@ pub(super) fn add_published_table(
     }
 }
 
-/// The other columns depend on the time, so each scan computes them.
+/// Fills `pg_timezone_names`. The other columns depend on the time, so each scan computes them.
 pub(super) fn add_time_zones(_: &CatalogSnapshot, rows: &mut RowSet) {
     for name in aerodb_sql::SessionZone::list_names() {
         add_row!(rows, { name: name });

@@ -28,6 +28,7 @@ struct DependencyGraph<'c> {
     edges: BTreeSet<(ObjectAddress, ObjectAddress, &'static str)>,
 }
 
+/// Fills `pg_depend`.
 pub(super) fn add_dependencies(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     let mut graph = DependencyGraph { catalog, edges: BTreeSet::new() };
     for relation in catalog.relations().iter().filter(|relation| !relation.is_system) {

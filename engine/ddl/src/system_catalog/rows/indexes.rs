@@ -36,12 +36,14 @@ pub(super) fn find_method_oid(name: &str) -> Oid {
     ACCESS_METHODS.into_iter().find(|(known, _)| *known == name).map_or(0, |(_, oid)| oid)
 }
 
+/// Fills `pg_am`.
 pub(super) fn add_access_methods(_: &CatalogSnapshot, rows: &mut RowSet) {
     for (name, oid) in ACCESS_METHODS {
         add_row!(rows, { oid: oid, amname: name, amtype: if name == "heap" { "t" } else { "i" } });
     }
 }
 
+/// Fills `pg_opclass`.
 pub(super) fn add_operator_classes(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     let mut classes = BTreeSet::new();
     for (extension, method, name) in EXTENSION_CLASSES {
@@ -71,6 +73,7 @@ pub(super) fn add_operator_classes(catalog: &CatalogSnapshot, rows: &mut RowSet)
     }
 }
 
+/// Fills `pg_index`.
 pub(super) fn add_indexes(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
     for (oid, index) in catalog.list_indexes(relation) {
         let mut numbers = Vec::new();
@@ -113,6 +116,7 @@ pub(super) fn add_indexes(catalog: &CatalogSnapshot, relation: &RelationEntry, r
     }
 }
 
+/// Fills `pg_indexes`.
 pub(super) fn add_index_definitions(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,

@@ -33,6 +33,7 @@ pub(super) fn is_updatable(catalog: &CatalogSnapshot, relation: &RelationEntry) 
         .is_ok_and(|it| catalog.compiled.list_statement_errors(&it).is_empty())
 }
 
+/// Fills `pg_class`.
 pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
     let table = catalog.find_table(relation);
     let is_stored = matches!(relation.kind, RelationKind::Table | RelationKind::MaterializedView);
@@ -90,12 +91,14 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
     });
 }
 
+/// Fills `pg_inherits`.
 pub(super) fn add_inheritance(_: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
     if relation.is_partition() {
         add_row!(rows, { inhrelid: relation.oid, inhparent: relation.parent });
     }
 }
 
+/// Fills `pg_partitioned_table`.
 pub(super) fn add_partitioning(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,
@@ -107,6 +110,7 @@ pub(super) fn add_partitioning(
     }
 }
 
+/// Fills `pg_tables`.
 pub(super) fn add_table(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
     if relation.kind.is_table() {
         add_row!(rows, {
@@ -120,6 +124,7 @@ pub(super) fn add_table(catalog: &CatalogSnapshot, relation: &RelationEntry, row
     }
 }
 
+/// Fills `pg_views`.
 pub(super) fn add_view(_: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
     if relation.kind == RelationKind::View {
         add_row!(rows, {
@@ -130,6 +135,7 @@ pub(super) fn add_view(_: &CatalogSnapshot, relation: &RelationEntry, rows: &mut
     }
 }
 
+/// Fills `pg_matviews`.
 pub(super) fn add_materialized_view(
     _: &CatalogSnapshot,
     relation: &RelationEntry,
@@ -145,6 +151,7 @@ pub(super) fn add_materialized_view(
     }
 }
 
+/// Fills `information_schema.tables`.
 pub(super) fn add_standard_table(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,
@@ -160,6 +167,7 @@ pub(super) fn add_standard_table(
     }
 }
 
+/// Fills `information_schema.views`.
 pub(super) fn add_standard_view(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,

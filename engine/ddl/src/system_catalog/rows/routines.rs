@@ -10,6 +10,7 @@ use crate::system_catalog::snapshot::CatalogSnapshot;
 
 const LANGUAGES: [(&str, Oid); 4] = [("internal", 12), ("c", 13), ("sql", 14), ("plpgsql", 13_020)];
 
+/// Fills `pg_language`.
 pub(super) fn add_languages(_: &CatalogSnapshot, rows: &mut RowSet) {
     for (name, oid) in LANGUAGES {
         add_row!(rows, {
@@ -21,6 +22,7 @@ pub(super) fn add_languages(_: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
+/// Fills `pg_proc`.
 pub(super) fn add_functions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for routine in catalog.routines().iter() {
         let header = catalog.read_header(routine);
@@ -70,6 +72,7 @@ fn set_specific_name(routine: &RoutineEntry, rows: &mut RowSet) {
     });
 }
 
+/// Fills `information_schema.routines`.
 pub(super) fn add_standard_routines(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for routine in catalog.routines().iter() {
         let header = catalog.read_header(routine);
@@ -101,6 +104,7 @@ pub(super) fn add_standard_routines(catalog: &CatalogSnapshot, rows: &mut RowSet
     }
 }
 
+/// Fills `information_schema.parameters`.
 pub(super) fn add_parameters(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for routine in catalog.routines().iter() {
         rows.subject = RowSubject::Routine(routine.oid);
@@ -126,6 +130,7 @@ pub(super) fn add_parameters(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
+/// Fills `information_schema.routine_privileges` and `role_routine_grants`.
 pub(super) fn add_routine_grants(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for routine in catalog.routines().iter() {
         for grant in catalog.list_routine_grants(routine) {

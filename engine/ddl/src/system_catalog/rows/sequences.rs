@@ -10,8 +10,10 @@ use crate::system_catalog::objects::RelationEntry;
 use crate::system_catalog::row_set::RowSet;
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
+/// The options of a sequence, with PostgreSQL's defaults for those that were not stated.
 pub(super) struct SequenceOptions {
     type_oid: Oid,
+    /// The width of the sequence's integer type.
     bits: i32,
     cache: i64,
     pub(super) start: i64,
@@ -19,10 +21,13 @@ pub(super) struct SequenceOptions {
     pub(super) minimum: i64,
     pub(super) maximum: i64,
     pub(super) cycles: bool,
+    /// Whether the sequence generates the values of an identity column.
     pub(super) is_identity: bool,
 }
 
-/// A sequence without a recorded type has that of the integer column that owns it, or `bigint`.
+/// The options of the sequence `key`, if there is one. The model has those that `nextval` enforces,
+/// and annotations have the others. Without `AS type`, a sequence has the type of the integer
+/// column that owns it, or `bigint`.
 pub(super) fn describe_sequence(
     catalog: &CatalogSnapshot,
     key: &ObjectKey,
@@ -41,6 +46,8 @@ pub(super) fn describe_sequence(
     let stated_minimum = read_number(AnnotationKind::SequenceMinimum);
     let bits = catalog.describe_type(type_oid).length * 8;
     let type_max = i64::MAX >> (64 - bits);
+    // Without stored bounds, an ascending sequence ranges from 1 up, and a descending one from -1
+    // down. The range always includes the start value.
     let (minimum, maximum) = match &sequence.bounds {
         Some(bounds) => (bounds.minimum, bounds.maximum.min(type_max)),
         None if sequence.increment > 0 => {
@@ -61,6 +68,7 @@ pub(super) fn describe_sequence(
     })
 }
 
+/// Fills `pg_sequence`.
 pub(super) fn add_sequence(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
     let Some(sequence) = describe_sequence(catalog, &relation.key) else { return };
     add_row!(rows, {
@@ -75,6 +83,7 @@ pub(super) fn add_sequence(catalog: &CatalogSnapshot, relation: &RelationEntry, 
     });
 }
 
+/// Fills `pg_sequences`.
 pub(super) fn add_named_sequence(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,
@@ -95,6 +104,7 @@ pub(super) fn add_named_sequence(
     });
 }
 
+/// Fills `information_schema.sequences`.
 pub(super) fn add_standard_sequence(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,

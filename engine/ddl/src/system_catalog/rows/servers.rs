@@ -8,6 +8,7 @@ fn find_wrapper<'c>(catalog: &'c CatalogSnapshot, server: &ObjectName) -> Option
     catalog.identities.find_annotation(server, &ObjectPart::WHOLE, AnnotationKind::Wrapper)?.first()
 }
 
+/// Fills `pg_foreign_data_wrapper`.
 pub(super) fn add_wrappers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for object in catalog.identities.objects.keys() {
         if let ObjectName::ForeignWrapper(name) = object {
@@ -17,6 +18,7 @@ pub(super) fn add_wrappers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
+/// Fills `pg_foreign_server`.
 pub(super) fn add_servers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     let find_oid = |object: &ObjectName| catalog.identities.find_id(object, &ObjectPart::WHOLE);
     for object in catalog.identities.objects.keys() {
@@ -28,6 +30,7 @@ pub(super) fn add_servers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
+/// Fills `information_schema.foreign_data_wrappers`.
 pub(super) fn add_standard_wrappers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     rows.subject = RowSubject::OwnerOnly;
     for object in catalog.identities.objects.keys() {
@@ -37,6 +40,7 @@ pub(super) fn add_standard_wrappers(catalog: &CatalogSnapshot, rows: &mut RowSet
     }
 }
 
+/// Fills `information_schema.foreign_servers`.
 pub(super) fn add_standard_servers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     rows.subject = RowSubject::OwnerOnly;
     for object in catalog.identities.objects.keys() {

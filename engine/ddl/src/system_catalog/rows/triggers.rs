@@ -11,6 +11,7 @@ use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, build_vector};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
+/// Fills `pg_trigger`.
 pub(super) fn add_triggers(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
     for trigger in catalog.list_triggers(relation) {
         let part = ObjectPart::new(PartKind::Trigger, &trigger.name);
@@ -41,6 +42,7 @@ pub(super) fn add_triggers(catalog: &CatalogSnapshot, relation: &RelationEntry, 
     }
 }
 
+/// Fills `information_schema.triggers`.
 pub(super) fn add_standard_triggers(
     catalog: &CatalogSnapshot,
     relation: &RelationEntry,
@@ -71,6 +73,7 @@ pub(super) fn add_standard_triggers(
     }
 }
 
+/// Fills `pg_event_trigger`.
 pub(super) fn add_event_triggers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for trigger in &catalog.model.event_triggers {
         let function = (trigger.function_schema.clone(), trigger.function_name.clone());
@@ -84,6 +87,7 @@ pub(super) fn add_event_triggers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
+/// Fills `pg_rewrite`.
 pub(super) fn add_rules(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
     if catalog.find_view(relation).is_some() {
         add_row!(rows, {

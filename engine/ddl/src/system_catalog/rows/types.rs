@@ -31,6 +31,7 @@ const COLLATIONS: [(Oid, &str, &str); 7] = [
 /// What PostgreSQL reports as the size of a string without a length.
 const UNBOUNDED_STRING_BYTES: i32 = 1 << 30;
 
+/// Fills `pg_type`.
 pub(super) fn add_types(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for entry in catalog.types().iter() {
         let resolved = catalog.resolve_domain(TypeUse { oid: entry.oid, modifier: -1 });
@@ -64,6 +65,7 @@ pub(super) fn add_types(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
+/// Fills `pg_enum`.
 pub(super) fn add_labels(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for entry in catalog.types().iter() {
         let labels = catalog.model.enums.get(&entry.key).into_iter().flatten();
@@ -78,6 +80,7 @@ pub(super) fn add_labels(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
+/// Fills `pg_range`.
 pub(super) fn add_ranges(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for (prefix, bound) in RANGES {
         add_row!(rows, {
@@ -88,12 +91,14 @@ pub(super) fn add_ranges(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
+/// Fills `pg_collation`.
 pub(super) fn add_collations(_: &CatalogSnapshot, rows: &mut RowSet) {
     for (oid, name, provider) in COLLATIONS {
         add_row!(rows, { oid: oid, collname: name, collprovider: provider });
     }
 }
 
+/// Fills `information_schema.domains`.
 pub(super) fn add_domains(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for ((schema, name), domain) in &catalog.model.domains {
         let base = catalog.resolve_type(&render_type(&domain.base));

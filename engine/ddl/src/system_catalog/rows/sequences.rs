@@ -64,7 +64,9 @@ pub(super) fn describe_sequence(
         minimum,
         maximum,
         cycles: sequence.bounds.as_ref().is_some_and(|bounds| bounds.cycles),
-        is_identity: owner.is_some_and(|it| matches!(it.source, ValueSource::Identity { .. })),
+        is_identity: owner.is_some_and(|it| {
+            matches!(it.source, ValueSource::Identity { .. }) && it.source.sequence() == Some(key)
+        }),
     })
 }
 

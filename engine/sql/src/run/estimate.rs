@@ -47,6 +47,8 @@ pub(super) struct CandidateChoice {
 #[derive(Clone, Copy, Default)]
 pub(super) struct LookupCost {
     lookups: usize,
+    /// The keys that were looked up in batches, besides `lookups`.
+    batched_keys: usize,
     rows: usize,
     /// The total cost when `compare_with_lookups` last made an estimate.
     compared: usize,
@@ -64,8 +66,13 @@ impl LookupCost {
         self.rows += rows_read as usize;
     }
 
+    pub(super) fn add_batch(&mut self, keys: usize, rows_read: u64) {
+        self.batched_keys += keys;
+        self.rows += rows_read as usize;
+    }
+
     fn total(&self, costs: AccessCosts) -> usize {
-        self.lookups * costs.lookup + self.rows * costs.fetch
+        self.lookups * costs.lookup + (self.batched_keys + self.rows) * costs.fetch
     }
 
     /// Whether the lookups are too few to be worth replacing.
@@ -74,7 +81,7 @@ impl LookupCost {
     }
 
     pub(super) fn average_rows(&self) -> usize {
-        self.rows / self.lookups.max(1)
+        self.rows / (self.lookups + self.batched_keys).max(1)
     }
 
     pub(super) fn stop_comparing(&mut self) {

@@ -1,7 +1,7 @@
 //! Runs joins. The left side streams its rows, and the matching right rows are found in one of two
 //! ways:
 //!
-//! - Lookup join: the right plan runs again for each left row.
+//! - Lookup join: the right plan runs again for each left row, or for each [`LookupBatch`].
 //! - Hash join: the right side is read once into a [`JoinBuffer`], indexed by the join key.
 //!
 //! A join that can use an index starts with lookups, and switches to a hash join once they have
@@ -10,8 +10,11 @@
 //! The methods that take a `sink` pass each joined row to it, and return whether it wants more
 //! rows.
 
+mod batch;
+
 use std::iter::repeat_n;
 
+use self::batch::{LookupBatch, UNBATCHED_ROWS};
 use super::estimate::LookupCost;
 use super::row_table::{KeyTable, PackedRows};
 use super::{QueryFrame, RowSink, count_row_bytes};
@@ -93,6 +96,8 @@ struct JoinRun<'p> {
     /// The key of the current left row.
     key: Vec<SqlValue>,
     lookups: LookupCost,
+    /// Set while lookups are batched.
+    batch: Option<LookupBatch<'p>>,
     /// The limit for the lookup of a single left row.
     rows_wanted: Option<usize>,
     work: OperatorWork,
@@ -229,6 +234,28 @@ impl<'a> SqlSession<'a> {
         self.emit_rows(frame, [padding], run.slots.iter().copied(), sink)
     }
 
+    /// Runs the left side, and joins its rows.
+    fn join_left_side(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        run: &mut JoinRun<'_>,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let join = run.join;
+        // Batches save time but not steps, and they would read beyond a limit.
+        let can_batch =
+            self.meter.limits.is_timed && frame.rows_wanted.is_none() && !frame.drains_scans;
+        let mut row_count = 0;
+        let wants_more = self.run_plan(frame, &join.sides[0], &mut |session, frame| {
+            if can_batch && row_count == UNBATCHED_ROWS {
+                run.batch = LookupBatch::open(run, frame);
+            }
+            row_count += 1;
+            session.queue_left_row(frame, run, sink)
+        })?;
+        Ok(wants_more && self.join_batch(frame, run, sink)?)
+    }
+
     pub(super) fn run_join(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -241,6 +268,7 @@ impl<'a> SqlSession<'a> {
             buffer: JoinBuffer::default(),
             key: Vec::new(),
             lookups: LookupCost::for_join(join),
+            batch: None,
             rows_wanted: None,
             work: OperatorWork { runs: 1, ..OperatorWork::default() },
         };
@@ -259,7 +287,7 @@ impl<'a> SqlSession<'a> {
                 it.join_row(frame, &mut run, sink)
             })?
         } else {
-            self.run_plan(frame, left, &mut |it, frame| it.join_row(frame, &mut run, sink))?
+            self.join_left_side(frame, &mut run, sink)?
         };
         if wants_more && join.kind == JoinKind::Full {
             if !run.buffer.is_complete {

@@ -8,10 +8,13 @@ use std::sync::Arc;
 use super::{KEY_STEPS, SEEK_STEPS, ScanSource};
 use crate::document::index::{CompiledIndex, EntryRange, IndexScan};
 use crate::storage::error::Error;
+use crate::storage::kv::{Cf, KeyRange};
 use crate::storage::state::{DOC, INDEX, keys};
 
 /// Keys of changed documents that are listed at a time.
 const CHANGED_KEYS_MAX: usize = 64;
+/// The ranges that one iterator of the store reads.
+const SHARED_RANGES_MAX: usize = 64;
 
 /// A document key or an index entry.
 #[derive(Clone, Copy)]
@@ -28,6 +31,8 @@ pub(super) struct KeyWalk {
     collection: u32,
     /// Without an index, the ranges are ranges of document IDs.
     pub(super) index: Option<Arc<CompiledIndex>>,
+    /// What precedes a position in the keys of the store.
+    prefix: Vec<u8>,
     reverse: bool,
     /// The unread ranges. The next one is last.
     ranges: Vec<EntryRange>,
@@ -40,12 +45,20 @@ impl KeyWalk {
         if !reverse {
             ranges.reverse();
         }
-        Self { collection, index: None, reverse, ranges, steps: 0 }
+        Self {
+            collection,
+            index: None,
+            prefix: keys::doc(collection, &[]),
+            reverse,
+            ranges,
+            steps: 0,
+        }
     }
 
     pub(super) fn over_index(collection: u32, scan: &IndexScan) -> Self {
         let index = Some(scan.index.clone());
-        Self { index, ..Self::over_ids(collection, scan.list_ranges(), scan.reverse) }
+        let prefix = keys::index_prefix(collection, scan.index.definition.id);
+        Self { index, prefix, ..Self::over_ids(collection, scan.list_ranges(), scan.reverse) }
     }
 
     /// Visits the next keys until `visit` returns false. Returns whether the walk is complete.
@@ -54,33 +67,93 @@ impl KeyWalk {
         source: &dyn ScanSource,
         mut visit: impl FnMut(WalkedKey<'_>) -> Result<bool, E>,
     ) -> Result<bool, E> {
-        while let Some(mut range) = self.ranges.pop() {
-            self.steps += SEEK_STEPS;
-            if let Some(last) = self.visit_range(source, &range, &mut visit)? {
-                skip_through(&mut range, &last, self.reverse);
-                self.ranges.extend(Some(range).filter(|(from, to)| from < to));
+        while let Some(next) = self.ranges.last() {
+            let shared = self.count_shared_ranges(source);
+            let stopped_at = if shared > 1 {
+                self.visit_shared_ranges(source, shared, &mut visit)?
+            } else {
+                let range = (self.build_key(&next.0), self.build_key(&next.1));
+                self.visit_range(source, range, &mut visit)?
+            };
+            self.advance_ranges(shared, stopped_at.as_deref());
+            if stopped_at.is_some() {
                 return Ok(false);
             }
         }
         Ok(true)
     }
 
+    /// How many of the next ranges can share an iterator, which is costly to create. They must
+    /// ascend, and the source must have no changed documents to merge in.
+    fn count_shared_ranges(&self, source: &dyn ScanSource) -> usize {
+        if self.reverse || source.as_view().is_none() {
+            return 1;
+        }
+        let pairs = self.ranges.windows(2).rev().take(SHARED_RANGES_MAX - 1);
+        let ascending = pairs.take_while(|pair| {
+            let (from, to) = &pair[1];
+            let (next_from, next_to) = &pair[0];
+            from < to && to <= next_from && next_from < next_to
+        });
+        1 + ascending.count()
+    }
+
+    /// Removes the next `count` ranges, or only their keys through the position `stopped_at`.
+    fn advance_ranges(&mut self, count: usize, stopped_at: Option<&[u8]>) {
+        for _ in 0..count {
+            let Some(mut range) = self.ranges.pop() else { return };
+            self.steps += SEEK_STEPS;
+            if let Some(last) = stopped_at
+                && last < &range.1[..]
+            {
+                skip_through(&mut range, last, self.reverse);
+                if range.0 < range.1 {
+                    self.ranges.push(range);
+                }
+                return;
+            }
+        }
+    }
+
+    fn family(&self) -> Cf {
+        if self.index.is_some() { INDEX } else { DOC }
+    }
+
+    fn build_key(&self, position: &[u8]) -> Vec<u8> {
+        [&self.prefix[..], position].concat()
+    }
+
+    /// Like [`Self::visit_range`], for the next `count` ranges.
+    fn visit_shared_ranges<E: From<Error>>(
+        &self,
+        source: &dyn ScanSource,
+        count: usize,
+        visit: &mut impl FnMut(WalkedKey<'_>) -> Result<bool, E>,
+    ) -> Result<Option<Vec<u8>>, E> {
+        let ranges = self.ranges.iter().rev().take(count);
+        let ranges = ranges.map(|(from, to)| (self.build_key(from), self.build_key(to)));
+        let (_, snapshot) = source.applied();
+        let mut applied = snapshot.scan_ranges(self.family(), ranges.collect());
+        while let Some((key, value)) = applied.next().map_err(Error::from)? {
+            let position = &key[self.prefix.len()..];
+            if !visit(WalkedKey { position, id: self.read_id(position)?, applied: Some(value) })? {
+                return Ok(Some(position.to_vec()));
+            }
+        }
+        Ok(None)
+    }
+
     /// Visits the keys of one range. Returns the last position if `visit` stopped the walk.
     fn visit_range<E: From<Error>>(
         &mut self,
         source: &dyn ScanSource,
-        (from, to): &EntryRange,
+        range: KeyRange,
         visit: &mut impl FnMut(WalkedKey<'_>) -> Result<bool, E>,
     ) -> Result<Option<Vec<u8>>, E> {
         let (collection, reverse) = (self.collection, self.reverse);
         let index = self.index.as_ref().map(|index| index.definition.id);
-        let (family, prefix) = match index {
-            Some(index) => (INDEX, keys::index_prefix(collection, index)),
-            None => (DOC, keys::doc(collection, &[])),
-        };
-        let range = ([&prefix[..], &from[..]].concat(), [&prefix[..], &to[..]].concat());
         let (_, snapshot) = source.applied();
-        let mut applied = snapshot.scan(family, &range.0, &range.1, reverse);
+        let mut applied = snapshot.scan(self.family(), &range.0, &range.1, reverse);
         let mut changed = ChangedKeys {
             source,
             collection,
@@ -92,13 +165,13 @@ impl KeyWalk {
         loop {
             let entry = applied.next().map_err(Error::from)?;
             while let Some(key) = changed.take_before(entry.map(|(key, _)| key))? {
-                let position = &key[prefix.len()..];
+                let position = &key[self.prefix.len()..];
                 if !visit(WalkedKey { position, id: self.read_id(position)?, applied: None })? {
                     return Ok(Some(position.to_vec()));
                 }
             }
             let Some((key, value)) = entry else { return Ok(None) };
-            let position = &key[prefix.len()..];
+            let position = &key[self.prefix.len()..];
             let id = self.read_id(position)?;
             if source.is_changed(collection, id) {
                 self.steps += KEY_STEPS;

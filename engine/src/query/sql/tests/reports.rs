@@ -11,7 +11,7 @@ use crate::Limits;
 use crate::document::json::{Value, parse_into};
 use crate::document::query_error::QueryError;
 use crate::document::sql_values::{StoredForm, read_value};
-use crate::testing::{count_allocations, insert, sign_in};
+use crate::testing::{count_allocations, create_index, insert, sign_in};
 
 /// Several pages, so that rows are reused.
 const ROWS: usize = 1_500;
@@ -82,6 +82,36 @@ fn reused_rows_change_no_value_that_is_kept() {
         where id = 'r' || lpad(n::text, 5, '0') and flag::text = (n % 3)::text
           and note is not distinct from case when n % 5 > 0 then repeat('é', n % 4) || n % 7 end";
     assert_eq!(query(&leader, source), format!("[[{}]]", ROWS / 2));
+}
+
+#[test]
+fn batched_lookups_find_the_rows_of_a_hash_join() {
+    let mut leader = create_sales(Limits::default());
+    accept(&mut leader, &create_index("c", r#"{"name":"by_n","fields":["n"]}"#));
+    // The keys repeat, and some are null or have no match.
+    for (indexed, hidden, key) in [
+        ("c.n", "c.n + 0", "nullif(g / 16 * 23, 230)"),
+        ("c.id", "c.id || ''", "'r' || lpad(nullif(g / 16 * 23, 230)::text, 5, '0')"),
+    ] {
+        let [found, expected] = [indexed, hidden].map(|column| {
+            let source = format!(
+                "select g, c.note, c.n from generate_series(1, 1200) g
+                 left join c on {column} = {key} and c.price > 3"
+            );
+            query(&leader, &source)
+        });
+        assert!(expected.starts_with("[[1,"), "{expected}");
+        assert_eq!(found, expected);
+    }
+}
+
+#[test]
+fn a_scan_of_many_ranges_resumes_between_pages() {
+    let mut leader = create_sales(Limits::default());
+    accept(&mut leader, &create_index("c", r#"{"name":"by_price","fields":["price"]}"#));
+    let prices: Vec<_> = (-50..100).map(|price: i32| price.to_string()).collect();
+    let source = format!("select count(*), sum(n) from c where price in ({})", prices.join(","));
+    assert_eq!(query(&leader, &source), "[[375,280500]]");
 }
 
 #[test]

@@ -1,0 +1,215 @@
+//! Batches the lookups of a large join. Planning and opening a scan costs much more than reading a
+//! few rows, so left rows are queued, one scan with `IN` reads their matches into the join's
+//! buffer, and the rows are then joined in their original order.
+
+use std::slice::from_ref;
+
+use super::{JoinBuffer, JoinRun};
+use crate::plan::{BoundExpr, ConditionPlan, JoinPlan, PlanNode, ScanPlan, TestPlan};
+use crate::run::row_table::PackedRows;
+use crate::run::{QueryFrame, RowSink, count_row_bytes};
+use crate::{ScanOperator, SqlMeter, SqlResult, SqlSession, SqlType, SqlValue};
+
+/// The left rows that are joined singly, which shows what a lookup reads.
+pub(super) const UNBATCHED_ROWS: u64 = 64;
+/// The left rows of one batch.
+const BATCH_ROWS_MAX: usize = 512;
+/// A batch ends early once its left rows have this size.
+const BATCH_BYTES_MAX: usize = 256 << 10;
+/// Lookups that read more rows than this on average gain little from batches.
+const ROWS_PER_KEY_MAX: usize = 32;
+
+/// The left rows that wait for their matches.
+pub(super) struct LookupBatch<'p> {
+    /// The condition by which a single lookup finds its key.
+    key_test: &'p TestPlan,
+    /// The slots of the left side that the statement uses.
+    slots: Vec<usize>,
+    rows: PackedRows,
+    /// The key of each row.
+    keys: Vec<SqlValue>,
+    bytes: usize,
+}
+
+/// The scan of a plan that only reads and filters one table.
+fn find_scan(plan: &PlanNode) -> Option<&ScanPlan> {
+    match plan {
+        PlanNode::Scan(scan) => Some(&**scan),
+        PlanNode::Filter(input, _) => find_scan(input),
+        _ => None,
+    }
+}
+
+/// Adds `test` to the scan that [`find_scan`] returns.
+fn narrow_scan(plan: &mut PlanNode, test: TestPlan) {
+    match plan {
+        PlanNode::Scan(scan) => scan.conditions.push(ConditionPlan::Test(test)),
+        PlanNode::Filter(input, _) => narrow_scan(input, test),
+        _ => {}
+    }
+}
+
+/// The test `column = key`, if it is all that the lookup of `join` adds to the right side.
+fn find_key_test(join: &JoinPlan) -> Option<&TestPlan> {
+    use SqlType::{Date, Int2, Int4, Int8, Text, Uuid};
+    let [key] = &join.keys[0][..] else { return None };
+    let lookup = find_scan(join.lookup.as_ref()?)?;
+    let right = find_scan(&join.sides[1])?;
+    // An index cannot serve a list of values of every type.
+    if !matches!(key.result.base(), Int2 | Int4 | Int8 | Uuid | Text | Date)
+        || lookup.conditions.len() != right.conditions.len() + 1
+        || lookup.search.is_some()
+        || lookup.table.is_system
+        || lookup.table.is_temporary
+    {
+        return None;
+    }
+    lookup.conditions.iter().find_map(|condition| {
+        let ConditionPlan::Test(test) = condition else { return None };
+        let is_equality = test.operator == ScanOperator::Equal && test.functions.is_empty();
+        (is_equality && test.value == *key).then_some(test)
+    })
+}
+
+impl<'p> LookupBatch<'p> {
+    /// An empty batch, or `None` if the join would not gain from one.
+    pub(super) fn open(run: &JoinRun<'p>, frame: &QueryFrame<'_>) -> Option<Self> {
+        if run.buffer.is_complete || run.lookups.average_rows() > ROWS_PER_KEY_MAX {
+            return None;
+        }
+        Some(Self {
+            key_test: find_key_test(run.join)?,
+            slots: run.join.slots[0].iter().copied().filter(|slot| frame.is_used(*slot)).collect(),
+            rows: PackedRows::default(),
+            keys: Vec::new(),
+            bytes: 0,
+        })
+    }
+
+    /// Adds the keys that `buffer` lacks to it, and returns them.
+    fn add_missing_keys(
+        &self,
+        buffer: &mut JoinBuffer,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Vec<SqlValue>> {
+        let mut missing = Vec::new();
+        for key in &self.keys {
+            let count = buffer.keys.count();
+            if !key.is_null() && buffer.add_key(from_ref(key), meter)? == count {
+                missing.push(key.clone());
+            }
+        }
+        Ok(missing)
+    }
+
+    /// The right side of `join`, narrowed to `keys`.
+    fn plan_lookup(&self, join: &JoinPlan, keys: Vec<SqlValue>) -> PlanNode {
+        let value =
+            BoundExpr::constant(SqlValue::array(keys), self.key_test.value.result.to_array());
+        let mut plan = join.sides[1].clone();
+        narrow_scan(
+            &mut plan,
+            TestPlan { operator: ScanOperator::In, value, ..self.key_test.clone() },
+        );
+        plan
+    }
+}
+
+impl<'a> SqlSession<'a> {
+    /// Queues the current left row, or joins it at once if there is no batch.
+    pub(super) fn queue_left_row(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        run: &mut JoinRun<'_>,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let Some(batch) = &mut run.batch else { return self.join_row(frame, run, sink) };
+        let key = self.eval(frame, &batch.key_test.value)?;
+        let number = batch.rows.push(frame.read_slots(&batch.slots));
+        batch.bytes += count_row_bytes(batch.rows.get(number)) + key.measure().0;
+        batch.keys.push(key);
+        if batch.keys.len() < BATCH_ROWS_MAX && batch.bytes < BATCH_BYTES_MAX {
+            return Ok(true);
+        }
+        self.join_batch(frame, run, sink)
+    }
+
+    /// Joins the queued rows. The last of them stays in the slots, as the left side expects.
+    pub(super) fn join_batch(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        run: &mut JoinRun<'_>,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let Some(batch) = run.batch.take() else { return Ok(true) };
+        self.meter.retain(batch.bytes)?;
+        let is_fetched = self.prefetch_matches(frame, run, &batch)?;
+        let rows = (0..batch.keys.len()).map(|number| batch.rows.get(number).iter().cloned());
+        let wants_more =
+            self.emit_rows(frame, rows, batch.slots.iter().copied(), &mut |session, frame| {
+                session.join_row(frame, run, sink)
+            })?;
+        self.meter.release(batch.bytes);
+        if is_fetched {
+            run.batch = LookupBatch::open(run, frame);
+        }
+        Ok(wants_more)
+    }
+
+    /// Buffers the matches of `batch`. Returns false if that raises an error or needs too much
+    /// memory. The buffer is then empty, so each row gets its own lookup.
+    fn prefetch_matches(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        run: &mut JoinRun<'_>,
+        batch: &LookupBatch<'_>,
+    ) -> SqlResult<bool> {
+        // As with single lookups, only unique matches stay cached.
+        if !run.join.is_unique || !self.can_cache_rows() {
+            self.meter.release(std::mem::take(&mut run.buffer).bytes);
+        }
+        let other_bytes = self.meter.statement_bytes.saturating_sub(run.buffer.bytes);
+        if self.try_buffering(frame, |it, frame| it.read_matches(frame, run, batch))? == Some(true)
+        {
+            return Ok(true);
+        }
+        run.buffer = JoinBuffer::default();
+        self.meter.statement_bytes = other_bytes;
+        Ok(false)
+    }
+
+    /// Returns whether all matches were read.
+    fn read_matches(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        run: &mut JoinRun<'_>,
+        batch: &LookupBatch<'_>,
+    ) -> SqlResult<bool> {
+        let join = run.join;
+        let first_new_key = run.buffer.keys.count();
+        let keys = batch.add_missing_keys(&mut run.buffer, &mut self.meter)?;
+        let key_count = keys.len();
+        if key_count == 0 {
+            return Ok(true);
+        }
+        let plan = batch.plan_lookup(join, keys);
+        let rows_before = self.meter.read_rows();
+        frame.rows_wanted = None;
+        let is_complete = self.run_plan(frame, &plan, &mut |session, frame| {
+            let key = session.eval(frame, &join.keys[1][0])?;
+            // A host can also return rows that the scan's conditions exclude.
+            if let Some(number) = run.buffer.keys.find(from_ref(&key))
+                && number >= first_new_key
+            {
+                run.buffer.add_row(
+                    Some(number),
+                    frame.read_slots(&run.slots),
+                    &mut session.meter,
+                )?;
+            }
+            Ok(session.can_cache_rows())
+        })?;
+        run.lookups.add_batch(key_count, self.meter.read_rows() - rows_before);
+        Ok(is_complete)
+    }
+}

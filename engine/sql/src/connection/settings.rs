@@ -220,7 +220,7 @@ mod tests {
             let mut settings = ConnectionSettings::default();
             let result = settings.set(name, Some(value), Session);
             let shown = result.as_ref().map(|()| settings.get(name).unwrap());
-            assert_eq!(shown.map_err(|error| error.code.as_str()), expected, "{name} = {value}");
+            assert_eq!(shown.map_err(|error| error.code), expected, "{name} = {value}");
         }
     }
 

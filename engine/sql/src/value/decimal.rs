@@ -555,7 +555,7 @@ mod tests {
 
     #[test]
     fn size_is_bounded() {
-        let parse = |text: &str| ExactDecimal::parse(text).map_err(|error| error.code.clone());
+        let parse = |text: &str| ExactDecimal::parse(text).map_err(|error| error.code.to_string());
         for text in ["1e1001", "1e-1001", "1e2147483647", &"9".repeat(2_001)] {
             assert_eq!(parse(text), Err("22003".to_owned()));
         }

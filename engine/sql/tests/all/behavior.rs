@@ -18,7 +18,7 @@ fn restrict_to_owner(database: &mut MemoryDatabase, table: &str) {
 }
 
 fn call(database: &mut MemoryDatabase, name: &str, arguments: &str) -> String {
-    database.call(name, arguments).unwrap_or_else(|error| error.code.clone())
+    database.call(name, arguments).unwrap_or_else(|error| error.code.to_string())
 }
 
 #[test]
@@ -239,7 +239,7 @@ fn rows_round_trip_through_documents() {
         let stored = row_type
             .read_document(&JsonValue::parse(text).unwrap(), &mut |_| Ok(()))
             .and_then(|row| row_type.write_document(&row));
-        stored.map_or_else(|error| error.code.clone(), |document| document.to_string())
+        stored.map_or_else(|error| error.code.to_string(), |document| document.to_string())
     };
     assert_eq!(
         store(
@@ -391,7 +391,7 @@ fn unsupported_syntax_is_refused_at_definition_with_a_position() {
         );
         let error = SqlStatement::parse(&source).unwrap_err();
         assert_eq!(
-            (&*error.code, error.position.map(|at| at.line), error.hint.is_some()),
+            (error.code.as_str(), error.position.map(|at| at.line), error.hint.is_some()),
             ("0A000", Some(3), true),
             "{statement}: {error}"
         );

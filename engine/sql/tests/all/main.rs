@@ -18,7 +18,7 @@ use aerodb_sql::testing::MemoryDatabase;
 
 /// The rows of a script, joined by spaces, or its SQLSTATE.
 fn describe(database: &mut MemoryDatabase, script: &str) -> String {
-    database.run(script).map_or_else(|error| error.code.clone(), |rows| rows.join(" "))
+    database.run(script).map_or_else(|error| error.code.to_string(), |rows| rows.join(" "))
 }
 
 fn set_up(script: &str) -> MemoryDatabase {

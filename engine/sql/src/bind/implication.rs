@@ -1,5 +1,9 @@
 //! Decides whether one condition implies another, as the `WHERE` of `ON CONFLICT` must imply the
 //! condition of a partial index.
+//!
+//! For example, `price > 10 AND is_active` implies `price > 0`. `AND` and `OR` are taken apart
+//! until two simple tests remain, which are compared if they test the same value. Throughout,
+//! `given` is the condition that is known to hold, and `wanted` the one to prove.
 
 use std::cmp::Ordering;
 
@@ -8,7 +12,7 @@ use crate::builtins::find_overloads;
 use crate::limits::with_stack;
 use crate::plan::*;
 
-/// The pairs of conditions that one proof compares.
+/// The maximum number of pairs of conditions that one proof compares.
 const COMPARISONS_MAX: usize = 4_096;
 
 /// The outcome of a proof, from the weakest to the strongest.

@@ -12,7 +12,7 @@ use super::simulation::RegexSearch;
 use super::tree::{RepeatCount, ScanDirection};
 use crate::SqlResult;
 
-/// The number of partial matches at which the pass gives up.
+/// The maximum number of partial matches. With more, the caller checks every end instead.
 const PARTIAL_MATCHES_MAX: usize = 128;
 
 /// The numbers and ranges of the groups so far.
@@ -22,10 +22,11 @@ pub(super) fn find_group(trail: &CaptureTrail, number: usize) -> Option<Range<us
     trail.iter().find(|it| it.0 == number).map(|it| it.1.clone())
 }
 
+/// One way in which the beginning of a pattern matches.
 #[derive(Default)]
 pub(super) struct PartialMatch {
     pub(super) end: usize,
-    /// It lacks the groups inside repetitions.
+    /// The groups that it has captured, except those inside repetitions.
     pub(super) trail: CaptureTrail,
 }
 

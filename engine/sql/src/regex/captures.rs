@@ -3,6 +3,10 @@
 //!
 //! Each `assign` method receives a range that the automaton of its plan matches. Only a back
 //! reference can make it fail, and then the next division of the range is tried.
+//!
+//! For `(a*)(ab)` on `aaab`, the whole match is `0..4`. The first group could end at 3, 2, 1 or 0,
+//! and takes 2, the longest choice after which the rest still matches. The ranges that groups have
+//! taken so far are called the *trail*.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -20,13 +24,15 @@ pub(crate) type MatchGroups = Vec<Option<Range<usize>>>;
 
 /// The memory that is counted for each repetition of a group.
 const REPETITION_BYTES: usize = 48;
-/// The ends that a partial list has: one that can be empty, and one that is not.
+/// How many end positions a non-greedy repetition lists at first. The first can be that of an empty
+/// match, so two include one that makes progress.
 const FIRST_ENDS: usize = 2;
 
 /// A repetition, with the ends that are left to try for it.
 struct OpenRepetition {
     start: usize,
     ends: std::vec::IntoIter<usize>,
+    /// Whether `ends` started with only the [`FIRST_ENDS`] shortest matches.
     is_partial: bool,
 }
 
@@ -171,6 +177,7 @@ impl RegexSearch<'_> {
         Ok(is_match)
     }
 
+    /// Assigns the groups of the first of `branches` that matches all of `range`.
     fn assign_first(
         &mut self,
         branches: &[CapturePlan],
@@ -187,6 +194,8 @@ impl RegexSearch<'_> {
         Ok(false)
     }
 
+    /// Divides `range` among consecutive `parts`. The first part can end only where a backward scan
+    /// shows that the others can start. Those positions are tried in its order of preference.
     fn assign_sequence(
         &mut self,
         parts: &[CapturePlan],
@@ -214,8 +223,8 @@ impl RegexSearch<'_> {
         Ok(false)
     }
 
-    /// A repetition that prefers the shortest match usually takes one of its first ends. Listing
-    /// all of them each time would take quadratic time.
+    /// Lists where one repetition of `body` can end. A non-greedy one gets only its first ends,
+    /// which usually suffice, because listing all of them each time would take quadratic time.
     fn start_repetition(
         &mut self,
         body: &CapturePlan,
@@ -231,7 +240,9 @@ impl RegexSearch<'_> {
         Ok(OpenRepetition { start, ends: ends.into_iter(), is_partial })
     }
 
-    /// Divides a range that is not empty into repetitions of `body`, depth first.
+    /// Divides a non-empty range into repetitions of `body` by a depth-first search. The stack has
+    /// one entry per repetition, and `tried` prevents visiting a position twice with the same
+    /// count. Only the groups of the last repetition are kept.
     fn assign_repeat(
         &mut self,
         body: &CapturePlan,

@@ -1,5 +1,7 @@
-//! Encloses the syntax that `sqlparser` can only read as an expression in the call of a reserved
-//! name: `JSON_TABLE`, and the targets of `SET` and `INSERT` that have subscripts or fields.
+//! Wraps syntax in the call of a reserved name, so that `sqlparser` reads it as an expression.
+//!
+//! This applies to `JSON_TABLE(..)`, and to targets of `SET` and `INSERT` that have subscripts or
+//! fields. For example, `SET a[1].b = 2` becomes `SET "assigned part"(a[1].b) = 2`.
 
 use std::ops::Range;
 
@@ -47,6 +49,9 @@ pub(super) fn enclose_expressions(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSp
     output
 }
 
+/// Returns the token ranges to wrap, each with the name of its wrapper. One pass tracks the current
+/// clause at each level of brackets, and looks ahead for targets after `INSERT`, after `SET`, and
+/// after each comma between assignments.
 fn find_expressions(tokens: &[TokenWithSpan]) -> Vec<(&'static str, Range<usize>)> {
     let mut found = Vec::new();
     let mut outer = Vec::new();
@@ -97,11 +102,13 @@ fn find_expressions(tokens: &[TokenWithSpan]) -> Vec<(&'static str, Range<usize>
     found
 }
 
-/// Reads ahead to collect the targets that are parts of columns. `None` means other syntax.
+/// Looks ahead for assignment targets that have subscripts or fields. Its methods return `None` if
+/// the tokens turn out not to be targets.
 struct TargetReader<'t> {
     cursor: TokenCursor<'t>,
     /// The number of tokens in the statement.
     length: usize,
+    /// The token range of each such target.
     parts: Vec<Range<usize>>,
 }
 

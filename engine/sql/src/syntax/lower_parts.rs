@@ -1,5 +1,9 @@
-//! Lowers slices, and assignments to the parts of a column. `SET a[1] = x` becomes
-//! `SET a = ASSIGN_PART(NULL, NULL[1], x)`, whose first operand is the column's earlier assignment.
+//! Lowers array slices, and assignments to a *part* of a column: an element, slice or field.
+//!
+//! `SET a[1] = x` becomes the assignment of a whole column, `SET a = ASSIGN_PART(NULL, NULL[1],
+//! x)`. The operands are the base value, the path to the part, and the new value. `NULL` stands for
+//! the column. If the statement assigns another part of `a`, this whole expression becomes the base
+//! value of that assignment.
 
 use sqlparser::ast::{self, AccessExpr, Expr, Subscript};
 
@@ -8,6 +12,7 @@ use super::tree::{QueryBody, QuerySyntax, SyntaxExpr};
 use crate::limits::check_syntax_depth;
 use crate::{SqlResult, SqlType, SqlValue, sqlstate};
 
+/// The internal operator that replaces one part of a value.
 pub(crate) const ASSIGN_PART: &str = ":=";
 /// The values that stand for an omitted lower and upper bound of a slice.
 pub(crate) const OMITTED_BOUNDS: [i64; 2] = [i64::MIN, i64::MAX];
@@ -16,7 +21,8 @@ fn make_null() -> SyntaxExpr {
     SyntaxExpr::constant(SqlValue::Null, SqlType::Unknown)
 }
 
-/// The expression in a target that `enclose` has marked.
+/// Returns a target such as `a[1].b`, which `enclose` has wrapped in a call. Returns `None` for a
+/// plain column name.
 fn find_part(target: &ast::ObjectName) -> Option<&Expr> {
     let [ast::ObjectNamePart::Function(call)] = &target.0[..] else { return None };
     let [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(part))] = &call.args[..] else {
@@ -54,8 +60,9 @@ fn count_parts(value: &SyntaxExpr) -> usize {
 }
 
 impl TreeLowering<'_> {
-    /// Lowers `root` with its `chain` if that ends in a slice. Adjacent subscripts address
-    /// different dimensions, and all of them are then slices.
+    /// Lowers `root` with its `chain` of subscripts and fields, if the chain ends in a slice. The
+    /// operands of the result are the array, and then both bounds of each dimension. Next to a
+    /// slice, an index counts as a slice from 1: `a[2][3:4]` means `a[1:2][3:4]`.
     pub(super) fn lower_slice(
         &mut self,
         root: &Expr,

@@ -1,6 +1,15 @@
 //! Rewrites the clauses of PostgreSQL's query grammar that `sqlparser` lacks into forms that it
 //! reads, and refuses those that the interpreter does not support, so that they are not reported
 //! as syntax errors. As in `rewrite`, some become reserved quoted names that lowering recognizes.
+//!
+//! | Written | Passed to `sqlparser` |
+//! |---|---|
+//! | `TABLE t` | `SELECT * FROM t` |
+//! | `FETCH FIRST 2 ROWS WITH TIES` | `LIMIT "with ties"(2)` |
+//! | `GROUPING SETS (a, b)` | `"grouping sets"(a, b)` |
+//! | `f() AS (a int)` | `f() AS "omitted alias" (a int)` |
+//! | `a LIKE ALL (b)` | `a LIKE "all elements"(b)` |
+//! | `(VALUES (1))` | `(WITH "query marker" AS (SELECT NULL) VALUES (1))` |
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
@@ -94,6 +103,7 @@ struct MergeSource {
     is_join: bool,
 }
 
+/// Copies tokens from `cursor` to `output` in one pass, and rewrites them on the way.
 struct ClauseNormalizer<'t> {
     cursor: TokenCursor<'t>,
     output: Vec<TokenWithSpan>,
@@ -120,7 +130,8 @@ impl ClauseNormalizer<'_> {
         }
     }
 
-    /// Inserts tokens at a position after every open parenthesis.
+    /// Inserts tokens into the output. `position` must follow all open parentheses, so that the
+    /// positions in `open_groups` stay valid.
     fn insert(&mut self, position: usize, tokens: impl IntoIterator<Item = Token>) {
         self.output.splice(position..position, tokens.into_iter().map(TokenWithSpan::wrap));
     }
@@ -220,6 +231,7 @@ impl ClauseNormalizer<'_> {
         Ok(())
     }
 
+    /// Fails with `0A000` if `word`, the next token, starts a valid clause that is not implemented.
     fn refuse_unsupported(&self, word: Keyword) -> SqlResult<()> {
         let cursor = &self.cursor;
         let (what, alternative) = match word {
@@ -281,6 +293,8 @@ impl ClauseNormalizer<'_> {
             && ahead.is_at("set")
     }
 
+    /// Applies the rewrite that starts at `word`, the next token, if there is one. The module's
+    /// documentation has examples.
     fn rewrite_keyword(&mut self, word: Keyword) {
         match word {
             Keyword::TABLE
@@ -351,13 +365,14 @@ impl ClauseNormalizer<'_> {
         }
     }
 
-    /// False in `SELECT ... INTO TABLE name`, and for the column label in `SELECT 1 table FROM t`.
+    /// Whether the next token, `TABLE`, starts a query. It does not in `SELECT .. INTO TABLE name`,
+    /// or as the column label in `SELECT 1 table FROM t`.
     fn can_start_query(&self) -> bool {
         let mut words = ["into", "temp", "temporary", "unlogged"].into_iter();
         !words.any(|word| is_token(self.previous(), word)) && !is_token(self.look_ahead(1), "from")
     }
 
-    /// False for a column that is named `rows` and precedes `FROM (subquery)`.
+    /// Whether `ROWS FROM (call)` is next, and not a column named `rows` before `FROM (subquery)`.
     fn is_at_rows_from(&self) -> bool {
         let mut ahead = self.cursor.clone();
         ahead.eat("rows from (")

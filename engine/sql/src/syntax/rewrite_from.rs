@@ -1,5 +1,8 @@
 //! Adds the parentheses that `sqlparser` needs in `FROM`: around the right side of a join if that
 //! is itself a join, and around a call with special syntax, which becomes `ROWS FROM (call)`.
+//!
+//! For example, `a JOIN b JOIN c ON x ON y` becomes `a JOIN (b JOIN c ON x) ON y`, and `FROM
+//! current_date` becomes `FROM current_date()`.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -36,7 +39,7 @@ struct GroupState {
     /// Whether the next `JOIN` follows `CROSS` or `NATURAL`.
     is_unconditional: bool,
     joins: Vec<OpenJoin>,
-    /// Whether `ROWS FROM` ends with the next inner group.
+    /// Whether an inserted `ROWS FROM (` must be closed after the next inner pair of parentheses.
     has_open_call: bool,
 }
 

@@ -1,5 +1,6 @@
-//! The syntax of times and intervals that no type expresses: precisions, interval qualifiers such
-//! as `DAY TO MINUTE`, and `AT LOCAL`.
+//! Parses and lowers `time(p)`, `interval(p)`, interval qualifiers such as `DAY TO MINUTE`, and `AT
+//! LOCAL`. [`SqlType`] has no such modifiers, so a cast with one becomes a plain cast followed by
+//! an internal operator that rounds (`[precision]`) or truncates (`[unit]`).
 
 use sqlparser::ast::{self, DataType, Expr};
 use sqlparser::parser::{Parser, ParserError};
@@ -97,7 +98,9 @@ impl TreeLowering<'_> {
         SyntaxExpr::Operator("[precision]".to_owned(), vec![operand, digits], self.position)
     }
 
-    /// Casts to an interval with the `units` of a qualifier, from the largest to the smallest.
+    /// Casts to an interval with a qualifier, whose `units` are `["DAY", "MINUTE"]` for `DAY TO
+    /// MINUTE`. A literal is parsed here, because the qualifier decides what its numbers mean: `'5'
+    /// DAY` is five days.
     fn cast_to_interval(&self, mut operand: SyntaxExpr, units: &[&str]) -> SqlResult<SyntaxExpr> {
         let cast = |it| SyntaxExpr::Cast(Box::new(it), TypeSyntax::BuiltIn(SqlType::Interval));
         let (Some(largest), Some(smallest)) = (units.first(), units.last()) else {

@@ -214,7 +214,9 @@ impl ExactDecimal {
         Ok(if is_negative { power.negate() } else { power })
     }
 
-    /// Raises a number that is not negative.
+    /// Raises a finite, non-negative number to a finite power. An estimate of the result's
+    /// magnitude decides the scale. A small integer power is then computed exactly, and any other
+    /// as `exp(exponent * ln(self))`.
     fn raise_finite(&self, exponent: &Self, meter: &mut SqlMeter) -> SqlResult<Self> {
         let rounded = exponent.to_integer().and_then(|it| i32::try_from(it).ok());
         let times = if exponent.is_integer() { rounded } else { None };
@@ -247,8 +249,8 @@ impl ExactDecimal {
         fixed.exp(&multiply_fixed(fixed.ln(self), exponent)).round(scale)
     }
 
-    /// The decimal logarithm of a power. It has about eight digits, because PostgreSQL's scale
-    /// shows that rounding when the power is close to a power of ten.
+    /// Estimates `log10(self ^ exponent)`. It is rounded to about eight digits, which reproduces
+    /// the scale that PostgreSQL chooses for results close to a power of ten.
     fn estimate_power(&self, exponent: &Self, meter: &mut SqlMeter) -> SqlResult<f64> {
         let scale = (8 - estimate_ln_exponent(self)).min(NUMERIC_DIGITS_MAX.into());
         let fixed = FixedPoint::with_digits(scale, meter)?;

@@ -23,6 +23,7 @@ impl IntervalQualifier {
     pub(crate) const ALL: Self = Self { largest: Year, smallest: Second };
 }
 
+/// The total of the fields that have been read so far.
 #[derive(Default)]
 struct IntervalSum {
     years: i32,
@@ -43,7 +44,7 @@ where
 }
 
 impl IntervalSum {
-    /// Fails if one of the units has been given before.
+    /// Records that the input has stated `units`. Fails for a repeated one, as in `1 day 2 days`.
     fn claim(&mut self, units: RangeInclusive<TimeUnit>) -> TimeInputResult<()> {
         let bits = (2_u32 << *units.end() as u32) - (1_u32 << *units.start() as u32);
         if self.units & bits != 0 {
@@ -119,6 +120,9 @@ impl IntervalSum {
         Some(())
     }
 
+    /// Reads PostgreSQL's format or that of the SQL standard. A number takes the unit that is named
+    /// after it. Without one, it means days before hours or a clock time (`3 4:05`), and the
+    /// smallest unit of `qualifier` at the end of the input.
     fn read_verbose(text: &str, qualifier: IntervalQualifier) -> TimeInputResult<Self> {
         let mut tokens = split_tokens(text, |_| true)?;
         let is_past = tokens.pop_if(|last| last.text == "ago").is_some();
@@ -164,6 +168,8 @@ impl IntervalSum {
         self.add(amount as i128, amount.fract(), unit)
     }
 
+    /// Adds the date or the time of an ISO 8601 interval. It can have designators (`1Y2M3D`),
+    /// packed digits (`00010203`) or separators (`0001-02-03`).
     fn add_iso_part(&mut self, text: &str, part: &IsoPart) -> TimeInputResult<()> {
         let find_unit = |letter: char| part.units.iter().find(|it| it.0 == letter).map(|it| it.1);
         if text.is_empty() || text.ends_with(char::is_alphabetic) {

@@ -7,7 +7,8 @@ use super::dimensions::{check_dimension_count, count_elements};
 use crate::limits::check_value_depth;
 use crate::{JsonValue, SqlMeter, SqlResult, SqlType, SqlValue, sqlstate};
 
-/// One step from a value to its part. `T` is the form of a subscript.
+/// One step on the path from a value to its part: `items[2].price` has an index and a field. `T`
+/// represents a subscript, as an expression before evaluation and as a value afterwards.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum PartStep<T> {
     Field(String),
@@ -180,7 +181,9 @@ impl SqlValue {
         Ok(ranges)
     }
 
-    /// Copies this array, extended with nulls, and takes the elements in `ranges` from `source`.
+    /// Returns a copy of this array in which the elements within `ranges` come from `source`. There
+    /// is one range of subscripts per dimension. If the array grows, gaps are filled with nulls:
+    /// assigning 9 to element 4 of `{1,2}` gives `{1,2,NULL,9}`.
     pub(crate) fn fill_ranges<'v>(
         &self,
         ranges: &[RangeInclusive<i64>],

@@ -4,7 +4,7 @@
 use super::time::{HOUR, MINUTE, SECOND};
 use crate::{SqlError, sqlstate};
 
-/// The length of a date, time or interval, without surrounding white space.
+/// The maximum length of a date, time or interval, without surrounding white space.
 pub(super) const TIME_INPUT_BYTES_MAX: usize = 512;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +73,8 @@ fn skip_while(text: &[u8], start: usize, test: impl Fn(&u8) -> bool) -> usize {
     start + text[start..].iter().take_while(|byte| test(byte)).count()
 }
 
+/// The kind and length of a token that starts with a digit or point, such as `1.5`, `10:30` or
+/// `15-mar-2026`.
 fn measure_numeric(text: &[u8]) -> (TimeTokenKind, usize) {
     let end = skip_while(text, 0, u8::is_ascii_digit);
     match text[end..] {
@@ -92,6 +94,7 @@ fn measure_numeric(text: &[u8]) -> (TimeTokenKind, usize) {
     }
 }
 
+/// The kind and length of a token that starts with a letter, such as `pm` or `europe/paris`.
 fn measure_word(text: &str, is_keyword: fn(&str) -> bool) -> (TimeTokenKind, usize) {
     let bytes = text.as_bytes();
     let end = skip_while(bytes, 0, u8::is_ascii_alphabetic);

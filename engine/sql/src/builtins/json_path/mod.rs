@@ -178,7 +178,8 @@ impl PathRun<'_, '_, '_> {
         scope: PathScope<'_>,
         unwraps: bool,
     ) -> SqlResult<Vec<PathItem>> {
-        let (mut found, mut unwrapped) = (FoundItems::default(), FoundItems::default());
+        let mut found = FoundItems::default();
+        let mut unwrapped = FoundItems::default();
         with_stack(|| self.evaluate(expr, &[], scope, &mut found))?;
         if self.is_strict || !unwraps {
             return Ok(found.items);
@@ -464,7 +465,8 @@ impl PathRun<'_, '_, '_> {
         candidates: impl Iterator<Item = T>,
         test: impl Fn(&mut Self, T) -> SqlResult<Option<bool>>,
     ) -> SqlResult<Option<bool>> {
-        let (mut outcome, decisive) = (Some(false), (!self.is_strict).then_some(true));
+        let mut outcome = Some(false);
+        let decisive = (!self.is_strict).then_some(true);
         for candidate in candidates {
             match test(self, candidate)? {
                 result if result == decisive => return Ok(result),

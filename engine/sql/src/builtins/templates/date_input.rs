@@ -1,4 +1,8 @@
 //! `to_date` and `to_timestamp`: reads fields by a template, and combines them.
+//!
+//! For `to_date('05 Dec 2026', 'DD Mon YYYY')`, [`TemplateReader`] walks the template and the input
+//! together, and collects the day 5, the month 12 and the year 2026 in [`TemplateValues`]. Those
+//! are then validated and combined. As in PostgreSQL, a field of zero counts as absent.
 
 use std::collections::BTreeMap;
 
@@ -28,6 +32,7 @@ pub(super) struct TemplateValues {
     /// Whether the date is an ISO 8601 week date, once a pattern has decided that.
     is_week_date: Option<bool>,
     has_short_year: bool,
+    /// Whether the hour is on the 12-hour clock.
     has_half_days: bool,
     /// The precision that `FF1` to `FF6` ask for.
     fraction_digits: Option<u32>,
@@ -45,6 +50,7 @@ impl TemplateValues {
         self.numbers.get(&key).copied()
     }
 
+    /// Records the value of a field. Fails if it contradicts an earlier field.
     fn set(&mut self, pattern: DatePattern, number: i64) -> SqlResult<()> {
         let (key, is_week_date) = match pattern {
             Year(_) | YearWithComma => (YEAR, Some(false)),
@@ -89,6 +95,8 @@ impl TemplateValues {
         year + i64::from(year < 0)
     }
 
+    /// Returns the date as days since 1970. An ISO week, a day of the year or a Julian day gives a
+    /// first date, which is otherwise January 1. A stated month or day then replaces that date's.
     fn find_days(&self) -> SqlResult<i64> {
         let julian = self.find(JulianDay).map(|day| day - JULIAN_DAY_OF_1970);
         let year = julian.map_or_else(|| self.find_year(), |days| split_date(days).0);
@@ -119,6 +127,7 @@ impl TemplateValues {
         join_date(year, self.find(Month).unwrap_or(month), day)
     }
 
+    /// Returns the time of day in microseconds.
     fn find_time(&self) -> SqlResult<i64> {
         let seconds = self.find(SecondOfDay).unwrap_or(0);
         let mut hour = self.find(Hour24).unwrap_or(seconds / 3_600);
@@ -144,6 +153,7 @@ impl TemplateValues {
         self.find_days()
     }
 
+    /// Returns the timestamp in UTC. The `session` zone applies if the input has no zone or offset.
     pub(super) fn to_instant(&self, session: &SessionZone) -> SqlResult<i64> {
         let time = self.find_time()?;
         let local = join_timestamp(self.find_days()?, time)?;
@@ -165,9 +175,10 @@ impl TemplateValues {
 struct TemplateReader<'t> {
     input: &'t str,
     rest: &'t str,
-    /// Whether `FX` has been seen.
+    /// Whether the template has had `FX`, after which extra spaces in the input are not skipped.
     is_fixed: bool,
-    /// How many more characters than template items were consumed since the last field.
+    /// The spaces that were skipped after the last field, minus the separators of the template that
+    /// the input lacks. While it is positive, literal text of the template consumes no input.
     surplus: isize,
     values: TemplateValues,
 }

@@ -48,6 +48,7 @@ impl NumberReader<'_> {
         }
     }
 
+    /// Consumes one character for a digit or point of the template, and any trailing sign for `S`.
     fn read_digit(&mut self) {
         let template = self.template;
         let Some(next) = eat_character(&mut self.rest, |_| true) else { return };
@@ -71,6 +72,8 @@ impl NumberReader<'_> {
     }
 }
 
+/// Implements a call such as `to_number('1,234.5-', '9G999D9S')`. It collects the sign and the
+/// digits while it walks the template, and then checks that the number fits the template.
 pub(super) fn read_number(
     input: &str,
     template: &str,

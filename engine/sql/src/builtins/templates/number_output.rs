@@ -1,4 +1,9 @@
 //! `to_char` for numbers.
+//!
+//! The number is first rounded and written as plain digits. [`NumberLayout`] then aligns those with
+//! the template, with one *cell* for each `9`, `0` and point. Finally, it writes the cells together
+//! with the signs, separators and text of the template. For `to_char(-12.5, '9,999.00')`, the cells
+//! are two spaces and `12.50`, and the minus sign goes directly before the first digit.
 
 use super::number_patterns::NumberPattern::{self, *};
 use super::number_patterns::NumberTemplate;
@@ -9,7 +14,7 @@ use crate::{ExactDecimal, SqlResult, SqlValue};
 /// The length of the longest Roman numeral.
 const ROMAN_WIDTH: usize = 15;
 
-/// The value, unless it is a float.
+/// Returns an integer or `numeric` as a decimal, and `None` for a float.
 fn read_exact(value: &SqlValue) -> Option<ExactDecimal> {
     match value {
         SqlValue::Int(number) => Some((*number).into()),
@@ -73,6 +78,7 @@ struct NumberLayout<'t> {
 }
 
 impl<'t> NumberLayout<'t> {
+    /// Aligns the digits in `written`. If the template has too few positions, each becomes `#`.
     fn new(written: &str, template: &'t NumberTemplate) -> Self {
         let unsigned = written.trim_start_matches('-');
         let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
@@ -89,6 +95,7 @@ impl<'t> NumberLayout<'t> {
         Self { template, is_negative, whole: whole.to_owned(), cells: cells.into_bytes() }
     }
 
+    /// Returns the cells of a number that leaves `padding` positions before its first digit unused.
     fn align(whole: &str, fraction: &str, padding: usize, template: &NumberTemplate) -> String {
         let blanks = template.first_zero.unwrap_or(padding).min(padding);
         let mut shown = fraction.len();
@@ -106,6 +113,7 @@ impl<'t> NumberLayout<'t> {
         cells
     }
 
+    /// The output for an unused position: a space, or nothing with `FM`.
     fn blank(&self) -> &'static str {
         if self.template.has(FillMode) { "" } else { " " }
     }
@@ -114,7 +122,7 @@ impl<'t> NumberLayout<'t> {
         if self.is_negative { "-" } else { "+" }
     }
 
-    /// What directly precedes and follows the digits.
+    /// The signs or brackets that go directly before the first digit and after the last one.
     fn find_anchored_signs(&self) -> [&'static str; 2] {
         let has = |pattern| self.template.has(pattern);
         if self.template.has_leading_sign {

@@ -1,5 +1,7 @@
 //! Evaluates a string expression to a template, in which a name stands for each computed part.
 //! The template of a string for `EXECUTE` can then be parsed like any other statement.
+//!
+//! For example, `format('drop table %I', name)` gives `drop table aerodb_computed`.
 
 use sqlparser::ast::{BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
 

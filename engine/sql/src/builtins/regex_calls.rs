@@ -85,6 +85,8 @@ impl<'a> RegexCall<'a> {
         Ok(regex)
     }
 
+    /// Calls `run` with the compiled pattern, from the session, the catalog's cache or the
+    /// compiler.
     fn with_regex<T>(
         &self,
         context: &mut CallContext<'_, '_>,
@@ -119,6 +121,7 @@ impl<'a> RegexCall<'a> {
         self.with_regex(context, |context, regex| regex.search(self.text, context).is_match())
     }
 
+    /// Returns up to `matches_max` non-overlapping matches, from left to right.
     pub(super) fn find_all(
         &self,
         context: &mut CallContext<'_, '_>,

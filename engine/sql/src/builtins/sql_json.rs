@@ -8,7 +8,8 @@ use super::{CallContext, FunctionRegistry};
 use crate::SqlValue::{self, Bool, Int, Json, Null};
 use crate::{ErrorKind, JsonText, JsonValue, SqlResult, SqlType, sqlstate};
 
-/// The arguments that the three query functions start with.
+/// The leading arguments of `JSON_VALUE`, `JSON_QUERY` and `JSON_EXISTS`. `ON ERROR` and `ON EMPTY`
+/// each take two arguments: whether to raise an error, and otherwise the result.
 struct QueryArguments<'v> {
     document: &'v SqlValue,
     path: &'v SqlValue,
@@ -95,20 +96,23 @@ fn find_value(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<Sq
     })
 }
 
-/// `JSON_QUERY`. It wraps the items in an array if there are at least `a[7]`, and omits the quotes
-/// of a string if `a[8]` is set.
+/// Runs `JSON_QUERY`.
 fn find_json(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    // The number of items from which `WITH WRAPPER` puts them into an array.
+    let wrapper_threshold = &a[7];
+    let omits_quotes = a[8].is_true();
     QueryArguments::new(a).run(context, false, |context, items| {
-        let json = Json(if matches!(a[7], Int(count) if items.len() as i64 >= count) {
+        let is_wrapped = matches!(wrapper_threshold, Int(count) if items.len() as i64 >= *count);
+        let json = Json(if is_wrapped {
             JsonValue::array(items.iter().map(|item| item.json.clone()).collect())
         } else {
             require_single(items)?.json.clone()
         });
         let result = context.result;
         match (json.json_type_name(), result) {
-            ("string", _) if a[8].is_true() => convert_text(context, &json.unquote_json()?),
+            ("string", _) if omits_quotes => convert_text(context, &json.unquote_json()?),
             (_, SqlType::Jsonb) => Ok(json),
-            _ if a[8].is_true() => convert_text(context, &json),
+            _ if omits_quotes => convert_text(context, &json),
             ("array" | "object", SqlType::Array(_) | SqlType::Row(_)) => {
                 context.meter().reserve(json.measure().0)?;
                 let json = Json(context.zone().resolve_json(json.json(), result)?);
@@ -119,7 +123,9 @@ fn find_json(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<Sql
     })
 }
 
-/// The paths of a `JSON_TABLE`, each after its parent.
+/// Evaluates the row path and the `NESTED` paths of a `JSON_TABLE`, in which each path follows its
+/// parent. A resulting row has an item and its ordinal for every path, or nulls for the paths in
+/// other branches. The binder computes the declared columns from these rows.
 struct TablePaths<'v> {
     paths: &'v [SqlValue],
     /// The position of each path's parent.

@@ -1,4 +1,7 @@
 //! Lowers `GROUP BY`, and expands `ROLLUP`, `CUBE` and `GROUPING SETS` into one list of sets.
+//!
+//! The sets of several elements are multiplied: `GROUP BY a, ROLLUP (b, c)` has the sets `(a, b,
+//! c)`, `(a, b)` and `(a)`.
 
 use sqlparser::ast::{self, Expr};
 
@@ -75,6 +78,7 @@ impl TreeLowering<'_> {
         Ok(product)
     }
 
+    /// Returns the sets of one element of `GROUP BY`, and appends its expressions to `keys`.
     fn lower_sets(&mut self, element: &Expr, keys: &mut Vec<SyntaxExpr>) -> SqlResult<KeySets> {
         let mut sets = vec![Vec::new()];
         if let Some(nested) = match_call(element, GROUPING_SETS) {

@@ -85,6 +85,8 @@ impl TreeLowering<'_> {
         Ok(MergeClauseSyntax { rows, condition, action })
     }
 
+    /// Lowers `THEN INSERT`. `sqlparser` lacks `DEFAULT VALUES` and `OVERRIDING SYSTEM VALUE` here,
+    /// so `normalize` has turned each into a reserved name at the end of the column list.
     fn lower_merge_insert(&mut self, insert: &ast::MergeInsertExpr) -> SqlResult<ModifyAction> {
         let ast::MergeInsertExpr {
             insert_token: _,

@@ -9,6 +9,7 @@ use super::window_frame::{FrameBound, FrameExclusion, FrameUnit, WindowFrame};
 use crate::sqlstate::{SYNTAX_ERROR, UNDEFINED_OBJECT, WINDOWING_ERROR, WRONG_OBJECT_TYPE};
 use crate::{SqlResult, SqlType, SqlValue};
 
+/// Whether `expr` is the reserved `name` that `rewrite_calls` has substituted for a clause.
 fn is_marker(expr: &Expr, name: &str) -> bool {
     matches!(expr, Expr::Identifier(ident) if ident.value == name)
 }
@@ -44,6 +45,8 @@ impl TreeLowering<'_> {
         self.descend(|this| this.lower_window(&window))
     }
 
+    /// Lowers a window such as `(w ORDER BY a ROWS 2 PRECEDING)`, which extends a copy of the named
+    /// window `w`. Below feature level 10, an offset must be a literal number of rows.
     pub(super) fn lower_window(&mut self, written: &ast::WindowSpec) -> SqlResult<WindowSyntax> {
         let ast::WindowSpec { window_name, partition_by, order_by, window_frame } = written;
         let mut window = WindowSyntax::default();

@@ -1,5 +1,8 @@
 //! Parses the SQL/JSON functions, whose clauses `sqlparser` does not know. Each becomes an ordinary
 //! call, with one named argument for each [`JsonClause`].
+//!
+//! For example, `JSON_VALUE(body, '$.a' RETURNING int)` becomes `json_value(body, '$.a', "SQL/JSON
+//! Returning" => NULL::int)`.
 
 use sqlparser::ast::{self, Expr, Ident};
 use sqlparser::parser::{Parser, ParserError};
@@ -55,6 +58,7 @@ pub(crate) enum JsonClause {
     Name,
 }
 
+/// The outcome that `ON EMPTY` or `ON ERROR` selects.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum JsonBehavior {
     Error,

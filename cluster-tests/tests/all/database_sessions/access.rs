@@ -13,6 +13,7 @@ async fn a_read_only_login_cannot_write_lock_or_change_its_role() -> Result<()> 
         create function wipe() returns void language sql as 'delete from test';
         create function peek() returns int language sql security definer as 'select 1'";
     expect(&owner, definitions, OK).await?;
+    expect(&owner, "create temp table scratch (id int)", "0A000").await?;
     let read_only = cluster.create_login("reader", "read_only").await?;
     let reader = read_only.connect(cluster.node(1)).await?;
     for (script, expected) in [

@@ -221,6 +221,14 @@ pub(crate) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
     Ok(Cow::Owned(expanded + &drops.collect::<String>()))
 }
 
+/// Whether the statement creates a table or a function that lasts only until its script ends.
+pub fn creates_temporary_object(text: &str) -> bool {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    let is_creation = cursor.eat_any(&["create global", "create local", "create"]).is_some();
+    is_creation && (cursor.eat_any(&TEMPORARY).is_some() || is_temporary_function(text))
+}
+
 fn is_temporary_function(text: &str) -> bool {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);

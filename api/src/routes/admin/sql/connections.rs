@@ -6,7 +6,7 @@ use std::sync::Arc;
 use aerodb_api_postgres::session::{
     DefinitionService, PlannedDefinition, RewriteMode, StagedDefinitions,
 };
-use aerodb_ddl::{StepAction, qualify_definition};
+use aerodb_ddl::{StepAction, creates_temporary_object, qualify_definition};
 use aerodb_engine::StateView;
 use aerodb_engine::decide::CatalogPreview;
 use aerodb_engine::prepare::SystemWrite;
@@ -84,6 +84,12 @@ impl TransactionDefinitions {
 
     fn add_statement(mut self, text: &str, path: &[String]) -> Result<PlannedDefinition, Problem> {
         self.check_size()?;
+        // Each statement is planned as a script, at whose end the object would be dropped.
+        if creates_temporary_object(text) {
+            let message = "temporary tables and functions are not supported on a connection: \
+                           create a permanent one, and drop it afterwards";
+            return Err(sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message));
+        }
         migrations::check_idle(&self.base)?;
         let mut catalog = stored::read_catalog(&self.view);
         let text = qualify_definition(&catalog, text, path).map_err(|it| convert_error(&it))?;

@@ -29,7 +29,6 @@ use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::{body_interrupted, body_timeout};
 use aerodb_api_core::request::params::QueryParams;
-use aerodb_api_core::sql::check_rpc_name;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::panics;
@@ -134,7 +133,6 @@ async fn activate(
 ) -> Result<u64, Problem> {
     for _ in 0..TRIES_MAX {
         let view = state.read(caller, ReadConsistency::Linearizable).await?.0;
-        check_rpc_name(view.sql_schema(), name)?;
         let mut function = match function_in(&view, name)? {
             Some(function) => function,
             None if all(&view)?.len() >= FUNCTIONS_MAX => {

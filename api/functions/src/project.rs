@@ -21,7 +21,6 @@ use aerodb_api_core::project::{
     FileSchema, FileWrite, PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext,
     file_of, read_file, secret_name, thing_part, variable_part,
 };
-use aerodb_api_core::sql::check_rpc_name;
 use aerodb_api_http::error::{Code, Problem};
 
 /// The files of this service.
@@ -172,7 +171,6 @@ fn plan_function(
     wanted: FunctionFile,
     secrets: &mut ProjectSecrets,
 ) -> Result<PlannedFile, Problem> {
-    check_rpc_name(context.view.sql_schema(), name)?;
     let known = function_in(&context.view, name)?;
     let mut function = known.clone().unwrap_or_else(|| FunctionDocument {
         name: name.to_owned(),

@@ -43,10 +43,9 @@ const OBJECTS_BY_ID: SystemCollection = SystemCollection {
     indexes: &[r#"{"name":"object_id","fields":["object_id"]}"#],
     history_seconds: 0,
 };
-/// The system collections whose document IDs share the `/rest/v1/rpc` namespace with SQL functions,
-/// each with a description for error messages.
-const RPC_COLLECTIONS: [(&str, &str); 2] =
-    [("_stored_queries", "a stored query"), ("_functions", "a JavaScript function")];
+/// The system collection of stored queries, which share `/rest/v1/rpc` with SQL functions. A
+/// deployed function has its own URL, so it can have the name of a SQL function.
+const STORED_QUERIES: &str = "_stored_queries";
 
 /// Refuses a change if the catalog has changed since it was planned. Must be called before the
 /// command itself changes the catalog.
@@ -311,12 +310,10 @@ fn check_rpc_names(
             continue;
         }
         let mut owner = (name == "transaction").then_some("the built-in RPC");
-        for (collection, what) in RPC_COLLECTIONS {
-            if let Some(collection) = overlay.catalog().get(collection)
-                && overlay.document(collection.id, name)?.is_some()
-            {
-                owner = Some(what);
-            }
+        if let Some(collection) = overlay.catalog().get(STORED_QUERIES)
+            && overlay.document(collection.id, name)?.is_some()
+        {
+            owner = Some("a stored query");
         }
         if let Some(owner) = owner {
             let mut error = SqlError::new(

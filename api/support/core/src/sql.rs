@@ -318,7 +318,7 @@ pub async fn has_function_now(state: &ApiState, name: &str) -> bool {
     current.is_ok_and(|current| current.view.sql_schema().has_function(EXPOSED_SCHEMA, name))
 }
 
-/// Refuses `name` for a new stored query or function if `rpc(name)` calls a SQL function.
+/// Refuses `name` for a new stored query if `rpc(name)` calls a SQL function.
 ///
 /// # Errors
 /// If a SQL function has the name.

@@ -163,8 +163,9 @@ impl ClientConnection<'_> {
         parameters: &[SqlType],
         row_type: &Arc<RowType>,
     ) -> SqlResult<Arc<ResultColumns>> {
-        let origins = self.session.identify_origins(source, parameters, row_type).await?;
-        Ok(ResultColumns::identify(row_type, origins, &*self.session.system_catalog()?))
+        let traced = self.session.trace_columns(source, parameters, row_type).await?;
+        let catalog = self.session.system_catalog()?;
+        Ok(ResultColumns::identify(&traced.row_type, traced.origins, &*catalog))
     }
 
     fn identify_parameters(

@@ -1,5 +1,7 @@
-//! Finds the table columns that a result copies. Drivers look them up in the catalog, to report
-//! whether a column is nullable or generated, and to update result sets.
+//! Relates the columns of a result to the catalog. Drivers look up their tables and types there, to
+//! decode composite values and to report whether a column is nullable or generated.
+
+use std::sync::Arc;
 
 use aerodb_sql::wire::WireColumn;
 use aerodb_sql::{RowType, SessionCommand, SqlResult, SqlType};
@@ -7,23 +9,33 @@ use aerodb_sql::{RowType, SessionCommand, SqlResult, SqlType};
 use super::statement::StatementAction;
 use super::{DatabaseSession, SessionStatement};
 
+/// The columns of a result, as this node's catalog binds them.
+pub(crate) struct TracedColumns {
+    /// Unlike a row type that the leader has sent, it refers to the catalog's composite types.
+    pub(crate) row_type: Arc<RowType>,
+    /// The table column that each one copies. Empty if none is known.
+    pub(crate) origins: Vec<Option<WireColumn>>,
+}
+
 impl DatabaseSession {
-    /// The origins of `columns`, the result of `statement`. The list is empty if they are unknown.
-    pub async fn identify_origins(
+    /// Traces `columns`, the result of `statement`.
+    pub(crate) async fn trace_columns(
         &self,
         statement: &SessionStatement,
         parameters: &[SqlType],
-        columns: &RowType,
-    ) -> SqlResult<Vec<Option<WireColumn>>> {
-        if !matches!(statement.action, StatementAction::Command(SessionCommand::Query(_))) {
-            return Ok(Vec::new());
+        columns: &Arc<RowType>,
+    ) -> SqlResult<TracedColumns> {
+        if matches!(statement.action, StatementAction::Command(SessionCommand::Query(_))) {
+            let view = self.view()?;
+            let prepared = self.prepare(&view, statement.text(), parameters).await?;
+            // The definitions may have changed since the statement was described or run.
+            if let Ok(Some(row_type)) = prepared.describe()
+                && row_type == *columns
+            {
+                let origins = prepared.identify_origins(&*view.open_system_catalog()?);
+                return Ok(TracedColumns { row_type, origins });
+            }
         }
-        let view = self.view()?;
-        let prepared = self.prepare(&view, statement.text(), parameters).await?;
-        // The definitions may have changed since the statement was described or run.
-        if !prepared.describe().is_ok_and(|current| current.as_deref() == Some(columns)) {
-            return Ok(Vec::new());
-        }
-        Ok(prepared.identify_origins(&*view.open_system_catalog()?))
+        Ok(TracedColumns { row_type: columns.clone(), origins: Vec::new() })
     }
 }

@@ -53,6 +53,35 @@ pub(crate) struct ResultColumns {
     pub(crate) wire_types: Vec<WireType>,
     /// The table column that each one copies. Empty if none is known.
     origins: Vec<Option<WireColumn>>,
+    /// The composite types inside other rows. The catalog no longer recognizes them in values that
+    /// come from the leader.
+    nested_types: Vec<(SqlType, WireType)>,
+}
+
+fn find_row_type(value_type: &SqlType) -> Option<&RowType> {
+    match value_type.element().unwrap_or(value_type) {
+        SqlType::Row(row_type) => Some(row_type.as_ref()),
+        _ => None,
+    }
+}
+
+fn identify_nested_types(
+    columns: &RowType,
+    catalog: &dyn SystemCatalog,
+) -> Vec<(SqlType, WireType)> {
+    let mut pending: Vec<_> =
+        columns.fields().iter().filter_map(|it| find_row_type(&it.1)).collect();
+    let mut types = Vec::new();
+    while let Some(row_type) = pending.pop() {
+        for (_, field_type) in row_type.fields() {
+            if let Some(nested) = find_row_type(field_type) {
+                let wire_type = catalog.identify_type(field_type, &DeclaredType::default());
+                types.push((field_type.clone(), wire_type));
+                pending.push(nested);
+            }
+        }
+    }
+    types
 }
 
 impl ResultColumns {
@@ -64,7 +93,12 @@ impl ResultColumns {
         let types = row_type.fields().iter().zip(row_type.declared_types());
         let wire_types =
             types.map(|((_, resolved), declared)| catalog.identify_type(resolved, declared));
-        Arc::new(Self { row_type: row_type.clone(), wire_types: wire_types.collect(), origins })
+        Arc::new(Self {
+            row_type: row_type.clone(),
+            wire_types: wire_types.collect(),
+            origins,
+            nested_types: identify_nested_types(row_type, catalog),
+        })
     }
 
     pub(crate) fn describe(&self, formats: &FormatList) -> RowDescription {
@@ -99,7 +133,9 @@ impl RowEncoder {
     ) -> SqlResult<()> {
         let binary_types = self.binary_types.as_ref();
         let identify = |resolved: &SqlType, declared: &DeclaredType| {
-            binary_types.map_or(WireType::UNKNOWN, |it| it.1.identify_type(resolved, declared))
+            let Some((columns, catalog)) = binary_types else { return WireType::UNKNOWN };
+            let nested = columns.nested_types.iter().find(|(known, _)| known == resolved);
+            nested.map_or_else(|| catalog.identify_type(resolved, declared), |it| it.1)
         };
         for (position, ((_, value_type), value)) in row_type.fields().iter().zip(row).enumerate() {
             let codec = ValueEncoder {

@@ -55,6 +55,14 @@ class DriverTest(unittest.TestCase):
                 origins = [(result.ftable(at), result.ftablecol(at)) for at in range(3)]
                 self.assertEqual(origins, [(table, 3), (0, 0), (table, 1)], sql)
 
+    def test_composite_types_keep_their_oids_in_writes(self):
+        [(oid,)] = self.query("select 'goods'::regtype::oid")
+        sql = "update goods set name = name where id = 3 returning goods, row(goods)"
+        for binary in [False, True]:
+            result = self.cursor.execute(sql, binary=binary).pgresult
+            self.assertEqual(result.ftype(0), oid)
+        self.assertEqual(result.get_value(0, 1)[4:8], oid.to_bytes(4, "big"))
+
     def test_copy_round_trips(self):
         for options in ["", "binary", "csv header", "(format csv, delimiter ';', escape '\\')"]:
             with self.cursor.copy(f"copy goods to stdout {options}") as source:

@@ -8,10 +8,10 @@ use aerodb_sql::wire::{ValueDecoder, WireFormat};
 use aerodb_sql::{RowType, SqlError, SqlResult, SqlType, SqlValue, limit_conversion, sqlstate};
 use pgwire::messages::copy::{CopyData, CopyDone, CopyInResponse, CopyOutResponse};
 
-use super::ClientConnection;
 use super::execution::StatementInput;
 use super::sink::RowOutput;
 use super::statements::ClientStatement;
+use super::{ClientConnection, report_cancellation};
 use crate::copy::{CopyDirection, CopyFormat, CopyReader};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::quota::QuotaLease;
@@ -192,8 +192,7 @@ impl ClientConnection<'_> {
     async fn receive_copy_data(&mut self, reader: &mut CopyReader) -> ConnectionResult<()> {
         let cancel = self.cancel.clone();
         let Some(frame) = cancel.run_until_cancelled(self.receive()).await else {
-            let message = "canceling statement due to user request";
-            return Err(SqlError::new(sqlstate::QUERY_CANCELED, message).into());
+            return Err(report_cancellation());
         };
         let frame = frame?;
         self.session.note_activity().await;

@@ -9,7 +9,7 @@ use pgwire::messages::response::{CommandComplete, EmptyQueryResponse};
 
 use super::sink::{RowOutput, SpoolingSink};
 use super::statements::ClientStatement;
-use super::{ClientConnection, ExchangePhase};
+use super::{ClientConnection, ExchangePhase, report_cancellation};
 use crate::session::StatementRun;
 use crate::wire::errors::{ConnectionError, ConnectionResult};
 use crate::wire::rows::{FormatList, ResultColumns, RowEncoder};
@@ -200,13 +200,16 @@ impl ClientConnection<'_> {
         Ok(StatementResult { tag: outcome.tag, row_count: outcome.row_count, rows: outcome.sink })
     }
 
-    /// A cancel request does not interrupt this, because the statement may have committed.
+    /// A cancel request interrupts this, unless the statement has committed.
     pub(super) async fn send_rows(&mut self, mut spool: ResultSpool) -> ConnectionResult<()> {
         while let Some(message) = spool.read_message().await? {
             self.transport.send_encoded(message);
             if self.transport.is_full() {
                 self.transport.flush().await?;
                 self.session.note_activity().await;
+                if self.cancel.is_cancelled() && self.phase != ExchangePhase::Committed {
+                    return Err(report_cancellation());
+                }
             }
         }
         Ok(())

@@ -73,6 +73,10 @@ fn report_shutdown(cause: &str) -> ConnectionError {
     ConnectionError::Fatal(SqlError::new(sqlstate::ADMIN_SHUTDOWN, message))
 }
 
+fn report_cancellation() -> ConnectionError {
+    SqlError::new(sqlstate::QUERY_CANCELED, "canceling statement due to user request").into()
+}
+
 impl<'a> ClientConnection<'a> {
     pub(crate) async fn open(
         state: &'a ApiState,

@@ -79,6 +79,13 @@ class DriverTest(unittest.TestCase):
                 target.write("".join(f"{id}\n" for id in range(4, 10_010)) + "0\textra\n")
         self.assertEqual(self.query(SELECT), ROWS)
 
+    def test_cancellation_stops_sending_rows(self):
+        rows = self.cursor.stream("select repeat('x', 10000) from generate_series(1, 5000)")
+        next(rows)
+        self.connection.cancel()
+        with self.assertRaises(errors.QueryCanceled):
+            list(rows)
+
     def test_cursors(self):
         with self.connection.transaction():
             self.cursor.execute(f"declare held cursor with hold for {SELECT}")

@@ -59,7 +59,8 @@ pub(crate) struct ResultColumns {
 }
 
 fn find_row_type(value_type: &SqlType) -> Option<&RowType> {
-    match value_type.element().unwrap_or(value_type) {
+    match value_type {
+        SqlType::Array(element) => find_row_type(element),
         SqlType::Row(row_type) => Some(row_type.as_ref()),
         _ => None,
     }

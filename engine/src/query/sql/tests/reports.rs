@@ -88,6 +88,7 @@ fn reused_rows_change_no_value_that_is_kept() {
 fn batched_lookups_find_the_rows_of_a_hash_join() {
     let mut leader = create_sales(Limits::default());
     accept(&mut leader, &create_index("c", r#"{"name":"by_n","fields":["n"]}"#));
+    leader.build(ROWS);
     // The keys repeat, and some are null or have no match.
     for (indexed, hidden, key) in [
         ("c.n", "c.n + 0", "nullif(g / 16 * 23, 230)"),
@@ -109,6 +110,7 @@ fn batched_lookups_find_the_rows_of_a_hash_join() {
 fn a_scan_of_many_ranges_resumes_between_pages() {
     let mut leader = create_sales(Limits::default());
     accept(&mut leader, &create_index("c", r#"{"name":"by_price","fields":["price"]}"#));
+    leader.build(ROWS);
     let prices: Vec<_> = (-50..100).map(|price: i32| price.to_string()).collect();
     let source = format!("select count(*), sum(n) from c where price in ({})", prices.join(","));
     assert_eq!(query(&leader, &source), "[[375,280500]]");

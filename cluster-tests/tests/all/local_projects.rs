@@ -364,7 +364,11 @@ async fn ephemeral_nodes_share_a_cached_state_and_leave_nothing() {
 async fn a_new_project_of_either_format_starts() {
     for (format, directory) in [("native", "aerodb"), ("supabase", "supabase")] {
         let root = tempfile::tempdir().unwrap();
-        let app = SupabaseRepository { root, port: PortLease::take().unwrap() };
+        let app = SupabaseRepository {
+            root,
+            port: PortLease::take().unwrap(),
+            database_port: PortLease::take().unwrap(),
+        };
         app.run(&["init", "--format", format], 0);
         let port = app.port.port().to_string();
         let start = ["start", "--http-port", &port];

@@ -108,7 +108,8 @@ pub async fn serve_stream(
     serve_client(state, ClientTransport::new(stream), ClientOrigin::Process(caller)).await;
 }
 
-/// Boxed, so that the crates which spawn it need not compile it again.
+/// Serves one client until its connection ends. The future is boxed, so that the crates which spawn
+/// it need not compile it again.
 fn serve_client(
     state: ApiState,
     mut transport: ClientTransport,
@@ -126,7 +127,8 @@ fn serve_client(
     })
 }
 
-/// Returns why the connection ended. Its session has been dropped by then.
+/// Authenticates a client and handles its messages. Returns why the connection ended, after
+/// dropping the session and thereby releasing its locks.
 async fn run_client(
     state: &ApiState,
     service: &PostgresService,

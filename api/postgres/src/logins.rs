@@ -41,6 +41,8 @@ pub(crate) fn find_local_key(state: &ApiState) -> Option<&str> {
     mode.keys.is_some().then_some(mode.service_key.as_str())
 }
 
+/// Finds the login of `user`. On a local development node, `postgres` is the well-known login for
+/// clients on loopback.
 pub(crate) fn find_login(
     state: &ApiState,
     view: &StateView,
@@ -57,6 +59,7 @@ pub(crate) fn find_login(
     }
 }
 
+/// An event whose rate is limited. Its cost is the milliseconds until its bucket forgets it.
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum LoginEvent {
     Failure { network: IpAddr },
@@ -85,16 +88,20 @@ impl BucketCost for LoginEvent {
     }
 }
 
+/// Counts this node's recent failed logins and audit entries, by client network.
 #[derive(Default)]
 pub(crate) struct LoginGuard(Mutex<LeakyBuckets<LoginEvent>>);
 
 impl LoginGuard {
+    /// Whether the network of `address` has used up its failures. The check does not count as one.
     pub(crate) fn is_throttled(&self, address: IpAddr, now_ms: u64) -> bool {
         let failure = [LoginEvent::Failure { network: client_network(address) }];
         let mut buckets = self.0.lock();
         buckets.take(&failure, now_ms).map(|()| buckets.give_back(&failure)).is_err()
     }
 
+    /// Counts a failure. It is not logged while the network is throttled, to avoid flooding the
+    /// log.
     pub(crate) fn record_failure(&self, address: IpAddr, now_ms: u64) {
         let failure = LoginEvent::Failure { network: client_network(address) };
         if self.0.lock().take(&[failure], now_ms).is_ok() {
@@ -102,6 +109,7 @@ impl LoginGuard {
         }
     }
 
+    /// Marks the key as used, and writes an audit entry unless there is a recent one.
     pub(crate) fn record_success(
         &self,
         state: &ApiState,

@@ -1,4 +1,7 @@
 //! Accounts for the memory and disk space of connections.
+//!
+//! A [`QuotaLease`] reserves bytes in a connection's [`ByteQuota`] until the lease is dropped. Each
+//! reservation is checked against both the connection's limit and the node's.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

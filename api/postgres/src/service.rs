@@ -18,6 +18,7 @@ use crate::quota::{ByteLimit, ByteQuota};
 use crate::session::DefinitionService;
 use crate::wire::spool::ConnectionStorage;
 
+/// The services that every connection of a node uses.
 pub(crate) struct PostgresService {
     pub(crate) definitions: Arc<dyn DefinitionService>,
     pub(crate) metrics: ConnectionMetrics,
@@ -56,6 +57,7 @@ impl PostgresService {
         state.service::<ServiceCell>().get().cloned()
     }
 
+    /// Creates the memory and disk quotas of a new connection.
     pub(crate) fn open_storage(&self, state: &ApiState) -> Arc<ConnectionStorage> {
         let memory = ByteQuota {
             used: AtomicUsize::new(0),

@@ -1,4 +1,9 @@
 //! The start of a connection: TLS, cancel requests and SCRAM authentication.
+//!
+//! 1. The client can negotiate TLS. It then sends its startup parameters, or a cancel request.
+//! 2. Client and server prove that they know the password. An unknown user goes through the same
+//!    steps, so that the responses do not reveal which logins exist.
+//! 3. The login's API key must still be valid, and becomes the caller of the session.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -33,10 +38,10 @@ pub(crate) enum ClientOrigin {
     Network {
         address: SocketAddr,
         tls: Option<TlsAcceptor>,
-        /// It begins with the TLS handshake instead of asking for it.
+        /// Whether the client begins with the TLS handshake instead of an `SSLRequest`.
         starts_with_tls: bool,
     },
-    /// This process, which has authenticated it.
+    /// A function in this process, whose caller is already authenticated.
     Process(Caller),
 }
 
@@ -86,6 +91,7 @@ impl ClientStartup<'_> {
         Ok(AuthenticatedClient { caller, user, address, settings })
     }
 
+    /// Handles requests for encryption or cancellation, until the startup parameters arrive.
     async fn negotiate(&mut self, origin: &ClientOrigin) -> ConnectionResult<StartupParameters> {
         if let ClientOrigin::Network { tls: Some(tls), starts_with_tls: true, .. } = origin {
             self.transport.start_tls(tls).await?;
@@ -123,6 +129,7 @@ impl ClientStartup<'_> {
         Err(report_violation("expected a startup message").into())
     }
 
+    /// Makes the checks that need no password.
     fn admit(&self, user: &str, address: IpAddr) -> ConnectionResult<()> {
         if !address.is_loopback() && !self.transport.is_encrypted() {
             return Err(refuse_client(
@@ -135,6 +142,8 @@ impl ClientStartup<'_> {
         Ok(self.state.service::<ActivityRegistry>().check_accepting()?)
     }
 
+    /// Verifies the password and its API key. An unknown user, a wrong password and a revoked key
+    /// all produce the same error.
     async fn authenticate(&mut self, user: &str, address: IpAddr) -> ConnectionResult<Caller> {
         self.admit(user, address)?;
         let state = self.state;

@@ -29,7 +29,7 @@ const DATABASE_OID: u32 = 5;
 /// The cost of a request to another node.
 const SIGNAL_STEPS: usize = 5_000;
 
-/// Someone who can look at the connections.
+/// The caller that queries these relations, and its connection unless it uses HTTP.
 #[derive(Clone)]
 pub(crate) struct ActivityViewer {
     pub(crate) state: ApiState,
@@ -97,7 +97,7 @@ impl ActivityCatalog {
         Ok(own.find(|it| it.lock.as_ref().is_some_and(|lock| !lock.is_granted)))
     }
 
-    /// Both the caller and its current role must have them.
+    /// Whether both the caller and its current role have an owner's rights.
     fn has_owner_rights(&self, context: &SystemContext<'_, '_>) -> bool {
         self.viewer.caller.is_owner() && context.source_access() == SourceAccess::Full
     }

@@ -124,7 +124,7 @@ pub(crate) async fn list_locks(state: &ApiState) -> Result<Vec<proto::Connection
     Ok(state.handle().list_locks(state.options().read_timeout).await?)
 }
 
-/// Returns whether the connection exists.
+/// Sends `signal` to a connection on any node. Returns whether the connection exists.
 pub(crate) async fn signal_connection(
     state: &ApiState,
     process_id: i32,

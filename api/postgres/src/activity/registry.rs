@@ -117,7 +117,7 @@ impl ActivityRegistry {
         self.connections.lock().values().map(|it| it.activity.lock().clone()).collect()
     }
 
-    /// Returns whether the connection exists.
+    /// Delivers `signal` to a connection of this node. Returns whether the connection exists.
     pub(super) fn signal(&self, process_id: i32, signal: ConnectionSignal) -> bool {
         let Some(connection) = self.connections.lock().get(&process_id).cloned() else {
             return false;
@@ -144,7 +144,8 @@ impl ActivityRegistry {
         self.is_draining.store(false, Ordering::SeqCst);
     }
 
-    /// The connections of functions are left to end with their invocations.
+    /// Refuses new network connections, and closes open ones after their transactions. Connections
+    /// of functions end with their invocations instead.
     pub(crate) fn drain(&self) {
         self.is_draining.store(true, Ordering::SeqCst);
         for connection in self.connections.lock().values() {
@@ -164,7 +165,7 @@ pub(crate) struct ActivityEntry {
 }
 
 impl ActivityEntry {
-    /// Assigns the process ID.
+    /// Adds a connection and assigns its process ID. Fails if the node is full or draining.
     pub(crate) fn register(
         state: &ApiState,
         gauges: &IntGaugeVec,

@@ -36,6 +36,7 @@ pub(super) struct StatementResult {
 }
 
 impl ClientConnection<'_> {
+    /// Handles `Query`, whose string can contain several statements. The first error ends it.
     pub(super) async fn run_simple_query(&mut self, text: &str) -> ConnectionResult<()> {
         self.statements.remove("");
         self.portals.remove("");
@@ -113,6 +114,7 @@ impl ClientConnection<'_> {
         result
     }
 
+    /// Runs a statement that the connection implements, such as `COPY`, `FETCH` or `PREPARE`.
     async fn run_command(
         &mut self,
         statement: &ClientStatement,
@@ -200,7 +202,7 @@ impl ClientConnection<'_> {
         Ok(StatementResult { tag: outcome.tag, row_count: outcome.row_count, rows: outcome.sink })
     }
 
-    /// A cancel request interrupts this, unless the statement has committed.
+    /// Sends a spooled result. A cancel request stops it, unless the statement has committed.
     pub(super) async fn send_rows(&mut self, mut spool: ResultSpool) -> ConnectionResult<()> {
         while let Some(message) = spool.read_message().await? {
             self.transport.send_encoded(message);

@@ -1,4 +1,8 @@
 //! The message loop of an authenticated connection.
+//!
+//! A client sends either one `Query` (the simple protocol), or any number of `Parse`, `Bind`,
+//! `Describe` and `Execute` messages followed by `Sync` (the extended protocol). Either sequence is
+//! an *exchange*: it is an implicit transaction, and ends when the server sends `ReadyForQuery`.
 
 mod copy;
 mod cursors;
@@ -31,10 +35,11 @@ use crate::wire::messages::{ClientMessage, MessageFrame, MessageTarget, tag};
 use crate::wire::spool::ConnectionStorage;
 use crate::wire::transport::ClientTransport;
 
+/// The result of a successful startup.
 pub(crate) struct AuthenticatedClient {
     pub(crate) caller: Caller,
     pub(crate) user: String,
-    /// `None` within this process.
+    /// `None` for a function, which connects within this process.
     pub(crate) address: Option<SocketAddr>,
     pub(crate) settings: Vec<(String, String)>,
 }
@@ -42,7 +47,9 @@ pub(crate) struct AuthenticatedClient {
 /// Where a connection is between two `ReadyForQuery` messages.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ExchangePhase {
+    /// No exchange is in progress.
     Ready,
+    /// An exchange has started, and nothing in it has failed.
     Busy,
     /// A write has committed. A client must not repeat it if its result cannot be sent.
     Committed,
@@ -50,6 +57,7 @@ enum ExchangePhase {
     Failed,
 }
 
+/// The protocol state of one client. Transactions and settings belong to its `session`.
 pub(crate) struct ClientConnection<'a> {
     state: &'a ApiState,
     service: &'a PostgresService,
@@ -57,14 +65,16 @@ pub(crate) struct ClientConnection<'a> {
     session: DatabaseSession,
     entry: ActivityEntry,
     storage: Arc<ConnectionStorage>,
-    /// By name. The unnamed statement and portal have the empty name.
+    /// The prepared statements by name. The unnamed statement has the empty name.
     statements: HashMap<String, StoredStatement>,
+    /// The portals and cursors by name. The unnamed portal has the empty name.
     portals: HashMap<String, ClientPortal>,
     /// The number of transactions whose portals have been closed.
     ended_transactions: u64,
     phase: ExchangePhase,
+    /// Triggered by a cancel request. Each exchange gets a new token.
     cancel: CancellationToken,
-    /// Where in its query the error is that is about to be reported.
+    /// The character position, in its query, of the next error to report.
     error_position: Option<usize>,
 }
 
@@ -126,7 +136,7 @@ impl<'a> ClientConnection<'a> {
         })
     }
 
-    /// Returns why the connection ended.
+    /// Handles messages until the connection ends, and returns the reason.
     pub(crate) async fn serve(mut self) -> ConnectionError {
         let shared = self.entry.shared.clone();
         self.send_changed_parameters();
@@ -175,6 +185,7 @@ impl<'a> ClientConnection<'a> {
         self.transport.send(&NotificationResponse::new(process_id, channel, payload));
     }
 
+    /// Handles one message, and completes the exchange if the message is its last.
     async fn handle_frame(&mut self, frame: MessageFrame) -> ConnectionResult<()> {
         // A client keeps sending the data of a `COPY` until it sees the error.
         let is_stray = matches!(frame.tag, tag::COPY_DATA | tag::COPY_DONE | tag::COPY_FAIL);
@@ -209,7 +220,8 @@ impl<'a> ClientConnection<'a> {
         Ok(())
     }
 
-    /// The large futures are boxed, so that a cheap message does not pay for their size.
+    /// Decodes a message and calls its handler. Large futures are boxed, so that a cheap message
+    /// does not pay for their size.
     async fn dispatch(&mut self, frame: MessageFrame) -> ConnectionResult<()> {
         match frame.decode()? {
             ClientMessage::Query(text) => Box::pin(self.run_simple_query(&text)).await?,
@@ -236,6 +248,7 @@ impl<'a> ClientConnection<'a> {
         Ok(())
     }
 
+    /// Sends `error` and fails the transaction. Returns an error if the connection must close.
     fn report_error(&mut self, error: SqlError) -> ConnectionResult<()> {
         self.session.fail();
         self.send_notices();

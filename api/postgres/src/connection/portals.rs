@@ -20,11 +20,14 @@ use crate::wire::errors::{ConnectionResult, report_violation};
 use crate::wire::rows::{FormatList, ResultColumns};
 use crate::wire::spool::ResultSpool;
 
+/// When a portal is closed automatically.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum PortalLifetime {
+    /// At the end of its transaction.
     Transaction,
-    /// `WITH HOLD`, in the transaction that declared it.
+    /// A `WITH HOLD` cursor whose transaction is still open. A rollback closes it.
     HeldAfterCommit,
+    /// A `WITH HOLD` cursor whose transaction has committed. It ends with the connection.
     Session,
 }
 
@@ -32,7 +35,7 @@ pub(super) struct ClientPortal {
     pub(super) statement: Arc<ClientStatement>,
     pub(super) columns: Option<Arc<ResultColumns>>,
     pub(super) formats: FormatList,
-    /// `None` once it has run.
+    /// The bound values, or `None` once the statement has run.
     pub(super) parameters: Option<Vec<SqlValue>>,
     /// The unread rows, packed.
     rows: Option<ResultSpool>,
@@ -63,14 +66,14 @@ impl ClientPortal {
         Ok(row)
     }
 
-    /// Returns how many rows there were to skip.
+    /// Skips up to `rows_max` rows, and returns their number.
     pub(super) async fn skip_rows(&mut self, rows_max: u64) -> SqlResult<u64> {
         let start = self.position;
         while self.position - start < rows_max && self.read_row().await?.is_some() {}
         Ok(self.position - start)
     }
 
-    /// The tag of a query counts the rows of its last part.
+    /// The command tag. That of a `SELECT` counts only the rows of the last `Execute` message.
     fn build_tag(&self, row_count: u64) -> String {
         if self.tag.starts_with("SELECT ") {
             format!("SELECT {row_count}")
@@ -175,7 +178,8 @@ impl ClientConnection<'_> {
         Ok(())
     }
 
-    /// A portal that fails is closed.
+    /// Handles `Execute`. The first call runs the statement. With a row limit, the remaining rows
+    /// stay in the portal for later calls. A portal that fails is closed.
     pub(super) async fn execute_portal(&mut self, message: Execute) -> ConnectionResult<()> {
         let name = message.name.unwrap_or_default();
         let mut portal =
@@ -233,6 +237,7 @@ impl ClientConnection<'_> {
         self.run_statement(&portal.statement, input).await
     }
 
+    /// Sends up to `rows_max` unread rows, followed by `PortalSuspended` or `CommandComplete`.
     async fn send_part(
         &mut self,
         portal: &mut ClientPortal,
@@ -292,6 +297,7 @@ impl ClientConnection<'_> {
         }
     }
 
+    /// Closes all portals except `WITH HOLD` cursors, which now outlive their transaction.
     fn keep_held_portals(&mut self) {
         self.portals.retain(|_, portal| portal.lifetime != PortalLifetime::Transaction);
         self.portals.values_mut().for_each(|portal| portal.lifetime = PortalLifetime::Session);

@@ -25,12 +25,15 @@ const STATEMENT_BYTES: usize = 1_024;
 /// The estimated memory of a column or parameter.
 const FIELD_BYTES: usize = 192;
 
+/// A parsed statement. The description, parameters and columns are set only if it has been
+/// prepared, so they are empty in a simple query.
 #[derive(Default)]
 pub(super) struct ClientStatement {
     /// `None` for an empty query.
     pub(super) source: Option<Arc<SessionStatement>>,
+    /// Set if the connection runs the statement instead of the session, as for `COPY` or `FETCH`.
     pub(super) command: Option<ProtocolCommand>,
-    /// For `DECLARE`, that of its query. A simple query has none, nor the fields below.
+    /// The types that the session inferred. For `DECLARE`, they describe the cursor's query.
     pub(super) description: Option<StatementDescription>,
     pub(super) parameters: Vec<StatementParameter>,
     pub(super) columns: Option<Arc<ResultColumns>>,
@@ -42,6 +45,7 @@ pub(super) struct StatementParameter {
     oid: u32,
 }
 
+/// A prepared statement. Dropping it releases its memory and its row in `pg_prepared_statements`.
 pub(super) struct StoredStatement {
     statement: Arc<ClientStatement>,
     _memory: QuotaLease,
@@ -92,6 +96,7 @@ impl ClientConnection<'_> {
         Ok(())
     }
 
+    /// Converts the parameter OIDs of a `Parse` message. `None` leaves a type to be inferred.
     async fn resolve_oids(&mut self, oids: &[u32]) -> SqlResult<Vec<Option<SqlType>>> {
         let mut types = vec![None; oids.len()];
         for (position, oid) in oids.iter().enumerate() {
@@ -118,6 +123,7 @@ impl ClientConnection<'_> {
         sources.pop().map_or_else(|| Ok(ClientStatement::default()), ClientStatement::new)
     }
 
+    /// Parses and describes one statement, without storing it.
     pub(super) async fn prepare_text(
         &mut self,
         text: &str,
@@ -254,7 +260,7 @@ impl ClientConnection<'_> {
         Ok(())
     }
 
-    /// `PREPARE`. `text` is the whole statement.
+    /// Runs `PREPARE name (types) AS query`. `text` is the whole statement.
     pub(super) async fn prepare_named(
         &mut self,
         name: &str,
@@ -276,7 +282,8 @@ impl ClientConnection<'_> {
         self.store_statement(name.to_owned(), statement, StatementOrigin::Sql(text))
     }
 
-    /// `EXECUTE`.
+    /// Runs `EXECUTE name (arguments)`. The arguments are expressions, so `EXECUTE p (1 + 1,
+    /// now())` first evaluates `select (1 + 1), (now())`.
     pub(super) async fn execute_prepared(
         &mut self,
         name: &str,

@@ -88,6 +88,7 @@ impl CopyReader {
         Ok(None)
     }
 
+    /// Removes the next complete line from the input. Escaped or quoted line breaks do not end it.
     fn read_line(&mut self) -> SqlResult<Option<BytesMut>> {
         let CopyFormat { syntax, quote, escape, .. } = self.format;
         while let Some(&byte) = self.input.get(self.scanned) {

@@ -119,7 +119,7 @@ impl ResultColumns {
 pub(crate) struct RowEncoder {
     pub(crate) formats: FormatList,
     pub(crate) zone: SessionZone,
-    /// The binary formats of arrays and rows contain OIDs. The text format needs neither of these.
+    /// The source of the OIDs that binary arrays and rows contain. `None` if all formats are text.
     pub(crate) binary_types: Option<(Arc<ResultColumns>, Arc<dyn SystemCatalog>)>,
 }
 
@@ -167,7 +167,8 @@ impl RowEncoder {
     }
 }
 
-/// Columns can share one large value, so a row can be far larger than the memory of its query.
+/// Limits the size of an encoded row. Columns can share one large value, so the memory limit of the
+/// query does not bound it.
 pub(crate) fn check_row_size(bytes: usize) -> SqlResult<()> {
     const ROW_BYTES_MAX: usize = CONNECTION_MEMORY_BYTES_MAX / 2;
     if bytes > ROW_BYTES_MAX {

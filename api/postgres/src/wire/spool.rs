@@ -74,6 +74,7 @@ impl ResultSpool {
         if self.buffer.len() > SPOOL_MEMORY_BYTES_MAX { self.spill() } else { Ok(()) }
     }
 
+    /// Moves the buffered messages to the temporary file, which it creates if necessary.
     fn spill(&mut self) -> SqlResult<()> {
         self.disk.grow(self.buffer.len())?;
         let file = match self.file.take() {
@@ -111,6 +112,7 @@ impl ResultSpool {
         Ok(Some(message))
     }
 
+    /// Reads from the file until the buffer has at least `length` unread bytes.
     async fn fill(&mut self, length: usize) -> SqlResult<()> {
         let available = self.buffer.len() - self.consumed;
         if available >= length {

@@ -147,7 +147,8 @@ impl ClientTransport {
         Ok(MessageFrame { tag, body: self.read_body(1).await? })
     }
 
-    /// Whether a `Sync` has arrived that no further statement precedes.
+    /// Whether the next buffered message, apart from `Flush` and `Close`, is `Sync`. The current
+    /// statement then ends its implicit transaction, and can commit without another round trip.
     pub(crate) fn is_sync_next(&self) -> bool {
         let mut rest = &self.input[..];
         while let Some(&[tag::FLUSH | tag::CLOSE, a, b, c, d]) = rest.first_chunk::<HEADER_BYTES>()

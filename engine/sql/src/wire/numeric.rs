@@ -1,4 +1,7 @@
 //! The binary format of `numeric`: digits in base 10,000, with the exponent of the first one.
+//!
+//! The header has four 16-bit fields: the number of digits, the exponent ("weight"), the sign and
+//! the scale. For example, 12345.60 has the digits 1, 2345 and 6000, the weight 1 and the scale 2.
 
 use super::reader::{ByteReader, report_invalid_format};
 use crate::{ExactDecimal, SqlResult};

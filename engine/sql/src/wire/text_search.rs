@@ -1,4 +1,7 @@
 //! The binary formats of `tsvector` and `tsquery`. They are read by converting them to literals.
+//!
+//! A `tsvector` is a list of lexemes, whose 16-bit entries each combine a weight and a position.
+//! A `tsquery` is a tree in prefix order, right operand first: `a & b` is sent as `&`, `b`, `a`.
 
 use aerodb_search::text::{Connective, QueryItem, TextQuery, TextVector};
 

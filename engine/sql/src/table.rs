@@ -41,6 +41,8 @@ pub struct TableDefinition {
     pub is_partitioned: bool,
     /// Its list or range partitions.
     pub partitions: Vec<TablePartition>,
+    /// The name of the sequence that stands for the counter from which the host assigns IDs.
+    pub id_sequence: Option<String>,
 }
 
 /// A partition, whose name row triggers see.

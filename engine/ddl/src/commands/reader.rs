@@ -320,7 +320,10 @@ impl DefinitionReader {
         if cursor.eat("authorization") {
             read_owner_role(cursor)?;
         }
-        if name == "public" && std::mem::take(&mut self.is_public_dropped) {
+        // `DROP SCHEMA public` only empties it, possibly in an earlier statement of a connection.
+        let was_dropped = name == "public" && std::mem::take(&mut self.is_public_dropped);
+        let has_tables = self.model.tables.keys().any(|(schema, _)| *schema == name);
+        if was_dropped || (name == "public" && !has_tables && !is_optional) {
             return Ok(());
         }
         if name != TEMPORARY_SCHEMA && self.require_known_schema(&name).is_ok() {

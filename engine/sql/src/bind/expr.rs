@@ -12,7 +12,9 @@ use crate::syntax::tree::{QuerySyntax, SubqueryKind, SyntaxExpr, TypeSyntax};
 use crate::value::relative_times::has_relative_word;
 use crate::value::types::{CastContext, TypeCategory};
 use crate::value::zone::is_local_literal;
-use crate::{RowType, SqlResult, SqlType, SqlValue, UNDECLARED_FIELDS, sqlstate};
+use crate::{
+    ObjectClass, RowType, SqlResult, SqlType, SqlValue, StructuredType, UNDECLARED_FIELDS, sqlstate,
+};
 
 /// Binds `(row).name`. A schemaless row falls back to its undeclared fields.
 pub(super) fn read_field(row: BoundExpr, name: &str) -> SqlResult<BoundExpr> {
@@ -497,7 +499,15 @@ impl QueryBinder<'_> {
             let items = items.collect::<SqlResult<_>>()?;
             return Ok(BoundExpr::new(ExprKind::Array, items, target.clone()));
         }
+        // `pg_typeof` returns `text` instead of `regtype`, so its OID must be looked up.
+        let is_type_name =
+            matches!(operand, SyntaxExpr::Call(call) if call.name.name == "pg_typeof");
         let operand = self.bind_expr(operand)?;
+        let operand = if is_type_name && (*target == SqlType::OID || target.is_integer()) {
+            convert(operand, &SqlType::Structured(StructuredType::ObjectName(ObjectClass::Type)))?
+        } else {
+            operand
+        };
         self.cast_explicitly(operand, target)
     }
 
@@ -517,8 +527,8 @@ impl QueryBinder<'_> {
             let kind = ExprKind::Cast(SqlType::Jsonb, SqlType::Jsonb);
             return Ok(BoundExpr::new(kind, vec![operand], SqlType::Jsonb));
         }
-        if let SqlType::Varchar(length)
-        | SqlType::Structured(crate::StructuredType::Char(Some(length))) = target
+        if let SqlType::Varchar(length) | SqlType::Structured(StructuredType::Char(Some(length))) =
+            target
         {
             // An explicit cast truncates, where an assignment fails.
             let length = BoundExpr::constant(SqlValue::Int((*length).into()), SqlType::Int4);

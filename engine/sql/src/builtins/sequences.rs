@@ -38,10 +38,10 @@ impl SqlSession<'_> {
         let open: Vec<usize> = (0..definition.columns.len()).filter(is_open).collect();
         self.host.prepare_insert(table, row, &mut self.meter)?;
         for at in open {
-            if let Int(id) = row[at] {
-                let column = definition.columns[at].name.as_str();
-                let name = [definition.schema.as_str(), ".", &definition.name, "_", column, "_seq"];
-                self.sequence_values.record(name.concat(), id);
+            if let Int(id) = row[at]
+                && let Some(name) = &definition.id_sequence
+            {
+                self.sequence_values.record([definition.schema.as_str(), ".", name].concat(), id);
             }
         }
         Ok(())

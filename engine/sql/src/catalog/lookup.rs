@@ -7,8 +7,23 @@ use super::{ObjectKey, SearchPath, SqlCatalog, SqlFunction, expand_search_path};
 use crate::absent::{is_absent_type, report_absent};
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
 use crate::{
-    ColumnSource, DeclaredType, SqlResult, SqlTable, SqlType, SqlView, builtins, sqlstate, system,
+    ColumnSource, DeclaredType, IndexKind, SqlResult, SqlTable, SqlType, SqlView, TableDefinition,
+    TableField, builtins, sqlstate, system,
 };
+
+/// The maximum length of a table's name, as in PostgreSQL.
+const TABLE_NAME_BYTES_MAX: usize = 63;
+
+/// The name of the primary key's column, if it has only one.
+fn find_id_column(table: &TableDefinition) -> Option<&str> {
+    let key = table.indexes.iter().find(|index| index.kind == IndexKind::Primary)?;
+    let [TableField::Column(at)] = key.fields[..] else { return None };
+    Some(&table.columns[at].name)
+}
+
+fn name_id_sequence(table: &TableDefinition) -> Option<ObjectKey> {
+    Some((table.schema.clone(), table.id_sequence.clone()?))
+}
 
 impl SqlCatalog {
     /// A table that can be written to.
@@ -82,17 +97,34 @@ impl SqlCatalog {
                 let name = QualifiedName::parse(&literal.replace("''", "'"))?;
                 expand_search_path(&name, path).find(|key| self.sequences.contains(key))
             }
-            // The engine assigns this column itself, and may expose its counter as a sequence with
-            // PostgreSQL's default name.
-            _ => Some((table.schema.clone(), format!("{}_{column}_seq", table.name)))
-                .filter(|key| self.sequences.contains(key)),
+            _ if find_id_column(table) == Some(column) => name_id_sequence(table),
+            _ => None,
         };
         Ok(key)
+    }
+
+    /// Finds the ID sequence of a renamed table by `TABLE_COLUMN_seq` with its current names, which
+    /// is what earlier versions called it.
+    fn find_renamed_counter(&self, (schema, name): &ObjectKey) -> Option<ObjectKey> {
+        let stem = name.strip_suffix("_seq")?;
+        stem.match_indices('_').take_while(|(at, _)| *at <= TABLE_NAME_BYTES_MAX).find_map(
+            |(at, _)| {
+                let table = &self.tables.get(&(schema.clone(), stem[..at].to_owned()))?.definition;
+                if find_id_column(table)? == &stem[at + 1..] {
+                    name_id_sequence(table)
+                } else {
+                    None
+                }
+            },
+        )
     }
 
     pub(crate) fn find_sequence(&self, name: &str, path: SearchPath<'_>) -> SqlResult<String> {
         let parsed = QualifiedName::parse(name)?;
         let key = expand_search_path(&parsed, path).find(|key| self.sequences.contains(key));
+        let key = key.or_else(|| {
+            expand_search_path(&parsed, path).find_map(|key| self.find_renamed_counter(&key))
+        });
         key.map(|(schema, name)| format!("{schema}.{name}"))
             .ok_or_else(|| error!(sqlstate::UNDEFINED_TABLE, "relation \"{name}\" does not exist"))
     }

@@ -83,7 +83,7 @@ pub(crate) struct TableLayout {
     /// The columns that a document's ID is derived from.
     pub(crate) primary_key: Vec<usize>,
     primary_key_name: String,
-    id_sequence: Option<String>,
+
     /// For each of `TableDefinition::indexes`, the ID of the native index that implements it, or
     /// `None` if the document ID does.
     native_indexes: Vec<Option<u32>>,
@@ -160,7 +160,7 @@ impl MappedTable {
 
     /// The schema and name under which SQL sees the collection's ID counter as a sequence.
     pub(crate) fn id_sequence(&self) -> Option<(&str, &str)> {
-        Some((self.table.definition.schema.as_str(), self.layout.id_sequence.as_deref()?))
+        Some((self.table.definition.schema.as_str(), self.table.definition.id_sequence.as_deref()?))
     }
 
     /// The document field that stores `field`.
@@ -422,8 +422,9 @@ impl TableDraft {
                 && column.source() != SqlColumnSource::Plain;
             let is_key = table.primary_key.contains(&column.name);
             if uses_id_counter {
-                draft.layout.id_sequence =
-                    Some(format!("{}_{}_seq", draft.definition.name, column.name));
+                let usual = || format!("{}_{}_seq", draft.definition.name, column.name);
+                let name = find_owned_sequence(table, &column.name).unwrap_or_else(usual);
+                draft.definition.id_sequence = Some(name);
             }
             let is_exact = column.is_exact;
             draft.layout.columns.push(ColumnStorage { field: field.to_owned(), form, is_exact });
@@ -529,6 +530,14 @@ fn read_source(column: &SqlColumn) -> SqlResult<ColumnSource> {
         Ok(SqlColumnSource::Default) => ColumnSource::Default(expression),
         Ok(SqlColumnSource::Generated) => ColumnSource::Generated(expression),
     })
+}
+
+/// The declared name of the only sequence that `column` owns. Renaming the table keeps that name.
+fn find_owned_sequence(table: &SqlTableSchema, column: &str) -> Option<String> {
+    let sequences = &table.declaration.as_ref()?.sequences;
+    let owned: Vec<_> = sequences.iter().filter(|it| it.owner_column == column).collect();
+    let [only] = owned[..] else { return None };
+    Some(only.name.as_ref()?.name.clone())
 }
 
 /// The field of each reference, and whether its target has integer IDs.

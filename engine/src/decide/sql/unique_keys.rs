@@ -15,6 +15,7 @@ use crate::catalog::sql::MappedTable;
 use crate::decide::index_entries::refuse_duplicate;
 use crate::decide::locks::LockTarget;
 use crate::decide::stored::parse_members;
+use crate::document::ids::parse_integer_id;
 use crate::document::index::CompiledIndex;
 use crate::document::json::{JsonType, Value};
 use crate::storage::error::Error;
@@ -244,7 +245,11 @@ pub(super) fn describe_key(
     document: &DocumentRecord,
 ) -> Result<String, Error> {
     let members = parse_members(document, &index.members)?;
+    let has_integer_ids = index.definition.reference.as_ref().is_some_and(|it| it.integer_ids);
     let describe = |name: &&str| match members.get(name) {
+        Some(Value::String(id)) if has_integer_ids => {
+            parse_integer_id(id).map_or_else(|| id.clone(), |number| number.to_string())
+        }
         Some(Value::String(text)) => text.clone(),
         Some(other) => String::from_utf8_lossy(&other.to_bytes()).into_owned(),
         None => "…".to_owned(),

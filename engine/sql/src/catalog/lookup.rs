@@ -97,8 +97,12 @@ impl SqlCatalog {
                 let name = QualifiedName::parse(&literal.replace("''", "'"))?;
                 expand_search_path(&name, path).find(|key| self.sequences.contains(key))
             }
-            _ if find_id_column(table) == Some(column) => name_id_sequence(table),
-            _ => None,
+            _ if table.id_sequence.is_some() && find_id_column(table) == Some(column) => {
+                name_id_sequence(table)
+            }
+            // A `serial` column still owns its sequence after `DROP DEFAULT`.
+            _ => Some((table.schema.clone(), format!("{}_{column}_seq", table.name)))
+                .filter(|key| self.sequences.contains(key)),
         };
         Ok(key)
     }

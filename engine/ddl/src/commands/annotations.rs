@@ -1,5 +1,6 @@
-//! Clauses that have no effect here. They are recorded, so that the system catalog reports them as
-//! PostgreSQL does.
+//! *Annotations*: clauses that have no effect in AeroDB, such as `UNLOGGED`, `CLUSTER ON` and
+//! `WITH (fillfactor = 70)`. They are recorded on an object or on a part of it, such as a column,
+//! so that the system catalog reports them as PostgreSQL does.
 
 use aerodb_sql::SqlResult;
 
@@ -33,7 +34,8 @@ impl OptionChange {
 }
 
 impl DefinitionReader {
-    /// Makes the plan store the record that has the identity of `object`.
+    /// Marks the table whose record holds the annotations of `object` as changed, so that it is
+    /// stored again.
     pub(super) fn touch_record(&mut self, object: &ObjectName) {
         let ObjectName::Relation(key) = object else { return };
         let owner = self.model.sequences.get(key).and_then(|sequence| sequence.owner.clone());
@@ -43,7 +45,7 @@ impl DefinitionReader {
         }
     }
 
-    /// Records a clause with `values`, or removes it.
+    /// Sets the annotation `kind` to `values`, or removes it if they are `None`.
     pub(super) fn annotate_object(
         &mut self,
         object: &ObjectName,
@@ -86,7 +88,7 @@ impl DefinitionReader {
         self.annotate_object(&ObjectName::Relation(key.clone()), part, kind, None);
     }
 
-    /// Moves a clause that at most one part of a table has.
+    /// Removes the annotation `kind` from all parts of a table, and sets it on `to`.
     fn move_annotation(&mut self, key: &ObjectKey, kind: AnnotationKind, to: Option<ObjectPart>) {
         for part in self.model.list_parts(&ObjectName::Relation(key.clone()), None) {
             self.remove_annotation(key, part, kind);
@@ -125,7 +127,7 @@ impl DefinitionReader {
         Ok(())
     }
 
-    /// Applies an action of `ALTER TABLE` that is only recorded. Returns whether one is next.
+    /// Applies the next action of `ALTER TABLE` if it is only an annotation. Returns whether it is.
     pub(super) fn apply_inert_action(
         &mut self,
         cursor: &mut StatementCursor<'_>,

@@ -1,5 +1,6 @@
-//! The stored settings that limit what the API serves: PostgREST's, which belong to the role
-//! `authenticator`, and two of the database.
+//! The stored settings of the API. PostgREST's are set with
+//! `ALTER ROLE authenticator SET pgrst...`. The file size limit and automatic row-level security
+//! are set with `ALTER DATABASE ... SET`.
 
 use std::collections::BTreeSet;
 
@@ -11,13 +12,14 @@ use crate::model::names::is_app_schema;
 use crate::rendering::settings::{AGGREGATES, AUTO_ENABLE_RLS, FILE_SIZE_LIMIT, MAX_ROWS};
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
 
-/// The schemas besides `public` that can be exposed at once.
+/// The maximum number of exposed schemas besides `public`.
 const EXPOSED_SCHEMAS_MAX: usize = 100;
 pub(super) const DATABASE_SETTINGS: [&str; 2] = [FILE_SIZE_LIMIT, AUTO_ENABLE_RLS];
 
 impl DefinitionReader {
-    /// Reads a `SET` or `RESET`, and returns whether it names one of `names`. Otherwise the cursor
-    /// does not move. That includes `RESET ALL`, which also concerns other settings.
+    /// Applies a `SET` or `RESET` of one of `names`, and returns true. For another setting, returns
+    /// false without moving the cursor. `RESET ALL` resets `names` but also returns false, so that
+    /// the caller resets its other settings.
     pub(super) fn read_api_setting(
         &mut self,
         cursor: &mut StatementCursor<'_>,
@@ -75,6 +77,7 @@ impl DefinitionReader {
         Ok(())
     }
 
+    /// Applies `pgrst.db_schemas`, a comma-separated list whose first schema is the default one.
     fn expose_schemas(&mut self, list: &str) -> SqlResult<()> {
         let mut names = Vec::new();
         for name in list.split(',').map(str::trim).filter(|name| !name.is_empty()) {

@@ -1,8 +1,9 @@
-//! `DO` blocks that have definitions or read the catalog.
+//! `DO` blocks that execute DDL or read the catalog, such as
+//! `IF NOT EXISTS (SELECT FROM pg_type ...) THEN CREATE TYPE ...`.
 //!
-//! The interpreter runs such a block while it is planned, with the planner as its [`host`]. The
-//! result is a list of plain definitions and data statements. Statements about rows cannot run yet,
-//! so they are added to that list ([`deferral`], [`statements`]).
+//! The interpreter runs such a block during planning, with the planner as its [`host`]. The result
+//! is the list of plain statements that the block executes. Those that write rows cannot run yet,
+//! so they are only added to that list ([`deferral`], [`statements`]).
 
 mod bucket_table;
 mod deferral;
@@ -38,11 +39,11 @@ pub struct BlockContext {
     pub seed: [u8; 32],
     /// The settings of each bucket, by ID.
     pub buckets: BTreeMap<String, Map<String, Value>>,
-    /// The tables that the file has written to so far, whose earlier rows predict nothing.
+    /// The tables that the file has written to so far. Their sampled rows would be outdated.
     pub written_tables: BTreeSet<QualifiedName>,
     /// The number of queries of blocks so far whose results depend on rows.
     pub row_assumptions: usize,
-    /// Without one, tables are taken for empty.
+    /// Provides the rows that blocks read. Without it, tables are assumed to be empty.
     pub sampler: Option<Arc<RowSampler>>,
 }
 
@@ -80,13 +81,14 @@ impl DefinitionReader {
             context.written_tables.extend(facts.writes);
             return Ok(None);
         }
-        // Nobody sees the result of a query that only lists definitions.
+        // A migration discards query results, so a catalog query without effects is dropped.
         if statement.command == "SELECT"
             && facts.writes.is_empty()
             && !calls_with_effects(&facts, self.compile()?.catalog())
         {
             return Ok(Some(Vec::new()));
         }
+        // Any other statement that needs the planner runs as a block of one statement.
         let mut host = BlockHost::new(self, Some(context));
         let body = format!("begin execute {}; end", quote_string(text));
         host.run_divided(DividedBlock { body, ..DividedBlock::default() })?;

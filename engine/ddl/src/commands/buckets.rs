@@ -13,6 +13,7 @@ const SETTINGS: [&str; 3] = ["public", "file_size_limit", "allowed_mime_types"];
 /// or does not have.
 const IGNORED_COLUMN_COUNT: usize = 6;
 
+/// The settings of each bucket, by its ID.
 type BucketSettings = BTreeMap<String, Map<String, Value>>;
 
 /// A bucket that a migration creates, changes or deletes.
@@ -43,7 +44,8 @@ pub(super) fn build_row(id: &str, settings: &Map<String, Value>) -> StoredRow {
     StoredRow { key: id.into(), values }
 }
 
-/// Inserts, updates or deletes a row. Returns a warning if it is not stored as written.
+/// Inserts (no `old_id`), deletes (no `new`) or updates a bucket. Returns a warning if its name
+/// differs from its ID, because the storage service keeps only the ID.
 pub(super) fn write_row(
     buckets: &mut BucketSettings,
     old_id: Option<&str>,
@@ -84,10 +86,10 @@ pub(crate) fn list_changes(
         let known = before.get(id);
         let wanted = wanted.iter().filter(|(name, _)| SETTINGS.contains(&name.as_str()));
         let differs = |it: &(&String, &Value)| known.is_none_or(|old| old.get(it.0) != Some(it.1));
-        let own = |(name, value): (&String, &Value)| (name.clone(), value.clone());
-        let updates: Map<_, _> = wanted.clone().filter(differs).map(own).collect();
+        let clone_entry = |(name, value): (&String, &Value)| (name.clone(), value.clone());
+        let updates: Map<_, _> = wanted.clone().filter(differs).map(clone_entry).collect();
         if !updates.is_empty() {
-            let settings = wanted.map(own).chain([identify(id)]).collect();
+            let settings = wanted.map(clone_entry).chain([identify(id)]).collect();
             changes.push(MigrationBucket { settings, updates, is_deleted: false });
         }
     }

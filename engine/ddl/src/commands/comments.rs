@@ -10,7 +10,7 @@ use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::read_signature;
 use crate::syntax::tokens::{SqlToken, TokenKind};
 
-/// The size of one comment.
+/// The maximum size of one comment.
 const COMMENT_BYTES_MAX: usize = 64 << 10;
 
 type CommentTarget = (ObjectName, ObjectPart);
@@ -65,6 +65,8 @@ impl DefinitionReader {
         }
     }
 
+    /// Returns `None` for an unknown index or function, and for kinds of objects that are not
+    /// stored.
     fn read_comment_target(
         &mut self,
         cursor: &mut StatementCursor<'_>,
@@ -149,7 +151,7 @@ impl DefinitionReader {
         Some((ObjectName::Relation(key.clone()), ObjectPart::new(PartKind::Index, name)))
     }
 
-    /// Whether a record has the identity of the part.
+    /// Whether the target exists, and has a catalog record that can hold its comment.
     fn can_store_comment(&mut self, object: &ObjectName, part: &ObjectPart) -> SqlResult<bool> {
         if let ObjectName::Relation(key) = object {
             if self.model.is_native(key) {
@@ -167,6 +169,7 @@ impl DefinitionReader {
         if self.model.list_parts(object, None).contains(part) {
             return Ok(true);
         }
+        // Triggers and the columns of views are known only to the compiled catalog, which is slow.
         let (model, compiled) = self.compile_model()?;
         Ok(model.list_parts(object, Some(compiled.catalog())).contains(part))
     }

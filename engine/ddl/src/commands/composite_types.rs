@@ -1,4 +1,5 @@
-//! Composite types, whose fields can have other composite types.
+//! `CREATE TYPE ... AS (...)` and `ALTER TYPE ... ATTRIBUTE`. Values of a composite type are stored
+//! as JSON objects, so a type that a column uses can only change in ways that keep those valid.
 
 use std::collections::BTreeSet;
 
@@ -47,6 +48,8 @@ impl DefinitionModel {
     pub(crate) fn extends_type(&self, to: &ColumnType, old: &Self, from: &ColumnType) -> bool {
         let (mut pending, mut seen) =
             (vec![(old.resolve_type(from), self.resolve_type(to))], BTreeSet::new());
+        // Compares the old and the new type level by level. Old attributes must keep their names
+        // and positions, and old enum labels must remain.
         while let Some((from, to)) = pending.pop() {
             let is_extended = match from.named().zip(to.named()) {
                 None => from == to,

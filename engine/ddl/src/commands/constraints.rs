@@ -1,4 +1,6 @@
-//! Constraints and indexes.
+//! Parses constraints and `CREATE INDEX`, and adds them to the model or drops them. Unique and
+//! exclusion constraints are represented as indexes. The parameter `key` is always a table's or
+//! index's schema and name.
 
 use aerodb_sql::names::list_row_references;
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
@@ -16,9 +18,9 @@ use crate::rendering::render_type;
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
 use crate::syntax::names::ObjectKey;
 
-/// The constraints and indexes of one table or domain.
+/// The maximum number of constraints and indexes on one table or domain.
 pub(super) const CONSTRAINTS_MAX: usize = 256;
-/// The columns of one key or index, as in PostgreSQL.
+/// The maximum number of columns in a key or index, as in PostgreSQL.
 const KEY_COLUMNS_MAX: usize = 32;
 const USE_INDEX_API: &str = "Use `aerodb index create`, or POST /admin/collections/NAME/indexes.";
 
@@ -62,7 +64,7 @@ impl DefinitionReader {
                 self.notify("warning", message);
             }
         }
-        // Existing rows are always checked against a foreign key.
+        // `NOT VALID` on a foreign key is only recorded. Existing rows are checked anyway.
         if cursor.eat("not valid")
             && kind == Some(reference)
             && let Some(added) = self.edit_table(key, USE_COLLECTION_API)?.foreign_keys.last()
@@ -171,6 +173,7 @@ impl DefinitionReader {
         let expression = read_row_expression(cursor)?;
         let is_local = cursor.eat("no inherit");
         let table = self.edit_table(key, USE_COLLECTION_API)?;
+        // As in PostgreSQL, the generated name includes the column if the check reads only one.
         let name = name.unwrap_or_else(|| {
             let references = list_row_references(&expression).into_iter().flatten();
             let names: std::collections::BTreeSet<_> = references.map(|it| it.name).collect();
@@ -208,6 +211,7 @@ impl DefinitionReader {
         Ok(names)
     }
 
+    /// Reads what follows `PRIMARY KEY` or `UNIQUE`.
     fn add_key(
         &mut self,
         cursor: &mut StatementCursor<'_>,
@@ -235,6 +239,8 @@ impl DefinitionReader {
             name.get_or_insert_with(|| self.choose_relation_name(key, "", "pkey"));
             self.prepare_primary_key(key, &columns)?;
         }
+        // A primary key normally becomes the document ID. If it ignores case or has an unsuitable
+        // name, a unique index enforces it instead.
         let lacks_id_name = matches!(&columns[..], [only] if !is_id_name(only));
         if !is_primary || ignores_case || lacks_id_name {
             let keys = columns.into_iter().map(|source| IndexKey { source, ..Default::default() });
@@ -256,7 +262,7 @@ impl DefinitionReader {
         self.annotate_index(key, &name, clauses)
     }
 
-    /// Makes the columns of a new primary key `NOT NULL`, unless the table has a key.
+    /// Makes the columns of a new primary key `NOT NULL`. Fails if the table already has one.
     fn prepare_primary_key(&mut self, key: &ObjectKey, columns: &[String]) -> SqlResult<()> {
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         if !table.primary_key.is_empty() || table.indexes.iter().any(|it| it.is_primary) {
@@ -323,6 +329,7 @@ impl DefinitionReader {
         }
         let target = cursor.read_key()?;
         let referred = cursor.is_at("(").then(|| cursor.read_group(read_key_column));
+        // No columns stand for the primary key. If an index implements that, they must be named.
         let referred = referred.transpose()?.unwrap_or_else(|| {
             let indexes = self.model.tables.get(&target).into_iter().flat_map(|it| &it.indexes);
             let keys = indexes.filter(|it| it.is_primary).flat_map(|it| &it.keys);
@@ -516,7 +523,8 @@ fn read_assigned_columns(
 }
 
 impl DefinitionReader {
-    /// `REINDEX INDEX` and `REINDEX TABLE` give indexes the forms that new ones get.
+    /// `REINDEX` marks indexes as new, so that the planner gives them the key forms of this
+    /// release, such as trigrams. Indexes that already have those are not rebuilt.
     pub(crate) fn reindex(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         cursor.is_at("(").then(|| cursor.take_group()).transpose()?;
         if cursor.eat_any(&["index", "table"]).is_some() {

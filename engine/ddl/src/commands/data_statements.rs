@@ -1,4 +1,4 @@
-//! What the planner learns about a data statement without running it.
+//! Checks a migration's data statements during planning, so that a typo fails before any step runs.
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::{SqlResult, SqlState, SqlStatement, sqlstate};
@@ -20,6 +20,7 @@ const UNKNOWN_NAME_CODES: [SqlState; 4] = [
 pub(crate) fn check_statement(compiled: &SqlSchema, text: &str) -> SqlResult<()> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
+    // The planner handles these itself.
     if cursor.is_at("truncate") || SequenceRestart::read(cursor).is_some() {
         return Ok(());
     }
@@ -31,6 +32,7 @@ pub(crate) fn check_statement(compiled: &SqlSchema, text: &str) -> SqlResult<()>
         let what = format!("this write to {schema}.{name}");
         return Err(refuse(&what, &format!("Use the {schema} API.")));
     }
+    // The probe runs on empty tables and cannot write, so its other errors mean nothing.
     match run_probe(compiled, text) {
         Err(error) if UNKNOWN_NAME_CODES.contains(&error.code) => Err(error),
         _ => Ok(()),

@@ -10,7 +10,7 @@ use super::roles::read_stored_setting;
 use crate::syntax::cursor::{StatementCursor, exceed};
 use crate::translation::custom_settings::is_custom_setting;
 
-/// The custom settings of the database.
+/// The maximum number of custom settings of the database.
 const DATABASE_SETTINGS_MAX: usize = 1_000;
 
 /// Reads a name of any number of parts. Names of settings are case-insensitive even in quotes.

@@ -106,7 +106,8 @@ impl DefinitionReader {
         Ok(())
     }
 
-    /// Removes the dependent ones of the foreign keys that reference a table, and describes them.
+    /// Removes the foreign keys to `target` that pass `is_dependent`, and returns their
+    /// descriptions.
     fn remove_references(
         &mut self,
         target: &ObjectKey,
@@ -159,8 +160,8 @@ impl DefinitionReader {
         self.drop_with_dependents(objects, &format!("{kind} {}", names.join(", ")), cascades)
     }
 
-    /// Removes relations, types and columns from the model, with the foreign keys and fields that
-    /// need them, and describes those.
+    /// Removes relations, types and columns from the model. Also removes the foreign keys and the
+    /// attributes of composite types that need them, and returns the descriptions of those.
     pub(super) fn remove_objects(
         &mut self,
         objects: &[CatalogObject],
@@ -255,7 +256,8 @@ impl DefinitionReader {
         }
     }
 
-    /// Describes the foreign keys that referenced the column.
+    /// Removes a column with its indexes, keys, grants and sequences. Returns descriptions of the
+    /// foreign keys that referenced it.
     fn remove_column(
         &mut self,
         key: &ObjectKey,
@@ -314,7 +316,8 @@ impl DefinitionReader {
         let objects = tables.iter().chain(&views).chain(&sequences).chain(&types).map(describe_key);
         let dependents = objects.chain(functions.iter().cloned()).collect();
         self.report_dependents(&format!("schema {name}"), dependents, cascades)?;
-        // These go with their tables, so one that does not bind must not hold up a function.
+        // The policies are dropped anyway. Removing them first keeps an invalid one from blocking
+        // the drop of a function that it may call.
         for key in &tables {
             if let Some(table) = self.model.tables.get_mut(key) {
                 table.policies.clear();

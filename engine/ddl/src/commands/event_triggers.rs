@@ -14,7 +14,7 @@ use crate::syntax::cursor::{StatementCursor, advise, exceed, refuse};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 
-/// The event triggers of a database.
+/// The maximum number of event triggers.
 const EVENT_TRIGGERS_MAX: usize = 16;
 const CREATE_TABLE: &str = "CREATE TABLE";
 const CREATE_TABLE_AS: &str = "CREATE TABLE AS";
@@ -83,7 +83,8 @@ impl DefinitionReader {
             return Err(exceed("event_triggers_max", EVENT_TRIGGERS_MAX));
         }
         self.find_event_trigger_body(&function)?;
-        // Any other error can be the function's own verdict on the table.
+        // A dry run finds unsupported code now instead of at the next `CREATE TABLE`. Other errors
+        // are ignored, because the function may reject the test table on purpose.
         if !self.is_reading_files
             && let Err(error) = self.probe_event_function(&function, "public")
             && error.kind == ErrorKind::Unsupported
@@ -250,7 +251,8 @@ impl DefinitionReader {
         let result = self.apply_block(&block);
         self.firing_command = None;
         result.map_err(|mut error| {
-            // The block has asked for a migration, which cannot give a trigger rows either.
+            // This error normally advises running a block as a migration, which would not help
+            // here.
             if error.code == sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE
                 && error.kind == ErrorKind::Unsupported
             {
@@ -264,8 +266,9 @@ impl DefinitionReader {
         })
     }
 
-    /// Keeps an event trigger from catching the error of a name that PostgreSQL may have. These
-    /// functions often ignore all errors, which would leave the table unprotected.
+    /// In an event trigger, makes the error of an unknown name uncatchable, since PostgreSQL may
+    /// know that name. Such functions often ignore all errors, which would leave a table
+    /// unprotected.
     pub(super) fn escalate_in_event_trigger(&self, error: SqlError) -> SqlError {
         let unknown_names =
             [sqlstate::UNDEFINED_COLUMN, sqlstate::UNDEFINED_FUNCTION, sqlstate::UNDEFINED_OBJECT];

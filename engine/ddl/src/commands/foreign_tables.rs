@@ -1,5 +1,6 @@
-//! Foreign tables, which a replicated database cannot read. Each becomes a view that has its
-//! columns and fails when it is read. Options are not stored, since they hold secrets.
+//! Foreign tables and servers. AeroDB cannot read them, but accepts their DDL so that the rest of a
+//! migration can run. A foreign table becomes a view that has its columns and fails when it is
+//! read. Options are not stored, since they can hold secrets.
 
 use aerodb_sql::{CodeFacts, SqlResult};
 
@@ -82,6 +83,7 @@ impl DefinitionReader {
         for name in cursor.read_list(StatementCursor::read_name)? {
             let object = identify(name);
             if verb == "create" {
+                // This creates the entry, which is all that represents a server or wrapper.
                 self.model.identities.edit(&object);
                 cursor.tokens.take_until(&["foreign"]);
                 if cursor.eat("foreign data wrapper") {
@@ -102,7 +104,7 @@ impl DefinitionReader {
         Ok(())
     }
 
-    /// An extension can have created the wrapper.
+    /// Records the wrapper of `server`. An unknown one is added, as an extension may provide it.
     fn set_wrapper(&mut self, server: &ObjectName, wrapper: String) {
         self.model.identities.edit(&ObjectName::ForeignWrapper(wrapper.clone()));
         let whole = self.model.identities.edit(server).parts.entry(ObjectPart::WHOLE).or_default();

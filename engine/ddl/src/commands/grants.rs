@@ -1,4 +1,12 @@
 //! `GRANT`, `REVOKE` and `ALTER DEFAULT PRIVILEGES`.
+//!
+//! Three cases differ from the ordinary grants on tables, views and sequences:
+//!
+//! - `service_role` needs no grant in `public` or on views, so its revocations are recorded.
+//! - Privileges on functions are passed to the interpreter's catalog.
+//! - Of Supabase's built-in tables, only `storage.objects` and `realtime.messages` have grants.
+//!
+//! A `REVOKE` that would not be enforced causes a warning or an error.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +23,7 @@ use crate::model::{API_ROLES, CHANNEL_OPERATIONS, ModelTable, is_key, report_mis
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
 use crate::syntax::names::ObjectKey;
 
-/// The roles in one statement.
+/// The maximum number of roles in one statement.
 const ROLES_MAX: usize = 64;
 const SERVICE_ROLE_WARNING: &str = "REVOKE from service_role is not enforced for \
     columns, sequences and the schema public, or in SQL scripts and the native API; for tables, \
@@ -75,8 +83,8 @@ impl PrivilegeChange {
         Ok(Self { privileges, columns, roles: Vec::new(), is_granted })
     }
 
-    /// Reads the rest of the statement. Of Supabase's internal roles, only that of the auth service
-    /// ever runs SQL.
+    /// Reads the roles and the rest of the statement. Supabase's internal roles never run SQL and
+    /// are omitted, except for that of the auth service if `keeps_auth_role` is set.
     fn read_grantees(
         &mut self,
         cursor: &mut StatementCursor<'_>,
@@ -102,7 +110,7 @@ impl PrivilegeChange {
         operations.flat_map(|operation| roles().map(move |it| (it.clone(), operation))).collect()
     }
 
-    /// The same pairs for `service_role`, which are tracked only for tables outside `public`.
+    /// The pairs of `service_role` and an operation, which are tracked only outside `public`.
     fn list_service_grants(&self, schema: &str) -> Vec<(String, &'static str)> {
         let is_tracked = schema != "public" && self.roles.iter().any(|role| role == "service_role");
         let operations = ROW_OPERATIONS.into_iter().filter(|it| is_tracked && self.includes(it));
@@ -176,6 +184,7 @@ impl PrivilegeChange {
 }
 
 impl DefinitionReader {
+    /// Reads what follows `GRANT`, or `REVOKE` if `is_granted` is false.
     pub(super) fn change_privileges(
         &mut self,
         cursor: &mut StatementCursor<'_>,
@@ -456,7 +465,7 @@ impl DefinitionReader {
     }
 
     fn warn_of_service_role(&mut self) {
-        // A rendered function resets all its privileges, whatever its author revoked.
+        // Generated project files revoke from all roles, which is no reason for a warning.
         if !self.is_reading_files {
             self.notify("warning", SERVICE_ROLE_WARNING.to_owned());
         }
@@ -532,7 +541,8 @@ impl DefinitionReader {
         {
             self.warn_of_service_role();
         }
-        // A table's or function's file resets these roles, and so cannot depend on the defaults.
+        // Project files reset only the API's roles on each object. Defaults for another role would
+        // add privileges whenever the files are applied.
         let others = change.roles.extract_if(.., |role| !API_ROLES.contains(&role.as_str()));
         for role in others.filter(|_| verb == "grant").collect::<Vec<_>>() {
             let message =

@@ -9,9 +9,10 @@ use crate::model::{AnnotationKind, IndexKey, ObjectName, ObjectPart, PartKind};
 use crate::syntax::cursor::StatementCursor;
 use crate::syntax::names::ObjectKey;
 
+/// The optional clauses of one index, collected while it is parsed.
 #[derive(Default)]
 pub(super) struct IndexClauses<'c> {
-    /// The values of [`AnnotationKind::KeyOptions`].
+    /// Three strings for each key: its collation, its operator class and its `NULLS` order.
     key_options: Vec<String>,
     pub(super) included: Vec<String>,
     pub(super) has_equal_nulls: bool,
@@ -25,6 +26,7 @@ pub(super) fn read_null_treatment(cursor: &mut StatementCursor<'_>) -> bool {
 }
 
 impl<'c> IndexClauses<'c> {
+    /// Reads a key such as `name`, `lower(name) DESC` or `(a + b) NULLS LAST`.
     pub(super) fn read_key(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<IndexKey> {
         let mut ahead = *cursor;
         let is_call = ahead.read_key().is_ok() && ahead.is_at("(");

@@ -14,8 +14,8 @@ use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 
-/// Ends a definition that a `REFRESH` follows. No other one is accepted, because a policy or guard
-/// would take the empty table for the query's result.
+/// The internal suffix that [`split_creation`] adds to show that a `REFRESH` follows. Creation
+/// without it is refused, because a policy could mistake the empty table for the query's result.
 const REFRESH_FOLLOWS: &str = "aerodb refresh follows";
 const DATA_CLAUSES: [&str; 2] = ["with no data", "with data"];
 
@@ -31,6 +31,7 @@ pub(super) fn split_creation(text: &str) -> Option<[String; 2]> {
     let definition = cursor.take_until(&DATA_CLAUSES);
     let data = cursor.eat_any(&DATA_CLAUSES).unwrap_or("with data");
     let mut refresh = format!("refresh materialized view {name} {data}");
+    // With `IF NOT EXISTS`, this internal clause keeps an existing view from being refreshed.
     refresh.extend(is_optional.then_some(" aerodb if new"));
     cursor
         .is_done()

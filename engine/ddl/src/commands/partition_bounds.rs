@@ -1,4 +1,6 @@
-//! The condition that some partition of a table accepts a row.
+//! Parses and renders the bounds of partitions, such as `FOR VALUES FROM (1) TO (10)`. All
+//! partitions share one collection, so their bounds become one check that some partition accepts
+//! each row.
 
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
@@ -42,6 +44,8 @@ impl PartitionBound {
     pub(super) fn overlaps(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Hash { modulus: a, remainder: x }, Self::Hash { modulus: b, remainder: y }) => {
+                // As in PostgreSQL, one modulus must divide the other. The partitions then overlap
+                // if their remainders are equal modulo the smaller one.
                 a.max(b) % a.min(b) != 0 || (x - y) % a.min(b) == 0
             }
             _ => matches!((self, other), (Self::Default, Self::Default)),
@@ -76,7 +80,8 @@ pub(super) fn render_condition<'b>(
         }
     }
     if let Some(&largest) = moduli.iter().max() {
-        // Only PostgreSQL's hash functions could tell which rows lack a partition.
+        // If the partitions do not cover all remainders, every write is refused. Only PostgreSQL's
+        // hash functions could tell which rows lack a partition.
         let covered: i64 = moduli.iter().map(|modulus| largest / modulus).sum();
         return (covered < largest)
             .then(|| render_refusal("a write to a table with a missing hash partition"));

@@ -17,7 +17,7 @@ use crate::rendering::quote_key;
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
 use crate::syntax::names::ObjectKey;
 
-/// The partitions of one table.
+/// The maximum number of partitions of one table.
 const PARTITIONS_MAX: usize = 1_024;
 /// The actions of `ALTER TABLE` that concern only the direct use of a partition.
 const INERT_ACTIONS: [&str; 4] = [
@@ -28,7 +28,8 @@ const INERT_ACTIONS: [&str; 4] = [
 ];
 
 impl ModelTable {
-    /// The check keeps its position, so that the table's source reads back in the same order.
+    /// Regenerates the check that some partition accepts each row. It keeps its position among the
+    /// checks, so that rendering and reloading the table gives the same order.
     fn update_bounds_check(&mut self) {
         let Some(expression) =
             self.partitioning.as_ref().and_then(|it| render_condition(&it.key, it.bounds.values()))
@@ -181,6 +182,8 @@ impl DefinitionReader {
         } else if cursor.eat_any(&INERT_ACTIONS).is_none()
             && !self.apply_inert_action(cursor, &key)?
         {
+            // Dumps repeat the parent's keys on each partition. They are only noted here, and
+            // validation later requires the parent to have them.
             let start = *cursor;
             if cursor.eat("add constraint") {
                 cursor.read_name()?;
@@ -208,15 +211,15 @@ impl DefinitionReader {
         let model = &self.model;
         let find =
             |key: &ObjectKey| model.tables.get(key).ok_or_else(|| report_missing_relation(key));
-        let (whole, part) = (find(parent)?, find(&key)?);
-        if !part.is_unstored() || part.partitioning.is_some() {
+        let (parent_table, attached) = (find(parent)?, find(&key)?);
+        if !attached.is_unstored() || attached.partitioning.is_some() {
             let what =
                 "attaching a table that is partitioned, or that an earlier transaction created,";
             return Err(refuse(what, "Use CREATE TABLE ... PARTITION OF, and insert the rows."));
         }
-        let has_same_columns = part.columns.len() == whole.columns.len()
-            && part.columns.iter().all(|column| {
-                whole
+        let has_same_columns = attached.columns.len() == parent_table.columns.len()
+            && attached.columns.iter().all(|column| {
+                parent_table
                     .find_column(&column.name)
                     .is_some_and(|it| it.column_type == column.column_type)
             });
@@ -224,11 +227,12 @@ impl DefinitionReader {
             let message = format!("table \"{}\" has other columns than \"{}\"", key.1, parent.1);
             return Err(SqlError::new(sqlstate::DATATYPE_MISMATCH, message));
         }
-        let is_shared =
-            |check: &ModelCheck| whole.checks.iter().any(|it| it.expression == check.expression);
-        let unique = part.indexes.iter().filter(|index| index.restricts_rows());
-        if !part.checks.iter().all(is_shared)
-            || !part.foreign_keys.is_empty()
+        let is_shared = |check: &ModelCheck| {
+            parent_table.checks.iter().any(|it| it.expression == check.expression)
+        };
+        let unique = attached.indexes.iter().filter(|index| index.restricts_rows());
+        if !attached.checks.iter().all(is_shared)
+            || !attached.foreign_keys.is_empty()
             || unique.clone().any(|it| !it.is_unique || it.keys.iter().any(|key| key.is_expression))
             || model.triggers.get(&model.name_collection(&key)).is_some_and(|all| !all.is_empty())
         {
@@ -236,13 +240,14 @@ impl DefinitionReader {
         }
         let mut keys: Vec<Vec<String>> =
             unique.map(|index| index.list_columns().map(str::to_owned).collect()).collect();
-        keys.extend((!part.primary_key.is_empty()).then(|| part.primary_key.clone()));
+        keys.extend((!attached.primary_key.is_empty()).then(|| attached.primary_key.clone()));
         self.apply_plain(&format!("drop table {}", quote_key(&key)))?;
         self.edit_partitioning(parent)?.unique_keys.extend(keys);
         self.add_partition(cursor, parent, key)
     }
 
-    /// Reads the statement of an index, policy or trigger, if it is on a partition.
+    /// Handles an index, policy or trigger on a partition, and returns whether it is on one.
+    /// Policies and non-unique indexes are ignored.
     fn accept_partition_object(
         &mut self,
         cursor: &mut StatementCursor<'_>,

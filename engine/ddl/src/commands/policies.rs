@@ -11,7 +11,7 @@ use crate::model::{ObjectName, PartKind, describe_key, format_origin, is_key};
 use crate::syntax::cursor::{StatementCursor, exceed};
 use crate::syntax::names::ObjectKey;
 
-/// The SQL policies of one table. The translation limits the native policies that they become.
+/// The maximum number of SQL policies on one table. Their translations have a separate limit.
 const TABLE_POLICIES_MAX: usize = 256;
 
 impl DefinitionReader {
@@ -19,7 +19,8 @@ impl DefinitionReader {
         if is_key(key, "storage", "objects") {
             return Ok(&mut self.model.file_policies);
         }
-        // Earlier versions stored policies for queues, which did not exist.
+        // Earlier releases had no queue tables, but stored policies for them, which must still
+        // load.
         let is_orphan = self.is_loading() && key.0 == QUEUE_EXTENSION && !self.has_table(key);
         if self.model.is_service_relation(key) || is_orphan {
             return Ok(self.model.service_policies.entry(key.clone()).or_default());
@@ -127,8 +128,8 @@ fn read_policy_clauses(
     Ok(())
 }
 
-/// The interpreter need not support a condition that becomes a filter. Its parser still checks the
-/// syntax, and bounds the nesting and backtracking before the translation parses it again.
+/// Reads a condition in parentheses. Parsing it here reports syntax errors and limits its nesting.
+/// Syntax that the interpreter lacks is left for the translation to accept or refuse.
 fn read_condition(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
     let (start, condition) = (*cursor, cursor.take_group()?);
     match SqlStatement::parse(&format!("select ({condition})")) {

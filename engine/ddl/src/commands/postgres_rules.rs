@@ -1,5 +1,7 @@
-//! The setting `aerodb.postgres_rules`, and the storage parameter that exempts a table's history
-//! from it.
+//! The database setting `aerodb.postgres_rules`, and the storage parameters of tables.
+//!
+//! The setting turns on PostgreSQL's stricter rules for roles, privileges and publications. Clients
+//! then cannot read a table's history unless it has the parameter `aerodb.client_history`.
 
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
@@ -47,8 +49,10 @@ impl DefinitionReader {
             cursor.eat_any(&["to", "="]).ok_or_else(|| cursor.reject("TO or ="))?;
             read_boolean(cursor, POSTGRES_RULES)?
         };
-        let needing = self.model.memberships.iter().find(|(role, _)| role != "authenticated");
-        if let Some((role, member)) = needing.filter(|_| !is_on) {
+        // Without the setting, a custom role can be a member only of `authenticated`.
+        let other_membership =
+            self.model.memberships.iter().find(|(role, _)| role != "authenticated");
+        if let Some((role, member)) = other_membership.filter(|_| !is_on) {
             let what = format!("the membership of {member} in {role} without {POSTGRES_RULES}");
             return Err(refuse(&what, "Revoke it first."));
         }
@@ -82,11 +86,12 @@ impl DefinitionReader {
     }
 }
 
-/// What a list of storage parameters leaves to its statement.
+/// The storage parameters that the caller must handle.
 #[derive(Default)]
 pub(super) struct StorageParameters {
+    /// The value of `aerodb.collection`, which names the table's collection.
     pub collection: Option<String>,
-    /// The names of PostgreSQL's own parameters, which only tune it.
+    /// The names of PostgreSQL's tuning parameters, such as `fillfactor`, which have no effect.
     pub inert: Vec<String>,
 }
 

@@ -1,5 +1,6 @@
-//! The publication `supabase_realtime`, which lists the tables that realtime serves to clients
-//! under PostgreSQL's rules. Other publications have no subscribers, and are not stored.
+//! DDL for the publication `supabase_realtime`. With `aerodb.postgres_rules`, realtime sends
+//! clients only the changes of its tables. Other publications have no subscribers, and are not
+//! stored.
 
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
@@ -10,7 +11,7 @@ use crate::rendering::quote_name;
 use crate::syntax::cursor::{StatementCursor, refuse};
 
 impl RealtimePublication {
-    /// Its statement, unless it is as in a new project.
+    /// The `CREATE PUBLICATION` statement, or `None` if all options have their defaults.
     pub(crate) fn render(&self) -> Option<String> {
         let schemas: Vec<_> = self.schemas.iter().map(|name| quote_name(name)).collect();
         let tables = if self.has_all_tables {

@@ -8,7 +8,8 @@ use crate::rendering::quote_string;
 use crate::syntax::cursor::StatementCursor;
 use crate::syntax::tokens::tokenize;
 
-/// Splits a query that only creates or drops a queue into a definition and a data statement.
+/// Splits `SELECT pgmq.create('q')` or `pgmq.drop_queue` into a block that creates or drops the
+/// tables and a query that updates the list of queues. One statement cannot do both.
 pub(super) fn split_queue_call(text: &str) -> Option<[String; 2]> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
@@ -21,6 +22,7 @@ pub(super) fn split_queue_call(text: &str) -> Option<[String; 2]> {
     };
     cursor.expect("(").ok()?;
     let name = quote_string(&cursor.read_string().ok()?);
+    // A `$` in the name could end the dollar-quoted block.
     (cursor.eat(")") && cursor.is_done() && !name.contains('$')).then(|| {
         [
             // `NOTIFY pgrst` makes the block a definition, which the planner runs.
@@ -31,7 +33,8 @@ pub(super) fn split_queue_call(text: &str) -> Option<[String; 2]> {
 }
 
 impl DefinitionReader {
-    /// The extension is not recorded, because project files would then create its objects twice.
+    /// Creates the objects in `queues.sql`. The extension itself is not recorded, because project
+    /// files would then create those objects twice.
     pub(super) fn install_queues(&mut self) -> SqlResult<()> {
         self.model.extensions.remove(QUEUE_EXTENSION);
         if self.model.has_queues() {
@@ -45,6 +48,7 @@ impl DefinitionReader {
                 error
             })?;
         }
+        // Notices about the extension's own SQL would mean nothing to the user.
         self.notices.truncate(notices);
         Ok(())
     }

@@ -1,4 +1,6 @@
-//! Applies statements to the model, with PostgreSQL's errors.
+//! [`DefinitionReader`] parses DDL statements and applies them to the model, raising PostgreSQL's
+//! errors. This file has its state and dispatches each statement. The sibling modules add the
+//! methods for each kind of object.
 
 use std::sync::Arc;
 
@@ -22,14 +24,14 @@ use crate::syntax::tokens::tokenize;
 use crate::syntax::vacuum::read_full_vacuum;
 use crate::translation::custom_settings::is_custom_setting;
 
-/// The size of one statement.
+/// The maximum size of one statement.
 const STATEMENT_BYTES_MAX: usize = 1 << 20;
-/// The work for one list of statements. A step visits one column, function or table.
+/// The maximum work for one list of statements. A step visits one column, function or table.
 const DEFINITION_STEPS_MAX: usize = 5_000_000;
-/// The notices of one plan.
+/// The maximum number of notices in one plan.
 const NOTICES_MAX: usize = 200;
 
-/// Further settings that a script can change, because they cannot change what a definition means.
+/// Settings that are accepted and ignored, in addition to PostgreSQL's tuning settings.
 const INERT_SETTINGS: [&str; 6] = [
     "check_function_bodies",
     "default_table_access_method",
@@ -38,20 +40,19 @@ const INERT_SETTINGS: [&str; 6] = [
     "row_security",
     "xmloption",
 ];
-/// Further extensions that do nothing until SQL names their functions or types, which fails.
+/// Extensions that AeroDB lacks. Creating one only warns, but using its functions or types fails.
 const ABSENT_EXTENSIONS: &str = "autoinc cube dblink earthdistance fuzzystrmatch hstore hypopg \
     index_advisor insert_username intarray ltree pg_buffercache pg_prewarm pg_repack \
     pg_stat_monitor pg_tle pgaudit pgmq pgroonga pgtap plpgsql_check postgis postgres_fdw rum \
     tablefunc timescaledb tsm_system_rows wrappers";
-/// Dumps and migrations create these whether or not the app uses them. They do nothing until SQL
-/// names their functions or types, which fails.
+/// More extensions that only cause a warning. Dumps create these even if the app does not use them.
 const INERT_EXTENSIONS: &[&str] =
     &["btree_gin", "btree_gist", "http", "pg_graphql", "pg_stat_statements", "pgsodium"];
 
 #[derive(Clone)]
 pub(crate) struct DefinitionReader {
     pub(crate) model: DefinitionModel,
-    /// The interpreter's catalog.
+    /// The interpreter's catalog, which is compiled from `model` on demand.
     pub(crate) compiled: Option<CopyOnWrite<SqlSchema>>,
     /// A derivation of similar definitions, whose unchanged tables `compiled` shares.
     pub(crate) earlier: Option<Arc<CatalogDerivation>>,
@@ -59,6 +60,7 @@ pub(crate) struct DefinitionReader {
     pub(crate) has_new_routines: bool,
     /// A table or type has changed since `compiled` was built.
     pub(crate) is_stale: bool,
+    /// The index of the current statement, or `None` while stored definitions are loaded.
     pub(crate) origin: StatementOrigin,
     pub(crate) notices: Vec<SqlNotice>,
     /// Something was dropped or retyped that an unchanged table may depend on.
@@ -73,6 +75,7 @@ pub(crate) struct DefinitionReader {
     pub(crate) is_reading_files: bool,
     /// The command whose event trigger is running.
     pub(crate) firing_command: Option<super::event_triggers::TableCreation>,
+    /// The work so far, which counts against [`DEFINITION_STEPS_MAX`].
     pub(crate) steps: usize,
 }
 
@@ -151,6 +154,7 @@ impl DefinitionReader {
         }
     }
 
+    /// Applies a statement that is not a `DO` block, without firing event triggers.
     pub(super) fn apply_plain(&mut self, text: &str) -> SqlResult<()> {
         self.spend_search()?;
         let tokens = tokenize(text);
@@ -198,6 +202,7 @@ impl DefinitionReader {
                 accept_setting(cursor)?;
             }
             Some(verb @ ("grant" | "revoke")) => self.change_privileges(cursor, verb == "grant")?,
+            // The remaining commands, such as `ANALYZE` and `LOCK`, change no definition.
             Some(_) => drop(cursor.take_until(&[])),
             // PostgREST reloads its schema cache on this signal. Definitions apply at once here.
             None if cursor.eat("notify pgrst") => drop(cursor.take_until(&[])),
@@ -445,7 +450,7 @@ pub(super) fn refuse_object(cursor: &StatementCursor<'_>) -> SqlError {
     })
 }
 
-/// Reads `OWNER TO`, the only change that remains possible at this point.
+/// Reads `OWNER TO`, and refuses anything else. Callers try it as the last action of an `ALTER`.
 pub(crate) fn read_owner(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
     if !cursor.eat("owner to") {
         return Err(cursor.refuse_next("Drop the object and create it again."));
@@ -467,6 +472,8 @@ fn read_owner_role(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
     )))
 }
 
+/// Reads what follows `SET`. Nothing is stored, so it accepts only settings without an effect, and
+/// values that restate the default.
 pub(super) fn accept_setting(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
     cursor.eat_any(&["local", "session"]);
     let start = *cursor;

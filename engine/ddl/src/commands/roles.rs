@@ -9,9 +9,9 @@ use crate::model::roles::{is_built_in, is_internal_role};
 use crate::rendering::settings::ROLE_SETTINGS;
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
 
-/// The roles that statements can create.
+/// The maximum number of custom roles.
 const CREATED_ROLES_MAX: usize = 1_000;
-/// The memberships of all roles.
+/// The maximum number of memberships across all roles.
 const MEMBERSHIPS_MAX: usize = 1_000;
 
 impl DefinitionReader {
@@ -156,6 +156,8 @@ impl DefinitionReader {
         Ok(())
     }
 
+    /// Applies `GRANT role TO member`, or its `REVOKE`. As in PostgREST, the memberships of
+    /// `authenticator` decide which roles API requests can have.
     fn change_membership(&mut self, role: &str, member: &str, is_granted: bool) -> SqlResult<()> {
         let is_default = matches!(role, "anon" | "authenticated");
         let is_for_clients = is_default || !is_built_in(role) && !role.starts_with("pg_");
@@ -186,7 +188,7 @@ impl DefinitionReader {
             let alternative = "Grant privileges on objects directly to each role.";
             return Err(refuse("this role membership", alternative));
         }
-        // Without PostgreSQL's rules, every custom role is a member of just this role.
+        // Without `aerodb.postgres_rules`, every custom role is a member of `authenticated` only.
         let is_implied = is_granted && role == "authenticated";
         if !has_rules && !is_implied {
             return Err(refuse("this role membership", "Turn aerodb.postgres_rules on."));

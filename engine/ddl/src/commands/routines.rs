@@ -1,4 +1,8 @@
-//! Functions, triggers and their privileges, which the interpreter's catalog keeps.
+//! DDL for *routines*: functions, procedures and triggers.
+//!
+//! The interpreter's compiled catalog applies these statements, while the model has everything
+//! else. Each is updated from the other on demand: `compile` rebuilds the catalog after the model
+//! has changed, and `collect_routines` copies changed routines back into the model.
 
 use std::sync::Arc;
 
@@ -16,7 +20,7 @@ use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::{CREATE_VERBS, TEMPORARY_SCHEMA, read_signature, slice_between};
 use crate::syntax::tokens::{TokenCursor, tokenize};
 
-/// The kind of the options that need not replace an earlier one.
+/// The kind of the function options that are simply appended, such as `COST`.
 const ADDED_OPTION: &str = "other";
 
 impl DefinitionReader {
@@ -118,7 +122,8 @@ impl DefinitionReader {
         })
     }
 
-    /// Triggers that call a function of a service's schema are taken for the service's own.
+    /// Refuses a trigger function in `auth` or `storage`. A trigger that calls one could be
+    /// mistaken for one of Supabase's own, and skipped.
     fn refuse_service_trigger_function(&mut self, source: &str) -> SqlResult<()> {
         let extended = self.compile()?.catalog().with_routine(source)?;
         let created = extended.functions().find(|it| it.source() == source && it.is_trigger());
@@ -137,7 +142,7 @@ impl DefinitionReader {
         if !catalog.is_function_name(name) {
             return Ok(None);
         }
-        // Defining it reports the error.
+        // An invalid function fails later, when it is defined.
         let Ok(extended) = catalog.with_routine(source) else { return Ok(None) };
         if extended.functions().count() == catalog.functions().count() {
             return Ok(None);
@@ -149,7 +154,8 @@ impl DefinitionReader {
     /// Applies `DROP FUNCTION`.
     pub(super) fn drop_functions(&mut self, statement: &str, cascades: bool) -> SqlResult<()> {
         let catalog = self.compile()?.catalog();
-        // Defining it reports the error, unless it drops a function whose signature is invalid.
+        // An error is left to `define` below, which can also drop a function with an invalid
+        // signature.
         let functions =
             catalog.list_dropped_functions(&SqlStatement::parse(statement)?).unwrap_or_default();
         let objects: Vec<_> =
@@ -292,6 +298,8 @@ fn read_option<'t>(cursor: &mut StatementCursor<'t>) -> Option<(&'static str, &'
     Some((kind, slice_between(start, cursor)))
 }
 
+/// Rewrites a function's `source` as `CREATE OR REPLACE`, without its options of this `kind` and
+/// with `option` added. For `RESET`, `option` is empty.
 fn replace_option(source: &str, kind: &str, option: &str) -> SqlResult<String> {
     let tokens = tokenize(source);
     let mut cursor = StatementCursor::new(source, &tokens);

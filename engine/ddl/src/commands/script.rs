@@ -9,7 +9,8 @@ use crate::syntax::restarts::SequenceRestart;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::system_catalog::uses_catalog;
 
-/// The words of `BEGIN` that a serializable read-write transaction satisfies.
+/// The words that may appear in `BEGIN`. Every transaction is serializable and can write, which
+/// satisfies any combination of them.
 const CONTROL_WORDS: &str = "begin start transaction work isolation level serializable repeatable \
                              read committed uncommitted write not deferrable ,";
 
@@ -84,6 +85,7 @@ pub(super) fn shift_error(mut error: SqlError, origin: SourcePosition) -> SqlErr
 pub fn classify_script(script: &str) -> SqlResult<Vec<ScriptStatement<'_>>> {
     let (mut offset, mut position) = (0, START);
     let statements = split_script(script)?.into_iter().map(|text| {
+        // Each statement is a slice of `script`, so its address gives its offset.
         let start = text.as_ptr().addr() - script.as_ptr().addr();
         position = advance_position(position, &script[offset..start]);
         offset = start;
@@ -93,7 +95,8 @@ pub fn classify_script(script: &str) -> SqlResult<Vec<ScriptStatement<'_>>> {
     Ok(classify_constraint_modes(statements.collect()))
 }
 
-/// `SET CONSTRAINTS` belongs to the writes around it. Among definitions, it has nothing to defer.
+/// Makes `SET CONSTRAINTS` a data statement if it is next to one. Between definitions, it has
+/// nothing to defer, and stays a definition without effect.
 pub(crate) fn classify_constraint_modes(
     mut statements: Vec<ScriptStatement<'_>>,
 ) -> Vec<ScriptStatement<'_>> {
@@ -112,6 +115,7 @@ pub fn split_mixed_statement(text: &str) -> Option<[String; 2]> {
         .or_else(|| super::queues::split_queue_call(text))
 }
 
+/// The kind of a statement, and its command tag in lowercase.
 pub(crate) fn classify_statement(text: &str) -> (StatementKind, String) {
     use StatementKind::{Begin, Commit, Data, Definition, Rollback};
     let tokens = tokenize(text);
@@ -151,7 +155,7 @@ pub(crate) fn classify_statement(text: &str) -> (StatementKind, String) {
     (kind, command.to_owned())
 }
 
-/// Whether it is the statement with which `pg_dump` clears the search path.
+/// Whether this is `SELECT pg_catalog.set_config('search_path', '', false)`, as in every dump.
 pub(super) fn clears_search_path(mut statement: TokenCursor<'_>) -> bool {
     statement.eat("select pg_catalog . set_config (")
         && statement.0.len() == 6
@@ -178,6 +182,7 @@ pub(crate) fn find_block_body(text: &str) -> Option<std::ops::Range<usize>> {
     let (quoted, rest) = cursor.0.split_first()?;
     let mut rest = TokenCursor(rest);
     rest.eat("language plpgsql");
+    // The body starts after the opening `$tag$`.
     let start = quoted.offset + 2 + text[quoted.offset..].strip_prefix('$')?.find('$')?;
     let range = start..start + quoted.text.len();
     (rest.0.is_empty() && text.get(range.clone()).is_some()).then_some(range)

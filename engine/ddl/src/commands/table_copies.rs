@@ -1,4 +1,9 @@
-//! Tables whose columns come from another table or from a query, and temporary tables.
+//! `CREATE TABLE ... (LIKE ...)` and `CREATE TABLE ... AS`, and a pass that rewrites a migration
+//! into statements that the planner supports.
+//!
+//! No step can both define and write, so `CREATE TABLE t AS query` becomes
+//! `CREATE TABLE t AS query WITH NO DATA` and an `INSERT`. The same pass replaces temporary tables
+//! and functions, TimescaleDB's hypertables, and deletions from `storage.objects`.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -176,9 +181,8 @@ fn spell_query(query: &str) -> String {
     line
 }
 
-/// Replaces the statements of a migration that both define and write by ordinary ones, on the same
-/// lines. A temporary table becomes an ordinary one without privileges, which is dropped at the
-/// end. So is the schema of temporary functions.
+/// Rewrites a migration, keeping its line numbers. Temporary tables become ordinary ones without
+/// privileges, and temporary functions get a real schema. Both are dropped at the end.
 pub(crate) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
     let (mut edits, mut temporary) = (Vec::new(), BTreeSet::new());
     let mut has_temporary_functions = false;
@@ -279,6 +283,8 @@ fn release_block_names(text: &str, temporary: &mut BTreeSet<String>) {
     }
 }
 
+/// Rewrites `CREATE TEMPORARY TABLE` or `CREATE TABLE AS`, or returns `None` to leave the statement
+/// alone. `temporary` has the tables to drop at the end of the script.
 fn expand_table(text: &str, temporary: &mut BTreeSet<String>) -> Option<String> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
@@ -301,7 +307,8 @@ fn expand_table(text: &str, temporary: &mut BTreeSet<String>) -> Option<String> 
         _ => return None,
     };
     cursor.is_done().then_some(())?;
-    // The end of the script must not drop a permanent table of the same name.
+    // The first creation of a temporary table loses `IF NOT EXISTS`. Otherwise, the end of the
+    // script could drop a permanent table of the same name.
     is_optional &= !is_temporary || !temporary.insert(name.clone());
     temporary.extend(is_temporary.then(|| name.clone()));
     let condition = if is_optional { "if not exists " } else { "" };
@@ -317,7 +324,8 @@ fn expand_table(text: &str, temporary: &mut BTreeSet<String>) -> Option<String> 
     Some(expanded)
 }
 
-/// Only the storage API can delete a file with its content, so the statement must match none.
+/// Replaces `DELETE FROM storage.objects` by a block that fails if any file matches, because only
+/// the storage API can delete a file's content.
 fn expand_file_deletion(text: &str) -> Option<String> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
@@ -336,7 +344,7 @@ fn expand_file_deletion(text: &str) -> Option<String> {
     Some(format!("do {}", quote_string(&body)))
 }
 
-/// A hypertable stays one table. All that a query can notice is that its time cannot be null.
+/// Replaces `create_hypertable` by its only effect on queries: the time column becomes `NOT NULL`.
 fn expand_hypertable(text: &str) -> Option<String> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);

@@ -18,11 +18,12 @@ use crate::syntax::names::ObjectKey;
 
 /// The table that holds the rows of another one while a migration changes its primary key.
 pub(crate) const FORMER_TABLE: &str = "aerodb_former";
-/// The action of `ALTER TABLE` with which a migration moves the rows there.
+/// The internal `ALTER TABLE` action that moves a table's rows to [`FORMER_TABLE`].
 pub(crate) const SET_ASIDE: &str = "aerodb set rows aside";
 
 impl DefinitionReader {
-    /// Leaves the table `key` empty. Its collection becomes a table that clients cannot access.
+    /// Gives the collection of the table `key` to [`FORMER_TABLE`], which clients cannot access.
+    /// The table keeps its definition, and gets a new, empty collection.
     pub(super) fn set_rows_aside(&mut self, key: &ObjectKey) -> SqlResult<()> {
         let former = (key.0.clone(), FORMER_TABLE.to_owned());
         if self.model.has_relation(&former) {
@@ -71,6 +72,7 @@ impl DefinitionReader {
         let old_collection = table.name_collection(from);
         table.collection = self.model.choose_collection(to);
         let new_collection = table.name_collection(to);
+        // Only the first rename of a stored table records where its rows are.
         if !std::mem::replace(&mut table.is_new, true) {
             table.stored_key = Some(from.clone());
         }
@@ -110,7 +112,8 @@ impl DefinitionReader {
         if self.model.has_relation(&to) {
             return Err(report_duplicate_relation(&to));
         }
-        // The last value of any other sequence is stored under its name.
+        // A sequence's last value is stored under its name, and would be lost. A collection's
+        // counter of IDs does not depend on the name.
         if !is_id_counter(&self.model, from) {
             let what = format!("renaming or moving sequence {}", from.1);
             return Err(refuse(&what, "Create another sequence, and call setval."));

@@ -22,9 +22,9 @@ use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 use crate::translation::COLLECTIONS_MAX;
 
-/// The columns of one table, as in PostgreSQL.
+/// The maximum number of columns in a table, as in PostgreSQL.
 const COLUMNS_MAX: usize = 1_600;
-/// The operands `NULL` that a default can have outside parentheses.
+/// The maximum number of `NULL` keywords that a default can have outside parentheses.
 const DEFAULT_NULLS_MAX: usize = 8;
 /// What ends a column's type or default.
 pub(crate) const COLUMN_OPTIONS: [&str; 14] = [
@@ -150,14 +150,15 @@ impl DefinitionReader {
             collection = self.apply_storage_parameters(cursor, &key, OptionChange::Set)?;
         }
         cursor.eat("tablespace pg_default");
-        // Files have no order that could decide which of two tables gets a name.
+        // Project files have no order that could decide which of two tables gets a collection name,
+        // so a collision is an error there.
         match collection.or_else(|| self.is_reading_files.then(|| imply_collection(&key))) {
             Some(collection) => self.assign_collection(&key, collection),
             None => Ok(()),
         }
     }
 
-    /// Returns the collection that they name.
+    /// Applies a list such as `(fillfactor = 70)`, and returns its `aerodb.collection`, if any.
     fn apply_storage_parameters(
         &mut self,
         cursor: &mut StatementCursor<'_>,
@@ -302,7 +303,7 @@ impl DefinitionReader {
         self.edit_table(key, USE_COLLECTION_API)?.require_column(name)
     }
 
-    /// Reads a default. `NULL` is one only if it can override the default of a domain.
+    /// Reads a default. `DEFAULT NULL` is stored only for a domain, whose default it overrides.
     fn read_column_default(
         &mut self,
         cursor: &mut StatementCursor<'_>,
@@ -407,6 +408,7 @@ impl DefinitionReader {
         if cursor.is_at("owner to") {
             return read_owner(cursor);
         }
+        // Built-in tables cannot change, but adding a column that already exists changes nothing.
         let mut ahead = *cursor;
         if !is_app_schema(&key.0)
             && ahead.eat_any(&["add column if not exists", "add if not exists"]).is_some()
@@ -584,7 +586,8 @@ impl DefinitionReader {
                         "is an identity column, and must be an integer",
                     );
                 }
-                // Restating the type of an inexact column only changes how it is stored.
+                // Restating the type of an old column that rounds its numbers makes it keep all
+                // digits. That affects no dependent object.
                 let table = self.edit_table(key, USE_COLLECTION_API)?;
                 if !table.inexact_columns.contains(&name)
                     || table.require_column(&name)?.column_type != column_type
@@ -615,7 +618,7 @@ fn report_duplicate_column(name: &str, table: &ObjectKey) -> SqlError {
     )
 }
 
-/// Whether the collation `name` has the order of all text.
+/// Whether `name` is a collation with the Unicode root order, which AeroDB uses for all text.
 pub(super) fn is_linguistic(name: &str) -> bool {
     matches!(name.split(['-', '_', '.']).next(), Some("default" | "en" | "und" | "unicode"))
 }
@@ -660,8 +663,8 @@ fn read_default(cursor: &mut StatementCursor<'_>) -> SqlResult<ValueSource> {
     Ok(ValueSource::Default(expression))
 }
 
-/// Reads a default up to the next option. `NULL` is no option where the expression needs an
-/// operand.
+/// Reads a default up to the next column option. `NULL` can be such an option, or a part of the
+/// expression as in `DEFAULT 1 + NULL`. So an expression that does not parse is extended past it.
 pub(super) fn read_default_expression(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
     let mut end = *cursor;
     let first_error = match cursor.read_expression(&COLUMN_OPTIONS) {

@@ -1,4 +1,5 @@
-//! The `statement_timeout` of roles, which applies under PostgreSQL's rules.
+//! `ALTER ROLE ... SET statement_timeout`. It takes effect only with `aerodb.postgres_rules`, so an
+//! invalid value is an error only then.
 
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
 

@@ -15,9 +15,9 @@ use crate::syntax::cursor::{StatementCursor, exceed, refuse};
 use crate::syntax::names::ObjectKey;
 use crate::translation::sql::type_text;
 
-/// The labels of one enum.
+/// The maximum number of labels in an enum.
 const LABELS_MAX: usize = 10_000;
-/// Types as they are rendered. Every plan reads all stored columns, so these skip the parsers.
+/// Frequent types in their canonical spelling, which skip the parsers for speed.
 const COMMON_TYPES: [&str; 9] = [
     "bigint",
     "boolean",
@@ -35,7 +35,8 @@ impl DefinitionReader {
         self.read_any_type(cursor, false)
     }
 
-    /// Only the field of a composite type can have the row type of a table.
+    /// Reads a type and normalizes its name. `is_field` is true for an attribute of a composite
+    /// type, which unlike a column can have the row type of a table.
     pub(super) fn read_any_type(
         &self,
         cursor: &mut StatementCursor<'_>,
@@ -48,7 +49,8 @@ impl DefinitionReader {
             let element = ElementType::BuiltIn(written.to_owned());
             return Ok(ColumnType { element, is_array: false });
         }
-        // The interpreter refuses the types and modifiers that it lacks, with an alternative.
+        // This dummy statement is only parsed, so that the interpreter refuses unsupported types
+        // and modifiers with its own hints.
         SqlStatement::parse(&format!("drop function f(in a {written})"))
             .map_err(|error| start.locate(error))?;
         let mut name = start;
@@ -59,6 +61,7 @@ impl DefinitionReader {
         let parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(element);
         let printed = parser.and_then(|mut it| it.parse_data_type()).map(|it| type_text(&it));
         let element = match printed {
+            // The types of extensions are recognized in any schema.
             Ok(_) if key.1 == "tsvector" => ElementType::BuiltIn(key.1),
             Ok(_) if key.1 == "citext" => ElementType::BuiltIn(key.1),
             Ok(_) if key.1 == "vector" => {
@@ -66,6 +69,7 @@ impl DefinitionReader {
                 let dimensions = dimensions.map(|count| format!("({count})")).unwrap_or_default();
                 ElementType::BuiltIn(format!("vector{dimensions}"))
             }
+            // The printed name lacks the precision, which matters unless it is the default of 6.
             Ok(printed) if printed.starts_with("timestamp with") && name.is_at("(") => {
                 name.expect("(")?;
                 let short = if printed.contains("without") { "timestamp" } else { "timestamptz" };

@@ -17,7 +17,7 @@ use crate::syntax::cursor::{START, StatementCursor, advance_position, advise, ex
 use crate::syntax::names::ObjectKey;
 use crate::syntax::options::parse_switch;
 
-/// The views of a cluster.
+/// The maximum number of views in a cluster.
 const VIEWS_MAX: usize = 1_000;
 const CHECK_OPTIONS: [&str; 3] =
     ["with check option", "with local check option", "with cascaded check option"];
@@ -38,7 +38,7 @@ fn read_options(
                 view.has_check_option = is_set;
                 view.is_check_local = value == "local";
             }
-            // Every definer view is a barrier.
+            // A view that runs with its owner's rights is always a security barrier here.
             ("security_barrier", Some(_)) => {}
             _ => {
                 let message = format!("invalid view option {name} = {value}");
@@ -92,6 +92,7 @@ impl DefinitionReader {
             return Err(exceed("views_max", VIEWS_MAX));
         }
         self.spend(written.len() / 16)?;
+        // Fix the query's columns now, so that `*` does not pick up those added later.
         let pinned = self.compile()?.catalog().pin_view_query(written);
         view.query = pinned.map_err(|error| shift_error(error, position))?;
         if let Some(existing) = existing {

@@ -14,6 +14,7 @@ use crate::translation::sql::is_literal_true;
 /// The role is `NOINHERIT`, so memberships do not count.
 const GRANTEES: [&str; 2] = [AUTH_SERVICE_ROLE, "public"];
 
+/// Lists each operation on each table that the role may perform, with the rows that it covers.
 pub(super) fn describe_auth_grants(model: &DefinitionModel) -> Vec<SqlAuthGrant> {
     let (mut grants, grantees) = (Vec::new(), BTreeSet::from(GRANTEES));
     let usage = model.schema_usage.iter().filter(|(_, role)| grantees.contains(role.as_str()));
@@ -35,6 +36,7 @@ pub(super) fn describe_auth_grants(model: &DefinitionModel) -> Vec<SqlAuthGrant>
                 grants.push(SqlAuthGrant {
                     collection: model.name_collection(key),
                     operation: operation.to_owned(),
+                    // With privileges on some columns only, the result depends on the statement.
                     admits_rows: evaluate_policies(table, operation).filter(|_| is_whole),
                 });
             }
@@ -43,7 +45,8 @@ pub(super) fn describe_auth_grants(model: &DefinitionModel) -> Vec<SqlAuthGrant>
     grants
 }
 
-/// Without PostgreSQL's rules, the reader skips grants to the role, so none may be stored.
+/// Removes all grants to the role. Without `aerodb.postgres_rules`, such grants are skipped when
+/// definitions are loaded, so none may be stored.
 pub(crate) fn remove_auth_grants(model: &mut DefinitionModel) {
     let all = ROW_OPERATIONS.map(|operation| (AUTH_SERVICE_ROLE.to_owned(), operation));
     for table in model.tables.values_mut() {
@@ -60,7 +63,8 @@ pub(crate) fn remove_auth_grants(model: &mut DefinitionModel) {
     model.schema_usage.retain(|(_, role)| role != AUTH_SERVICE_ROLE);
 }
 
-/// Whether the policies admit all rows or none, or `None` if that depends on a condition.
+/// Returns `Some(true)` if the policies admit all rows for the role, `Some(false)` if they admit
+/// none, and `None` if that depends on a condition.
 fn evaluate_policies(table: &ModelTable, operation: &str) -> Option<bool> {
     if !table.has_row_security {
         return Some(true);

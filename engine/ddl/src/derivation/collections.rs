@@ -1,4 +1,6 @@
-//! The collections from which the planner compiles the interpreter's catalog.
+//! Describes the model's tables as collections, from which the SQL interpreter's catalog is
+//! compiled. The planner needs that catalog to check definitions before they are stored, so these
+//! collections exist only in memory and have made-up IDs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,10 +14,11 @@ use super::records::{describe_definitions, describe_native, describe_table};
 use crate::model::{DefinitionModel, ModelTable};
 use crate::syntax::names::ObjectKey;
 
-/// Views and the tables of services have higher IDs.
+/// The number of IDs for collections. Views and built-in tables have higher ones.
 const ID_RANGE: u32 = 1 << 24;
 
-/// The tables in the order of `model`, followed by the native collections.
+/// The tables in the order of `model`, followed by the collections that SQL did not create.
+/// Unchanged tables reuse their description from `earlier`.
 pub(crate) fn list_collections(
     model: &DefinitionModel,
     earlier: Option<&CatalogDerivation>,
@@ -48,7 +51,7 @@ pub(crate) fn list_collections(
 }
 
 impl CatalogDerivation {
-    /// Whether its compiled form is also that of `model`, as after a plan has been stored.
+    /// Whether compiling `model` would give the catalog that this derivation already has.
     pub(crate) fn has_compiled(&self, model: &DefinitionModel) -> bool {
         let Some(differences) = TableDifferences::find(&self.model, model) else { return false };
         let is_same = |key: &ObjectKey| {
@@ -81,11 +84,13 @@ pub(super) fn describe_collection(
     })
 }
 
-/// A table is compiled again when its ID changes, so the ID does not depend on its position.
+/// Hashes the name. Numbering by position would shift IDs whenever a table is added, and a table
+/// whose ID changes must be compiled again.
 fn choose_id(collection: &str) -> u32 {
     1 + hash_bytes(collection.bytes()) % ID_RANGE
 }
 
+/// Resolves hash collisions by taking the next free ID.
 fn separate_ids(collections: &mut [Arc<Collection>]) {
     let mut taken = BTreeSet::new();
     for collection in collections {

@@ -1,4 +1,8 @@
-//! Compares two models, to find what has to be derived again.
+//! Compares two models, so that a schema change derives only the tables that it can affect.
+//!
+//! After `ALTER TABLE books ADD FOREIGN KEY (author) REFERENCES authors`, `books` is *changed*: the
+//! policies of other tables that read it must be translated again too. `authors` is only *stale*:
+//! its own record must be rebuilt, because it lists the tables that reference it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,9 +15,9 @@ use crate::syntax::names::ObjectKey;
 
 /// The tables that a change affects directly.
 pub(super) struct TableDifferences<'m> {
-    /// Those whose own records can differ.
+    /// The tables that must be derived again.
     pub(super) stale: BTreeSet<&'m ObjectKey>,
-    /// Those of `stale` that can also differ for the policies that read them.
+    /// The subset of `stale` whose change can also affect the policies of other tables.
     pub(super) changed: BTreeSet<&'m ObjectKey>,
 }
 
@@ -26,7 +30,7 @@ impl<'m> TableDifferences<'m> {
         let mut stale = list_different_keys(&before.tables, &after.tables);
         let mut changed = BTreeSet::new();
         let mut sequences = list_different_keys(&before.sequences, &after.sequences);
-        let mut changed_keys = BTreeSet::new();
+        let mut changed_primary_keys = BTreeSet::new();
         for key in stale.clone() {
             let old = before.tables.get(key);
             let new = after.tables.get(key);
@@ -37,7 +41,7 @@ impl<'m> TableDifferences<'m> {
             if describe_primary_key(before, key) != describe_primary_key(after, key)
                 || before.name_collection(key) != after.name_collection(key)
             {
-                changed_keys.insert(key);
+                changed_primary_keys.insert(key);
             }
             for table in old.into_iter().chain(new) {
                 // A record lists the tables that reference it.
@@ -53,7 +57,8 @@ impl<'m> TableDifferences<'m> {
         let mut triggered = list_different_keys(&before.triggers, &after.triggers);
         triggered.retain(|name| list_triggers(before, name) != list_triggers(after, name));
         for (key, table) in &after.tables {
-            if table.foreign_keys.iter().any(|it| changed_keys.contains(&it.table)) {
+            // A foreign key column is stored in the form of the primary key that it references.
+            if table.foreign_keys.iter().any(|it| changed_primary_keys.contains(&it.table)) {
                 changed.insert(key);
             }
             let mut used = table.columns.iter().filter_map(|column| column.source.sequence());
@@ -68,7 +73,7 @@ impl<'m> TableDifferences<'m> {
     }
 }
 
-/// The names of the other objects that differ and that a policy can use.
+/// The names of the changed views, sequences, types and functions, which policies can use.
 pub(super) fn list_changed_code(
     before: &CatalogDerivation,
     after: &CatalogDerivation,
@@ -146,6 +151,7 @@ pub(super) fn list_keys_unless<'m, K: Ord, V>(
     is_equal: impl Fn(&V, &V) -> bool,
 ) -> BTreeSet<&'m K> {
     let mut different = BTreeSet::new();
+    // Both maps are sorted, so one merging pass compares them.
     let mut others = after.iter().peekable();
     for (key, value) in before {
         let mut is_same = false;
@@ -181,7 +187,8 @@ pub(super) fn join_maps<'m, K: Ord, L, R>(
     })
 }
 
-/// Whether the two models agree in everything on which a table depends without naming it.
+/// Whether the models have the same global state, such as roles and settings. The pattern lists
+/// every field, so that a new one cannot be forgotten here.
 fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bool {
     let DefinitionModel {
         schemas,
@@ -228,7 +235,7 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
     types.extend(list_different_keys(composite_types, &after.composite_types));
     let columns = before.tables.values().flat_map(|table| &table.columns);
     let mut used_types = columns.filter_map(|column| column.column_type.named());
-    // A restored table can use a type before it exists.
+    // A new type affects no existing table, unless a restored table already uses it.
     let has_only_new_types = types.is_empty()
         || !types.iter().any(|key| before.has_type(key))
             && !used_types.any(|key| types.contains(key));

@@ -1,6 +1,11 @@
-//! The foreign keys that SQL enforces: those of several columns or of a column that stores numbers,
-//! those to unique columns or to the tables of services, and the `ON UPDATE` and `SET DEFAULT`
-//! actions of all others.
+//! Decides how each foreign key is enforced, and validates it.
+//!
+//! A key from one column to a primary key normally becomes a *native reference*, which the document
+//! store enforces. The SQL interpreter enforces the rest, from a record that is built here:
+//!
+//! - keys of several columns, and keys to a unique column or to a built-in table
+//! - keys whose integers are stored as numbers instead of document IDs
+//! - the actions `ON UPDATE` and `SET DEFAULT`, which references lack
 
 use aerodb_proto::{SqlForeignKey, SqlKeyAction};
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
@@ -36,6 +41,7 @@ pub(crate) fn has_reference(model: &DefinitionModel, table: &ModelTable, key: &F
     is_key_to_id(model, key) && !stores_numbers(model, table, key)
 }
 
+/// Whether `aerodb.stored_as` makes a column of `key` store JSON numbers instead of document IDs.
 pub(super) fn stores_numbers(
     model: &DefinitionModel,
     table: &ModelTable,
@@ -64,8 +70,8 @@ fn read_action(action: &str) -> SqlKeyAction {
     }
 }
 
-/// The record of a key, unless a native reference does all that it asks for. Only the rows of SQL
-/// tables can change their IDs.
+/// The record from which the interpreter enforces `key`. Returns `None` if a native reference is
+/// enough, as it is for users and native collections, whose IDs never change.
 pub(super) fn describe_foreign_key(
     model: &DefinitionModel,
     table: &ModelTable,
@@ -93,7 +99,7 @@ pub(super) fn describe_foreign_key(
     })
 }
 
-/// The collections that have such a record for `target`.
+/// The collections with a key to `target` that the interpreter must enforce.
 pub(super) fn list_referrers(model: &DefinitionModel, target: &ObjectKey) -> Vec<String> {
     let is_recorded = |table: &ModelTable| {
         let mut keys = table.foreign_keys.iter().filter(|key| key.table == *target);
@@ -223,7 +229,7 @@ pub(crate) fn is_unique(table: &ModelTable, columns: &[String]) -> bool {
         })
 }
 
-/// What types have in common whose values compare without a conversion.
+/// A name that is equal for types which compare without conversion, and whether it is an array.
 fn name_family(column_type: &ColumnType) -> (String, bool) {
     let family = match &column_type.element {
         ElementType::Named(key) => quote_key(key),

@@ -1,8 +1,14 @@
-//! The native forms of indexes on `lower()`, `citext`, trigrams and collated text.
+//! The special *forms* of an index key, which index a computed value instead of the stored one:
 //!
-//! An upgrade rebuilds no index, so an existing one must keep its translation. A key has one of
-//! these forms only if it names an operator class or a collation, which definitions written below
-//! feature level 9 never do.
+//! | SQL key | Native path |
+//! |---|---|
+//! | `lower(name)`, or a `citext` column | `name.$lower` |
+//! | `name gin_trgm_ops` | `name.$substrings` |
+//! | `name` with a linguistic `COLLATE` | `name.$collate1` |
+//!
+//! Indexes from below feature level 9 lack these forms, and must not change by themselves. So a key
+//! gets its form only if it is *marked* by an operator class or a collation. The planner adds the
+//! operator class to new indexes.
 
 use aerodb_engine::sql::is_indexable;
 use aerodb_sql::SqlCatalog;
@@ -24,7 +30,7 @@ fn is_text(name: &str) -> bool {
     matches!(name.split('(').next(), Some("text" | "character varying")) && !name.ends_with("[]")
 }
 
-/// The operator class and the native key of the form that `key` can have.
+/// If `key` can have a special form, returns the operator class that marks it and the native key.
 pub(crate) fn find_form(
     model: &DefinitionModel,
     table: &ModelTable,
@@ -64,7 +70,8 @@ pub(crate) fn is_marked(key: &IndexKey) -> bool {
     key.is_collated || FORM_CLASSES.contains(&key.operator_class.as_str())
 }
 
-/// The native indexes that `index` needs.
+/// The native indexes for `index`: usually one, but one per key for trigrams, and an additional one
+/// for a collation.
 pub(super) fn request_forms(
     model: &DefinitionModel,
     table: &ModelTable,

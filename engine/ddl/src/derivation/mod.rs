@@ -1,7 +1,9 @@
-//! Derives the engine's records and the native definitions from a model.
+//! Computes everything that follows from a model of SQL definitions: the *records* from which the
+//! interpreter compiles its catalog, and each table's *translation* into the JSON Schema, indexes,
+//! references and policies of a collection.
 //!
-//! A derivation starts from an earlier one, and shares the tables that the difference between the
-//! two models cannot affect. The result is the same as without the earlier one.
+//! This is incremental. A new [`CatalogDerivation`] reuses the tables of an earlier one that the
+//! change cannot affect. The result is the same as if everything were computed again.
 
 pub(crate) mod auth_grants;
 pub(crate) mod codec;
@@ -42,7 +44,7 @@ use differences::{TableDifferences, join_maps, list_triggers};
 use names::{NameGraph, NameHash};
 use native_table::{find_layout, translate_files, translate_table};
 
-/// The expressions that are evaluated to translate the policies of one table.
+/// The maximum work, roughly in expressions, for translating the policies of one table.
 const POLICY_STEPS_MAX: usize = 1_000_000;
 
 /// A model with everything that is derived from it.
@@ -56,9 +58,9 @@ pub(crate) struct CatalogDerivation {
     pub(crate) notes: Vec<PlanNote>,
     /// The names on which the policies of files can depend.
     file_inputs: BTreeSet<NameHash>,
-    /// A policy for `authenticated` excludes these roles, whichever table names them.
+    /// The custom roles. They affect all tables, because policies for `authenticated` exclude them.
     user_roles: BTreeSet<String>,
-    /// A limit was reached, so the result for one table depends on the others.
+    /// Whether a shared limit was exceeded. Results then depend on each other, and are not reused.
     has_reached_limit: bool,
 }
 
@@ -106,19 +108,19 @@ impl CatalogDerivation {
         Some((key, &table.translation))
     }
 
-    /// How PostgreSQL responds to the operations that the policies leave closed.
+    /// How PostgreSQL responds to the operations that no native policy allows.
     pub(crate) fn list_closed_access(&self) -> Vec<SqlClosedAccess> {
         let tables = self.tables.values().flat_map(|table| &table.translation.closed_access);
         tables.chain(&self.files.closed_access).cloned().collect()
     }
 
-    /// Whether both derivations have the very same result for the table `key`.
+    /// Whether one derivation has reused the other's result for the table `key`.
     pub(crate) fn shares_table(&self, other: &Self, key: &ObjectKey) -> bool {
         let both = self.tables.get(key).zip(other.tables.get(key));
         both.is_some_and(|(own, other)| Arc::ptr_eq(own, other))
     }
 
-    /// The tables for which `other` does not have the very same result.
+    /// The tables whose results are not shared with `other`, and so may differ.
     pub(crate) fn list_unshared<'d>(
         &'d self,
         other: &'d Self,
@@ -127,6 +129,7 @@ impl CatalogDerivation {
         different.into_iter().filter_map(|key| self.tables.get_key_value(key))
     }
 
+    /// Takes over the results of `earlier` whose inputs have not changed.
     fn share_unaffected(&mut self, earlier: &Self) {
         let Some(differences) = TableDifferences::find(&earlier.model, &self.model) else { return };
         if earlier.user_roles != self.user_roles
@@ -148,6 +151,7 @@ impl CatalogDerivation {
         }
     }
 
+    /// Derives whatever was not reused. `excess` comes from [`list_excess_references`].
     fn derive_missing(&mut self, mut excess: BTreeMap<ObjectKey, Vec<PlanNote>>) {
         let model = &self.model;
         let graph = NameGraph::new(model, &self.compiled);
@@ -172,7 +176,7 @@ impl CatalogDerivation {
             let inputs = graph.list_inputs(&key.1, list_triggers(model, &collection.name));
             self.tables
                 .insert(key.clone(), Arc::new(DerivedTable { collection, translation, inputs }));
-            // Each table has its own limit, so that its result does not depend on the others.
+            // Each table gets a fresh budget. An exhausted one stays at 0, and is reported below.
             if facts.steps_left.get() > 0 {
                 facts.steps_left.set(POLICY_STEPS_MAX);
             }

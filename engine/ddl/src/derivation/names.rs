@@ -1,8 +1,9 @@
-//! The names on which the translation of a table can depend.
+//! Finds the names on which a table's translation can depend, to know when to translate it again.
 //!
-//! A policy also depends on names that do not resolve yet, and on the bodies of functions, which
-//! are bound late. Every word of the SQL that it can reach therefore counts. A word too many only
-//! repeats a translation.
+//! A policy with `USING (is_member(team))` depends on `is_member`, on the tables that this function
+//! reads, and on their policies. Names in function bodies are resolved late and may not exist yet,
+//! so every word in the reachable SQL counts as a name. A false match or a hash collision is
+//! harmless: it only repeats a translation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -76,7 +77,8 @@ impl<'m> NameGraph<'m> {
     /// The name `table`, and all that can be reached from it.
     pub(super) fn list_inputs(&self, table: &str, triggers: &[String]) -> BTreeSet<NameHash> {
         let mut inputs = BTreeSet::new();
-        // Any source can contain a name that has no ASCII word.
+        // All names without an ASCII word have the hash of `""`. They cannot be found in a source,
+        // so every table is assumed to depend on them.
         self.follow(vec![NameHash::of(table), NameHash::of("")], &mut inputs);
         // A volatile function can read what the table's triggers write.
         if !inputs.is_disjoint(&self.volatile_functions) {
@@ -86,6 +88,7 @@ impl<'m> NameGraph<'m> {
         inputs
     }
 
+    /// Adds the `pending` names, and transitively the words of their sources, to `inputs`.
     fn follow(&self, mut pending: Vec<NameHash>, inputs: &mut BTreeSet<NameHash>) {
         while let Some(name) = pending.pop() {
             if !inputs.insert(name) {

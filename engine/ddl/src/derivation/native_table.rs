@@ -1,5 +1,5 @@
-//! Derives the JSON Schema, the references, the indexes and the policies of one table. Defaults,
-//! checks and triggers have no native form, because the interpreter runs them.
+//! Translates one SQL table into its *native* form: the JSON Schema, references, indexes and
+//! policies of its collection. Defaults, checks and triggers are left to the SQL interpreter.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ pub(crate) struct TableTranslation {
     pub(crate) notes: Vec<PlanNote>,
     /// The constraints that a generated trigger enforces.
     pub(crate) row_constraints: Vec<String>,
-    /// How PostgreSQL responds to the operations that the policies leave closed.
+    /// How PostgreSQL responds to the operations that no native policy allows.
     pub(super) closed_access: Vec<SqlClosedAccess>,
 }
 
@@ -68,10 +68,12 @@ fn add_policies(
     translation: &mut TableTranslation,
 ) {
     let TableTranslation { native, notes, closed_access, .. } = translation;
+    // The list of served schemas only selects the wording of a note.
     let served = facts.model.api_settings.hides_public.then(Vec::new);
     let (access, restrictions) = restrict_access(facts, table, served.as_deref(), Vec::new());
     notes.extend(restrictions);
     native.policies = translate_access(facts, table, &access, notes);
+    // `storage.objects` is the only table here without a collection name.
     let opening: &[_] = if table.collection.is_empty() { &[] } else { &native.policies };
     *closed_access = list_closed_access(facts, table, &native.name, &access, opening);
     if facts.model.postgres_rules {
@@ -92,7 +94,8 @@ pub(super) fn find_layout(model: &DefinitionModel, key: &ObjectKey) -> Option<Ar
     Some(Arc::new(layout))
 }
 
-/// What policies can assume about a table that no statement creates.
+/// A stand-in declaration for `storage.objects` or for a collection that SQL did not create, so
+/// that policies can refer to it.
 fn declare_implicit(model: &DefinitionModel, key: &ObjectKey) -> Option<ModelTable> {
     let mut table = TableDeclaration { has_row_security: true, ..TableDeclaration::default() };
     if is_key(key, "storage", "objects") {

@@ -1,4 +1,8 @@
 //! Derives the privileges and policies of the custom roles that own `SECURITY DEFINER` functions.
+//!
+//! Such a function runs under its owner's grants and policies. Native policies cover only clients,
+//! so the owner's policies are combined into SQL conditions for each table and operation, which the
+//! interpreter evaluates.
 
 use std::collections::BTreeSet;
 
@@ -12,10 +16,10 @@ use crate::model::table_parts::{PolicyStatement, ROW_OPERATIONS};
 use crate::model::{DefinitionModel, ModelTable};
 use crate::syntax::cursor::{exceed, refuse};
 
-/// The custom roles that can own functions. Each stores a copy of its policies.
+/// The maximum number of custom roles that own functions. Each stores a copy of its policies.
 const OWNER_ROLES_MAX: usize = 32;
 
-/// Combines the conditions that `select` takes from `policies`, as PostgreSQL does.
+/// Builds `restrictive AND ... AND (permissive OR ...)` from the conditions that `select` picks.
 fn combine_conditions(
     policies: &[&PolicyStatement],
     select: fn(&PolicyStatement) -> Option<&String>,
@@ -24,6 +28,7 @@ fn combine_conditions(
     let mut required = Vec::new();
     for policy in policies {
         let list = if policy.restrictive { &mut required } else { &mut permissive };
+        // The line break ends any `--` comment at the end of the condition.
         list.extend(select(policy).map(|condition| format!("({condition}\n)")));
     }
     if permissive.is_empty() {
@@ -162,7 +167,8 @@ pub(crate) fn check_owner_roles(
                 error
             })?;
         }
-        // PostgreSQL would raise an error instead of filtering rows.
+        // With `row_security = off`, PostgreSQL raises an error where a policy applies. AeroDB
+        // would filter the rows instead.
         let mut functions = compiled.catalog().functions();
         let unfiltered = functions
             .find(|it| it.disables_row_security() && it.acting_role() == Some(name.as_str()));
@@ -179,7 +185,7 @@ pub(crate) fn check_owner_roles(
     Ok(())
 }
 
-/// A policy of an earlier version can have a translation although it does not bind.
+/// Checks that the conditions compile. An earlier release may have accepted one that does not.
 fn bind_conditions(grant: &SqlOwnerGrant, compiled: &SqlSchema) -> SqlResult<()> {
     let table = compiled.tables().find(|table| table.collection == grant.collection);
     for condition in [&grant.using, &grant.check].into_iter().filter(|it| !it.is_empty()) {

@@ -1,4 +1,5 @@
-//! Checks the bounds of a partitioned table, and that its constraints hold for one collection.
+//! Validates partitioned tables. All partitions share one collection, so a partition cannot be
+//! dropped alone or have a unique key of its own. As in PostgreSQL, bounds must not overlap.
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::{RowType, SqlError, SqlResult, SqlType, SqlValue, build_sort_key, sqlstate};
@@ -16,12 +17,12 @@ pub(crate) const USE_PARENT: &str = "Use the partitioned table instead.";
 const LATER_MICROS: i64 = 1_000_000_000_123_456;
 
 impl ModelTable {
-    /// Whether no row can exist, because the current statements created it.
+    /// Whether the table cannot have rows yet, because the current statements created it.
     pub(crate) fn is_unstored(&self) -> bool {
         self.is_new && self.stored_key.is_none()
     }
 
-    /// Refuses the changes to partitions that the last statement leaves incomplete.
+    /// Refuses a change of one partition that no later statement has extended to the whole table.
     pub(super) fn check_partitions(&self) -> SqlResult<()> {
         let Some(partitioning) = &self.partitioning else { return Ok(()) };
         if partitioning.has_dropped && !self.is_unstored() {
@@ -39,7 +40,8 @@ impl ModelTable {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum BoundValue {
     Minimum,
-    /// The sort key of a string, and the value.
+    /// A value, preceded by its collation sort key if it is a string, so that `Ord` sorts
+    /// correctly.
     Value(Vec<u8>, SqlValue),
     Maximum,
 }
@@ -95,6 +97,7 @@ fn list_ranges(
     } else if let PartitionBound::List(values) = bound {
         for value in values.chunks(1) {
             let start = evaluate(value)?;
+            // The range from `(v)` to `(v, MAXVALUE)` contains exactly `v`.
             let end = [&start[..], &[BoundValue::Maximum]].concat();
             ranges.push(start..end);
         }
@@ -117,15 +120,15 @@ pub(super) fn check_new_bounds(
     for (name, bound) in &partitioning.bounds {
         let is_new = partitioning.added.contains(name);
         // Earlier versions have stored bounds without these checks.
-        let own = match list_ranges(compiled, bound, &key_type) {
+        let partition_ranges = match list_ranges(compiled, bound, &key_type) {
             Err(_) if !is_new => continue,
             result => result?,
         };
-        if is_new && own.iter().any(|range| range.start >= range.end) {
+        if is_new && partition_ranges.iter().any(|range| range.start >= range.end) {
             let message = format!("empty range bound specified for partition \"{}\"", name.1);
             return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message));
         }
-        ranges.extend(own.into_iter().map(|range| (range, name)));
+        ranges.extend(partition_ranges.into_iter().map(|range| (range, name)));
     }
     ranges.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
     for ((earlier, first), (later, second)) in ranges.iter().zip(ranges.iter().skip(1)) {

@@ -1,4 +1,7 @@
-//! The catalog records from which the engine compiles tables, types and routines.
+//! Converts the model into *records*: the protobuf messages in the replicated catalog from which
+//! each node compiles tables, types and routines. Each table has one, and one more holds the rest.
+//!
+//! The planner fills in the fields that are left empty here, such as the rendered SQL in `source`.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +20,7 @@ use crate::rendering::{quote_always, render_next_value, render_type};
 use crate::syntax::names::ObjectKey;
 use crate::translation::references::has_integer_ids;
 
-/// The characters of a field in the name of its reference's index.
+/// The maximum number of characters of a field's name in the name of its reference.
 const REFERENCE_FIELD_CHARS_MAX: usize = 48;
 
 /// The record of a native collection, which exists only while it has triggers.
@@ -117,7 +120,8 @@ fn describe_composite_types(model: &DefinitionModel) -> Vec<SqlCompositeType> {
     types.collect()
 }
 
-/// Whether a collection's own counter of integer IDs stands for the sequence.
+/// Whether the collection's counter of document IDs replaces the sequence. This is the case for an
+/// ordinary `id serial PRIMARY KEY` whose sequence no other column uses.
 pub(crate) fn is_id_counter(model: &DefinitionModel, key: &ObjectKey) -> bool {
     can_count_ids(model, key) && list_sequence_uses(model).filter(|used| *used == key).count() == 1
 }
@@ -128,6 +132,7 @@ fn list_sequence_uses(model: &DefinitionModel) -> impl Iterator<Item = &ObjectKe
     columns.filter_map(|column| column.source.sequence())
 }
 
+/// Whether the sequence has default options and fills the integer primary key that owns it.
 fn can_count_ids(model: &DefinitionModel, key: &ObjectKey) -> bool {
     let Some(sequence) = model.sequences.get(key) else { return false };
     let id = sequence.owner.as_ref().and_then(|(table, column)| {
@@ -143,6 +148,7 @@ pub(crate) fn describe_table(
     key: &ObjectKey,
     table: &ModelTable,
 ) -> SqlTableSchema {
+    // The name is omitted if it follows from the collection's name.
     let is_implied = key.0 == "public" && model.name_collection(key) == key.1;
     let (schema, name) = if is_implied { Default::default() } else { key.clone() };
     let checks = table.checks.iter();
@@ -150,6 +156,8 @@ pub(crate) fn describe_table(
         .map(|it| SqlCheck { name: it.name.clone(), expression: it.expression.clone() })
         .collect();
     checks.extend(table.columns.iter().flat_map(|column| list_domain_checks(model, column)));
+    // Errors of the document store have the native names of indexes and references. The pairs that
+    // are built below map those back to the names of the SQL constraints.
     let key_index = (table.primary_key.len() > 1)
         .then(|| (free_name(&format!("{}_pkey", key.1), |_| false), &table.primary_key_name));
     let indexes = table.indexes.iter().map(|it| (free_name(&it.name, |_| false), &it.name));
@@ -296,6 +304,7 @@ pub(crate) fn describe_column(
 ) -> SqlColumn {
     let domain = model.find_domain(&column.column_type).filter(|_| !column.column_type.is_array);
     let (base, is_id) = (model.resolve_type(&column.column_type), is_id(table, &column.name));
+    // An empty expression tells the interpreter to use the collection's counter of IDs.
     let next_value = |sequence: &ObjectKey| {
         let is_native = is_id && is_id_counter(model, sequence);
         if is_native { String::new() } else { render_next_value(sequence) }
@@ -365,7 +374,7 @@ fn list_domain_checks(model: &DefinitionModel, column: &ModelColumn) -> Vec<SqlC
     checks
 }
 
-/// A domain's check as a check of one column.
+/// Replaces `VALUE` in a domain's check by the name of a column.
 fn substitute_value(expression: &str, column: &str) -> String {
     // An expression that does not parse stays as it is, and fails when the table is compiled.
     let references = list_row_references(expression).unwrap_or_default();

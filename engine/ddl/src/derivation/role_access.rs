@@ -1,5 +1,8 @@
-//! What each role of a client holds. Under PostgreSQL's rules, memberships are resolved before the
-//! translation, so that each native policy names exactly the roles that it is for.
+//! Works out the privileges and policies of each role that a client can have.
+//!
+//! Native policies know nothing of role membership. So with the setting `aerodb.postgres_rules`,
+//! inheritance is resolved before translation: after `GRANT editor TO chief`, each grant and policy
+//! for `editor` is also given to `chief`.
 
 use std::collections::BTreeSet;
 
@@ -46,7 +49,7 @@ impl DefinitionModel {
         memberships
     }
 
-    /// The grantees whose privileges and policies apply to `role`.
+    /// `role`, `public`, and the roles from which `role` inherits privileges and policies.
     pub(crate) fn list_grantees<'m>(&'m self, role: &'m str) -> BTreeSet<&'m str> {
         let (mut grantees, mut pending) = (BTreeSet::from(["public"]), vec![role]);
         while let Some(role) = pending.pop() {
@@ -58,6 +61,7 @@ impl DefinitionModel {
         grantees
     }
 
+    /// The stored list of client roles. One that was revoked from `authenticator` has no grantees.
     pub(super) fn describe_roles(&self) -> Vec<SqlRole> {
         let revoked = self.revoked_roles.iter().cloned();
         let mut roles: Vec<_> =
@@ -110,10 +114,12 @@ fn inherit_access(model: &DefinitionModel, role: &str, layout: &mut TableLayout)
             None => access.grant(role, operation),
         }
     }
+    // Built-in roles inherit no policies, and a role without privileges needs none.
     if !has_privilege || is_built_in(role) {
         return;
     }
     for policy in &mut declaration.policies {
+        // An empty list means `public`, which must stay in force when a role is added.
         if policy.roles.is_empty() {
             policy.roles.push("public".to_owned());
         }
@@ -124,7 +130,8 @@ fn inherit_access(model: &DefinitionModel, role: &str, layout: &mut TableLayout)
     }
 }
 
-/// Keeps the policies for `authenticated` from custom roles, which a native policy would include.
+/// In a native policy, `authenticated` includes users with custom roles. This replaces it by a name
+/// that excludes them, except in the policy that hides an unexposed table from everyone.
 pub(super) fn exclude_custom_roles(policies: &mut [Policy]) {
     let narrowed =
         policies.iter_mut().filter(|it| !(it.restrictive && it.name == UNEXPOSED_POLICY));

@@ -3,6 +3,8 @@
 //! Each is enforced by a generated AFTER trigger that searches for a conflicting row. Writes are
 //! serializable, so no conflict can escape it. The triggers and their functions exist only in the
 //! stored records, never in the model or in project files.
+//!
+//! Examples are `EXCLUDE USING gist (room WITH =, during WITH &&)` and `UNIQUE` on an array column.
 
 use aerodb_proto::{Index, IndexField, NativeTable, SqlFunctionSource};
 use aerodb_sql::names::{apply_edits, list_row_references};
@@ -34,7 +36,8 @@ pub(crate) fn lacks_native_form(
             })
 }
 
-/// Replaces the notes about constraints without a native form, and completes `NULLS NOT DISTINCT`.
+/// Chooses the constraints that need a trigger, and replaces the notes that call them unsupported.
+/// Also adapts native indexes to `NULLS NOT DISTINCT`.
 pub(super) fn adapt_constraints(
     model: &DefinitionModel,
     table: &ModelTable,
@@ -62,7 +65,7 @@ pub(super) fn adapt_constraints(
     }
 }
 
-/// Makes the native form of `index` compare nulls. Returns false if it has none of its own.
+/// Makes the native index for `index` treat nulls as equal. Returns false if there is none.
 fn compare_nulls(collection: &mut NativeTable, index: &ModelIndex) -> bool {
     let name = free_name(&index.name, |_| false);
     let Some(built) =
@@ -76,7 +79,8 @@ fn compare_nulls(collection: &mut NativeTable, index: &ModelIndex) -> bool {
     true
 }
 
-/// Indexes the first plain column of a constraint, unless an index already starts with it.
+/// Speeds up the search for conflicts by indexing the first suitable column of the constraint,
+/// unless an index already starts with it.
 fn add_lookup_index(
     model: &DefinitionModel,
     table: &ModelTable,
@@ -153,7 +157,8 @@ impl RowConstraint<'_> {
         self.index.condition.as_ref().map_or("true".to_owned(), |it| self.qualify(it, row))
     }
 
-    /// The condition that `row` conflicts with another row. It also matches itself.
+    /// The condition that `row` conflicts with another row. The search also finds `row` itself, so
+    /// a conflict means more than one match.
     fn render_search(&self, row: &str) -> String {
         let equals = if self.index.has_equal_nulls { "is not distinct from" } else { "=" };
         let pairs = self.list_keys(OTHER_ROW).zip(self.list_keys(row)).enumerate();
@@ -222,7 +227,7 @@ end",
             "create function {function}() returns trigger language plpgsql security definer as {}",
             quote_string(&body)
         );
-        // Triggers fire in the order of their names, and constraints come first.
+        // Triggers fire in the order of their names, so `!` puts this one before the user's.
         let trigger = format!(
             "create trigger {} after insert or update on {} for each row execute function \
              {function}()",
@@ -233,8 +238,9 @@ end",
     }
 }
 
-/// The SQLSTATE, the message and the violating rows of each constraint that the rows of `known`
-/// need not satisfy, except those on plain columns, whose native indexes check them.
+/// Lists the constraints that a migration must verify because they are new since `known`, the
+/// table's earlier state. Each has a SQLSTATE, a message and a condition for the violating rows.
+/// Plain unique keys are omitted, because building their native index verifies them.
 pub(crate) fn list_conflicts(
     key: &ObjectKey,
     table: &ModelTable,

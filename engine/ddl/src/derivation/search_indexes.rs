@@ -14,12 +14,13 @@ use crate::model::{
 use crate::translation::indexes::add_index;
 use crate::translation::sql::{arguments, bare, name_of, parse_expression, parts_of};
 
-/// The dimensions of a vector index.
+/// The maximum number of dimensions of a vector index.
 const DIMENSIONS_MAX: u32 = 4_096;
-/// The configuration of `to_tsvector` without one, as in a Supabase project.
+/// The language of a `to_tsvector` call that names none, as in a Supabase project.
 const DEFAULT_LANGUAGE: &str = "english";
 
-/// Adds the search indexes, in place of the notes that they have no equivalent.
+/// Adds the table's text and vector indexes. The translation of ordinary indexes has noted them as
+/// unsupported, so those notes are removed.
 pub(super) fn add_search_indexes(
     model: &DefinitionModel,
     table: &ModelTable,
@@ -35,6 +36,8 @@ pub(super) fn add_search_indexes(
     }
 }
 
+/// The native index for `gin (to_tsvector('english', body))`, for `gin` on a `tsvector` column, or
+/// for `hnsw (embedding vector_cosine_ops)`. Returns `None` for other kinds of index.
 fn describe_index(
     model: &DefinitionModel,
     table: &ModelTable,

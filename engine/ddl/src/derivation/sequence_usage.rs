@@ -1,4 +1,5 @@
-//! Which roles can use each sequence and ID counter.
+//! Which roles can call `nextval`, `currval` and `setval` on each sequence. These privileges are
+//! enforced only with the setting `aerodb.postgres_rules`.
 
 use std::collections::BTreeSet;
 
@@ -8,9 +9,9 @@ use super::records::is_id_counter;
 use crate::model::{DefinitionModel, ModelSequence, ValueSource};
 use crate::syntax::names::ObjectKey;
 
-/// The privileges of which `nextval` needs one.
+/// `nextval` needs any one of these privileges.
 const NEXT_VALUE: &[&str] = &["update", "usage"];
-/// The same for each function.
+/// Each sequence function, with the privileges that allow it.
 const FUNCTIONS: [(&str, &[&str]); 3] =
     [("currval", &["select", "usage"]), ("nextval", NEXT_VALUE), ("setval", &["update"])];
 
@@ -29,6 +30,7 @@ impl DefinitionModel {
                     continue;
                 }
                 let held = grants.iter().filter(|(_, privilege)| privileges.contains(privilege));
+                // The role of scoped API keys can use every sequence.
                 let grantees = held.map(|(role, _)| role.clone()).chain(["scoped_key".to_owned()]);
                 records.push(SqlSequenceUsage {
                     sequence: format!("{}.{}", key.0, key.1),
@@ -40,8 +42,9 @@ impl DefinitionModel {
         records
     }
 
-    /// False if the table has a `serial` key whose sequence none of `grantees` can advance. The
-    /// collection's counter fills such a key, so no call of `nextval` would fail.
+    /// Returns false if the table has a `serial` key whose sequence none of `grantees` can advance.
+    /// The collection's counter fills such a key without calling `nextval`, so the caller must deny
+    /// the insert itself.
     pub(super) fn can_use_id_counter(&self, table: &ObjectKey, grantees: &BTreeSet<&str>) -> bool {
         let id = self.tables.get(table).and_then(|table| self.find_integer_id(table));
         let Some(ValueSource::Sequence(key)) = id.map(|id| &id.source) else { return true };

@@ -1,5 +1,7 @@
-//! The policies of `realtime.messages` and `storage.buckets`, as generated functions that their
-//! services call.
+//! Turns the policies on `realtime.messages` and `storage.buckets` into generated SQL functions.
+//!
+//! These relations have no collection that could hold native policies. Instead, the realtime and
+//! storage services call the functions to authorize a channel or to filter a list of buckets.
 
 use aerodb_engine::sql::{BUCKET_POLICY_FUNCTION, CHANNEL_POLICY_FUNCTION, SqlSchema};
 use aerodb_proto::SqlFunctionSource;
@@ -45,6 +47,7 @@ fn combine_policies(policies: &[PolicyStatement], operation: &str) -> String {
         });
         let (applies, condition) = (holds.join(" or "), remove_schema(condition));
         let list = if policy.restrictive { &mut restrictive } else { &mut permissive };
+        // For other roles, a restrictive policy is true and a permissive one is false.
         list.push(format!(
             "case when {applies} then ({condition}) else {} end",
             policy.restrictive
@@ -67,8 +70,8 @@ pub(crate) fn list_channel_denials(model: &DefinitionModel) -> Vec<(&'static str
     denials
 }
 
-/// The function, if policies apply to channels. It comes with a warning if they cannot be
-/// evaluated, in which case it allows nothing.
+/// Generates the function `(topic, extension, operation) -> boolean`, if channels have policies. If
+/// they cannot be evaluated, it allows nothing, and is returned with a warning.
 pub(crate) fn render_channel_function(
     model: &DefinitionModel,
     compiled: &SqlSchema,
@@ -105,8 +108,8 @@ pub(crate) fn render_channel_function(
     Some((SqlFunctionSource { source, grantees: vec!["public".to_owned()], owner: None }, warning))
 }
 
-/// The function, if policies apply to buckets. If they cannot be evaluated, there is a warning
-/// instead.
+/// Generates the function that takes buckets as JSON and returns the IDs of the visible ones, if
+/// buckets have policies. If they cannot be evaluated, the error is a warning for the user.
 pub(crate) fn render_bucket_function(
     model: &DefinitionModel,
     compiled: &SqlSchema,

@@ -1,4 +1,6 @@
-//! Adds declarations and identities to the records of a model.
+//! Adds what catalog records store from feature level 10 on: the *declaration*, which is the model
+//! in structured form, so that loading parses no DDL, and the *identities*, which are the OIDs and
+//! comments of objects.
 
 use aerodb_proto::{SqlDefinitions, SqlObjectIdentity, SqlTableSchema};
 use aerodb_sql::logical::TypeRules;
@@ -14,6 +16,7 @@ pub(crate) struct RecordEncoder<'m> {
     model: &'m DefinitionModel,
     catalog: &'m SqlCatalog,
     identities: CatalogIdentities,
+    /// The objects that belong to no table, such as types and functions.
     shared: Vec<ObjectName>,
 }
 
@@ -45,6 +48,7 @@ impl<'m> RecordEncoder<'m> {
         record.declaration =
             has_shared_objects(record).then(|| Box::new(encode_shared(self.model)));
         if let Some(declaration) = &mut record.declaration {
+            // Only the functions that really have type errors need to stay exempt from them.
             declaration.lenient_helpers.retain(|source| self.is_mistyped(source));
         }
         record.identities = self.encode_identities(&self.shared)?;
@@ -75,7 +79,7 @@ impl<'m> RecordEncoder<'m> {
     }
 }
 
-/// Otherwise the definitions are those of a new project, and need no typed records.
+/// Whether anything outside tables differs from a new project. If not, no declaration is stored.
 pub(crate) fn has_shared_objects(definitions: &SqlDefinitions) -> bool {
     !(definitions.source.is_empty()
         && definitions.functions.is_empty()

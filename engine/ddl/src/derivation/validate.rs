@@ -1,4 +1,8 @@
-//! Checks of a table that have to wait for the last statement.
+//! Validates the model after the last statement of a change. Earlier, a table may be incomplete,
+//! for example if it references one that a later statement creates.
+//!
+//! Expressions are checked by *probes*: queries that run against a database without rows, so that
+//! they report unknown names and type errors but read nothing.
 
 use std::collections::BTreeMap;
 
@@ -24,9 +28,9 @@ use crate::syntax::signatures::TEMPORARY_SCHEMA;
 use crate::syntax::trigger_events::TriggerEvents;
 use crate::translation::references::has_integer_ids;
 
-/// The work of one query on a database without rows.
+/// The limits of one probe.
 const PROBE_LIMITS: SqlLimits = SqlLimits { steps_max: 20_000, ..SqlLimits::READING };
-/// The column names that are always valid field names.
+/// The hint for a column name that cannot name the document ID.
 const NAME_RULE: &str = "Use ASCII letters, digits and _, starting with a letter.";
 
 /// Refuses what a collection cannot store as PostgreSQL does.
@@ -233,7 +237,7 @@ pub(crate) fn bind_expressions(
     }
     for index in &table.indexes {
         let keys = index.keys.iter().filter(|key| key.is_expression).map(|key| &key.source);
-        // An index that the translation does not create may use any function.
+        // Other indexes are simply not built if they use an unsupported function.
         for expression in keys.chain(&index.condition).filter(|_| index.restricts_rows()) {
             bind(format!("index {}", index.name), format!("select ({expression}) from {name}"))?;
         }
@@ -245,7 +249,8 @@ pub(crate) fn bind_expressions(
     Ok(())
 }
 
-/// A query can name the whole row, but the expressions that a write evaluates see only its columns.
+/// Refuses an expression that uses the table's name as a value, as in `CHECK (is_valid(books))`. A
+/// probe accepts it, but during a write only the single columns are available.
 fn refuse_whole_rows(key: &ObjectKey, table: &ModelTable) -> SqlResult<()> {
     if table.find_column(&key.1).is_some() {
         return Ok(());
@@ -296,7 +301,7 @@ pub(crate) fn evaluate_constant(
 struct EmptyHost {
     caller: SqlCaller,
     now_micros: i64,
-    /// A real database could have given another result.
+    /// Whether the query has read data or randomness, so that its result is not a constant.
     is_volatile: bool,
 }
 

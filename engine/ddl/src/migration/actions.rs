@@ -1,4 +1,7 @@
 //! Splits an `ALTER TABLE` into statements that each rewrite at most one column.
+//!
+//! `ALTER TABLE t ALTER a TYPE text, ALTER b TYPE int USING a + 1` becomes two statements. The one
+//! for `b` comes first, because its expression must still see the old value of `a`.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,8 @@
-//! Checks a migration's data statements, and finds those that can run in batches.
+//! Plans the data statements of a migration, so that no transaction becomes too large.
+//!
+//! - An `UPDATE` or `DELETE` that treats each row independently runs in batches.
+//! - A long `INSERT ... VALUES` is divided into shorter ones.
+//! - Other statements run unchanged, and consecutive short ones share a transaction.
 
 use std::collections::BTreeSet;
 
@@ -18,9 +22,10 @@ use crate::syntax::tokens::tokenize;
 
 /// The size up to which consecutive statements share a transaction.
 const TRANSACTION_BYTES_MAX: usize = 8 << 10;
-/// Of a longer `INSERT`, only the first part is checked, because the parser would refuse the whole.
+/// The maximum size of an `INSERT` that is checked as a whole. The parser would refuse a longer
+/// one, so only its first part is checked.
 const CHECKED_BYTES_MAX: usize = 512 << 10;
-/// The rows of one part of a long `INSERT`.
+/// The maximum number of rows in one part of a long `INSERT`.
 const INSERT_ROWS_MAX: usize = 100;
 
 impl MigrationPlanner<'_, '_> {
@@ -55,6 +60,7 @@ impl MigrationPlanner<'_, '_> {
                 continue;
             }
             for text in parts.unwrap_or_else(|| vec![text.to_owned()]) {
+                // Join the previous step if it has the same trigger mode and enough space.
                 if let Some(last) = self.planned.steps.last_mut()
                     && let (StepAction::Run(earlier), false) | (StepAction::Load(earlier), true) =
                         (&mut last.action, is_replica)
@@ -71,18 +77,20 @@ impl MigrationPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Notes the tables that a statement may fill or empty.
+    /// Updates which tables may have rows (`populated`) and which of those may also be empty
+    /// (`uncertain`). That decides whether later schema changes must rewrite rows.
     fn note_writes(&mut self, derivation: &CatalogDerivation, text: &str, facts: &CodeFacts) {
         let CatalogDerivation { model, compiled, .. } = derivation;
         let tokens = tokenize(text);
         let mut cursor = StatementCursor::new(text, &tokens);
         let verb = cursor.eat_any(&["insert into", "update", "delete from"]);
-        let own =
+        let target =
             verb.and_then(|_| cursor.read_key().ok()).filter(|it| model.tables.contains_key(it));
-        let own = own.as_ref().map(|key| model.name_collection(key));
+        let target = target.as_ref().map(|key| model.name_collection(key));
         let inputs = &mut *self.inputs;
+        // Updating or deleting from an empty table changes nothing.
         if verb != Some("insert into")
-            && own.as_ref().is_some_and(|it| !inputs.populated.contains(it))
+            && target.as_ref().is_some_and(|it| !inputs.populated.contains(it))
         {
             return;
         }
@@ -93,21 +101,24 @@ impl MigrationPlanner<'_, '_> {
         for key in model.tables.keys() {
             let collection = model.name_collection(key);
             let is_direct = facts.writes.iter().any(|it| it.can_mean(&key.0, &key.1));
-            let is_own = own.as_ref() == Some(&collection);
-            if is_own && verb == Some("insert into") && !facts.has(CodeFeature::InsertedQuery) {
+            let is_target = target.as_ref() == Some(&collection);
+            if is_target && verb == Some("insert into") && !facts.has(CodeFeature::InsertedQuery) {
+                // After `INSERT ... VALUES`, the table certainly has rows.
                 inputs.uncertain.remove(&collection);
                 inputs.populated.insert(collection);
             } else if (is_direct || indirect.contains(&key.1))
                 && (inputs.populated.insert(collection.clone())
                     || (is_direct && !matches!(verb, Some("insert into" | "update"))))
             {
+                // An empty table may have gained rows, or a populated one may have lost them.
                 inputs.uncertain.insert(collection);
             }
         }
     }
 }
 
-/// Divides a long `INSERT ... VALUES` into statements that each fit into a transaction.
+/// Divides a long `INSERT ... VALUES` into statements that each fit into a transaction. Returns
+/// `None` if it is short, or if dividing it could change its result.
 fn split_insert(model: &DefinitionModel, text: &str, is_replica: bool) -> Option<Vec<String>> {
     let tokens = (text.len() > TRANSACTION_BYTES_MAX).then(|| tokenize(text))?;
     let mut cursor = StatementCursor::new(text, &tokens);
@@ -139,7 +150,8 @@ fn reads_table(facts: &CodeFacts, (schema, name): &ObjectKey) -> bool {
         .any(|it| it.schema.as_deref().unwrap_or("public") == schema && it.name == *name)
 }
 
-/// An `UPDATE` or `DELETE` whose effect on a row does not depend on the table's other rows.
+/// Returns a batched step for an `UPDATE` or `DELETE` whose effect on a row does not depend on the
+/// table's other rows. Batches are ranges of the primary key, which must not be assigned.
 fn read_batched_write(
     model: &DefinitionModel,
     text: &str,

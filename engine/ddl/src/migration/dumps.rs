@@ -1,5 +1,8 @@
-//! What a file needs that is a data-only dump: `COPY`, `session_replication_role`, and rows of
-//! Supabase's own tables.
+//! Lets the output of `pg_dump --data-only` run as a migration or seed file:
+//!
+//! - `COPY ... FROM stdin` and its rows become an `INSERT`.
+//! - With `session_replication_role = replica`, rows load without triggers and in any order.
+//! - Rows of Supabase's internal tables, such as `auth.sessions`, are skipped.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -40,7 +43,7 @@ fn locate_line(mut error: SqlError, line: u64) -> SqlError {
 }
 
 /// Replaces each `COPY ... FROM stdin` by an `INSERT`, and removes psql's `\restrict` commands.
-/// Everything stays on its line.
+/// Line numbers are preserved, so that errors point to the original file.
 pub(super) fn expand_copies(script: &str) -> SqlResult<Cow<'_, str>> {
     let has =
         |word: &[u8]| script.as_bytes().windows(word.len()).any(|it| it.eq_ignore_ascii_case(word));
@@ -54,6 +57,8 @@ pub(super) fn expand_copies(script: &str) -> SqlResult<Cow<'_, str>> {
     while let Some((number, line)) = lines.next() {
         let (offset, mut at) = (output.len(), 0);
         output += line;
+        // Each iteration handles one statement that ends on this line. The line is already in
+        // `output`, so a `COPY` is cut off again and replaced.
         loop {
             if start.is_none() {
                 at = scanner.skip_blanks(line.as_bytes(), at);
@@ -154,10 +159,11 @@ pub(super) struct ReplicaSections {
 }
 
 impl ReplicaSections {
-    /// Removes the statements that change the setting.
+    /// Finds the sections, and removes the statements that change the setting.
     pub(super) fn extract(statements: &mut Vec<ScriptStatement<'_>>) -> Self {
         let (mut switches, mut session_value) = (Vec::new(), false);
         statements.retain(|statement| {
+            // `COMMIT` ends the effect of `SET LOCAL`.
             if statement.kind == StatementKind::Commit {
                 switches.push((statement.position, session_value));
             }
@@ -232,7 +238,7 @@ pub(super) fn replace_trigger_switches(statements: &mut [ScriptStatement<'_>]) {
     }
 }
 
-/// Whether a statement selects `replica`, and whether that ends with its transaction.
+/// If the statement sets `session_replication_role`, returns `(is_replica, is_local)`.
 fn read_switch(statement: &ScriptStatement<'_>) -> Option<(bool, bool)> {
     let tokens =
         matches!(&*statement.command, "SET" | "RESET").then(|| tokenize(statement.text))?;
@@ -251,8 +257,9 @@ fn read_switch(statement: &ScriptStatement<'_>) -> Option<(bool, bool)> {
     }
 }
 
-/// The statements that drop, and that add again, each foreign key whose target gets rows after the
-/// key's own table does. A reference is checked even without triggers, so it would refuse them.
+/// Finds the foreign keys whose referenced rows may be inserted after the referencing ones. Unlike
+/// in PostgreSQL, such keys are enforced even in `replica` mode. Returns the statements that drop
+/// them before the load, and those that add them again afterwards.
 pub(super) fn list_postponed_keys(
     model: &DefinitionModel,
     statements: &[ScriptStatement<'_>],
@@ -275,7 +282,8 @@ pub(super) fn list_postponed_keys(
         for foreign in &table.foreign_keys {
             let is_early = inserts.get(&foreign.table).is_some_and(|(_, last)| last >= first);
             let mut columns = record.columns.iter().filter(|it| foreign.columns.contains(&it.name));
-            // Without their key, integers are stored as numbers, and lose the native reference.
+            // A key on a column that stores integer IDs must stay. Without it, the values would be
+            // stored as numbers, which a native reference cannot use.
             if is_early
                 && has_reference(model, table, foreign)
                 && !columns.any(|it| it.stores_integer_id)

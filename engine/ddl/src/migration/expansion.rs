@@ -1,4 +1,8 @@
-//! Replaces the statements of a file that the planner runs itself by their plain results.
+//! *Expands* the statements that compute DDL: runs them during planning, and replaces each by the
+//! plain statements that it would execute.
+//!
+//! For example, a `DO` block that loops over `pg_tables` and enables row-level security becomes one
+//! `ALTER TABLE` for each table. The rest of the planner then sees only plain statements.
 
 use aerodb_sql::{CodeFacts, SqlError, SqlResult, sqlstate};
 
@@ -12,7 +16,7 @@ use crate::syntax::cursor::StatementCursor;
 use crate::syntax::tokens::tokenize;
 use crate::system_catalog::uses_catalog;
 
-/// The statements that all blocks of one file produce.
+/// The maximum total size of the statements that the blocks of one file produce.
 const EXPANDED_BYTES_MAX: usize = 32 << 20;
 
 fn installs_queues(text: &str) -> bool {
@@ -23,6 +27,7 @@ fn installs_queues(text: &str) -> bool {
 }
 
 impl MigrationPlanner<'_, '_> {
+    /// Whether any statement may need expansion. Most files can skip that extra pass.
     fn needs_expansion(&self, statements: &[ScriptStatement<'_>]) -> SqlResult<bool> {
         let mut facts = CodeFacts::default();
         for statement in statements {
@@ -45,8 +50,8 @@ impl MigrationPlanner<'_, '_> {
             || routines.any(|it| is_defining(it.text)))
     }
 
-    /// Runs blocks, and statements on the catalog or on buckets. What they produce has their
-    /// position.
+    /// Returns `statements` with all expansions made, and records changes of storage buckets. A
+    /// produced statement has the position of the one that produced it.
     pub(super) fn expand_statements(
         &mut self,
         statements: &[ScriptStatement<'_>],
@@ -61,6 +66,7 @@ impl MigrationPlanner<'_, '_> {
         let (before, mut expanded) = (self.inputs.blocks.buckets.clone(), Vec::new());
         let mut expanded_bytes = 0;
         for (index, statement) in statements.iter().enumerate() {
+            // A transaction returns the result of each data statement, so it must really run.
             if self.inputs.is_transaction && statement.kind == StatementKind::Data {
                 let targets = CodeFacts::of_script(statement.text).writes;
                 self.inputs.blocks.written_tables.extend(targets);

@@ -1,5 +1,8 @@
-//! Keeps a statement that sets the role or the JWT claims in one transaction with the data
-//! statements after it, because a later step would run as the owner again.
+//! Plans the data statements that run as another caller.
+//!
+//! A seed file can call `set_config('request.jwt.claims', ...)` and then insert rows as that user.
+//! Each step of a migration starts as the owner again, so that call and all data statements after
+//! it must share one step.
 
 use aerodb_sql::{CodeFacts, SourcePosition, SqlResult, is_identity_setting};
 
@@ -7,25 +10,26 @@ use super::{MigrationPlanner, StepAction};
 use crate::commands::script::ScriptStatement;
 use crate::syntax::cursor::refuse;
 
+/// Stands for a `COMMIT` within the step, which ends a transaction-local role or claims.
 const END_OF_TRANSACTION: &str = "select aerodb_guards.end_local_identity()";
 
 /// The part of a file that may run as another caller.
 #[derive(Default)]
 pub(super) struct IdentitySection {
-    /// The `COMMIT` statements that planning has not passed.
+    /// The positions of the `COMMIT` statements that are still ahead.
     pub(super) commits: Vec<SourcePosition>,
-    /// The index of its step, once it has begun.
+    /// The index of the shared step, once a statement may have changed the identity.
     step: Option<usize>,
 }
 
-/// Whether code may set the role or the claims.
+/// Whether code may set the role or the claims. A setting with a computed name counts.
 fn may_change_identity(facts: &CodeFacts) -> bool {
     facts.changed_settings.iter().any(|name| name.as_deref().is_none_or(is_identity_setting))
 }
 
 impl MigrationPlanner<'_, '_> {
-    /// Plans a data statement if it belongs to the section. Returns whether it does. `facts`
-    /// include the functions that it calls.
+    /// Adds a data statement to the shared step, if it or an earlier statement may change the
+    /// identity. Returns whether it was added. `facts` include the functions that it calls.
     pub(super) fn plan_assumed(
         &mut self,
         facts: &CodeFacts,
@@ -34,8 +38,8 @@ impl MigrationPlanner<'_, '_> {
         let position = statement.position;
         let is_earlier =
             |it: &SourcePosition| (it.line, it.column) < (position.line, position.column);
-        let passed = self.identity.commits.partition_point(is_earlier);
-        self.identity.commits.drain(..passed);
+        let passed_commits = self.identity.commits.partition_point(is_earlier);
+        self.identity.commits.drain(..passed_commits);
         let is_replica = self.replica_sections.contains(position);
         if self.identity.step.is_none() {
             if !may_change_identity(facts) {
@@ -45,18 +49,19 @@ impl MigrationPlanner<'_, '_> {
             let build = if is_replica { StepAction::Load } else { StepAction::Run };
             self.push(position, build(Vec::new()));
         }
+        // The shared step can grow only while it is the last one and has the same trigger mode.
         let is_last = self.identity.step == self.planned.steps.len().checked_sub(1);
         let last = self.planned.steps.last_mut().filter(|_| is_last).map(|it| &mut it.action);
-        let ((Some(StepAction::Run(all)), false) | (Some(StepAction::Load(all)), true)) =
-            (last, is_replica)
+        let ((Some(StepAction::Run(statements)), false)
+        | (Some(StepAction::Load(statements)), true)) = (last, is_replica)
         else {
             let what = "a definition between setting the role or claims and a data statement";
             return Err(
                 statement.locate_error(refuse(what, "Move the definition, or split the file."))
             );
         };
-        all.extend((passed > 0).then(|| END_OF_TRANSACTION.to_owned()));
-        all.push(statement.text.to_owned());
+        statements.extend((passed_commits > 0).then(|| END_OF_TRANSACTION.to_owned()));
+        statements.push(statement.text.to_owned());
         Ok(true)
     }
 }

@@ -1,4 +1,8 @@
-//! Keeps the stored form of an integer column that gains or loses a foreign key.
+//! Avoids rewriting an integer column that gains or loses a foreign key.
+//!
+//! An integer has two *stored forms*: a JSON number, or a document ID if the column references
+//! another table. So `ADD FOREIGN KEY (author_id) ...` would have to convert every row. Instead,
+//! the option `aerodb.stored_as` is set first, which pins the column to its current form.
 
 use aerodb_sql::{SourcePosition, SqlResult};
 
@@ -9,8 +13,8 @@ use crate::planning::stored_state::StoredState;
 use crate::rendering::render_stored_form;
 
 impl MigrationPlanner<'_, '_> {
-    /// The statements that keep the forms which `plan` would change in tables with rows. An empty
-    /// table gets none, because a native reference makes embeds and policy lookups faster.
+    /// The statements that pin each column whose form `plan` would change. Empty tables are not
+    /// pinned, because the ID form allows a native reference, which makes joins faster.
     pub(super) fn list_form_statements(
         &self,
         plan: &DefinitionPlan,
@@ -20,7 +24,8 @@ impl MigrationPlanner<'_, '_> {
         let mut statements = Vec::new();
         for key in stored.model.tables.keys() {
             let collection = stored.model.name_collection(key);
-            // Below the level, the change still succeeds if the table turns out to be empty.
+            // The option needs feature level 10. Without it, the change still succeeds if the table
+            // turns out to be empty.
             let relies_on_empty =
                 self.catalog.is_below_level_10 && self.inputs.uncertain.contains(&collection);
             if relies_on_empty || !self.inputs.populated.contains(&collection) {

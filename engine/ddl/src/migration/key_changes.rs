@@ -24,6 +24,7 @@ use crate::syntax::tokens::tokenize;
 pub(super) struct KeyChange<'k> {
     pub(super) old: (&'k TableState, &'k DefinitionModel),
     pub(super) new: (&'k TableState, &'k DefinitionModel),
+    /// The column that the statement renames or converts, if any.
     pub(super) moved: Option<&'k ColumnMove>,
 }
 
@@ -44,6 +45,8 @@ impl KeyChange<'_> {
         let own = old.table.foreign_keys.iter().chain(&new.table.foreign_keys);
         let mut needing_rows = keys.filter(|key| is_key_to_id(model, key)).chain(own);
         let edits = &new.table.column_edits;
+        // The copy fills a new column with its final default. That is wrong if the statement adds
+        // the column with one default and then changes it.
         let has_lost_default = edits.iter().any(|edit| {
             matches!(edit, ColumnEdit::Add(added)
                 if new.find_column(&added.name).is_none_or(|it| it.source != added.source
@@ -85,7 +88,8 @@ impl KeyChange<'_> {
         RowSelection { table, ..old.select("true".to_owned()) }
     }
 
-    /// A sequence starts again if it becomes a collection's counter of IDs, or was one.
+    /// The `setval` calls that move sequences past the copied values. They are needed if a sequence
+    /// is, or was, the collection's counter of IDs, whose state does not survive the copy.
     fn list_sequence_updates(&self) -> Vec<String> {
         let ((_, before), (new, after)) = (self.old, self.new);
         let table = quote_key(&new.key);
@@ -132,8 +136,8 @@ impl MigrationPlanner<'_, '_> {
     }
 }
 
-/// One statement for two that drop a table's constraint and add its primary key, so that the rows
-/// are copied once.
+/// Joins `ALTER TABLE t DROP CONSTRAINT ...` and a following `ALTER TABLE t ADD PRIMARY KEY ...`
+/// into one statement, so that the rows are copied only once.
 pub(super) fn join_key_statements(first: &str, second: &str) -> Option<String> {
     let tokens = [first, second].map(tokenize);
     let mut drop = StatementCursor::new(first, &tokens[0]);

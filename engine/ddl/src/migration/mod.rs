@@ -1,4 +1,11 @@
 //! Divides a migration into steps that each fit into one transaction or a series of batches.
+//!
+//! A transaction has a size limit, so a change of many rows takes several steps. For example,
+//! `ALTER TABLE t ADD n int NOT NULL DEFAULT random()` defines the column, fills it in batches, and
+//! verifies that no null remains. Such a series is called a *rewrite*.
+//!
+//! A *definition* is a DDL statement. While a migration is unfinished, the tables that it affects
+//! are *closed* to clients. Its last definition step opens them again.
 
 mod actions;
 mod check;
@@ -41,7 +48,7 @@ use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 use dumps::{ReplicaSections, SkippedStatement};
 
-/// The steps of one migration.
+/// The maximum number of steps in one migration.
 const STEPS_MAX: usize = 5_000;
 
 /// A statement and its position in the script.
@@ -83,7 +90,7 @@ pub enum StepAction {
         rows: RowSelection,
         /// The statement up to its `WHERE`.
         head: String,
-        /// It is the migration's own statement, and not part of a definition.
+        /// True for the user's own statement, and false for one that the planner generated.
         fires_triggers: bool,
     },
     /// Fails if there is such a row.
@@ -217,7 +224,7 @@ impl MigrationPlanner<'_, '_> {
         }
         let commits = statements.iter().filter(|it| it.kind == StatementKind::Commit);
         self.identity.commits = commits.map(|it| it.position).collect();
-        // The whole file can be reverted, which is what its transaction is for.
+        // A failed migration is reverted as a whole, so `BEGIN` and `COMMIT` add nothing.
         statements.retain(|it| !matches!(it.kind, StatementKind::Begin | StatementKind::Commit));
         let expanded = self.expand_statements(&statements)?;
         let rest = expanded.iter().map(|(text, position)| {
@@ -228,6 +235,7 @@ impl MigrationPlanner<'_, '_> {
         if self.inputs.is_transaction {
             transaction::keep_constraint_modes(&mut rest);
         }
+        // Consecutive statements of the same kind and trigger mode are planned together.
         let classify =
             |it: &ScriptStatement<'_>| (it.kind, self.replica_sections.contains(it.position));
         let groups: Vec<_> = rest.chunk_by(|a, b| classify(a) == classify(b)).collect();
@@ -272,7 +280,8 @@ impl MigrationPlanner<'_, '_> {
         Ok(())
     }
 
-    /// Plans data statements in `replica` mode.
+    /// Plans data statements in `replica` mode, in which rows can precede those that they
+    /// reference. The affected foreign keys are dropped for that time.
     fn plan_load(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
         let (drops, additions) = dumps::list_postponed_keys(&stored.model, group);
@@ -308,6 +317,7 @@ impl MigrationPlanner<'_, '_> {
         warnings.into_iter().try_for_each(|message| self.warn(message))
     }
 
+    /// Reports a warning, by passing an otherwise empty plan to the reviewer.
     fn warn(&mut self, message: String) -> SqlResult<()> {
         let mut plan = self.plan(&[])?;
         plan.notices.push(SqlNotice { level: "warning".to_owned(), message });
@@ -349,6 +359,7 @@ impl MigrationPlanner<'_, '_> {
         changes.filter_map(|it| Some((it.name.clone(), it.requires_empty.clone()?))).collect()
     }
 
+    /// Applies `plan` to the planner's catalog, and tracks which collections have rows.
     fn commit(&mut self, plan: &DefinitionPlan) -> SqlResult<()> {
         *self.catalog = (self.review)(self.catalog, plan)?;
         let MigrationInputs { populated, uncertain, .. } = &mut *self.inputs;
@@ -377,6 +388,8 @@ impl MigrationPlanner<'_, '_> {
         self.push_plan(statements, &plan)
     }
 
+    /// Adds the statements of `plan` as one step. Fails if that needs an empty table which
+    /// certainly has rows.
     fn push_plan(&mut self, all: Vec<PlacedStatement>, plan: &DefinitionPlan) -> SqlResult<()> {
         let position = all.first().map_or(START, |first| first.1);
         let mut rewrites = self.list_rewrites(plan).into_iter();
@@ -404,6 +417,8 @@ impl MigrationPlanner<'_, '_> {
         populated.any(|it| it.find_table_key().as_ref() == Some(&key))
     }
 
+    /// Plans consecutive definitions as one step if no rows must be rewritten. Otherwise, collects
+    /// them one by one, and gives each statement that needs a rewrite its own steps.
     fn plan_definitions(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
         let all: Vec<_> = group.iter().map(|it| (it.text.to_owned(), it.position)).collect();
         let plan = self.plan(&all)?;
@@ -421,6 +436,7 @@ impl MigrationPlanner<'_, '_> {
             let joined =
                 next.and_then(|it| key_changes::join_key_statements(statement.text, it.text));
             statements.next_if(|_| joined.is_some());
+            // Planning after every statement is slow, so those that never rewrite rows skip it.
             let can_rewrite =
                 match statement.command.as_str() {
                     "ALTER TABLE" | "CREATE INDEX" => {

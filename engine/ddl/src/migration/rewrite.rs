@@ -1,4 +1,10 @@
-//! The steps that bring a table's existing rows in line with a changed definition.
+//! Plans the steps that adapt a table's existing rows to a changed definition.
+//!
+//! - A new constraint is verified against the rows.
+//! - A new column is filled with its default.
+//! - `ALTER COLUMN n TYPE text` *moves* the values: it converts them into a temporary column,
+//!   changes the definition, and copies them back.
+//! - A new primary key copies the table; see `key_changes`.
 //!
 //! Only clusters below feature level 9 rewrite rows to rename or drop a column.
 
@@ -77,11 +83,13 @@ impl TableState {
         let is_computed = |column: &&SqlColumn| {
             matches!(column.source(), SqlColumnSource::Identity | SqlColumnSource::Generated)
         };
+        // Any assignable column will do for an update that changes no value.
         let column = self.record.columns.iter().min_by_key(is_computed);
         let name = quote_always(column.map_or("", |it| it.name.as_str()));
         self.update(&format!("{name} = {name}"), "true".to_owned())
     }
 
+    /// A step that fails with the given error if a row matches `filter`.
     fn verify(&self, filter: String, sqlstate: SqlState, message: String) -> StepAction {
         let message = format!("table \"{}\": {message}", self.key.1);
         StepAction::Verify { rows: self.select(filter), sqlstate: sqlstate.to_string(), message }
@@ -142,7 +150,8 @@ impl TableState {
         actions
     }
 
-    /// Verifies the constraints that the rows of `known` need not satisfy.
+    /// Verifies the constraints that are new since `known`, the table's earlier state. Without one,
+    /// verifies all constraints.
     pub(super) fn verify_constraints(&self, known: Option<&Self>) -> Vec<StepAction> {
         let mut actions = Vec::new();
         for column in &self.record.columns {
@@ -178,7 +187,7 @@ impl TableState {
     }
 }
 
-/// Replaces the table, with any schema, before the columns of `expression`.
+/// Replaces the qualifier of each qualified column in `expression` by `alias`.
 fn requalify(expression: &str, alias: &str) -> String {
     let references = list_row_references(expression).into_iter().flatten();
     let edits = references.filter_map(|it| Some((it.qualifier?, alias.to_owned())));
@@ -197,6 +206,7 @@ pub(super) fn refuse_rewrite(reason: String, position: SourcePosition) -> SqlErr
     error
 }
 
+/// Recognizes an `ALTER TABLE` that renames a column or changes its type.
 pub(super) fn read_move(text: &str) -> Option<ColumnMove> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
@@ -227,6 +237,7 @@ fn can_rewrite(old: &TableState, new: &TableState, moved: Option<&ColumnMove>) -
         let after = new.find_column(&before.name);
         let is_stored_alike =
             after.is_none_or(|after| after.stores_integer_id == before.stores_integer_id);
+        // Only an ordinary column can move: not a generated one, an identity or a key.
         if moved == Some(&before.name) {
             let is_reference =
                 old.table.foreign_keys.iter().any(|it| it.columns.contains(&before.name));
@@ -252,6 +263,7 @@ impl MigrationPlanner<'_, '_> {
     /// Plans one statement that changes the rows of a populated table.
     pub(super) fn plan_rewrite(&mut self, statement: PlacedStatement) -> SqlResult<()> {
         let mut plan = self.plan(std::slice::from_ref(&statement))?;
+        // Pinning the stored form of integer columns may make the rewrite unnecessary.
         let forms = self.list_form_statements(&plan, statement.1)?;
         if !forms.is_empty() {
             let mut combined = forms.clone();
@@ -286,6 +298,7 @@ impl MigrationPlanner<'_, '_> {
         let states =
             TableState::find(model, &collection).zip(TableState::find(&reader.model, &collection));
         let moved = read_move(&text);
+        // The remaining strategies work only if no second table needs a rewrite.
         if let Some((old, new)) = states.as_ref().filter(|_| rewrites.is_empty()) {
             let old = (old, model);
             let new = (new, &reader.model);
@@ -295,7 +308,7 @@ impl MigrationPlanner<'_, '_> {
             }
         }
         let is_recreated = plan.collections.iter().any(|it| it.is_recreated);
-        // The catalog makes every rename and drop that a move of values could make.
+        // Values cannot move in a statement that also renames or drops columns in the catalog.
         let mut mapped = plan.collections.iter().flat_map(|it| it.list_column_changes());
         let moves_mapped = moved.is_some() && mapped.next().is_some();
         let is_possible = rewrites.is_empty() && !is_recreated && !moves_mapped;
@@ -305,6 +318,7 @@ impl MigrationPlanner<'_, '_> {
             Some(moved) => list_move_actions(text.clone(), &old, &new, moved),
             None => Some(list_fill_actions(text.clone(), &old, &new)),
         });
+        // Without a strategy, the statement succeeds only if the table is empty.
         let Some(actions) = actions else { return self.push_plan(vec![(text, position)], &plan) };
         for action in actions {
             self.push(position, action);

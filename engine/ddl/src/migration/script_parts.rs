@@ -12,11 +12,12 @@ use crate::syntax::statement_scanner::StatementScanner;
 use crate::syntax::targets::{InsertStart, copy_target, insert_start};
 use crate::syntax::tokens::tokenize;
 
-/// The size at which a part ends. One of twice this size is still atomic.
+/// The size at which a part ends. It is chosen so that a part of twice this size, which a long last
+/// statement can cause, still runs atomically.
 const PART_BYTES: usize = 448 << 10;
-/// The size of a script that the planner accepts, and so of anything that cannot be divided.
+/// The maximum size of a script for the planner, and so of a statement that cannot be divided.
 const SCRIPT_BYTES_MAX: usize = 4 << 20;
-/// The size of the settings that every part repeats.
+/// The maximum size of the settings that every part repeats.
 const SETTINGS_BYTES_MAX: usize = 64 << 10;
 
 /// A part, which is a complete script.
@@ -76,9 +77,11 @@ pub struct ScriptSplitter {
     /// The line breaks so far.
     lines: u64,
     statement: Option<OpenStatement>,
-    /// The statement whose rows are being read.
+    /// The `COPY` statement whose rows are being read. The next part repeats it.
     copy_head: Option<String>,
+    /// The statements that have changed a setting so far.
     settings: Vec<String>,
+    /// The `insert_tails` of the first pass, such as `ON CONFLICT DO NOTHING;`.
     known_tails: Vec<String>,
     summary: ScriptSummary,
     parts: Vec<ScriptPart>,
@@ -135,6 +138,7 @@ impl ScriptSplitter {
         error
     }
 
+    /// Moves the completed segment to the current part, and ends the part if it is full.
     fn take_segment(&mut self) -> SqlResult<()> {
         let segment = String::from_utf8(std::mem::take(&mut self.segment)).ok();
         let Some(segment) = segment.filter(|text| !text.contains('\0')) else {
@@ -227,7 +231,8 @@ impl ScriptSplitter {
         Ok(())
     }
 
-    /// `text` ends with the parenthesis that opens a row of `VALUES`.
+    /// Called after the parenthesis that opens a row of `VALUES`. If the `INSERT` has become too
+    /// long, ends it after the previous row, and repeats its head in the next part.
     fn begin_row(&mut self, statement: &mut OpenStatement) {
         let source = &self.text[statement.start..];
         if self.scanner.rows() == 1 {

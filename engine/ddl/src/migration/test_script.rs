@@ -127,7 +127,8 @@ fn render_type_query(argument: &str, library: &TestLibrary) -> String {
     format!("pg_typeof(case when false then {} end)::text", rewrite_calls(argument, library))
 }
 
-/// The letter by which `tap.complete_arguments` knows the type of an argument.
+/// Classifies an argument for `tap.complete_arguments`, which chooses among pgTAP's overloads: `n`
+/// for a cast to `name`, `c` for a column, and `t` for anything else.
 fn classify_argument(sql: &str) -> char {
     match &tokenize(sql)[..] {
         [.., cast, name] if cast.text.ends_with(':') && name.is("name") => 'n',
@@ -138,7 +139,8 @@ fn classify_argument(sql: &str) -> char {
     }
 }
 
-/// The query of `CREATE TABLE AS` has to run as the current role, which can then read the table.
+/// Splits `CREATE TABLE AS` into a definition and an `INSERT`, because definitions run as the owner
+/// but the query must run as the current role.
 fn split_table_copy(action: TestAction) -> Vec<TestAction> {
     let TestAction::Define(sql) = &action else { return vec![action] };
     let tokens = tokenize(sql);
@@ -175,6 +177,7 @@ fn calls_installer(statement: &str) -> bool {
         .any(|schema| INSTALLERS.contains(&schema))
 }
 
+/// Returns `None` for a statement that is skipped, such as one that installs pgTAP.
 fn read_action(
     statement: &ScriptStatement<'_>,
     library: &TestLibrary,
@@ -280,7 +283,7 @@ fn find_call(tokens: &[SqlToken], at: usize) -> Option<(usize, &str)> {
     (!is_declared).then_some((tokens[start].offset, name))
 }
 
-/// Also rewrites the body of a block or a function.
+/// Applies [`rewrite_calls`] to a statement, and to the body of a block or function in it.
 fn rewrite_statement(sql: &str, library: &TestLibrary) -> String {
     let tokens = tokenize(sql);
     let has_body = TokenCursor(&tokens).eat_any(&["do", "create function", "create or replace"]);
@@ -292,6 +295,8 @@ fn rewrite_statement(sql: &str, library: &TestLibrary) -> String {
     rewrite_calls(&apply_edits(sql, edits.collect()), library)
 }
 
+/// Redirects pgTAP calls to the schema `tap`, so that `ok(true)` becomes `tap."ok"(true)`, and
+/// adapts their arguments. Also replaces temporary tables and `SET` statements within blocks.
 fn rewrite_calls(sql: &str, library: &TestLibrary) -> String {
     let tokens = tokenize(sql);
     let mut insertions = Vec::new();
@@ -299,7 +304,8 @@ fn rewrite_calls(sql: &str, library: &TestLibrary) -> String {
         let mut cursor = StatementCursor::new(sql, &tokens[at..]);
         let before = tokens[..at].last();
         let follows = |words: &[&str]| before.is_some_and(|it| words.iter().any(|w| it.is(w)));
-        // The copy of the cluster is discarded anyway.
+        // Temporary tables become ordinary ones. Tests run on a copy of the cluster, which is
+        // discarded afterwards.
         if follows(&["create"]) && cursor.eat_any(&["temp", "temporary"]).is_some()
             || cursor.eat("on commit drop")
         {
@@ -323,6 +329,7 @@ fn rewrite_calls(sql: &str, library: &TestLibrary) -> String {
             let arguments = arguments.unwrap_or_default();
             let written = arguments.iter().map(|(start, end, _)| &sql[*start..*end]);
             let mut call = format!("tap.\"{name}\"");
+            // pgTAP requires both arguments of these assertions to have the same type.
             if let ("is" | "isnt", [_, .., (_, end, _)]) = (name, &arguments[..]) {
                 let types = written.clone().take(2).map(|it| render_type_query(it, library));
                 call = format!("tap.check_types({}, {call}", types.collect::<Vec<_>>().join(", "));
@@ -330,6 +337,7 @@ fn rewrite_calls(sql: &str, library: &TestLibrary) -> String {
             }
             insertions.push((start..token.end, call));
             if reads_catalog {
+                // The kinds become a new first argument. `!` marks an extended search path.
                 let mut kinds: String = written.map(classify_argument).collect();
                 kinds.extend(library.has_search_path.then_some('!'));
                 let inside = tokens[at + 1].end;

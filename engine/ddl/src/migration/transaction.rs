@@ -1,6 +1,8 @@
-//! Plans what differs when steps share one transaction. Settings outlast a definition, and the data
-//! statements of a `BEGIN` block are never divided into batches, so that each keeps its result and
-//! fires its statement triggers once.
+//! Plans what differs when all steps share one transaction, as in a `BEGIN ... COMMIT` script.
+//!
+//! Settings then carry over from step to step, so a `RESET` must really run. And data statements
+//! are never divided into batches, so that each returns its result and fires its statement triggers
+//! once.
 
 use aerodb_sql::{SqlResult, is_identity_setting};
 
@@ -11,8 +13,7 @@ use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::tokens::tokenize;
 use crate::translation::custom_settings::is_custom_setting;
 
-/// The setting that a `SET` or `RESET` names. The reader accepts only the default values of those
-/// that `set_config` can change, so both statements reset them.
+/// The name of the setting in a `SET` or `RESET` statement.
 fn read_setting_name(statement: &ScriptStatement<'_>) -> Option<String> {
     let is_setting = matches!(statement.command.as_str(), "SET" | "RESET");
     let tokens = is_setting.then(|| tokenize(statement.text))?;
@@ -51,7 +52,8 @@ pub(super) fn keep_constraint_modes(statements: &mut [ScriptStatement<'_>]) {
 }
 
 impl MigrationPlanner<'_, '_> {
-    /// Adds a step for each of `definitions` that resets what an earlier step may have set.
+    /// Adds a step for each of `definitions` that resets what an earlier `set_config` may have set.
+    /// `SET` counts as a reset too, because it is accepted only with the default value here.
     pub(super) fn plan_resets(&mut self, definitions: &[ScriptStatement<'_>]) {
         if self.planned.steps.iter().all(|it| matches!(it.action, StepAction::Define { .. })) {
             return;

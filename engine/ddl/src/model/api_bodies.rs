@@ -1,4 +1,5 @@
-//! Native definitions as bodies of the admin API, for project files and for `aerodb move`.
+//! Converts translated collections, indexes, references and policies into JSON request bodies of
+//! the admin API, for project files and for `aerodb move`.
 
 use aerodb_engine::index::name_analysis;
 use aerodb_proto::{Index, NativeTable, NewReference, OnDelete, Policy, PolicyOperation};
@@ -29,7 +30,7 @@ impl From<&NativeTable> for CollectionPlan {
     }
 }
 
-/// A filter or a JSON Schema. It is null if the message has none.
+/// Parses a stored filter or JSON Schema. An absent one is empty, and becomes null.
 pub(crate) fn read_json(json: &[u8]) -> Value {
     serde_json::from_slice(json).unwrap_or_default()
 }
@@ -53,6 +54,7 @@ pub fn render_policy_body(policy: &Policy) -> Value {
     if policy.restrictive {
         body["kind"] = "restrictive".into();
     }
+    // An insert policy stores a copy of `check` as `using`, which the body need not repeat.
     if policy.operation() != PolicyOperation::Insert || policy.using != policy.check {
         body["using"] = read_json(&policy.using);
     }

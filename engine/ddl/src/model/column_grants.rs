@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The columns on which each role has each operation. No set is empty.
+/// The granted columns, by role and operation. An entry is removed when its last column is.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ColumnGrants(pub(crate) BTreeMap<(String, &'static str), BTreeSet<String>>);
 
@@ -28,7 +28,7 @@ impl ColumnGrants {
         self.0.retain(|key, _| !grants.contains(key));
     }
 
-    /// Follows a column that is renamed, or dropped if `to` is `None`.
+    /// Updates the grants for a column that is renamed, or dropped if `to` is `None`.
     pub(crate) fn rename_column(&mut self, from: &str, to: Option<&str>) {
         self.0.retain(|_, columns| {
             if columns.remove(from) {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-/// A column as documents have it.
+/// A column as it is stored in documents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CollectionColumn {
     /// The field: `id` for a primary key of one column.
@@ -11,10 +11,10 @@ pub struct CollectionColumn {
     pub kind: ColumnKind,
 }
 
-/// The values of a column in JSON, and how PostgreSQL's text becomes them.
+/// The JSON representation of a column's values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ColumnKind {
-    /// A text, as it is.
+    /// A string.
     Text,
     /// An integer of up to 64 bits.
     Integer,
@@ -23,17 +23,17 @@ pub enum ColumnKind {
     IntegerId,
     /// Any other number. What JSON lacks (`NaN`, `Infinity`) becomes null.
     Number,
-    /// `t` or `f`.
+    /// A boolean, which PostgreSQL prints as `t` or `f`.
     Boolean,
-    /// JSON, as it is.
+    /// Any JSON value.
     Json,
-    /// A moment: RFC 3339 with an offset.
+    /// A timestamp in RFC 3339 format, with an offset.
     DateTime,
-    /// A date and time of no time zone, such as `2026-01-02T03:04:05`.
+    /// A timestamp without a time zone, such as `2026-01-02T03:04:05`.
     LocalDateTime,
     /// A date, such as `2026-01-02`.
     Date,
-    /// Bytes, as PostgreSQL and PostgREST write them: a text of `\x` and hexadecimal digits.
+    /// Binary data, as a string of `\x` and hexadecimal digits.
     Bytes,
     /// A string in an array whose elements are separated by this character instead of a comma.
     DelimitedText(u8),

@@ -15,7 +15,8 @@ impl DefinitionModel {
             .is_some_and(|key| self.composite_types.contains_key(key))
     }
 
-    /// The composite types, each after those that it contains. One that contains itself is missing.
+    /// Sorts the composite types so that each follows those that it contains. A type that contains
+    /// itself, directly or not, is omitted.
     pub(crate) fn order_composite_types(&self) -> Vec<(&ObjectKey, &Vec<CompositeField>)> {
         let mut ordered = Vec::new();
         let mut listed = BTreeSet::<&ObjectKey>::new();

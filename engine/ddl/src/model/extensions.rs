@@ -2,6 +2,7 @@
 
 use super::DefinitionModel;
 
+/// The extensions whose functions and types AeroDB implements itself.
 pub(crate) const BUILT_IN_EXTENSIONS: &[&str] = &[
     "citext",
     "fuzzystrmatch",
@@ -20,13 +21,15 @@ pub(crate) const BUILT_IN_EXTENSIONS: &[&str] = &[
     "vector",
 ];
 
-/// The name of the extension and of its schema.
+/// The name of the message queue extension and of its schema.
 pub(crate) const QUEUE_EXTENSION: &str = "pgmq";
 
+/// The extensions that a new Supabase project has without `CREATE EXTENSION`.
 pub(crate) const DEFAULT_EXTENSIONS: [&str; 5] =
     ["pg_stat_statements", "pgcrypto", "plpgsql", "supabase_vault", "uuid-ossp"];
 
 impl DefinitionModel {
+    /// Whether `pgmq` is installed. It consists of ordinary SQL objects, such as this type.
     pub(crate) fn has_queues(&self) -> bool {
         self.has_type(&(QUEUE_EXTENSION.to_owned(), "message_record".to_owned()))
     }

@@ -1,8 +1,10 @@
-//! The stable IDs and the comments of objects.
+//! The *identity* of each SQL object: its OID, its comment, and its annotations, which are clauses
+//! that have no effect but that the system catalog reports. Columns, constraints, indexes, policies
+//! and triggers are *parts* of an object, and have identities too.
 //!
-//! A new object's ID is a hash of its name, or the next free one after that. So creating an object
-//! changes no shared counter, and all nodes compute the same IDs for a catalog that stores none.
-//! From feature level 10, IDs are stored, and follow their objects through renames.
+//! A new OID is a hash of the object's name, or the next free one after that. So creating an object
+//! changes no shared counter, and all nodes compute the same OIDs for a catalog that stores none.
+//! From feature level 10, OIDs are stored, and survive renames.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -16,7 +18,7 @@ use crate::syntax::names::ObjectKey;
 
 /// PostgreSQL's first OID for user-defined objects.
 const ID_MIN: u32 = 16_384;
-/// All IDs are lower.
+/// The exclusive upper bound of IDs.
 const ID_END: u32 = 1 << 30;
 /// IDs are multiples of this. The numbers in between are for what an object implies, such as its
 /// row type and its array type.

@@ -1,4 +1,6 @@
-//! Makes IDs and comments follow their objects through renames, drops and project files.
+//! Keeps the *identities* of objects (OIDs, column numbers, comments and annotations) correct. They
+//! are stored by name, so a rename must move them, a drop must remove them, and a model that is
+//! read from project files must copy them from the stored one.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +13,7 @@ use super::identities::{ObjectIdentity, ObjectName, ObjectPart, PartKind};
 use crate::syntax::names::ObjectKey;
 
 impl DefinitionModel {
-    /// Follows a rename that the rest of the model already has.
+    /// Moves an identity after its object has been renamed in the rest of the model.
     pub(crate) fn rename_identity(&mut self, rename: &ObjectRename) {
         match &rename.from {
             CatalogObject::Label { .. } => {}
@@ -26,6 +28,7 @@ impl DefinitionModel {
         }
     }
 
+    /// A function is identified by its parameter types too, so renaming a type changes its key.
     fn rename_input_type(&mut self, rename: &ObjectRename) {
         for (mut object, identity) in std::mem::take(&mut self.identities.objects) {
             if let ObjectName::Function { inputs, .. } = &mut object {
@@ -45,7 +48,8 @@ impl DefinitionModel {
     }
 
     pub(crate) fn move_identity(&mut self, from: &ObjectName, to: ObjectName) {
-        // A script may have seen the IDs that a new object has under its former name.
+        // Until an OID is assigned, it is computed from the name. Assign it under the old name,
+        // because the script may already have read it.
         let parts = self.list_parts(&to, None);
         self.identities.assign_ids(&[(from.clone(), parts)]);
         if let Some(identity) = self.identities.objects.remove(from) {
@@ -101,7 +105,7 @@ impl DefinitionModel {
     /// Keeps a later object from inheriting the comments and column numbers of a dropped one with
     /// the same name. Functions and triggers are checked only with a `catalog`.
     pub(crate) fn forget_dropped(&mut self, catalog: Option<&SqlCatalog>) {
-        // Most statements drop nothing, and must not copy the shared identities.
+        // This clone is shallow. The map is copied only if something is removed below.
         let identities = self.identities.clone();
         for (object, identity) in &identities.objects {
             if !self.has_object(object, catalog) {
@@ -109,6 +113,7 @@ impl DefinitionModel {
                 continue;
             }
             let is_type = matches!(object, ObjectName::Type(_));
+            // Table columns are handled by `forget_column`.
             let is_checked = |part: &ObjectPart| match part.kind {
                 PartKind::Whole => false,
                 PartKind::Column => is_type,
@@ -151,7 +156,7 @@ impl DefinitionModel {
     }
 
     /// Copies what project files do not state from the `stored` objects with the same names: IDs,
-    /// and the form of numbers. `origins` has the stored collections of renamed tables.
+    /// and which columns round their numbers. `origins` has the collections of renamed tables.
     pub(crate) fn inherit_stored(&mut self, stored: &Self, origins: &BTreeMap<String, String>) {
         let stored_keys: BTreeMap<_, _> =
             stored.tables.keys().map(|key| (stored.name_collection(key), key)).collect();
@@ -203,7 +208,8 @@ impl ObjectIdentity {
         }
     }
 
-    /// Numbers must ascend in the order of the `columns`, which a file can change.
+    /// Keeps the stored column numbers where possible. They must ascend in the order of `columns`,
+    /// which a file can change.
     fn inherit_column_numbers<'c>(
         &mut self,
         stored: &Self,

@@ -4,7 +4,8 @@ use super::{IndexKey, ModelIndex};
 use crate::syntax::tokens::{TokenKind, tokenize};
 
 impl ModelIndex {
-    /// The keys and the label that follow the table in a generated name.
+    /// The middle and the suffix of a generated name, such as `a_b` and `idx` in `t_a_b_idx`. An
+    /// expression contributes the name of its function, or `expr`.
     pub(crate) fn list_name_parts(&self) -> (String, &'static str) {
         let name_key = |key: &IndexKey| match &tokenize(&key.source)[..] {
             _ if !key.is_expression => key.source.clone(),

@@ -1,5 +1,7 @@
-//! The order in which foreign keys were created. As in PostgreSQL, it decides whether a cascade
-//! deletes a row before another key can refuse the delete because of that row.
+//! The order in which foreign keys were created, which is also the order of their enforcement.
+//!
+//! It matters if a row references the same parent through a `CASCADE` key and a `RESTRICT` key. As
+//! in PostgreSQL, deleting the parent succeeds only if the cascade comes first.
 
 use super::DefinitionModel;
 
@@ -10,8 +12,8 @@ impl DefinitionModel {
         keys.map(|key| key.creation_order).max().unwrap_or(0).saturating_add(1)
     }
 
-    /// Gives each key the rank that it has in `stored`, or none. This is for a model that was read
-    /// from files, whose order means nothing.
+    /// Copies each key's `creation_order` from `stored`, or sets it to 0 (unknown). This is for a
+    /// model that was read from files, whose statements are not in the order of creation.
     pub(crate) fn inherit_key_order(&mut self, stored: Option<&Self>) {
         let names: Vec<_> = self.tables.keys().cloned().collect();
         for name in &names {

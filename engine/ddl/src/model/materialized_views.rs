@@ -1,4 +1,5 @@
-//! How a materialized view is represented by a table and a view.
+//! Recognizes materialized views. Each consists of a table with the rows, a hidden view with the
+//! query, and a trigger on the table that guards it against writes and names that view.
 
 use aerodb_sql::MATERIALIZED_SCHEMA;
 
@@ -6,12 +7,12 @@ use super::DefinitionModel;
 use crate::syntax::names::ObjectKey;
 use crate::syntax::triggers::find_argument;
 
-/// The function of the trigger. Its argument is the name of the view with the query.
+/// The function of the guard trigger. Its argument is the name of the hidden view.
 pub(crate) const GUARD_FUNCTION: &str = "aerodb_guards.materialized_view";
 
 impl DefinitionModel {
-    /// The view with the query of the table `key`, if that is a materialized view. The model must
-    /// have the current triggers.
+    /// The hidden view, if the table `key` is a materialized view. The triggers in the model must
+    /// be up to date.
     pub(crate) fn find_query_view(&self, key: &ObjectKey) -> Option<ObjectKey> {
         self.tables.get(key)?;
         let mut triggers = self.triggers.get(&self.name_collection(key))?.iter();

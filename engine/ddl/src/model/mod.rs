@@ -1,4 +1,14 @@
-//! The definitions that DDL statements change. Functions and triggers are kept as their source.
+//! The in-memory model of a database's SQL definitions. It is loaded from the catalog, changed by
+//! DDL statements, and then translated and stored. Functions and triggers are kept as SQL source.
+//!
+//! Terms that are used throughout this crate:
+//!
+//! - A *key* ([`ObjectKey`]) is the schema and name of an object.
+//! - Each table is stored in a *collection* of documents. *Native* means belonging to the document
+//!   store rather than to SQL, so a native collection is one that SQL did not create.
+//! - A *service* table is a built-in one, such as `auth.users` or `storage.objects`.
+//! - *Stored* is the state before the *current statements*, which are those being planned.
+//! - *PostgreSQL's rules* are the stricter behavior that `aerodb.postgres_rules` turns on.
 
 pub(crate) mod api_bodies;
 pub(crate) mod column_edits;
@@ -46,9 +56,10 @@ pub(crate) const API_ROLES: [&str; 4] = ["public", "anon", "authenticated", "ser
 pub(crate) const CHANNEL_OPERATIONS: [&str; 2] = ["select", "insert"];
 /// The index of the statement that last changed an object. `None` for a stored one.
 pub(crate) type StatementOrigin = Option<usize>;
-/// A schema, which is empty for all schemas, a role and a privilege.
+/// `(schema, role, privilege)`. An empty schema stands for all schemas.
 pub(crate) type DefaultPrivilege = (String, String, &'static str);
 
+/// All SQL definitions of a cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct DefinitionModel {
     /// The schemas besides `public`.
@@ -69,8 +80,9 @@ pub(crate) struct DefinitionModel {
     pub(crate) non_inheriting_roles: BTreeSet<String>,
     /// The roles with `BYPASSRLS`, which applies only to the functions that they own.
     pub(crate) bypassing_roles: BTreeSet<String>,
-    /// The sources of the functions from earlier versions whose type errors policies ignore, so
-    /// that an upgrade closes no table. A function leaves this set when it is defined again.
+    /// The sources of functions that an earlier release accepted despite type errors. Policies that
+    /// call them ignore those errors, so that an upgrade does not lock users out. A function leaves
+    /// this set when it is defined again.
     pub(crate) lenient_helpers: BTreeSet<String>,
     /// The custom roles that were granted to `authenticator`.
     pub(crate) assumable_roles: BTreeSet<String>,
@@ -94,7 +106,7 @@ pub(crate) struct DefinitionModel {
     pub(crate) statement_timeouts_ms: BTreeMap<String, u64>,
     pub(crate) enums: BTreeMap<ObjectKey, Vec<String>>,
     pub(crate) domains: BTreeMap<ObjectKey, ModelDomain>,
-    /// The names and types of their fields.
+    /// The names and types of the fields of each composite type.
     pub(crate) composite_types: BTreeMap<ObjectKey, Vec<(String, ColumnType)>>,
     pub(crate) sequences: BTreeMap<ObjectKey, ModelSequence>,
     pub(crate) tables: BTreeMap<ObjectKey, ModelTable>,
@@ -103,11 +115,13 @@ pub(crate) struct DefinitionModel {
     pub(crate) native_collections: BTreeMap<String, bool>,
     /// The policies of `storage.objects`.
     pub(crate) file_policies: Vec<PolicyStatement>,
-    /// The policies of Supabase's other tables. Only those of `realtime.messages` apply.
+    /// The policies of other service tables. Only those of `realtime.messages` and
+    /// `storage.buckets` have an effect.
     pub(crate) service_policies: BTreeMap<ObjectKey, Vec<PolicyStatement>>,
     pub(crate) functions: Vec<SqlFunctionSource>,
     /// `CREATE TRIGGER` statements by collection.
     pub(crate) triggers: CopyOnWrite<BTreeMap<String, Vec<String>>>,
+    /// `CREATE TRIGGER` statements on service tables and views.
     pub(crate) service_triggers: Vec<String>,
     /// IDs and comments. New objects have no IDs here yet; see [`Self::list_identities`].
     pub(crate) identities: CopyOnWrite<CatalogIdentities>,
@@ -123,7 +137,7 @@ pub(crate) struct ColumnType {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum ElementType {
-    /// As PostgreSQL prints it.
+    /// A built-in type, named as PostgreSQL prints it.
     BuiltIn(String),
     /// An enum, a domain or a composite type.
     Named(ObjectKey),
@@ -132,7 +146,7 @@ pub(crate) enum ElementType {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ModelDomain {
     pub(crate) base: ColumnType,
-    /// What stores an array of the domain.
+    /// The type that stores an array of the domain.
     pub(crate) base_array: ColumnType,
     pub(crate) is_not_null: bool,
     pub(crate) default: Option<String>,
@@ -143,6 +157,7 @@ pub(crate) struct ModelDomain {
 pub(crate) struct ModelSequence {
     pub(crate) start: i64,
     pub(crate) increment: i64,
+    /// `None` if the sequence has no maximum and does not cycle.
     pub(crate) bounds: Option<SqlSequenceBounds>,
     /// The table and the column with which it is dropped.
     pub(crate) owner: Option<(ObjectKey, String)>,
@@ -157,9 +172,9 @@ pub(crate) type ModelTable = CopyOnWrite<TableDeclaration>;
 pub struct TableDeclaration {
     /// The name of its collection, if that does not follow from its own name.
     pub(crate) collection: Option<String>,
-    /// In their order.
+    /// The columns, in their declared order.
     pub columns: Vec<ModelColumn>,
-    /// The names of its columns.
+    /// The names of the primary key's columns. It is empty if there is no primary key.
     pub primary_key: Vec<String>,
     pub(crate) primary_key_name: String,
     pub(crate) foreign_keys: Vec<ForeignKey>,
@@ -167,7 +182,7 @@ pub struct TableDeclaration {
     pub(crate) checks: Vec<ModelCheck>,
     pub(crate) partitioning: Option<partitions::TablePartitioning>,
     pub(crate) has_row_security: bool,
-    /// The publication of realtime names it.
+    /// Whether the table was added to the publication `supabase_realtime`.
     pub(crate) is_published: bool,
     /// `REPLICA IDENTITY FULL`.
     pub(crate) has_full_identity: bool,
@@ -182,14 +197,14 @@ pub struct TableDeclaration {
     pub(crate) origin: StatementOrigin,
     /// One of the current statements created it.
     pub(crate) is_new: bool,
-    /// The stored table that has its rows, if the current statements have renamed that.
+    /// The table's stored name, if the current statements have renamed it.
     pub(crate) stored_key: Option<ObjectKey>,
     /// The columns that the current statements add, rename and drop, in order.
     pub(crate) column_edits: Vec<column_edits::ColumnEdit>,
     /// The columns whose stored values the current statements convert.
     pub(crate) rewritten_columns: BTreeSet<String>,
-    /// The stored columns that are not exact. `source` does not show this, so that a table which
-    /// is created from it is exact.
+    /// The `numeric` and JSON columns that round numbers to 64 bits, because they were created
+    /// below feature level 9. Rendered SQL omits this, so a table created from it keeps all digits.
     pub(crate) inexact_columns: BTreeSet<String>,
 }
 
@@ -242,7 +257,8 @@ pub(crate) struct ModelIndex {
     /// It belongs to a `UNIQUE` or `EXCLUDE` constraint.
     pub(crate) is_constraint: bool,
     pub(crate) timing: ConstraintTiming,
-    /// It stands for a primary key that ignores case, or has a name that a document ID cannot have.
+    /// Whether this unique index implements a primary key that cannot be the document ID, because
+    /// its column has the type `citext` or a name such as `_id`.
     pub(crate) is_primary: bool,
     pub(crate) method: String,
     pub(crate) condition: Option<String>,
@@ -255,7 +271,8 @@ pub(crate) struct IndexKey {
     pub(crate) source: String,
     pub(crate) is_expression: bool,
     pub(crate) is_descending: bool,
-    /// Without its schema. It gives the distance of a vector index, or marks a native form.
+    /// The operator class, without its schema. It selects the distance of a vector index, or is one
+    /// of [`FORM_CLASSES`].
     pub(crate) operator_class: String,
     /// It has a `COLLATE` clause with the linguistic order.
     pub(crate) is_collated: bool,
@@ -297,8 +314,9 @@ impl DefinitionModel {
 
     /// The roles and privileges that a new object in `schema` gets.
     pub(crate) fn list_defaults(&self, schema: &str) -> Vec<(String, &'static str)> {
-        let own = self.default_privileges.iter().filter(|it| it.0.is_empty() || it.0 == schema);
-        own.map(|(_, role, privilege)| (role.clone(), *privilege)).collect()
+        let defaults =
+            self.default_privileges.iter().filter(|it| it.0.is_empty() || it.0 == schema);
+        defaults.map(|(_, role, privilege)| (role.clone(), *privilege)).collect()
     }
 
     pub(crate) fn is_exposed(&self, schema: &str) -> bool {
@@ -426,6 +444,7 @@ impl ModelIndex {
         self.keys.iter().filter(|key| !key.is_expression).map(|key| key.source.as_str())
     }
 
+    /// Whether the index is a unique or exclusion constraint, and so can reject rows.
     pub(crate) fn restricts_rows(&self) -> bool {
         self.is_unique || !self.operators.is_empty()
     }
@@ -460,9 +479,11 @@ impl TableDeclaration {
     }
 }
 
-/// The collection of a table, unless another one had that name first.
+/// The default name of a table's collection: `todos` for `public.todos`, and `app_todos` for
+/// `app.todos`.
 pub(crate) fn imply_collection((schema, name): &ObjectKey) -> String {
     let name = if schema == "public" { name.clone() } else { format!("{schema}_{name}") };
+    // This only replaces invalid characters. `choose_collection` resolves collisions.
     free_name(&name, |_| false)
 }
 
@@ -485,16 +506,21 @@ pub(crate) fn choose_name(
 ) -> String {
     let mut names = (0_u32..).map(|number| {
         let label = if number == 0 { label.to_owned() } else { format!("{label}{number}") };
-        let room = NAME_BYTES_MAX - label.len() - 1 - usize::from(!columns.is_empty());
-        let first = table.len().min(room.div_ceil(2).max(room.saturating_sub(columns.len())));
-        let columns = &columns[..columns.floor_char_boundary(room - first)];
-        let parts = [&table[..table.floor_char_boundary(first)], columns, &label];
+        // The label and the underscores always fit. The table gets half of the remaining bytes, or
+        // more if the columns need less.
+        let available_bytes = NAME_BYTES_MAX - label.len() - 1 - usize::from(!columns.is_empty());
+        let table_bytes = table
+            .len()
+            .min(available_bytes.div_ceil(2).max(available_bytes.saturating_sub(columns.len())));
+        let columns = &columns[..columns.floor_char_boundary(available_bytes - table_bytes)];
+        let parts = [&table[..table.floor_char_boundary(table_bytes)], columns, &label];
         parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("_")
     });
     names.find(|name| !is_taken(name)).unwrap_or_default()
 }
 
-/// The `place` of a policy or note, which the translation passes through.
+/// Formats a statement's index for the field `place` of a policy or note. The planner parses it
+/// again to attribute an error to that statement.
 pub(crate) fn format_origin(origin: StatementOrigin) -> String {
     origin.map(|index| index.to_string()).unwrap_or_default()
 }
@@ -513,13 +539,14 @@ pub(crate) fn report_duplicate_relation(key: &ObjectKey) -> SqlError {
     )
 }
 
-/// The operator classes that mark a key in a stored source.
+/// The operator classes that make an index store a computed value, such as the lowercase string or
+/// its trigrams; see `derivation::index_forms`.
 pub(crate) const FORM_CLASSES: [&str; 4] =
     ["text_ops", "citext_ops", "gin_trgm_ops", "gist_trgm_ops"];
 
 impl DefinitionModel {
-    /// The option of a column, if it applies: a single-column primary key is always a document ID,
-    /// and other types have only one form.
+    /// Whether `aerodb.stored_as` makes an integer column store numbers or document IDs. The option
+    /// is ignored for other types, and for a single-column primary key, which is always an ID.
     pub(crate) fn find_stored_form(
         &self,
         table: &ModelTable,

@@ -1,6 +1,6 @@
-//! What tables and columns are called in AeroDB, which takes fewer names than PostgreSQL.
+//! Maps SQL names to the names of collections, indexes and fields, which allow fewer characters.
 
-/// Bytes of a collection's or index's name at most.
+/// The maximum length of the name of a collection or an index.
 const NAME_BYTES_MAX: usize = 64;
 
 /// Schemas that belong to Supabase, PostgreSQL or their extensions.
@@ -43,7 +43,8 @@ pub fn is_app_schema(schema: &str) -> bool {
 /// The one schema of Supabase in which migrations can create tables and sequences.
 pub(crate) const EXTENSIONS_SCHEMA: &str = "extensions";
 
-/// A name for a collection or an index: letters, digits, `_` and `-`, beginning with a letter.
+/// Makes `name` valid for a collection or an index: letters, digits, `_` and `-`, starting with a
+/// letter. Appends `_2`, `_3` and so on while the name is taken.
 pub fn free_name(name: &str, is_taken: impl Fn(&str) -> bool) -> String {
     let allowed = |one: char| one.is_ascii_alphanumeric() || one == '_' || one == '-';
     let text: String = name.chars().map(|one| if allowed(one) { one } else { '_' }).collect();

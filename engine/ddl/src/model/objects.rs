@@ -1,5 +1,7 @@
-//! Lists the objects of a model and their parts. Functions and triggers come from its compiled
-//! catalog, because the model has only their source.
+//! Enumerates what needs an OID or can have a comment: *objects*, such as tables, types and
+//! functions, and their *parts*, such as columns, constraints and policies.
+//!
+//! Functions and triggers come from the compiled catalog, because the model has only their source.
 
 use aerodb_sql::SqlCatalog;
 
@@ -56,6 +58,7 @@ impl DefinitionModel {
     /// has defined something on it.
     pub(crate) fn list_shared_objects(&self, catalog: &SqlCatalog) -> Vec<ObjectName> {
         let mut objects: Vec<_> = self.schemas.iter().cloned().map(ObjectName::Schema).collect();
+        // These objects are known only through their entries in `identities`.
         let recorded = self.identities.objects.iter().filter(|(object, identity)| {
             let is_commented = || identity.list_comments().next().is_some();
             match object {
@@ -153,8 +156,8 @@ impl DefinitionModel {
         }
     }
 
-    /// Whether a relation has columns and constraints that are not defined for itself: it is a
-    /// partition or one of Supabase's tables.
+    /// Whether a relation has *implied* columns and constraints, which the model does not list. A
+    /// partition has those of its parent, and Supabase's tables have built-in ones.
     pub(crate) fn has_implied_parts(&self, key: &ObjectKey) -> bool {
         self.is_service_relation(key) || self.tables.values().any(|table| table.has_partition(key))
     }

@@ -1,25 +1,28 @@
-//! The partitions of a table, which is stored as one collection.
+//! Partitioned tables. All rows are stored in one collection, so a partition is only a name and the
+//! bounds of the rows that it accepts.
 
 use std::collections::BTreeMap;
 
 use super::ModelTable;
 use crate::syntax::names::ObjectKey;
 
-/// The check that refuses the rows which no partition accepts.
+/// The name of the generated check that refuses rows which no partition accepts.
 pub(crate) const BOUNDS_CHECK: &str = "partition bounds";
 
 /// How a table is partitioned.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct TablePartitioning {
+    /// `range`, `list` or `hash`.
     pub(crate) method: &'static str,
-    /// The source of the columns or expressions.
+    /// The partition key as SQL.
     pub(crate) key: String,
     pub(crate) bounds: BTreeMap<ObjectKey, PartitionBound>,
-    /// The columns that the current statements make unique in a partition.
+    /// The unique keys that the statements being planned declare on single partitions. By the last
+    /// statement, the whole table must have them too.
     pub(crate) unique_keys: Vec<Vec<String>>,
-    /// The current statements drop a partition.
+    /// Whether the statements being planned drop a partition.
     pub(crate) has_dropped: bool,
-    /// The partitions that the current statements add.
+    /// The partitions that the statements being planned add, whose bounds must be validated.
     pub(crate) added: Vec<ObjectKey>,
 }
 

@@ -1,4 +1,5 @@
-//! What a project becomes: definitions as the API takes them, and notes about what differs.
+//! The plan for migrating a project to AeroDB: request bodies for the admin API, and notes that
+//! tell the user what behaves differently or is not migrated.
 
 use std::fmt;
 
@@ -10,18 +11,18 @@ use serde_json::{Map, Value};
 pub struct ProjectPlan {
     /// What the project was read from, such as `PostgreSQL 15.8, dump of 2026-12-20`.
     pub origin: String,
-    /// The collections, those that others refer to first where that is possible.
+    /// The collections, with referenced ones first where possible.
     pub collections: Vec<CollectionPlan>,
     /// The buckets of files.
     pub buckets: Vec<BucketPlan>,
-    /// Bodies of `POST /admin/collections/_objects/policies`: who may do what with files.
+    /// The access rules for files, as bodies of `POST /admin/collections/_objects/policies`.
     pub file_policies: Vec<Value>,
     /// What differs about access to files. The report lists these with the collection `_objects`.
     #[serde(skip)]
     pub file_notes: Vec<PlanNote>,
 
-    /// Stored queries, in the place of views and functions in SQL: names, and bodies of
-    /// `PUT /admin/queries/{name}`. They are set once the collections are there.
+    /// Stored queries that replace views and SQL functions, as names and bodies of
+    /// `PUT /admin/queries/{name}`. They are created after the collections.
     pub queries: Vec<(String, Value)>,
     /// The triggers that restrict sign-ups and are not migrated, so that sign-up must be disabled.
     #[serde(skip)]
@@ -31,21 +32,21 @@ pub struct ProjectPlan {
     pub lost_account_guards: Vec<String>,
     /// How many users can sign in, if that is known.
     pub users: Option<u64>,
-    /// What differs or cannot come, beside what the collections say themselves.
+    /// The notes that concern no single collection.
     pub notes: Vec<PlanNote>,
 }
 
-/// A collection that is made of a table.
+/// The collection for one source table.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct CollectionPlan {
-    /// What it is called in AeroDB.
+    /// The name of the collection.
     pub name: String,
-    /// What the table is called where it comes from, such as `public.todos`.
+    /// The name of the source table, such as `public.todos`.
     pub source: String,
     /// Members of `POST /admin/collections` without `name` and `references`: `schema`, `defaults`,
     /// `ids`, `id_name`.
     pub definition: Map<String, Value>,
-    /// Entries of `references`. They are set once all documents are there.
+    /// Entries of `references`. They are added after all documents have been copied.
     pub references: Vec<Value>,
     /// Bodies of `POST /admin/collections/{collection}/indexes`.
     pub indexes: Vec<Value>,
@@ -54,7 +55,7 @@ pub struct CollectionPlan {
     pub policies: Vec<Value>,
     /// How many documents there are, if that is known without reading them.
     pub documents: Option<u64>,
-    /// What differs or cannot come.
+    /// What behaves differently or is not migrated.
     pub notes: Vec<PlanNote>,
 }
 
@@ -65,7 +66,7 @@ pub struct BucketPlan {
     pub definition: Map<String, Value>,
     /// How many files it has, if that is known.
     pub files: Option<u64>,
-    /// Their bytes together, if that is known.
+    /// The total size of its files, if that is known.
     pub bytes: Option<u64>,
 }
 
@@ -79,9 +80,9 @@ pub struct PlanNote {
     pub cause: NoteCause,
     /// What it is about, such as `policy "team members"` or `column price`.
     pub subject: NoteSubject,
-    /// Where it stands, such as `schema.sql:120`; empty if it has no place.
+    /// Where the subject is defined, such as `schema.sql:120`. It can be empty.
     pub place: String,
-    /// What is different, or why it cannot come.
+    /// What is different, or why the subject cannot be migrated.
     pub text: String,
     /// What to do instead; empty if there is nothing to do.
     pub advice: String,
@@ -123,9 +124,9 @@ impl PlanNote {
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NoteKind {
-    /// It comes, and behaves differently.
+    /// The subject is migrated, but behaves differently.
     Differs,
-    /// It stays behind.
+    /// The subject is not migrated.
     Missing,
     /// The source's format cannot show whether it is complete or intact.
     Unverified,

@@ -1,4 +1,4 @@
-//! The tables and operations that realtime publishes.
+//! The publication `supabase_realtime`, which selects the changes that realtime sends to clients.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::syntax::names::ObjectKey;
 pub(crate) const PUBLICATION: &str = "supabase_realtime";
 pub(crate) const PUBLISHED_OPERATIONS: [&str; 3] = ["insert", "update", "delete"];
 
-/// The publication, without the single tables that it names.
+/// The options of the publication. A table that is added by name has its own flag, `is_published`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct RealtimePublication {
     pub(crate) has_all_tables: bool,
@@ -33,7 +33,8 @@ impl DefinitionModel {
             || self.tables.get(key).is_some_and(|table| table.is_published)
     }
 
-    /// The records of the tables of which clients can read more than the current rows.
+    /// For each table whose changes or history clients can read, the published operations and the
+    /// columns of the old row that an event includes.
     pub(crate) fn describe_client_rules(&self) -> Vec<SqlClientRules> {
         let tables = self.tables.iter().filter(|(key, table)| {
             self.postgres_rules && (table.has_client_history || self.is_published(key))

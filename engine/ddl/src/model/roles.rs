@@ -2,7 +2,7 @@
 
 use super::API_ROLES;
 
-/// Whether it is one of Supabase's roles as which no request runs.
+/// Whether `role` is one of Supabase's administrative roles, which API requests never use.
 pub(crate) fn is_internal_role(role: &str) -> bool {
     role.starts_with("supabase_") || ["postgres", "authenticator", "dashboard_user"].contains(&role)
 }

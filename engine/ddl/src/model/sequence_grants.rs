@@ -1,4 +1,4 @@
-//! The privileges on sequences, which are enforced under PostgreSQL's rules.
+//! The privileges on sequences. They are enforced only with the setting `aerodb.postgres_rules`.
 
 use std::collections::BTreeSet;
 
@@ -6,8 +6,10 @@ use super::ModelSequence;
 
 pub(crate) const SEQUENCE_PRIVILEGES: [&str; 3] = ["select", "update", "usage"];
 
+/// Pairs of a role and a privilege.
 pub(crate) type SequenceGrants = BTreeSet<(String, &'static str)>;
 
+/// Supabase's defaults: `anon` and `authenticated` have all privileges.
 pub(crate) fn list_default_grants() -> SequenceGrants {
     let roles = ["anon", "authenticated"].into_iter();
     roles.flat_map(|role| SEQUENCE_PRIVILEGES.map(|it| (role.to_owned(), it))).collect()
@@ -17,6 +19,7 @@ impl ModelSequence {
     pub(crate) fn change_grants(&mut self, change: impl FnOnce(&mut SequenceGrants)) {
         let mut grants = self.grants.take().unwrap_or_else(list_default_grants);
         change(&mut grants);
+        // The defaults are stored as `None`, so that equal privileges always compare as equal.
         self.grants = Some(grants).filter(|grants| *grants != list_default_grants());
     }
 

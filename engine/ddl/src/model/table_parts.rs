@@ -24,17 +24,17 @@ pub(crate) struct ForeignKey {
     pub(crate) columns: Vec<String>,
     /// The schema and name of the table that they refer to.
     pub(crate) table: (String, String),
-    /// The columns there; empty for its primary key.
+    /// The referenced columns. An empty list means the primary key.
     pub(crate) referred: Vec<String>,
-    /// What a deletion there does, in lower case: `cascade`, `set null`, `restrict`, `no action`.
+    /// The `ON DELETE` action in lowercase, such as `cascade`, `set null` or `no action`.
     pub(crate) on_delete: String,
-    /// What a change of the referenced key does, in the same form.
+    /// The `ON UPDATE` action in lowercase.
     pub(crate) on_update: String,
     /// The column list of `ON DELETE SET NULL` or `SET DEFAULT`, unless it has all columns.
     pub(crate) assigned_on_delete: Vec<String>,
     /// When it is checked.
     pub(crate) timing: ConstraintTiming,
-    /// Its rank by the time of creation, in which keys are enforced. It is 0 if that is unknown.
+    /// Keys are enforced in the order of their creation. This is 0 if that order is unknown.
     pub(crate) creation_order: u32,
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct PolicyStatement {
     pub(crate) name: String,
     /// `all`, `select`, `insert`, `update` or `delete`.
     pub(crate) operation: String,
-    /// It narrows what the permissive ones allow.
+    /// Whether the policy is `AS RESTRICTIVE`.
     pub(crate) restrictive: bool,
     /// The roles that it is for; empty for all.
     pub(crate) roles: Vec<String>,
@@ -76,9 +76,10 @@ pub(crate) struct PolicyStatement {
     pub(crate) using: Option<String>,
     /// The expression of `WITH CHECK`.
     pub(crate) check: Option<String>,
-    /// Why its final conditions are unknown, if they are. It is not translated then.
+    /// Set if a statement about the policy was skipped, to the reason for that. Its real conditions
+    /// are then unknown, so it is not translated.
     pub(crate) unknown: Option<String>,
-    /// Where it is created.
+    /// Where the policy is defined, for error messages. It is empty for a stored policy.
     pub(crate) place: String,
 }
 

@@ -1,8 +1,9 @@
-//! The privileges on a view.
+//! The privileges on a view. Its record lists the roles with `SELECT` in `grantees`, and the other
+//! privileges in `write_grants`, as strings such as `"insert anon"`.
 
 use aerodb_proto::SqlViewSource;
 
-/// `grants` are pairs of a role and an operation.
+/// Grants or revokes `grants`, which are pairs of a role and an operation.
 pub(crate) fn change_grants(
     view: &mut SqlViewSource,
     grants: &[(String, &'static str)],

@@ -1,4 +1,5 @@
-//! Implements the traits through which the engine and the interpreter reach the system catalog.
+//! Provides `pg_catalog` and `information_schema` to the engine and the interpreter. This crate
+//! depends on both of them, so they reach it through traits that are registered at startup.
 
 use std::sync::Arc;
 
@@ -25,6 +26,7 @@ struct DefinitionProvider;
 
 impl SystemLibrary for DefinitionProvider {
     fn find_relation(&self, schema: &str, name: &str) -> SqlResult<Option<&Arc<SqlTable>>> {
+        // Both schemas share one list of declarations. Those named `pg_*` are in `pg_catalog`.
         if name.starts_with("pg_") != (schema == PG_CATALOG) {
             return Ok(None);
         }

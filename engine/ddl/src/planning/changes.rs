@@ -1,4 +1,9 @@
-//! Validates the wanted definitions, and compares them with the stored ones.
+//! The last phase of planning, after all statements have been applied to the model:
+//!
+//! 1. Validate the resulting, *wanted* definitions, and translate them.
+//! 2. Turn the translation's notes into errors, warnings and notices.
+//! 3. Add the generated functions and triggers.
+//! 4. Compare each table with the stored one, to list the collections that change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,7 +39,7 @@ use crate::syntax::names::ObjectKey;
 use crate::system_catalog::refuse_catalog_uses;
 use crate::translation::references::order_collections;
 
-/// The size of all rendered definitions, besides functions and triggers.
+/// The maximum total size of the rendered definitions, excluding functions and triggers.
 const SOURCES_BYTES_MAX: usize = 4 << 20;
 
 /// The wanted definitions.
@@ -45,12 +50,15 @@ struct WantedState {
     definitions: SqlDefinitions,
 }
 
+/// Returns a function that attributes an error to the statement `origin`.
 fn attribute(origin: StatementOrigin) -> impl Fn(SqlError) -> DefinitionError {
     move |error| DefinitionError { error, statement: origin, file: None }
 }
 
-/// The changes from `old` to the definitions that `reader` has read. `origins` are given for files.
-/// For statements, a table that they created replaces a stored one of the same name.
+/// Plans the change from `old` to the definitions in `reader`.
+///
+/// `origins` is `None` for statements, which change the stored definitions incrementally. It is
+/// `Some` for project files, which replace them, and then maps renamed tables to their collections.
 pub(crate) fn plan_changes(
     old: &StoredState<'_>,
     mut reader: DefinitionReader,
@@ -88,6 +96,7 @@ pub(crate) fn plan_changes(
         unverified,
         is_incremental,
     };
+    // Created and altered tables, with referenced ones first.
     let tables = wanted.records.iter().filter_map(|(name, (key, record))| {
         let plan = owned.kept.get(name).unwrap_or(&derivation.tables.get(key)?.translation.native);
         Some(WantedTable { key, table: model.tables.get(key)?, record, plan })
@@ -116,6 +125,7 @@ pub(crate) fn plan_changes(
         notices.extend(list_table_notices(key, known, current, model.postgres_rules));
         collections.push(change);
     }
+    // Collections that SQL did not create, of which only the triggers can change.
     let unchanged = |name: &str| CollectionChange { name: name.to_owned(), ..Default::default() };
     for name in reader.model.native_collections.keys() {
         let table = describe_native(&reader.model, name);
@@ -123,6 +133,7 @@ pub(crate) fn plan_changes(
             collections.push(CollectionChange { table, ..unchanged(name) });
         }
     }
+    // Dropped tables, with referencing ones first.
     let is_kept = |name: &str| comparison.find_new_name(name).is_some();
     let replaced = old.list_unshared(&derivation).map(|(_, it)| &it.translation.native);
     let dropped =
@@ -131,6 +142,7 @@ pub(crate) fn plan_changes(
         let change = unchanged(&table.name);
         collections.push(CollectionChange { before: Some(table), ..change });
     }
+    // A rename that has become a drop and a creation must not lose rows.
     for change in collections.iter_mut().filter(|it| it.before.is_some()) {
         let name = change.stored_name();
         if reader.renamed_collections.iter().any(|it| it == name) && !is_kept(name) {
@@ -169,8 +181,8 @@ fn refuse_hidden_key(change: &CollectionChange) -> Result<(), SqlError> {
     Err(refuse(&what, "Finish the upgrade of all nodes."))
 }
 
-/// Adds the triggers that enforce constraints to the records. Returns, for each table with a new
-/// one, why it must be empty.
+/// Adds the generated triggers that enforce constraints. A new constraint does not check existing
+/// rows, so this returns, for each table with one, the message that it must be empty.
 fn add_row_constraints(
     old: &StoredState<'_>,
     derivation: &CatalogDerivation,
@@ -375,7 +387,7 @@ fn list_notes<'p>(
     tables.chain(files).chain(derivation.notes.iter().map(|note| (String::new(), note)))
 }
 
-/// The notes of `new` about what is new or changed, each with its table and whether `old` has it.
+/// The notes of `new` about new or changed objects, as `(table, note, is_also_in_old)`.
 fn list_changed_notes<'p>(
     old: &'p CatalogDerivation,
     new: &'p CatalogDerivation,
@@ -387,6 +399,7 @@ fn list_changed_notes<'p>(
         // `list_table_notices` replaces these.
         let is_replaced = matches!(note.subject, NoteSubject::Table(_) | NoteSubject::Schema(_));
         let is_known = known.contains(&(table.clone(), &note.subject, &note.text));
+        // A note without a place is about an object that no current statement has touched.
         if !(is_replaced || (is_known && note.place.is_empty())) {
             changed.push((table, note, is_known));
         }
@@ -440,8 +453,8 @@ fn review_notes(
     Ok(())
 }
 
-/// What is newly true of a table, and may surprise its author. Each version of the table comes
-/// with whether its schema is exposed.
+/// The notices that apply to the `new` version of a table but not to the `old` one, such as that
+/// row-level security is off. Each version is paired with whether its schema is exposed.
 pub(super) fn list_table_notices(
     key: &ObjectKey,
     old: Option<(&ModelTable, bool)>,
@@ -488,6 +501,7 @@ pub(super) fn list_table_notices(
     list(new).into_iter().filter(|notice| !known.contains(notice)).collect()
 }
 
+/// Warns of new functions that call something unavailable, and of recreated sequences.
 fn add_routine_notices(old: &StoredState<'_>, wanted: &WantedState, reader: &mut DefinitionReader) {
     let known: BTreeSet<_> = old.model.functions.iter().map(|it| it.source.as_str()).collect();
     let catalog = wanted.derivation.compiled.catalog();

@@ -1,5 +1,8 @@
-//! Turns added, renamed and dropped columns into changes of the catalog that leave the stored rows
-//! as they are. This needs feature level 9.
+//! Adds, renames and drops columns without rewriting rows, which needs feature level 9.
+//!
+//! `ADD COLUMN n int DEFAULT 5` becomes an entry in the catalog, which says that older rows have 5
+//! in that field. The engine applies such entries when it reads a row. To *follow* a name means to
+//! apply the renames and drops to it.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +20,7 @@ use crate::model::{DefinitionModel, ModelTable};
 use crate::rendering::quote_name;
 use crate::syntax::names::ObjectKey;
 
-/// The stored size of a default that the catalog holds. A larger one is written to each row.
+/// The maximum size of a default in the catalog. A larger one is written to each row.
 const DEFAULT_BYTES_MAX: usize = 8 << 10;
 
 /// What the existing rows have in an added column.
@@ -41,7 +44,8 @@ pub(crate) fn follow_column<'e>(edits: &'e [ColumnEdit], name: &'e str) -> Optio
     })
 }
 
-/// The stored record of the table `key`, as the renames and drops in `model` leave it.
+/// Applies the renames and drops in `model` to the stored `record` of the table `key`, so that
+/// comparing it with the new record shows only the other changes.
 pub(super) fn follow_edits(
     model: &DefinitionModel,
     key: &ObjectKey,
@@ -49,20 +53,20 @@ pub(super) fn follow_edits(
 ) -> SqlTableSchema {
     let follow = |table: Option<&ModelTable>, name: &mut String| {
         let edits = table.map_or(&[][..], |table| &table.column_edits);
-        // No column has the empty name, so whatever named a dropped one equals nothing new.
+        // A dropped column gets the empty name, which matches no column of the new record.
         *name = follow_column(edits, name).unwrap_or_default().to_owned();
     };
-    let own = model.tables.get(key);
-    record.columns.iter_mut().for_each(|column| follow(own, &mut column.name));
+    let edited_table = model.tables.get(key);
+    record.columns.iter_mut().for_each(|column| follow(edited_table, &mut column.name));
     record.columns.retain(|column| !column.name.is_empty());
-    record.primary_key.iter_mut().for_each(|name| follow(own, name));
+    record.primary_key.iter_mut().for_each(|name| follow(edited_table, name));
     for foreign_key in &mut record.foreign_keys {
         let mut tables = model.tables.iter();
         let target = tables.find(|(at, _)| model.name_collection(at) == foreign_key.collection);
-        foreign_key.columns.iter_mut().for_each(|name| follow(own, name));
+        foreign_key.columns.iter_mut().for_each(|name| follow(edited_table, name));
         foreign_key.referenced.iter_mut().for_each(|name| follow(target.map(|it| it.1), name));
     }
-    for edit in own.iter().flat_map(|table| &table.column_edits) {
+    for edit in edited_table.iter().flat_map(|table| &table.column_edits) {
         match edit {
             ColumnEdit::Rename { from, to } => {
                 for source in list_constraint_sources(&mut record) {
@@ -92,7 +96,7 @@ fn list_constraint_sources(record: &mut SqlTableSchema) -> impl Iterator<Item = 
     checks.chain(generated.map(|column| &mut column.expression))
 }
 
-/// Whether an expression over one row reads the column `name`. One that does not parse may do so.
+/// Whether an expression reads the column `name`. It is assumed to if it does not parse.
 pub(crate) fn reads_column(expression: &str, name: &str) -> bool {
     list_row_references(expression).map_or(true, |all| all.iter().any(|it| it.name == name))
 }
@@ -120,11 +124,12 @@ impl EditedTable<'_> {
         let (mut changes, mut initial) = (Vec::new(), InitialValues::new());
         let edits = &self.table.column_edits;
         for (at, edit) in edits.iter().enumerate() {
-            // The column of a single key is the document's ID under any name.
+            // A single-column primary key is stored as the document ID, whatever its name is.
             let is_id = |name: &str| {
                 matches!(&self.stored.primary_key[..],
                     [id] if follow_column(&edits[..at], id) == Some(name))
             };
+            // An empty `from` means an added column, and an empty `to` a dropped one.
             let (from, to, value) = match edit {
                 ColumnEdit::Rename { from, .. } | ColumnEdit::Drop(from) if is_id(from) => continue,
                 ColumnEdit::Reword { .. } => continue,
@@ -175,7 +180,7 @@ impl EditedTable<'_> {
             let query = format!("select ({expression})::text = ({})::text", added.expression);
             !matches!(evaluate(query), Some(SqlValue::Bool(true)))
         };
-        // A reference determines how its values are stored.
+        // A foreign key can change how the column's values are stored.
         let mut keys = self.table.foreign_keys.iter();
         if is_truncated
 // Older nodes cannot read an infinity.
@@ -220,7 +225,7 @@ impl CollectionChange {
 
     /// Whether it adds a unique index or a foreign key, which existing rows can violate.
     pub fn adds_constraint(&self) -> bool {
-        // One that follows a renamed column is not new.
+        // Renames are applied to the old constraints, so that those do not look new.
         let Some((before, after)) = self.before.as_ref().zip(self.after.as_ref()) else {
             return false;
         };

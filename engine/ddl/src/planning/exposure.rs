@@ -1,4 +1,5 @@
-//! What a catalog leaves open to clients, for the preview of migrations.
+//! Lists the tables, views and functions that clients can use without row-level security, so that
+//! the preview of a migration can warn about them.
 
 use std::collections::BTreeSet;
 

@@ -1,15 +1,20 @@
-//! Chooses the native form of each new index.
+//! Enables the special index forms, such as those for `lower(name)` and trigrams, on new indexes.
+//!
+//! A key has such a form only if an operator class marks it; see `derivation::index_forms`. Marking
+//! only new indexes keeps the existing ones from being rebuilt.
 
 use super::stored_state::StoredState;
 use crate::derivation::index_forms::{find_form, is_marked};
 use crate::model::DefinitionModel;
 
-/// Marks the keys of new indexes with the forms that the cluster supports.
+/// Marks the keys of new indexes, and removes the marks that the cluster cannot support.
+/// `is_incremental` is true for statements, and false for project files, which restate all indexes.
 pub(super) fn choose_forms(
     old: &StoredState<'_>,
     model: &mut DefinitionModel,
     is_incremental: bool,
 ) {
+    // The model is borrowed during the search, so the changes are applied afterwards.
     let mut chosen = Vec::new();
     for (name, table) in &model.tables {
         for (at, index) in table.indexes.iter().enumerate().filter(|it| it.1.origin.is_some()) {

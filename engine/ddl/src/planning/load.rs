@@ -1,5 +1,10 @@
-//! Loads stored definitions, and reads scripts whose order means nothing: project files, and the
-//! `source` of records from below feature level 10.
+//! Builds the model from the stored catalog or from project files.
+//!
+//! A *typed* record has a structured declaration, which is decoded. An *untyped* one, from below
+//! feature level 10, has only rendered SQL in its `source`, which is parsed and applied.
+//!
+//! That SQL, like project files, has no order between files. Its statements are therefore sorted by
+//! kind, so that types come before tables, and tables before views.
 
 use aerodb_proto::SqlTableSchema;
 use aerodb_sql::sqlstate;
@@ -74,6 +79,7 @@ pub(crate) fn apply_files(
                 first_failure.get_or_insert(failure);
                 pending.push((index, statement));
             }
+            // Retrying ends after a pass in which no statement succeeds.
             if let Some(failure) = first_failure.filter(|_| pending.len() == count) {
                 // A composite type can contain the row type of a table, which comes later.
                 if pending.iter().any(|(_, it)| it.command != "CREATE TYPE") {
@@ -130,7 +136,8 @@ fn sets_automatic_rls(statement: &ScriptStatement<'_>) -> bool {
         && read_setting_name(&mut action).is_ok_and(|name| name == AUTO_ENABLE_RLS)
 }
 
-/// Statements about one kind of object keep their order within a file.
+/// The phase in which a statement is applied, lowest first. The sort is stable, so statements of
+/// one phase keep their order within a file.
 fn rank_statement(statement: &ScriptStatement<'_>) -> usize {
     let (verb, object) = statement.command.split_once(' ').unwrap_or((&statement.command, ""));
     match (verb, object) {
@@ -207,7 +214,8 @@ pub(crate) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, Def
     complete_model(model, stored, tables)
 }
 
-/// Has the result of [`load_stored`], but decodes only the tables of `difference`.
+/// Returns the same as [`load_stored`], but starts from an earlier model and decodes only the
+/// tables that differ.
 pub(super) fn load_similar(
     stored: &StoredCatalog,
     difference: &CatalogDifference<'_>,
@@ -310,7 +318,7 @@ fn complete_model(
     Ok(model)
 }
 
-/// Every feature level stores these in the same form.
+/// Adds the views, functions and shared triggers, which all feature levels store as source.
 fn add_routines(model: &mut DefinitionModel, stored: &StoredCatalog) {
     let views = stored.definitions.views.iter();
     model.views = views.map(|it| ((it.schema.clone(), it.name.clone()), it.clone())).collect();

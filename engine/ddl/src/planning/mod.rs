@@ -1,8 +1,9 @@
-//! Plans the server's DDL: from the stored definitions and new statements to the wanted state.
+//! Plans DDL: takes the stored definitions and new statements, and returns the catalog changes that
+//! the leader must commit.
 //!
-//! The stored records are decoded into a model, the statements change the model, and the tables
-//! that they affect are derived again. Nothing is skipped or approximated: what has no exact native
-//! form is an error.
+//! The stored records are decoded into a model, and the statements change that model. Each affected
+//! table is then translated into its *native form*, which is the JSON Schema, indexes, references
+//! and policies of its collection. Whatever cannot be enforced as in PostgreSQL is an error.
 
 pub(crate) mod catalog_provider;
 pub(crate) mod changes;
@@ -38,7 +39,7 @@ const PLANNER_STACK_BYTES: usize = 256 << 20;
 /// The SQL definitions of a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct StoredCatalog {
-    /// Those that belong to no collection.
+    /// The definitions that belong to no collection, such as types, views and functions.
     pub definitions: SqlDefinitions,
     /// All user collections, including those that SQL did not create.
     pub collections: Vec<CopyOnWrite<StoredCollection>>,
@@ -139,7 +140,7 @@ pub fn plan_statements(
         apply_statements(&mut reader, statements.iter())
             .and_then(|()| plan_changes(&old, reader, None))
             .map_err(|mut failure| {
-                // The last statement completes the state that is refused.
+                // An error in the final state is attributed to the last statement.
                 failure.statement = failure.statement.or(statements.len().checked_sub(1));
                 if let Some(statement) = failure.statement.and_then(|at| statements.get(at)) {
                     failure.error = statement.locate_error(failure.error);
@@ -157,8 +158,9 @@ pub fn plan_files(
     plan_earlier_files(stored, files, &CollectionOrigins::new())
 }
 
-/// Like [`plan_files`], for a return to earlier definitions. The tables in `origins` keep the rows
-/// of those collections, which are not examined. A collection whose name they take is dropped.
+/// Like [`plan_files`], for reverting to earlier definitions. `origins` maps tables to the stored
+/// collections whose rows they keep, without validating those rows. Any other collection that has
+/// the name of such a table is dropped.
 pub fn plan_earlier_files(
     stored: &StoredCatalog,
     files: &[SqlFile<'_>],

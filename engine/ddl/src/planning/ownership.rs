@@ -1,8 +1,11 @@
-//! Records which native indexes, references and policies SQL owns.
+//! Records which indexes, references and policies of a collection were generated from SQL.
 //!
-//! Each record stores its translation, so a later change replaces exactly that, whatever the
-//! translator would make of the earlier definitions by then. A record from below feature level 10
-//! gets its first translation from the [upgrade](super::upgrade).
+//! Users can add their own through the admin API, and DDL must leave those alone. So each table's
+//! record stores its *translation*, and the next change replaces exactly that. Translating the old
+//! SQL again would not do, because a newer release can give another result.
+//!
+//! A record from below feature level 10 gets its first translation from the
+//! [upgrade](super::upgrade).
 
 use std::collections::BTreeMap;
 
@@ -23,14 +26,15 @@ use crate::model::{DefinitionModel, ModelTable};
 use crate::syntax::names::ObjectKey;
 use crate::translation::policies::name_policy;
 
-/// The collection whose policies `storage.objects` has.
+/// The system collection that holds the policies of `storage.objects`.
 pub(super) const OBJECTS: &str = "_objects";
 
 /// What SQL owns in the collections that a plan compares.
 pub(crate) struct OwnedDefinitions {
     /// The recorded translations, by stored collection. Older records have none.
     pub(crate) before: BTreeMap<String, NativeTable>,
-    /// The wanted translations that are not the derived ones.
+    /// The translations to install instead of the derived ones, because they keep the policies of
+    /// an earlier release or avoid the names of a user's policies.
     pub(crate) kept: BTreeMap<String, NativeTable>,
     pub(crate) warnings: Vec<String>,
     pub(crate) file_policies_before: Vec<Policy>,
@@ -70,6 +74,7 @@ impl RecordedChange<'_> {
             let stored_name = origins.get(name).unwrap_or(name);
             let stored = old.find_record(stored_name);
             let recorded = stored.and_then(|it| it.translation.as_deref());
+            // An older record stays without a translation, so that the upgrade still finds it.
             if stored.is_none() || recorded.is_some() {
                 record.translation = Some(self.record(
                     &derived.translation.native,
@@ -91,7 +96,8 @@ impl RecordedChange<'_> {
         Ok(owned)
     }
 
-    /// Before its upgrade, a changed table cannot keep the translation of an earlier release.
+    /// Warns of the changed tables that await their upgrade and have an untranslatable policy. They
+    /// have no recorded translation that could be kept.
     fn list_unrecorded_losses(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         for (key, table) in self.wanted.model.tables.iter().filter(|(_, it)| it.origin.is_some()) {
@@ -141,6 +147,7 @@ impl RecordedChange<'_> {
                 &native.map(|it| it.policy.clone()).collect::<Vec<_>>(),
             );
             let rebound = std::cell::LazyCell::new(|| list_rebound(self.wanted));
+            // An upgrade's finding stays only while what it describes is unchanged.
             findings.retain(|finding| match finding.outcome() {
                 SqlUpgradeOutcome::Changed => before.policies == after.policies,
                 SqlUpgradeOutcome::Rebuilt | SqlUpgradeOutcome::RebuildRefused => before == after,
@@ -160,7 +167,7 @@ impl RecordedChange<'_> {
     }
 }
 
-/// Renames the derived `policies` whose names belong to the `native` ones.
+/// Renames the derived `policies` that collide with `native`, the names of a user's policies.
 pub(super) fn avoid_names(policies: &mut [Policy], native: &[String]) {
     while let Some(position) = policies.iter().position(|it| native.contains(&it.name)) {
         let is_taken = |name: &str| {
@@ -192,8 +199,8 @@ fn warn_of_untranslated(collection: &str) -> String {
     )
 }
 
-/// Makes the policies of project files count as stored if they are unchanged and already have no
-/// translation. As new ones, they would be refused, and block deploys, restores and reverts.
+/// Marks the unchanged, untranslatable policies in project files as already stored, by clearing
+/// their place. As new policies they would be refused, and block deploys, restores and reverts.
 pub(super) fn accept_kept_policies(old: &StoredState<'_>, model: &mut DefinitionModel) {
     let accept =
         |policies: &mut [PolicyStatement], stored: &[PolicyStatement], notes: &[PlanNote]| {
@@ -219,8 +226,8 @@ fn remove_place(policy: &PolicyStatement) -> PolicyStatement {
     PolicyStatement { place: String::new(), ..policy.clone() }
 }
 
-/// Whether `new` has everything unchanged that a policy of `old` can depend on. What a policy that
-/// does not bind depends on is unknown.
+/// Whether nothing has changed that a policy of `old` could depend on. The dependencies of an
+/// untranslatable policy are unknown, so everything that affects access is compared.
 fn has_same_access(old: &DefinitionModel, new: &DefinitionModel) -> bool {
     old.postgres_rules == new.postgres_rules
         && old.exposed_schemas == new.exposed_schemas

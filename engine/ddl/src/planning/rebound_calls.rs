@@ -8,11 +8,11 @@ use aerodb_sql::{QualifiedName, list_built_in_signatures};
 use super::ownership::OBJECTS;
 use crate::derivation::CatalogDerivation;
 
-/// Describes each such call, by the collection whose record reports it. The record of `_objects`
-/// has those that belong to no table.
+/// Describes each such call, grouped by the collection of the definition that contains it. Calls
+/// outside tables, such as in functions, are listed under `_objects`.
 pub(super) fn list_rebound(derivation: &CatalogDerivation) -> BTreeMap<String, BTreeSet<String>> {
     let built_in = list_built_in_signatures().into_iter();
-    // The app's function has always replaced that of an extension, with one exception.
+    // A user's function always took precedence over an extension's, except for `uuid_generate_v4`.
     let built_in = built_in.filter(|it| it.schema == "pg_catalog" || it.name == "uuid_generate_v4");
     let built_in: BTreeSet<_> = built_in.map(|it| it.name).collect();
     let names = derivation.compiled.catalog().functions().map(|function| function.name());

@@ -1,9 +1,11 @@
-//! Keeps tables, views and functions closed while a script has not yet protected them.
+//! Keeps clients away from objects that a running script has not protected yet.
 //!
-//! A script with data statements commits in several transactions, and can fail between them. So a
-//! transaction of definitions ends by withdrawing the access that clients have neither before nor
-//! after the script, and the next one starts by restoring it. No definition runs in between, so
-//! both use the same names, and the script's result does not change.
+//! `CREATE TABLE t ...; INSERT INTO t ...; ALTER TABLE t ENABLE ROW LEVEL SECURITY` commits in
+//! three transactions. Between them, or forever if the script fails, the rows would be public.
+//!
+//! The states before and after the whole script are the *bounds* on access. Each DDL transaction
+//! ends by withdrawing the access that exceeds both bounds, and the next one starts by restoring
+//! it. No DDL runs in between, so the script's result does not change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,6 +32,7 @@ struct TableOpening {
     collection: String,
     privileges: BTreeSet<TablePrivilege>,
     has_row_security: bool,
+    /// The policies as SQL, for comparison.
     permissive: BTreeSet<String>,
     restrictive: BTreeSet<String>,
 }
@@ -119,6 +122,7 @@ impl EarlyRestrictions {
 
     fn restrict_table(&mut self, key: &ObjectKey, table: &TableOpening, bounds: &[&TableOpening]) {
         let (name, mut excess) = (quote_key(key), table.list_excess(bounds));
+        // If row-level security is what the table lacks, enable it before revoking anything.
         if !excess.is_empty()
             && !table.has_row_security
             && bounds.iter().any(|bound| bound.has_row_security)
@@ -138,6 +142,7 @@ impl EarlyRestrictions {
         }
     }
 
+    /// Withdraws each grant on a view or function, unless a bound has it on the same definition.
     fn restrict_code(&mut self, current: &AccessSnapshot, bounds: [&AccessSnapshot; 2]) {
         for (key, view) in &current.views {
             for grant in list_view_grants(view).iter().filter(|it| it.0 != SERVICE_ROLE) {
@@ -178,7 +183,7 @@ pub fn list_early_restrictions(snapshots: &[AccessSnapshot]) -> Vec<EarlyRestric
         let (earlier, later) = snapshots.split_at(index + 2);
         let mut restrictions = EarlyRestrictions::default();
         for (key, table) in &current.tables {
-            // A table that has the same name after a rename is another table.
+            // A bound does not apply if the name meant another table there.
             let mut bounds = Vec::new();
             for (bound, steps) in [(first, earlier), (last, later)] {
                 if steps.iter().all(|step| !step.replaced.contains(&table.collection)) {

@@ -1,4 +1,6 @@
-//! Finds the changes that would have to rewrite or validate existing rows.
+//! Finds the changes that would have to rewrite or validate existing rows, such as `SET NOT NULL`
+//! or a new column type. A plain catalog change can make them only on an empty table. Otherwise,
+//! they need a migration that processes the rows in batches.
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlForeignKey, SqlTableSchema};
@@ -23,8 +25,8 @@ pub(crate) struct TableVersion<'t> {
 /// What is known about the rows that a table already has.
 #[derive(Clone, Copy)]
 pub(crate) struct ExistingRows<'t> {
-    /// What they have in the added columns, if the catalog maps their columns. The old record then
-    /// has the new names, and lacks the dropped columns.
+    /// The values of the added columns. It is `Some` if columns change in the catalog alone. The
+    /// old record then already has the new column names, and lacks the dropped columns.
     pub(crate) initial: Option<&'t InitialValues>,
     pub(crate) compiled: &'t SqlSchema,
     pub(crate) now_micros: i64,
@@ -67,7 +69,8 @@ impl<'t> TableVersion<'t> {
     }
 }
 
-/// The message for a change that is valid only while the table is empty.
+/// Returns `None` if the existing rows can stay as they are, and otherwise the error message for a
+/// table that has rows.
 pub(super) fn describe_rewrite(
     key: &ObjectKey,
     old: TableVersion<'_>,
@@ -127,7 +130,7 @@ pub(crate) fn changes_id_counter(old: &SqlTableSchema, new: &SqlTableSchema) -> 
     (is_counted(old) && has_expression(new)) || (has_expression(old) && is_counted(new))
 }
 
-/// The foreign keys without a native reference that the rows of `old` need not satisfy.
+/// The foreign keys that are new since `old`, except those that a native reference validates.
 pub(crate) fn list_new_keys<'t>(
     old: Option<&'t SqlTableSchema>,
     new: &'t SqlTableSchema,
@@ -142,6 +145,8 @@ pub(crate) fn list_new_keys<'t>(
     })
 }
 
+/// Describes the first change of an existing column that affects its rows, with an alternative for
+/// the user. `maps_columns` says whether renames and drops need no rewrite.
 fn find_changed_column(
     old: TableVersion<'_>,
     new: TableVersion<'_>,
@@ -154,8 +159,8 @@ fn find_changed_column(
             return Some((format!("dropping column {name}"), "set it to NULL and stop using it"));
         };
         let edits = if maps_columns { &new.table.column_edits[..] } else { &[] };
-        let mut stored = old.table.columns.iter().map(|column| column.name.as_str());
-        let stored = stored.find(|it| follow_column(edits, it) == Some(name.as_str()));
+        let mut stored_name = old.table.columns.iter().map(|column| column.name.as_str());
+        let stored_name = stored_name.find(|it| follow_column(edits, it) == Some(name.as_str()));
         let is_replaced = |edit: &ColumnEdit| match edit {
             ColumnEdit::Rename { from: gone, .. } | ColumnEdit::Drop(gone) => gone == name,
             ColumnEdit::Add(_) | ColumnEdit::Reword { .. } => false,
@@ -165,17 +170,23 @@ fn find_changed_column(
         // Labels are stored as strings, whatever their type is called.
         let is_same_enum = !before.enum_labels.is_empty()
             && before.sql_type.ends_with(']') == after.sql_type.ends_with(']');
-        let is_same_form =
-            match old.table.find_column(stored.unwrap_or(name)).zip(new.table.find_column(name)) {
-                Some((from, to)) if old.model.is_composite(&from.column_type) => {
-                    new.model.extends_type(&to.column_type, old.model, &from.column_type)
-                }
-                _ => is_same_enum || is_widened(&before.sql_type, &after.sql_type),
-            };
+        let is_same_form = match old
+            .table
+            .find_column(stored_name.unwrap_or(name))
+            .zip(new.table.find_column(name))
+        {
+            Some((from, to)) if old.model.is_composite(&from.column_type) => {
+                new.model.extends_type(&to.column_type, old.model, &from.column_type)
+            }
+            _ => is_same_enum || is_widened(&before.sql_type, &after.sql_type),
+        };
         if new.table.rewritten_columns.contains(name)
             || (!maps_columns && new.table.column_edits.iter().any(is_replaced))
             || !is_same_form
-            || old.find_labels(stored.unwrap_or(name)).iter().any(|label| !labels.contains(label))
+            || old
+                .find_labels(stored_name.unwrap_or(name))
+                .iter()
+                .any(|label| !labels.contains(label))
         {
             Some((format!("replacing column {name} or changing its type"), REPLACE))
         } else if before.stores_integer_id != after.stores_integer_id {

@@ -1,4 +1,6 @@
-//! Loads the stored definitions with their derivation.
+//! Loads the stored definitions together with their *derivation*: the compiled catalog and the
+//! translation of each table. That is slow for a large schema, so the last result is cached, and
+//! the next load redoes only the tables that differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -21,7 +23,7 @@ pub struct PlannerCache(Arc<Mutex<CachedDerivations>>);
 
 /// A catalog, and what was loaded from it.
 pub(super) struct LoadedCatalog {
-    /// Its own cache is empty, so that there is no cycle.
+    /// A copy with an empty cache. Sharing the cache would create a cycle of `Arc`s.
     pub(super) stored: StoredCatalog,
     pub(super) derivation: Arc<CatalogDerivation>,
     outdated: BTreeSet<ObjectKey>,
@@ -190,6 +192,7 @@ fn list_outdated(
     derivation: &CatalogDerivation,
     earlier: Option<&CatalogDifference<'_>>,
 ) -> BTreeSet<ObjectKey> {
+    // With an earlier result, only the tables that were outdated or have changed are candidates.
     let mut keys = BTreeSet::new();
     if let Some(CatalogDifference { earlier, added, .. }) = earlier {
         keys.clone_from(&earlier.outdated);

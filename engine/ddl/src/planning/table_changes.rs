@@ -1,4 +1,7 @@
-//! Compares each wanted table with the stored table whose rows it keeps.
+//! Compares each *wanted* table, as the statements leave it, with the stored one. The result says
+//! whether its collection is created, altered, renamed or recreated, and whether it must be empty.
+//!
+//! After `ALTER TABLE a RENAME TO b`, the *origin* of `b` is `a`: the collection that has its rows.
 
 use std::collections::BTreeMap;
 
@@ -79,7 +82,7 @@ impl<'c> TableComparison<'c> {
         Some(plan)
     }
 
-    /// `None` if the table stays as it is.
+    /// The change that the table needs, or `None` if it stays as it is.
     pub(crate) fn compare(self, wanted: WantedTable<'_>) -> Option<CollectionChange> {
         let WantedTable { key, table, record, plan: after } = wanted;
         let (name, origin) = (&after.name, self.origins.get(&after.name));
@@ -90,8 +93,10 @@ impl<'c> TableComparison<'c> {
             renamed_from: origin.filter(|origin| *origin != name).cloned(),
             ..CollectionChange::default()
         };
+        // A new table takes the name of a collection that is being renamed.
         if let Some(successor) = self.find_new_name(name).filter(|_| origin.is_none()) {
-            // A table whose rows are set aside keeps what the native API has added to it.
+            // During a change of the primary key, it is the replacement of the same table, and so
+            // keeps the indexes and policies that were added through the admin API.
             let former = (key.0.clone(), FORMER_TABLE.to_owned());
             if *successor == self.model.name_collection(&former) {
                 (change.before, change.is_recreated) = (self.describe_stored(name), true);
@@ -109,6 +114,7 @@ impl<'c> TableComparison<'c> {
         let (Some(before), Some(stored), Some(stored_record)) =
             (change.before.clone(), stored, self.old.find_record(stored_name))
         else {
+            // The table is new. It replaces any stored collection of the same name.
             change.is_recreated = change.before.is_some();
             // Another table maps to the same collection, whose rows a file must not discard.
             if change.is_recreated && !self.is_incremental {
@@ -116,7 +122,8 @@ impl<'c> TableComparison<'c> {
             }
             return Some(change);
         };
-        // Rows that are only read or restored need not be examined.
+        // Rows need no validation if a revert restores them, or if they are only about to be
+        // copied.
         if origin.is_none() || (self.is_incremental && key.1 != FORMER_TABLE) {
             self.compare_rows(wanted, (stored, stored_record), &mut change);
         }
@@ -138,11 +145,12 @@ impl<'c> TableComparison<'c> {
         (!is_same).then_some(change)
     }
 
+    /// Whether columns can be added, renamed and dropped in the catalog, without rewriting rows.
     fn maps_columns(self) -> bool {
         self.is_incremental && !self.old.stored.is_below_level_9
     }
 
-    /// Finds out what `change` means for the existing rows.
+    /// Sets the column changes of `change`, and whether it requires an empty table.
     fn compare_rows(
         self,
         WantedTable { key, table, record, .. }: WantedTable<'_>,

@@ -7,7 +7,8 @@ use crate::model::{DefinitionModel, ModelSequence};
 use crate::syntax::names::ObjectKey;
 
 impl ModelSequence {
-    /// A project file is applied after the default privileges, and must not depend on them.
+    /// The statements that give the sequence exactly its privileges. They start with `REVOKE ALL`,
+    /// because creating the sequence applies the default privileges.
     pub(crate) fn render_grants(&self, model: &DefinitionModel, key: &ObjectKey) -> Vec<String> {
         let grants = self.list_grants();
         if self.grants.is_none() && model.list_sequence_defaults(&key.0) == grants {

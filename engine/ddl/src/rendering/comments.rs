@@ -20,7 +20,7 @@ pub(super) fn render_stored_comments(identities: &[SqlObjectIdentity]) -> Vec<St
     commented.map(|part| render_comment(&part.comment_target, Some(&part.comment))).collect()
 }
 
-/// What follows `COMMENT ON` for an existing part.
+/// The target of `COMMENT ON` for an object or a part of it, such as `column public.todos.title`.
 pub(crate) fn render_comment_target(
     model: &DefinitionModel,
     catalog: &SqlCatalog,
@@ -61,7 +61,8 @@ pub(crate) fn render_comment_target(
     })
 }
 
-/// Only an export has a materialized view as both a table and a view. Otherwise it is a table.
+/// The keyword for a relation. A materialized view normally counts as a table. Only the model of an
+/// export lists it among both the tables and the views.
 fn name_relation_kind(model: &DefinitionModel, key: &ObjectKey) -> &'static str {
     if model.sequences.contains_key(key) {
         "sequence"

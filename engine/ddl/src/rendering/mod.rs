@@ -1,4 +1,6 @@
-//! Renders definitions as canonical SQL, which reads back to the same definitions.
+//! Renders the model as canonical SQL, for project files and for the `source` of catalog records.
+//! Applying that SQL must give the same model again, so privileges are first revoked and then
+//! granted explicitly, whatever the default privileges are.
 
 mod access;
 mod comments;
@@ -96,7 +98,8 @@ pub(crate) fn render_event_trigger(trigger: &aerodb_proto::SqlEventTrigger) -> V
     statements
 }
 
-/// The statements that turn the `defaults` of a new relation into its own revocations.
+/// The `GRANT` and `REVOKE` statements that leave `service_role` without exactly the `revoked`
+/// privileges, given that a new relation starts without `defaults`.
 fn render_service_revocations(name: &str, defaults: &[String], revoked: &[String]) -> Vec<String> {
     let granted = defaults.iter().filter(|operation| !revoked.contains(operation));
     let mut statements: Vec<_> = granted
@@ -212,6 +215,7 @@ fn group_grants<'g>(
     by_privileges.into_iter().map(|(privileges, roles)| (privileges, list_names(roles)))
 }
 
+/// The options of a sequence, such as its start, increment and bounds.
 pub(crate) fn render_steps(sequence: &ModelSequence) -> String {
     let options = [("start with", sequence.start), ("increment by", sequence.increment)];
     let options = options.into_iter().filter(|(_, value)| *value != 1 || sequence.bounds.is_some());
@@ -411,7 +415,7 @@ pub(crate) fn render_check_option(view: &aerodb_proto::SqlViewSource) -> &'stati
     }
 }
 
-/// `FROM CURRENT` is the form of the statement that has no value.
+/// The values of custom settings are not stored, so this uses `FROM CURRENT`, which needs none.
 fn render_database_setting(name: &str) -> String {
     let parts: Vec<_> = name.split('.').map(quote_name).collect();
     format!("alter database postgres set {} from current", parts.join("."))
@@ -461,7 +465,7 @@ pub(crate) fn is_generated(source: &str) -> bool {
             && find_function().is_some_and(|function| function.schema == FUNCTION_SCHEMA)
 }
 
-/// The statement that sets the option.
+/// The statement that sets the column option `aerodb.stored_as`.
 pub(crate) fn render_stored_form(table: &ObjectKey, column: &str, form: IntegerForm) -> String {
     let table = quote_key(table);
     let column = quote_name(column);

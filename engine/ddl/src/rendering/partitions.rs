@@ -1,4 +1,4 @@
-//! Renders the partitions of a table.
+//! Renders the partitions of a table as DDL, and their bounds as SQL conditions on a row.
 
 use aerodb_sql::SqlResult;
 
@@ -27,7 +27,7 @@ fn render_below(keys: &[String], end: &[String]) -> String {
 }
 
 impl PartitionBound {
-    /// The conditions of which a row of a list or range partition meets one.
+    /// Conditions on the partition key. A row belongs to the partition if it meets any of them.
     pub(crate) fn render_tests(&self, key: &str) -> Vec<String> {
         match self {
             Self::Default | Self::Hash { .. } => Vec::new(),

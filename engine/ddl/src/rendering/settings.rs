@@ -29,7 +29,7 @@ pub(crate) const FILE_SIZE_LIMIT: &str = "aerodb.file_size_limit";
 pub(crate) const AUTO_ENABLE_RLS: &str = "aerodb.auto_enable_rls";
 pub(crate) const ROLE_SETTINGS: [&str; 3] = [SCHEMAS, MAX_ROWS, AGGREGATES];
 
-/// The statement that sets one of these settings.
+/// The statement that sets an API setting.
 pub(crate) fn render_api_setting(name: &str, value: &str) -> String {
     let is_of_role = ROLE_SETTINGS.contains(&name);
     let owner = if is_of_role { "role authenticator" } else { "database postgres" };
@@ -41,7 +41,7 @@ pub(crate) fn render_api_settings(model: &DefinitionModel) -> Vec<String> {
     list_api_settings(model).iter().map(|(name, value)| render_api_setting(name, value)).collect()
 }
 
-/// The names and values of those settings.
+/// The names and values of the API settings that do not have their defaults.
 pub(crate) fn list_api_settings(model: &DefinitionModel) -> Vec<(&'static str, String)> {
     let settings = &model.api_settings;
     let schemas = settings.list_schemas(&model.exposed_schemas);

@@ -1,4 +1,5 @@
-//! The fields that a table's columns become, and what their values are.
+//! Maps SQL columns to document fields: the kind of JSON value that stores each type, and its JSON
+//! Schema. A `varchar(20)`, for example, is a string with `"maxLength": 20`.
 
 use std::collections::BTreeMap;
 
@@ -68,7 +69,7 @@ pub(crate) fn describe_type(column_type: &ColumnType) -> String {
     if column_type.is_array { element + "[]" } else { element }
 }
 
-/// What the values of each composite type are.
+/// The JSON kind of each composite type. Types are visited after those that they contain.
 pub(crate) fn list_row_kinds(model: &DefinitionModel) -> BTreeMap<&ObjectKey, ColumnKind> {
     let mut rows = BTreeMap::new();
     for (key, fields) in model.order_composite_types() {
@@ -82,7 +83,7 @@ pub(crate) fn list_row_kinds(model: &DefinitionModel) -> BTreeMap<&ObjectKey, Co
     rows
 }
 
-/// What the values of a type are. A composite type that is not in `rows` is opaque JSON.
+/// The JSON kind that stores a type. A composite type that is not in `rows` is opaque JSON.
 pub(crate) fn find_kind(
     model: &DefinitionModel,
     column_type: &ColumnType,
@@ -104,6 +105,8 @@ pub(crate) fn find_kind(
             "timestamp" | "timestamp without time zone" => ColumnKind::LocalDateTime,
             "date" => ColumnKind::Date,
             "bytea" => ColumnKind::Bytes,
+            // Array literals of these types separate their elements with another character than a
+            // comma.
             "box" if base.is_array => ColumnKind::DelimitedText(b';'),
             // The types of PostGIS, in whichever schema it is installed.
             name if base.is_array
@@ -117,22 +120,23 @@ pub(crate) fn find_kind(
     if base.is_array { ColumnKind::Array(Box::new(element)) } else { element }
 }
 
+/// The JSON Schema for the SQL type named `base`. `labels` are those of an enum.
 fn describe_values(base: &str, kind: &ColumnKind, labels: Option<&[String]>) -> Value {
     let (name, length) = base.split_once('(').unwrap_or((base, ""));
     let length = length.trim_end_matches(')').parse::<u64>().ok();
-    let of = |name: &str| json!([name, "null"]);
+    let nullable = |name: &str| json!([name, "null"]);
     match kind {
         ColumnKind::Json | ColumnKind::Row(_) => json!({}),
-        ColumnKind::Integer => json!({ "type": of("integer") }),
-        ColumnKind::Number => json!({ "type": of("number") }),
-        ColumnKind::Boolean => json!({ "type": of("boolean") }),
-        ColumnKind::DateTime => json!({ "type": of("string"), "format": "date-time" }),
-        ColumnKind::Date => json!({ "type": of("string"), "format": "date" }),
+        ColumnKind::Integer => json!({ "type": nullable("integer") }),
+        ColumnKind::Number => json!({ "type": nullable("number") }),
+        ColumnKind::Boolean => json!({ "type": nullable("boolean") }),
+        ColumnKind::DateTime => json!({ "type": nullable("string"), "format": "date-time" }),
+        ColumnKind::Date => json!({ "type": nullable("string"), "format": "date" }),
         ColumnKind::LocalDateTime
         | ColumnKind::Bytes
         | ColumnKind::IntegerId
         | ColumnKind::DelimitedText(_) => {
-            json!({ "type": of("string") })
+            json!({ "type": nullable("string") })
         }
         ColumnKind::Array(element) => {
             let mut items = describe_values(base.trim_end_matches("[]"), element, labels);
@@ -142,10 +146,10 @@ fn describe_values(base: &str, kind: &ColumnKind, labels: Option<&[String]>) -> 
             {
                 types.push("array".into());
             }
-            json!({ "type": of("array"), "items": items })
+            json!({ "type": nullable("array"), "items": items })
         }
         ColumnKind::Text => {
-            let mut text = json!({ "type": of("string") });
+            let mut text = json!({ "type": nullable("string") });
             if let Some(labels) = labels {
                 text["enum"] =
                     labels.iter().map(|label| json!(label)).chain([Value::Null]).collect();

@@ -1,4 +1,7 @@
-//! Unique constraints and indexes.
+//! Translates SQL indexes and unique constraints into the indexes of a collection.
+//!
+//! Each key becomes a field path: `(data ->> 'city')` becomes `data.city`, and a unique index on
+//! `lower(email)` uses `email.$lower`. An index without an equivalent produces a note.
 
 use aerodb_proto::{Index, IndexField};
 use sqlparser::ast::{
@@ -15,20 +18,20 @@ use crate::model::plan::{NoteKind, NoteSubject, PlanNote};
 use crate::model::{IndexKey, ModelIndex, TableDeclaration, format_origin};
 use crate::rendering::quote_name;
 
-/// Fields of an index at most.
+/// The maximum number of fields in an index.
 const FIELDS_MAX: usize = 8;
-/// The functions of one field.
+/// The maximum number of functions, such as `$lower`, around one field.
 const KEY_FUNCTIONS_MAX: usize = 4;
-/// Indexes of a collection at most, references among them.
+/// The maximum number of indexes on a collection. Each reference counts as one.
 pub(crate) const INDEXES_MAX: usize = 64;
 
 /// What an index becomes.
 enum IndexOutcome {
     /// This index, without its name.
     Built(Box<Index>),
-    /// Nothing: what it does is done anyway.
+    /// No index is needed, because the document ID or a reference does the same job.
     Needless,
-    /// Nothing: the reason, and what to do.
+    /// There is no equivalent. The values are the reason and advice for the user.
     Lost(String, &'static str),
 }
 
@@ -150,6 +153,7 @@ pub(crate) fn translate_indexes(
     indexes
 }
 
+/// The indexed field for `key`, or `None` if no path expresses it.
 fn translate_key(
     table: &TableLayout,
     index: &IndexRequest,
@@ -185,13 +189,14 @@ fn find_unordered(
 ) -> Option<IndexOutcome> {
     let mut columns =
         fields.iter().filter_map(|key| table.fields.iter().find(|it| it.name == key.path));
-    if let Some(field) = columns.clone().find(|field| is_special(field))
-        && let Some(advice) = search_index(&index.method)
+    if let Some(field) = columns.clone().find(|field| has_unordered_type(field))
+        && let Some(advice) = suggest_search_index(&index.method)
     {
         let text = format!("`{}` requires a different kind of index", field.name);
         return Some(IndexOutcome::Lost(text, advice));
     }
-    let field = columns.find(|field| field.kind == ColumnKind::Json || is_special(field))?;
+    let field =
+        columns.find(|field| field.kind == ColumnKind::Json || has_unordered_type(field))?;
     Some(IndexOutcome::Lost(
         format!("`{}` is not indexed: {} has no equivalent", field.name, index.method),
         "create an index on the nested fields that queries use, such as `data.city`",
@@ -330,8 +335,8 @@ fn find_path(expression: &Expr, table: &TableLayout) -> Option<String> {
     Some(names.join("."))
 }
 
-/// How to create the index that searches vectors or words, in the place of one by this method.
-fn search_index(method: &str) -> Option<&'static str> {
+/// Advice on creating the vector or text index that replaces an index with this method.
+fn suggest_search_index(method: &str) -> Option<&'static str> {
     match method {
         "hnsw" | "ivfflat" => Some(
             "create a vector index with `aerodb index create COLLECTION --vector \
@@ -342,8 +347,9 @@ fn search_index(method: &str) -> Option<&'static str> {
     }
 }
 
-/// Whether values of a column mean more than their text: full texts, vectors, places.
-fn is_special(field: &ColumnField) -> bool {
+/// Whether the column holds search documents, vectors, geometry or ranges. These are stored as
+/// strings whose order is useless for queries.
+fn has_unordered_type(field: &ColumnField) -> bool {
     let name = field.name_plain_type();
     matches!(
         name,

@@ -1,4 +1,5 @@
-//! How a collection stores the rows of a table.
+//! How a collection stores the rows of a table: each row is a document, each column a field, and
+//! the primary key determines the document ID.
 
 use std::ops::Deref;
 
@@ -22,7 +23,7 @@ pub enum RowKey {
     Text,
     /// Several columns.
     Several,
-    /// Nothing.
+    /// The table has no primary key.
     Absent,
 }
 
@@ -31,17 +32,17 @@ pub enum RowKey {
 pub struct TableLayout {
     /// Its schema and name.
     pub key: ObjectKey,
-    /// Empty for the table of a service.
+    /// The name of its collection. It is empty for a built-in table such as `storage.objects`.
     pub collection: String,
     /// What its document IDs are made of.
     pub row_key: RowKey,
     /// One for each column.
     pub fields: Vec<ColumnField>,
-    /// The `place` of the notes about it.
+    /// Where the table is defined, for notes to the user.
     pub place: String,
     pub(crate) declaration: ModelTable,
     pub(crate) references: Vec<NewReference>,
-    /// The foreign keys that have no exact reference.
+    /// Notes about the foreign keys that no native reference enforces.
     pub(crate) key_notes: Vec<PlanNote>,
     pub(crate) access: TableAccess,
 }
@@ -77,7 +78,7 @@ impl TableLayout {
         }
     }
 
-    /// What rows call the document ID, unless that is `id`.
+    /// The name of the primary key column that is stored as the document ID, unless it is `id`.
     pub fn id_name(&self) -> Option<&str> {
         find_id_name(&self.declaration)
     }
@@ -115,6 +116,7 @@ fn list_fields(model: &DefinitionModel, table: &ModelTable) -> Vec<ColumnField> 
     let mut fields: Vec<ColumnField> = Vec::with_capacity(table.columns.len());
     for column in &table.columns {
         let mut field = ColumnField::new(model, name_field(&column.name), &column.column_type);
+        // Different column names can map to the same field name, which must be unique.
         while id_name == Some(field.name.as_str()) || fields.iter().any(|it| it.name == field.name)
         {
             field.name.push('_');

@@ -1,4 +1,6 @@
-//! The native form of each part of a table: fields, references, indexes and policies.
+//! Translates each part of a SQL table into its *native* form, which is what the document store
+//! understands: columns become fields, foreign keys become references, and SQL indexes and policies
+//! become those of a collection.
 
 pub(crate) mod columns;
 pub(crate) mod custom_settings;
@@ -10,5 +12,5 @@ pub mod sql;
 
 pub(crate) use policies::{USE_DUMP, is_policy_role};
 
-/// The collections of a cluster.
+/// The maximum number of collections in a cluster.
 pub(crate) const COLLECTIONS_MAX: usize = 1_000;

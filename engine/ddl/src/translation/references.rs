@@ -1,4 +1,7 @@
-//! Foreign keys become references.
+//! Translates foreign keys into references, which the document store enforces.
+//!
+//! A reference links one field to the ID of another document, so it can replace only a
+//! single-column key to a primary key, such as `author_id REFERENCES authors (id)`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +15,9 @@ use crate::model::table_parts::ForeignKey;
 use crate::model::{DefinitionModel, ModelTable, is_key};
 use crate::syntax::names::ObjectKey;
 
-/// The references of one collection.
+/// The maximum number of references from one collection.
 const REFERENCES_MAX: usize = 32;
-/// The references to one collection.
+/// The maximum number of references to one collection.
 pub(crate) const REFERRERS_MAX: usize = 512;
 
 /// Whether a key references something other than a table's ID, so that only SQL can enforce it.
@@ -33,8 +36,8 @@ pub(crate) fn has_integer_ids(model: &DefinitionModel, key: &ObjectKey) -> bool 
     }
 }
 
-/// Of two equal keys, PostgreSQL applies the older one's action first, which leaves nothing for the
-/// other to do.
+/// The foreign keys of `table` without duplicates. Of two equal keys, PostgreSQL applies the older
+/// one's action first, which leaves nothing for the other to do.
 pub(crate) fn list_distinct_keys<'t>(
     model: &DefinitionModel,
     table: &'t ModelTable,
@@ -102,6 +105,7 @@ impl TableLayout {
         };
         let Some(position) = self.find_position(&key.columns[0]) else { return false };
         let field = &mut self.fields[position];
+        // The field must store its values in the same form as the IDs that it references.
         if field.name != "id" && field.kind != ColumnKind::IntegerId {
             field.kind = if has_integer_ids(model, &key.table) {
                 ColumnKind::IntegerId
@@ -123,8 +127,8 @@ impl TableLayout {
     }
 }
 
-/// Puts referenced collections first, and otherwise keeps the order. A cycle is broken at the first
-/// collection that is left.
+/// Sorts topologically, so that referenced collections come first, and otherwise keeps the order. A
+/// cycle is broken at the first collection that is left.
 pub(crate) fn order_collections<P>(
     collections: Vec<P>,
     describe: impl Fn(&P) -> &NativeTable,

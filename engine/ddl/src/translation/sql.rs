@@ -1,4 +1,5 @@
-//! Names, types and expressions as `sqlparser` reads them.
+//! Helpers for the syntax trees of `sqlparser`: they normalize names and types as PostgreSQL does,
+//! and take expressions apart.
 
 use aerodb_sql::MeteredDialect;
 use sqlparser::ast::{
@@ -9,10 +10,10 @@ use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Token, Tokenizer};
 
-/// The longest expression that is looked into, in bytes. Longer ones are left to people.
+/// The maximum length of an expression that is parsed.
 const EXPRESSION_BYTES_MAX: usize = 16 << 10;
 
-/// A name as PostgreSQL has it: in small letters unless it is quoted.
+/// The name of an identifier, in lowercase unless it is quoted.
 pub fn name_of(ident: &Ident) -> String {
     if ident.quote_style.is_some() { ident.value.clone() } else { ident.value.to_lowercase() }
 }
@@ -57,8 +58,8 @@ pub fn type_text(data_type: &DataType) -> String {
     }
 }
 
-/// Built-in types whose names can stand in quotes, as `pg_dump --quote-all-identifiers` and
-/// `supabase db dump` write them. `"char"` is none of them: in quotes it is another type.
+/// Whether `name` is a built-in type even in quotes, as `pg_dump --quote-all-identifiers` writes
+/// it. `char` is not listed, because `"char"` is a different type.
 fn is_builtin(name: &str) -> bool {
     const NAMES: [&str; 60] = [
         "bigserial",
@@ -151,7 +152,7 @@ fn normal_type(text: &str) -> String {
         "timestamp" => "timestamp without time zone",
         "timetz" => "time with time zone",
         "time" => "time without time zone",
-        // Of times the digits of a second do not matter.
+        // The precision of time types is dropped.
         other if other.starts_with("time") => other,
         _ => return format!("{base}{}", modifiers.replace(' ', "")),
     };
@@ -162,7 +163,7 @@ fn normal_type(text: &str) -> String {
     format!("{name}{}", modifiers.replace(' ', ""))
 }
 
-/// Reads an expression. `Err` says in words why it cannot be read.
+/// Parses an expression. The error is a message for the user.
 pub fn parse_expression(text: &str) -> Result<Expr, String> {
     if text.len() > EXPRESSION_BYTES_MAX {
         return Err(format!("the expression exceeds {EXPRESSION_BYTES_MAX} bytes"));
@@ -197,17 +198,16 @@ pub fn uncast(expression: &Expr) -> &Expr {
     }
 }
 
-/// An expression as notes show it: without quotes that its names do not need, and types in small
-/// letters.
+/// Formats an expression for messages: without unnecessary quotes, and with types in lowercase.
 pub fn readable(sql: &str) -> String {
     let tokens = Tokenizer::new(&PostgreSqlDialect {}, sql).with_unescape(false).tokenize();
     let Ok(tokens) = tokens else { return sql.to_owned() };
-    let is_small =
+    let is_lowercase =
         |name: &str| name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'));
     let (mut shown, mut is_type) = (String::with_capacity(sql.len()), false);
     for token in tokens {
         match &token {
-            Token::Word(word) if word.quote_style.is_some() && is_small(&word.value) => {
+            Token::Word(word) if word.quote_style.is_some() && is_lowercase(&word.value) => {
                 shown.push_str(&word.value);
             }
             Token::Word(word) if word.quote_style.is_none() && is_type => {
@@ -231,7 +231,7 @@ pub fn text_of(value: &Value) -> Option<&str> {
     }
 }
 
-/// The parts of `a and b and c`, without a call for each of them.
+/// The operands of a chain such as `a AND b AND c`. It uses no recursion, as chains can be long.
 pub fn chain<'e>(expression: &'e Expr, operator: &BinaryOperator) -> Vec<&'e Expr> {
     let mut parts = Vec::new();
     let mut rest = bare(expression);
@@ -247,7 +247,7 @@ pub fn chain<'e>(expression: &'e Expr, operator: &BinaryOperator) -> Vec<&'e Exp
     parts
 }
 
-/// The arguments of a call. `None`: they have names, or are no values.
+/// The arguments of a call, or `None` if one is named or is a wildcard.
 pub fn arguments(function: &Function) -> Option<Vec<&Expr>> {
     let FunctionArguments::List(list) = &function.args else { return Some(Vec::new()) };
     let value = |argument| match argument {

@@ -1,4 +1,5 @@
-//! The table that stands for `storage.buckets` while a block is planned. It accepts writes.
+//! A writable stand-in for `storage.buckets`. The planner runs a migration's statements on buckets
+//! against this table, and the storage API later applies the resulting changes.
 
 use std::sync::{Arc, LazyLock};
 
@@ -7,7 +8,7 @@ use aerodb_sql::{
     TableDefinition, TableField,
 };
 
-/// The IDs of collections are far smaller.
+/// An ID that no collection can have.
 const TABLE_ID: u32 = 1 << 31;
 
 pub(super) static BUCKET_TABLE: LazyLock<Arc<SqlTable>> = LazyLock::new(|| {
@@ -35,6 +36,7 @@ pub(super) static BUCKET_TABLE: LazyLock<Arc<SqlTable>> = LazyLock::new(|| {
             ColumnSource::Plain
         },
     });
+    // The first index is on `id` and the second on `name`, so their positions are their columns.
     let keys = [("buckets_pkey", IndexKind::Primary), ("bname", IndexKind::Unique)];
     let indexes = keys.into_iter().enumerate().map(|(position, (name, kind))| IndexDefinition {
         name: name.to_owned(),

@@ -1,8 +1,17 @@
-//! Finds the parts of a block that only concern rows. They cannot run while the block is planned,
-//! so each is replaced by a marker, and runs later on the leader.
+//! Separates the data statements of a `DO` block from its DDL.
 //!
-//! A part is a series of statements that reads or writes tables, has no definitions, reads no
-//! catalog, and assigns no variable that the rest of the block reads.
+//! The planner runs the block to learn which DDL it executes, but cannot write rows. So each *part*
+//! that only concerns rows is replaced by a *marker*:
+//!
+//! ```text
+//! alter table t add n int; update t set n = 1;
+//! alter table t add n int; if aerodb_deferred(0) then end if;
+//! ```
+//!
+//! When the planner reaches a marker, it adds that part to the migration, to run later.
+//!
+//! A part has no DDL, reads no catalog, and assigns no *live* variable, which is one that the rest
+//! of the block may read. Parts are therefore found backward, as in liveness analysis.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -15,7 +24,7 @@ use crate::system_catalog::uses_catalog;
 pub(super) const MARKER: &str = "aerodb_deferred";
 /// The variable that also stands for `ROW_COUNT`.
 const FOUND: &str = "found";
-/// The target of `RETURN`, among those of `EXIT` and `CONTINUE`. The innermost loop is "".
+/// The pseudo-label to which `RETURN` jumps. An unlabeled `EXIT` or `CONTINUE` jumps to `""`.
 const BLOCK_END: &str = " ";
 
 type NameSet = BTreeSet<String>;
@@ -38,14 +47,17 @@ pub(super) fn calls_with_effects(facts: &CodeFacts, catalog: &SqlCatalog) -> boo
 struct BlockNode {
     /// Its bytes, with the semicolon.
     range: Range<usize>,
+    /// The nested statement lists: branches, or a body followed by its exception handlers.
     lists: Vec<Vec<BlockNode>>,
     /// The bytes of its `EXCEPTION` clause.
     handlers: Option<Range<usize>>,
     is_loop: bool,
-    /// Whether it has a definition or a loop, which an error would undo or end.
+    /// Whether it contains DDL or a loop. A caught error would undo the DDL or end the loop, so its
+    /// handlers cannot be deferred.
     has_sequels: bool,
     /// The names that it reports, if it is a notice.
     reported: NameSet,
+    /// Whether it executes DDL or reads the catalog, and so cannot be deferred.
     needs_planner: bool,
     touches_rows: bool,
     /// The names that it may read before it assigns them.
@@ -67,7 +79,7 @@ fn list_live(list: &[BlockNode], mut live: NameSet) -> NameSet {
 }
 
 impl BlockNode {
-    /// What `statement` does itself.
+    /// Describes `statement` without the statements that are nested in it.
     fn describe_head(statement: &StatementOutline, catalog: &SqlCatalog) -> Self {
         let StatementOutline { kind, facts, .. } = statement;
         let defines = *kind == OutlineKind::Definition || calls_defining(facts, catalog);
@@ -136,13 +148,15 @@ pub(super) struct DividedBlock {
 
 #[derive(Default)]
 struct BlockDivider<'n> {
-    /// Each with the `EXCEPTION` clause that moves with it.
+    /// The deferred parts, each with the `EXCEPTION` clause that is deferred with it.
     parts: Vec<(&'n [BlockNode], Option<Range<usize>>)>,
+    /// The `RAISE NOTICE` statements that stay in the block and print variables.
     notices: Vec<&'n BlockNode>,
 }
 
 impl<'n> BlockDivider<'n> {
-    /// `live` are the names that are read after `list`. Nothing runs after it if it `is_last`.
+    /// Finds the parts in `list`. `live` has the variables that are read after it, and `is_last`
+    /// says that nothing runs after it.
     fn divide_list(&mut self, list: &'n [BlockNode], mut live: NameSet, is_last: bool) {
         let mut end = list.len();
         for (at, node) in list.iter().enumerate().rev() {
@@ -151,6 +165,7 @@ impl<'n> BlockDivider<'n> {
             if !node.needs_planner && !jumps_out && node.assigns.is_disjoint(&live) {
                 continue;
             }
+            // This statement must stay. It ends the series after it, but can contain parts itself.
             self.add_series(&list[at + 1..end]);
             live = list_live(&list[at + 1..end], live);
             self.divide_node(node, &live, is_last && at + 1 == list.len());
@@ -159,9 +174,10 @@ impl<'n> BlockDivider<'n> {
         self.add_series(&list[..end]);
     }
 
+    /// Finds the parts inside a statement that stays in the block.
     fn divide_node(&mut self, node: &'n BlockNode, live: &NameSet, is_last: bool) {
         for (at, list) in node.lists.iter().enumerate() {
-            let (mut after, known) = (live.clone(), self.parts.len());
+            let (mut after, parts_before) = (live.clone(), self.parts.len());
             if node.is_loop {
                 after.extend(list_live(list, node.reads.clone()));
                 after.extend(node.reads.iter().cloned());
@@ -169,9 +185,11 @@ impl<'n> BlockDivider<'n> {
             let handlers = node.lists[1..].iter().filter(|_| node.handlers.is_some());
             after.extend(handlers.flat_map(|handler| list_live(handler, NameSet::new())));
             self.divide_list(list, after, is_last && !node.is_loop);
+            // If the body has exactly one part, it gets a copy of the handlers, so that they can
+            // catch its errors when it runs.
             let mut handlers = node.lists[1..].iter().flatten();
             let can_move = |it: &BlockNode| !it.needs_planner && it.assigns.is_disjoint(live);
-            if let [(_, clause @ None)] = &mut self.parts[known..]
+            if let [(_, clause @ None)] = &mut self.parts[parts_before..]
                 && at == 0
                 && !node.has_sequels
                 && handlers.all(|it| can_move(it) && (is_last || it.jumps.is_empty()))
@@ -181,6 +199,7 @@ impl<'n> BlockDivider<'n> {
         }
     }
 
+    /// Defers `series` from its first statement that touches rows. Earlier ones stay in the block.
     fn add_series(&mut self, series: &'n [BlockNode]) {
         let first = series.iter().position(|node| node.touches_rows).unwrap_or(series.len());
         self.parts.extend(Some((&series[first..], None)).filter(|part| !part.0.is_empty()));
@@ -213,6 +232,7 @@ pub(super) fn divide_block(body: &str, catalog: &SqlCatalog) -> SqlResult<Divide
         divided.parts.push(statements);
         unknown.extend(part.iter().flat_map(|node| &node.assigns).map(String::as_str));
     }
+    // A notice that prints the result of a deferred part would be wrong, so it is removed.
     for notice in divider.notices {
         if notice.reported.iter().any(|name| unknown.contains(name.as_str())) {
             edits.push((notice.range.clone(), "null;".to_owned()));

@@ -1,6 +1,11 @@
-//! The interpreter's host while a block is planned. It has the system catalog and the buckets.
-//! Other tables have their rows from before the migration, or none, so whatever a block derives
-//! from them is verified when the migration reaches it.
+//! The database that the interpreter sees while the planner runs a `DO` block.
+//!
+//! DDL changes the model at once, and writes are deferred. Both are collected as the block's
+//! *effects*: the plain statements that replace it in the migration.
+//!
+//! The system catalog and the buckets are current, but tables have their rows from before the
+//! migration, or none. A query such as `IF EXISTS (SELECT FROM t)` is therefore an *assumption*. It
+//! adds an effect that fails the migration if the result is different by then.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,18 +37,19 @@ use crate::syntax::cursor::{advise, exceed, refuse};
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::system_catalog::{CatalogSnapshot, uses_buckets, uses_catalog, uses_printed_text};
 
-/// The work of a block's control flow, and of each of its queries.
+/// The limits for a block's control flow, and separately for each of its queries.
 const BLOCK_LIMITS: SqlLimits =
     SqlLimits { steps_max: 20_000_000, written_rows_max: 1_000, ..SqlLimits::READING };
 /// The steps of the interpreter that count as one step of the planner.
 const STEPS_PER_PLANNER_STEP: u64 = 64;
 /// The planner's steps for parsing one query.
 const QUERY_STEPS: usize = 16;
-/// The scans of one query that are verified separately. Further ones verify their whole table.
+/// The maximum number of scans in a query that are verified with their conditions. Further ones
+/// verify their whole table.
 const NARROWED_SCANS_MAX: usize = 16;
-/// The nesting of blocks that execute blocks.
+/// The maximum nesting of blocks that execute blocks.
 const EXECUTE_DEPTH_MAX: usize = 8;
-/// The size of the statements that one block produces.
+/// The maximum total size of the statements that one block produces.
 const EXPANSION_BYTES_MAX: usize = 8 << 20;
 /// The errors of a name that only the app's definitions can have.
 const UNKNOWN_NAME_CODES: [SqlState; 4] = [
@@ -52,11 +58,12 @@ const UNKNOWN_NAME_CODES: [SqlState; 4] = [
     sqlstate::UNDEFINED_FUNCTION,
     sqlstate::INVALID_SCHEMA_NAME,
 ];
+/// The statement that fails a migration whose assumption was wrong.
 const WRONG_ASSUMPTION: &str = "raise exception 'the definitions of this DO block depend on rows, \
     which differ from those that it was planned for' using errcode = '0A000', hint = 'Move the definitions out \
     of the condition or loop that reads the rows.';";
 
-/// What a handler returns to.
+/// The state that is restored when an `EXCEPTION` handler catches an error.
 #[derive(Default)]
 struct BlockSavepoint {
     effect_count: usize,
@@ -74,7 +81,7 @@ pub(super) struct BlockHost<'h> {
     /// The running blocks, innermost last.
     blocks: Vec<Rc<DividedBlock>>,
     savepoints: Vec<BlockSavepoint>,
-    /// The current definitions, their system catalog, and rows by table, until the next definition.
+    /// This and the next two fields are caches, which each DDL statement clears.
     catalog: Option<Rc<SqlCatalog>>,
     system_catalog: Option<Arc<CatalogSnapshot>>,
     sampled_rows: BTreeMap<String, Vec<Vec<SqlValue>>>,
@@ -193,7 +200,7 @@ impl<'h> BlockHost<'h> {
         Ok(self.catalog.insert(Rc::new(catalog)).clone())
     }
 
-    /// Completes the savepoints before the definitions or buckets change.
+    /// Saves the state in the open savepoints that lack it. Call this before any change.
     fn save_state(&mut self) -> SqlResult<()> {
         // The outermost one is the statement's own. If it fails, the whole plan is discarded.
         if self.savepoints.iter().skip(1).any(|it| it.state.is_none()) {
@@ -328,15 +335,17 @@ impl<'h> BlockHost<'h> {
         Ok(format!("({digest}) <> {}", quote_string(&expected)))
     }
 
+    /// The rows that `table` had before the migration. It is assumed to be empty if those are
+    /// unavailable, or if the file has written to it.
     fn sample_rows(&mut self, table: &SqlTable) -> Vec<StoredRow> {
-        let is_own = |name: &QualifiedName| {
+        let names_table = |name: &QualifiedName| {
             name.is_computed() || name.can_mean(&table.definition.schema, &table.definition.name)
         };
         // A sample lacks undeclared fields, which the verification of a scan would not notice.
         if table.definition.is_schemaless && !self.is_repeatable {
             return Vec::new();
         }
-        let context = self.context.as_ref().filter(|it| !it.written_tables.iter().any(is_own));
+        let context = self.context.as_ref().filter(|it| !it.written_tables.iter().any(names_table));
         let sampler = context.and_then(|context| context.sampler.as_ref());
         let Some(sampler) = sampler else { return Vec::new() };
         let (definition, fields) = (&table.definition, table.row_type.fields());
@@ -353,7 +362,8 @@ impl<'h> BlockHost<'h> {
         rows.iter().map(|row| StoredRow { key: "".into(), values: row.clone() }).collect()
     }
 
-    /// A block can read an inexact definition with `SELECT *`, but must not use its text.
+    /// Fails if `source` may use the text of a definition that AeroDB prints differently than
+    /// PostgreSQL. Merely fetching that text, as `SELECT *` does, is allowed.
     fn check_inexact_definition(&mut self, source: &str) -> SqlResult<()> {
         let Some(reason) = &self.inexact_definition else { return Ok(()) };
         let mut facts = CodeFacts::of_script(source);
@@ -375,6 +385,7 @@ impl SqlHost for BlockHost<'_> {
     fn run_block_query(&mut self, query: &BlockQuery<'_>) -> SqlResult<QueryResult> {
         let (source, tokens) = (query.source(), tokenize(query.source()));
         self.reader.spend(QUERY_STEPS + tokens.len() / 8)?;
+        // A marker, `select aerodb_deferred(index)`, stands for statements that must run later.
         if let [_, marker, _, index, _] = &tokens[..]
             && marker.is(MARKER)
             && let Some(block) = self.blocks.last().cloned()

@@ -1,4 +1,7 @@
-//! Writes the statements that a block leaves to the leader, with the values of its variables.
+//! Renders the deferred statements of a `DO` block so that they can run on their own.
+//!
+//! They run after the block has ended, so they carry the values of its variables. If `n` is 3,
+//! `update t set a = n;` becomes a new block that declares `n integer := 3` and runs the update.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +14,8 @@ use aerodb_sql::{
 use crate::rendering::quote_always;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 
-/// The variables of a block, innermost first, or the unnamed parameters of `EXECUTE`.
+/// The name, value and type of each variable, innermost first. Parameters of `EXECUTE` have empty
+/// names.
 pub(super) type BlockVariables<'v> = [(&'v str, &'v SqlValue, &'v SqlType)];
 
 fn render_type(value_type: &SqlType) -> String {
@@ -24,7 +28,7 @@ fn render_value(value: &SqlValue, value_type: &SqlType) -> String {
     format!("({literal}::{})", render_type(value_type))
 }
 
-/// Replaces `$1`, `$2` and so on.
+/// Replaces `$1`, `$2` and so on by the values of the parameters.
 pub(super) fn insert_parameters(source: &str, variables: &BlockVariables<'_>) -> String {
     let (mut replaced, mut copied) = (String::new(), 0);
     for token in tokenize(source) {
@@ -126,6 +130,7 @@ pub(super) fn render_statements(
                     });
                 let fields = fields.collect::<Vec<_>>().join(", ");
                 declarations += &format!("{quoted} record;");
+                // `SELECT INTO` changes `FOUND`, so it must precede the assignment of that.
                 assignments.insert_str(0, &format!("select {fields} into {quoted};"));
             }
             _ => {

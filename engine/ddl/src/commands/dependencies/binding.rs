@@ -1,4 +1,8 @@
-//! Binds the definitions that a change of one object can affect.
+//! Finds the stored SQL that depends on an object, such as the views and policies that use a
+//! column.
+//!
+//! Dependencies are not stored. They are found by *binding* a definition, which resolves each of
+//! its names. That is slow, so a quick search of the source first rules out most definitions.
 
 use aerodb_sql::names::{BoundNames, CatalogObject};
 use aerodb_sql::{ExpressionContext, SqlCatalog, SqlError, SqlFunction, SqlResult, sqlstate};
@@ -10,7 +14,7 @@ use crate::rendering::render_type;
 use crate::syntax::cursor::advise;
 use crate::syntax::tokens::{SqlToken, TokenKind, tokenize};
 
-/// The bytes of source that count as one step when they are searched, and when they are bound.
+/// How many bytes of source cost one step of the planner's budget, when searched and when bound.
 const SEARCHED_BYTES_PER_STEP: usize = 1024;
 const BOUND_BYTES_PER_STEP: usize = 16;
 
@@ -62,7 +66,8 @@ impl Definition {
         catalog.bind_expression_names(&self.source, &context)
     }
 
-    /// For a definition that does not bind: fails unless its source rules out a use of `object`.
+    /// Handles a definition that failed to bind with `cause`, so that its dependencies are unknown.
+    /// Fails if its source may mention `object`.
     pub(super) fn require_unrelated(
         &self,
         object: &CatalogObject,
@@ -93,7 +98,8 @@ fn can_name(source: &str, name: &str) -> bool {
     if has_composed_string(source) {
         return true;
     }
-    // Quotes and backslashes are written with escapes.
+    // Quotes and backslashes may be escaped in the source, so search for the longest piece of the
+    // name without them.
     let plain = name.split(['"', '\'', '\\']).max_by_key(|part| part.len()).unwrap_or_default();
     if !contains_ignoring_case(source.as_bytes(), plain.as_bytes()) && !has_code_escape(source) {
         return false;
@@ -114,7 +120,7 @@ fn can_name(source: &str, name: &str) -> bool {
     })
 }
 
-/// Whether a string continues on another line, or has its own escape character.
+/// Whether a string literal continues on another line or has `UESCAPE`, which can hide a name.
 fn has_composed_string(source: &str) -> bool {
     let mut quotes = memchr::memchr2_iter(b'\'', b'"', source.as_bytes());
     let is_possible = quotes.any(|position| {
@@ -154,7 +160,7 @@ fn contains_word(text: &str, word: &str) -> bool {
     })
 }
 
-/// Whether `source` can read columns without naming them.
+/// Whether `source` can read columns without naming them, through `*` or `NATURAL JOIN`.
 fn can_imply_columns(source: &str) -> bool {
     let starts_item = |token: &SqlToken| {
         ["select", "distinct", "all", "returning", ",", ".", ")"].iter().any(|it| token.is(it))
@@ -222,9 +228,10 @@ impl DefinitionReader {
             }
             if definition.kind == DefinitionKind::Function {
                 let catalog = self.compile()?.catalog();
-                let own = definition.find_function(catalog).map(|it| catalog.identify_function(it));
+                let identity =
+                    definition.find_function(catalog).map(|it| catalog.identify_function(it));
                 // A function whose signature is invalid cannot be called, so it needs nothing.
-                if own.is_none_or(|own| ignored.contains(&own)) {
+                if identity.is_none_or(|identity| ignored.contains(&identity)) {
                     continue;
                 }
             }

@@ -41,6 +41,7 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         let mut set = DropSet { objects, ..DropSet::default() };
         let mut visited = 0;
+        // The list grows while it is visited, so indirect dependents are found too.
         while let Some(object) = set.objects.get(visited).cloned() {
             visited += 1;
             if let CatalogObject::Type(key) = &object {
@@ -57,6 +58,7 @@ impl DefinitionReader {
         }
         let mut dependents = self.remove_objects(&set.objects, cascades)?;
         dependents.extend(set.cascaded);
+        // Without `CASCADE`, this fails, and the changed model is discarded.
         self.report_dependents(subject, dependents, cascades)
     }
 
@@ -88,6 +90,7 @@ impl DefinitionReader {
         let is_own_column =
             matches!(dropped, CatalogObject::Column { relation, .. } if relation == parent);
         match definition.kind {
+            // As in PostgreSQL, a column takes its table's checks and indexes with it.
             DefinitionKind::Check | DefinitionKind::Index if is_own_column => {}
             DefinitionKind::PartitionKey | DefinitionKind::DomainDefault => {
                 set.blockers.push(description);

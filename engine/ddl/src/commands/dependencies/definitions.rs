@@ -1,4 +1,5 @@
-//! Lists, replaces and removes the pieces of SQL that a model stores.
+//! A uniform view of all SQL that the model stores as text: policy conditions, defaults, checks,
+//! view queries and so on. Renames and drops use it to find, rewrite and remove such SQL.
 
 use aerodb_sql::CodeFacts;
 use aerodb_sql::names::{CatalogObject, ObjectRename};
@@ -85,7 +86,7 @@ impl Definition {
         }
     }
 
-    /// Updates where it is stored, but not its source.
+    /// Applies `rename` to the parent and the name. The source is rewritten separately.
     pub(super) fn follow(&mut self, rename: &ObjectRename) {
         if self.find_column().as_ref() == Some(&rename.from) {
             rename.to.name().clone_into(&mut self.name);

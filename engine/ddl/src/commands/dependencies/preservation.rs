@@ -1,9 +1,11 @@
-//! Makes definitions follow a rename, and keeps a new column or overload from capturing their
-//! names.
+//! Keeps the meaning of stored SQL when objects are renamed or added.
 //!
-//! A definition stays as its author wrote it for as long as that has the same meaning. Otherwise it
-//! is pinned: `org_id` becomes `"invoices".org_id`, and `f(id)` becomes `f((id)::bigint)`. If no
-//! rewrite restores the meaning, the change is refused.
+//! PostgreSQL stores resolved references, but AeroDB stores text. A rename must therefore edit that
+//! text. A new column or overload can also *capture* a name: in a subquery on `members`, `org_id`
+//! means the outer table's column only until `members` gets one of that name.
+//!
+//! A captured name is *pinned*: `org_id` becomes `"invoices".org_id`, and `f(id)` becomes
+//! `f((id)::bigint)`. If no rewrite restores the meaning, the change is refused.
 
 use std::collections::BTreeSet;
 
@@ -56,6 +58,7 @@ impl DefinitionReader {
                 Err(cause) if cause.kind == ErrorKind::Unsupported => {
                     added.iter().try_for_each(|it| definition.require_unrelated(it, &cause))?;
                 }
+                // A definition that is already invalid has no meaning to preserve.
                 Err(_) => {}
             }
         }
@@ -92,6 +95,7 @@ impl DefinitionReader {
         self.restore_meaning(preserved, Some(rename), &format!("renaming {}", rename.from))
     }
 
+    /// Computes both rewrites before the change, while the old names still resolve.
     fn prepare_rewrites(
         &mut self,
         mut definition: Definition,
@@ -126,6 +130,8 @@ impl DefinitionReader {
         pinned.bind(model, compiled.catalog()).ok()
     }
 
+    /// Stores the plain rewrites, and then the pinned ones where the meaning has changed. Fails if
+    /// it still differs. `action` describes the change for that error.
     fn restore_meaning(
         &mut self,
         mut pending: Vec<PreservedDefinition>,

@@ -1,4 +1,5 @@
-//! The parts that tables and shared definitions have in common.
+//! Converts names, types, checks, policies, grants and sequences between the model and protobuf.
+//! Both the records of tables and the shared record contain these.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The IDs and comments of objects.
+//! Converts the OIDs, comments and annotations of objects between the model and protobuf.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,8 @@ use crate::model::{
     PartKind,
 };
 
-/// Encodes the `existing` parts of an object. `render_target` names one in `COMMENT ON`.
+/// Encodes the identities of the `existing` parts of an object, such as its columns.
+/// `render_target` returns how `COMMENT ON` names a part.
 pub(crate) fn encode_identity(
     object: &ObjectName,
     identity: &ObjectIdentity,

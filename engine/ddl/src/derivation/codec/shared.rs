@@ -1,4 +1,5 @@
-//! The declarations that belong to no table.
+//! Converts the definitions that belong to no table, such as roles, types and default privileges,
+//! between the model and protobuf.
 
 use std::collections::{BTreeMap, BTreeSet};
 

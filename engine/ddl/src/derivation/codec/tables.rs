@@ -1,4 +1,4 @@
-//! The declaration of a table.
+//! Converts a table, with its columns, constraints and indexes, between the model and protobuf.
 
 use std::collections::{BTreeMap, BTreeSet};
 

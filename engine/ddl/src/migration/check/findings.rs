@@ -108,6 +108,8 @@ pub fn inspect_code(compiled: &SqlSchema, blocks: &[String]) -> CodeFindings {
     CodeFindings { function_count, findings }
 }
 
+/// Fails if a statement makes an unsupported write. A call that only AeroDB accepts is returned as
+/// an error too, with the SQLSTATE of a warning.
 fn check_plan(compiled: &SqlSchema, facts: &PlanFacts) -> SqlResult<()> {
     for (table, operation) in &facts.writes {
         // A temporary table has no collection.

@@ -124,7 +124,7 @@ impl CheckReport {
             .extend(outline.statements.into_iter().filter(|it| it.role != StatementRole::Data));
     }
 
-    /// The argument of [`inspect_code`].
+    /// The `DO` blocks to pass to [`inspect_code`].
     pub fn list_blocks(&self) -> Vec<&str> {
         self.blocks().map(|block| block.text.as_str()).collect()
     }
@@ -143,12 +143,14 @@ impl CheckReport {
             found.into_iter().partition(|it| it.sqlstate == sqlstate::WARNING);
     }
 
+    /// Finds the file and line of a finding. Returns `None` if it should not be reported.
     fn locate(&self, finding: CodeFinding) -> Option<SqlDiagnostic> {
         let CodeFinding { owner, error } = finding;
         let mut caused_by = None;
         let (statement, object) = match &owner {
             CodeOwner::Function { schema, name, source } => {
-                // The planner runs a helper of the migrations itself, including its DDL.
+                // DDL in a function fails at run time, but works when a migration file calls the
+                // function, because the planner then runs it.
                 if is_defining(source) && self.is_called_by_file(name) {
                     return None;
                 }

@@ -1,4 +1,7 @@
-//! Divides a file into statements, so that a node can apply those around one that it refuses.
+//! Divides a file into statements, so that `aerodb check` can report more than its first error.
+//!
+//! When a range of statements fails, the check divides it and tries each piece, until the failing
+//! statement stands alone. The statements around that one are still applied.
 
 use std::ops::Range;
 
@@ -63,8 +66,8 @@ impl FileOutline {
         0..self.statements.len()
     }
 
-    /// A script with the statements of `part` and the settings before them, each on its own line of
-    /// the file.
+    /// A script with the statements of `part` and the settings before them. Blank lines keep each
+    /// statement at its original line number.
     pub fn render(&self, part: &Range<usize>) -> String {
         let mut script = String::new();
         let mut line = 1;

@@ -3,6 +3,10 @@
 //! A refused table is defined part by part ([`salvage`]), and [`settle`] removes what the planner
 //! would refuse after the last statement. This mode only records what it skips. The caller must
 //! close the access that the skipped parts restrict.
+//!
+//! `aerodb move` uses it to migrate as much of a database as possible, and `aerodb check` to
+//! explain one error by an earlier one. Skipped objects are tracked through later renames and
+//! drops, so that the report lists only those that the final schema lacks.
 
 mod salvage;
 mod settle;
@@ -50,13 +54,13 @@ pub(crate) struct SkippedPart {
 pub(crate) struct LenientReader {
     pub(crate) reader: DefinitionReader,
     pub(crate) context: BlockContext,
-    /// The statements describe a database whose rows are copied. Blocks cannot see those rows, and
-    /// a refused table remains as a native collection.
+    /// Whether the statements describe another database, whose rows will be copied. `DO` blocks
+    /// cannot see those rows, and a refused table remains as a collection without SQL.
     pub(crate) has_foreign_rows: bool,
     pub(crate) skipped: Vec<SkippedPart>,
     /// The written types of the columns that are defined as text, by table and column.
     pub(crate) replaced_types: BTreeMap<(ObjectKey, String), String>,
-    /// The statement that defined each object.
+    /// The index of the statement that defined each object, by kind, relation and name of the part.
     origins: BTreeMap<(ObjectKind, ObjectKey, String), usize>,
     /// The index of the latest statement.
     origin: usize,
@@ -86,13 +90,13 @@ impl LenientReader {
         (self.origin, self.reader.origin) = (origin, Some(origin));
     }
 
-    /// Applies as much of a statement as possible. Returns the data statements that it leaves.
+    /// Applies as much of a statement as possible. Returns its data statements, which are not run.
     pub(crate) fn read(&mut self, text: &str) -> Vec<String> {
         let subject = self.identify(text);
         if subject.is(StatementAction::Create, ObjectKind::Policy)
             && let Some(policies) = self.edit_policies(&subject.key)
         {
-            // The source has dropped the policy that this one stands in for.
+            // Remove the placeholder of a skipped policy, so that its name is free again.
             policies.retain(|it| it.name != subject.name || it.unknown.is_none());
         }
         self.try_apply(text).unwrap_or_else(|error| {
@@ -103,10 +107,11 @@ impl LenientReader {
         })
     }
 
-    /// Applies a statement entirely or not at all. Returns the data statements that it leaves.
+    /// Applies a statement entirely or not at all. Returns its data statements, which are not run.
     pub(crate) fn try_apply(&mut self, text: &str) -> SqlResult<Vec<String>> {
         let (kind, command) = classify_statement(text);
-        // A part of these does nothing that the whole would not do, and a dump has thousands.
+        // The state is copied for rollback. That is skipped for statements that are harmless when
+        // applied in part, because a dump has thousands of them.
         let needs_copy = !matches!(command.as_str(), "grant" | "revoke" | "comment");
         let saved = needs_copy.then(|| (self.reader.clone(), self.context.clone()));
         let statement =
@@ -193,7 +198,8 @@ impl LenientReader {
         }
     }
 
-    /// The skipped object whose absence explains `error`.
+    /// Guesses which skipped object explains `error`: the latest one that `text` names and whose
+    /// kind fits the SQLSTATE.
     pub(crate) fn find_cause(
         &self,
         subject: &StatementSubject,
@@ -213,7 +219,8 @@ impl LenientReader {
             };
             match kind {
                 ObjectKind::Code => {
-                    let own = if subject.kind.is_whole() { &subject.key.1 } else { &subject.name };
+                    let object_name =
+                        if subject.kind.is_whole() { &subject.key.1 } else { &subject.name };
                     matches!(
                         code,
                         sqlstate::UNDEFINED_TABLE
@@ -221,7 +228,7 @@ impl LenientReader {
                             | sqlstate::UNDEFINED_OBJECT
                             | sqlstate::UNDEFINED_FUNCTION
                     ) && subject.action != StatementAction::Create
-                        && flatten_tokens(&part.text).iter().any(|it| it.text == *own)
+                        && flatten_tokens(&part.text).iter().any(|it| it.text == *object_name)
                 }
                 _ if *action != StatementAction::Create => false,
                 ObjectKind::Function => lacks(sqlstate::UNDEFINED_FUNCTION, &key.1),
@@ -241,7 +248,7 @@ impl LenientReader {
         self.skipped.iter().rev().filter(|it| it.is_current).find(explains).map(|it| it.describe())
     }
 
-    /// Updates the records after a definition has been applied.
+    /// Updates the origins and the skipped parts after the definition `text` has been applied.
     pub(crate) fn follow(&mut self, text: &str) {
         let statements = match split_alteration(text) {
             Some((key, actions)) => {
@@ -252,21 +259,22 @@ impl LenientReader {
         };
         for text in statements {
             let subject = self.identify(&text);
-            let own = (subject.kind.find_family(), subject.key.clone(), subject.name.clone());
+            let origin_key =
+                (subject.kind.find_family(), subject.key.clone(), subject.name.clone());
             match subject.action {
                 StatementAction::Create => {
                     self.forget_replaced(&subject);
-                    self.origins.insert(own, self.origin);
+                    self.origins.insert(origin_key, self.origin);
                 }
                 StatementAction::Alter if subject.kind.is_whole() => {
                     self.follow_rename(&subject, &text);
                 }
                 StatementAction::Alter => {
-                    self.origins.insert(own, self.origin);
+                    self.origins.insert(origin_key, self.origin);
                 }
                 StatementAction::Drop => {
                     self.forget_dropped(&subject, &text);
-                    self.origins.remove(&own);
+                    self.origins.remove(&origin_key);
                 }
                 _ => continue,
             }
@@ -447,7 +455,8 @@ impl LenientReader {
         }
     }
 
-    /// Records a refused `CREATE POLICY` or `ALTER POLICY`.
+    /// Records a refused `CREATE POLICY` or `ALTER POLICY`. Its kind, operation and roles are still
+    /// read, so that a placeholder can deny what a restrictive policy might have denied.
     fn refuse_policy(&mut self, mut part: SkippedPart) {
         let tokens = tokenize(&part.text);
         let mut head = TokenCursor(&tokens).take_until(&["using", "with"]);
@@ -473,6 +482,7 @@ impl LenientReader {
                 policies.retain(|it| it.name != header.name);
                 policies.push(header);
             } else if let Some(policy) = policies.iter_mut().find(|it| it.name == header.name) {
+                // If the statement changes the roles, the placeholder applies to all of them.
                 policy.roles.retain(|_| !has_roles);
                 part.text = render_policy(policy, &table);
                 part.subject.action = StatementAction::Create;
@@ -488,7 +498,7 @@ impl LenientReader {
         for policy in policies.filter(|it| it.name == part.subject.name) {
             let (never, is_insert) = (|| "false".to_owned(), policy.operation == "insert");
             (policy.using, policy.check) = ((!is_insert).then(never), is_insert.then(never));
-            // The users of a role that a policy cannot name are among the other users.
+            // A native policy cannot name such a role, so the placeholder covers all users.
             for role in policy.roles.iter_mut().filter(|it| !is_built_in(it) && !is_policy_role(it))
             {
                 "authenticated".clone_into(role);

@@ -1,5 +1,8 @@
 //! Defines a refused table part by part, so that one unsupported clause does not hide the others
 //! or make every later statement about the table fail.
+//!
+//! `CREATE TABLE t (id int, area geometry)` is retried as an empty table with one `ALTER TABLE ADD`
+//! for each item. `area` then becomes a `text` column, and only its type is reported as skipped.
 
 use std::ops::Range;
 
@@ -14,7 +17,7 @@ use crate::syntax::cursor::{START, StatementCursor, advance_position, refuse};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 
-/// The words after which a keyword of [`COLUMN_OPTIONS`] continues the same option.
+/// The words after which a keyword continues the same option, as `NULL` does in `NOT NULL`.
 const CONNECTIVES: [&str; 5] = ["by", "default", "is", "not", "set"];
 
 /// Places an error at the byte `offset` of the statement `text`.
@@ -38,8 +41,8 @@ fn split_options(cursor: &mut StatementCursor<'_>) -> Vec<String> {
     }
 }
 
-/// A foreign key with `NO ACTION` in place of `SET DEFAULT` and `SET NULL (columns)`, if it has
-/// one. It then still guards its rows and embeds its target.
+/// Replaces `SET DEFAULT` and `SET NULL (columns)` in a foreign key by `NO ACTION`, so that the key
+/// itself can be kept. Returns `None` if there is no such action.
 fn replace_key_actions(definition: &str) -> Option<String> {
     let tokens = tokenize(definition);
     let (mut replaced, mut copied) = (String::new(), 0);
@@ -123,6 +126,7 @@ impl LenientReader {
                 "It becomes a separate table; copy its rows if the parent needs them.";
             self.skip_clause(&key, text, tail.locate(refuse(&what, alternative)));
         } else if self.skipped.len() == known {
+            // Every item was accepted, so the error must come from a clause of the whole table.
             self.skip_clause(&key, text, error.clone());
         }
         Ok(())
@@ -188,6 +192,7 @@ impl LenientReader {
             let is_array = written.ends_with(']');
             accepted = format!("{head} text{}", if is_array { "[]" } else { "" });
         }
+        // Add the options one at a time, and keep those that are accepted.
         for option in split_options(&mut cursor) {
             let extended = format!("{accepted} {option}");
             let Err(error) = self.probe(&extended) else {
@@ -196,16 +201,16 @@ impl LenientReader {
             };
             let tokens = tokenize(&option);
             let mut rest = TokenCursor(&tokens);
-            let own = rest.eat("constraint").then(|| rest.name()).flatten();
+            let constraint_name = rest.eat("constraint").then(|| rest.name()).flatten();
             let (kind, label) = match rest.name() {
                 Some("check") => (ObjectKind::Check, "check"),
                 Some("references") => (ObjectKind::Constraint, "fkey"),
                 Some("primary" | "unique") => (ObjectKind::Constraint, "key"),
                 _ => (ObjectKind::Column, ""),
             };
-            let part = match own {
+            let part = match constraint_name {
                 _ if kind == ObjectKind::Column => name.clone(),
-                Some(own) => own.to_owned(),
+                Some(constraint_name) => constraint_name.to_owned(),
                 None => format!("{}_{name}_{label}", key.1),
             };
             refused.push((kind, part, format!("{head} text {option}"), error));

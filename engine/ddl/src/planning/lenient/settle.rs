@@ -1,4 +1,7 @@
-//! Removes the objects that the planner would refuse once it has read the last statement.
+//! The last phase of lenient reading: removes objects until the planner accepts the rest.
+//!
+//! Some problems show only in the complete model, such as a check that calls a skipped function.
+//! Removing one object can break others, so the checks repeat until nothing more is removed.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +38,8 @@ fn check_table(
 /// A part of a table that is refused: its kind, its name, its SQL and the error.
 type RefusedPart = (ObjectKind, String, String, SqlError);
 
-/// The largest accepted version of a table, and its other parts. Fails if its columns are refused.
+/// Strips a table to its bare columns, and adds back each default, check, index and foreign key
+/// that is valid. Returns the result and the refused parts. Fails if the bare columns are refused.
 fn reduce_table(
     state: (&DefinitionModel, &SqlSchema),
     key: &ObjectKey,
@@ -90,24 +94,25 @@ impl LenientReader {
         &mut self,
         old: &StoredState<'_>,
     ) -> Result<DefinitionPlan, DefinitionError> {
-        // Each repetition has removed something from the model.
+        // This terminates, because every further iteration has removed something from the model.
         loop {
-            let known = self.skipped.len();
+            let skipped_before = self.skipped.len();
             self.reader.collect_routines();
             (self.reader.steps, self.reader.is_stale) = (0, true);
             let compiled = self.reader.compile()?.clone();
             self.remove_broken_code(&compiled);
-            if self.skipped.len() == known {
+            if self.skipped.len() == skipped_before {
                 self.remove_invalid_parts(&compiled);
             }
-            if self.skipped.len() == known {
+            if self.skipped.len() == skipped_before {
                 self.remove_untranslated(old, &compiled);
             }
-            if self.skipped.len() > known {
+            if self.skipped.len() > skipped_before {
                 continue;
             }
             let mut reader = self.copy_settled();
-            // One statement can change many tables, so errors have to name tables by position.
+            // The planner reports an error with the `origin` of its table, which is normally a
+            // statement's index. Using the table's position instead identifies the table.
             for (at, table) in reader.model.tables.values_mut().enumerate() {
                 table.origin = table.origin.map(|_| at);
                 table.indexes.iter_mut().for_each(|it| it.origin = it.origin.map(|_| at));
@@ -119,13 +124,14 @@ impl LenientReader {
             let key = failure.statement.and_then(|at| self.reader.model.tables.keys().nth(at));
             let Some(key) = key.cloned() else { return Err(failure) };
             self.remove_row_constraints(&key, &failure.error);
-            if self.skipped.len() == known {
+            if self.skipped.len() == skipped_before {
                 self.skip_table(&key, failure.error);
             }
         }
     }
 
-    /// The reader, in which the stand-ins of skipped policies are ordinary policies.
+    /// A copy of the reader in which the always-false placeholders of skipped policies count as
+    /// ordinary policies, so that the planner accepts them.
     fn copy_settled(&self) -> DefinitionReader {
         let mut reader = self.reader.clone();
         let model = &mut reader.model;

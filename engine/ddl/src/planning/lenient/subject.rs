@@ -1,4 +1,7 @@
 //! Identifies what a statement is about from its first words, even if the rest is unsupported.
+//!
+//! For `CREATE POLICY p ON notes ...`, the action is `Create`, the kind is `Policy`, the key is
+//! `public.notes` and the name is `p`. Reports use this to say what was skipped.
 
 use aerodb_sql::SqlResult;
 
@@ -33,7 +36,7 @@ pub(crate) enum ObjectKind {
     Extension,
     /// A role, its members, or the settings of a role or database.
     Role,
-    /// Something whose omission opens nothing, such as a publication.
+    /// Something that can be skipped without granting any access, such as a publication.
     Inert,
     /// A block, a query or a call, which can execute any statement.
     Code,
@@ -64,17 +67,17 @@ pub(crate) struct StatementSubject {
 }
 
 impl ObjectKind {
-    /// Whether `key` is the object's own name.
+    /// Whether this is a standalone object in a schema, as opposed to a part of a table.
     pub(crate) fn is_whole(self) -> bool {
         matches!(self, Self::Function | Self::View | Self::Table | Self::Sequence | Self::Type)
     }
 
-    /// The kind that stands for all kinds whose keys can name the same object.
+    /// Functions, types and relations have separate namespaces. This returns one kind for each.
     pub(super) fn find_namespace(self) -> Self {
         if matches!(self, Self::Function | Self::Type) { self } else { Self::Table }
     }
 
-    /// The kind that stands for all kinds of parts which one `DROP` can name.
+    /// Groups checks, indexes and other constraints, because `DROP` does not tell them apart.
     pub(super) fn find_family(self) -> Self {
         if matches!(self, Self::Check | Self::Index) { Self::Constraint } else { self }
     }

@@ -1,5 +1,8 @@
 //! Resolves the names of a definition by a connection's `search_path`. Definitions are stored as
 //! SQL and read with the default path, so the schemas are written into the statement first.
+//!
+//! With `search_path = app`, `CREATE VIEW v AS SELECT id FROM t` becomes
+//! `CREATE VIEW app.v AS SELECT id FROM app.t`.
 
 mod statements;
 
@@ -27,6 +30,7 @@ enum NameClass {
     Function,
 }
 
+/// Walks through one statement, and collects the edits that insert schemas.
 struct NameQualifier<'q> {
     model: &'q DefinitionModel,
     catalog: &'q SqlCatalog,
@@ -148,7 +152,8 @@ impl NameQualifier<'_> {
         Ok(())
     }
 
-    /// Whether `source` can name an object that the default path would miss. It never misses one.
+    /// Whether any unqualified word in `source` names an object outside `public` on the path. This
+    /// errs toward true.
     fn can_depend_on_path(&self, source: &str) -> bool {
         let tokens = tokenize(source);
         tokens.iter().enumerate().any(|(index, token)| {
@@ -204,7 +209,8 @@ impl NameQualifier<'_> {
         })
     }
 
-    /// The binder leaves the argument of `nextval` and its relatives to the run.
+    /// Qualifies the string in `nextval('s')`, `currval` and `setval`, which the binder does not
+    /// resolve because it is a value.
     fn qualify_sequences(&self, source: &str) -> String {
         let tokens = tokenize(source);
         let edits = tokens.windows(3).filter_map(|window| {

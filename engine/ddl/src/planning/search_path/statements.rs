@@ -1,4 +1,6 @@
-//! Finds the names in each kind of definition. The planner checks the rest of its syntax.
+//! The grammar that [`NameQualifier`] follows to find the object names in each kind of DDL
+//! statement. Each `read_*` method consumes one construct, and qualifies the names in it.
+//! Everything else is skipped unchecked, because the planner parses the statement again.
 
 use aerodb_sql::SqlResult;
 
@@ -54,7 +56,8 @@ impl NameQualifier<'_> {
         }
     }
 
-    /// With `public` first, the default path finds the same objects or none.
+    /// Handles a statement that cannot be rewritten. It is safe only if `public` is first on the
+    /// path, because the default path then finds the same object or none, never another one.
     fn read_unknown(&self) -> SqlResult<()> {
         let starts_with_public = self.path.first().is_some_and(|schema| schema == "public");
         if starts_with_public { Ok(()) } else { Err(self.refuse_path()) }
@@ -289,6 +292,7 @@ impl NameQualifier<'_> {
     fn read_parameter(&mut self) -> SqlResult<()> {
         self.cursor.eat_any(&["in out", "inout", "in", "out", "variadic"]);
         let next = self.cursor.tokens.0.get(1);
+        // If two words follow each other, the first is the parameter's name.
         if next.is_some_and(|next| next.kind != TokenKind::Symbol && !next.is("default")) {
             self.cursor.read_name()?;
             self.cursor.eat_any(&["inout", "in", "out", "variadic"]);

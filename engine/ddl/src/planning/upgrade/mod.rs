@@ -1,5 +1,8 @@
-//! Brings stored definitions up to date: it imports those from below feature level 10, and derives
-//! the tables of an older translator again. Nothing is validated, so no definition can block it.
+//! Plans the upgrade of definitions that an earlier release has stored.
+//!
+//! Records from below feature level 10 get their structured declarations and OIDs. Tables with an
+//! older `TRANSLATOR_VERSION` are translated into native policies and indexes again. Nothing is
+//! validated, so a definition that this release would refuse cannot block the upgrade.
 
 mod policy_owners;
 
@@ -20,8 +23,8 @@ use crate::derivation::codec::{TRANSLATOR_VERSION, decode_translation};
 use crate::derivation::typed_records::{RecordEncoder, has_shared_objects};
 use crate::model::table_parts::PolicyStatement;
 
-/// The outdated records, with their declarations and identities. They still have their former
-/// translations, because the new ones depend on the policies that are in force.
+/// The upgraded records. They still contain their old translations. The caller replaces those after
+/// merging each [`NewTranslation`] with the policies that are in force.
 #[derive(Debug)]
 pub struct CatalogUpgrade {
     /// The outdated tables.
@@ -32,12 +35,12 @@ pub struct CatalogUpgrade {
     pub files: Option<NewTranslation>,
 }
 
-/// What this translator makes of a table.
+/// This release's translation of a table.
 #[derive(Debug)]
 pub struct NewTranslation {
     /// Its native form.
     pub plan: NativeTable,
-    /// The SQL policies that it cannot translate.
+    /// The names of the SQL policies that this release cannot translate.
     pub untranslated: Vec<String>,
     /// Describes the calls that mean another function than in the release that stored them.
     pub rebound: Vec<String>,
@@ -57,8 +60,8 @@ impl NewTranslation {
         }
     }
 
-    /// The new form, with those of the policies `in_force` that depend on an untranslated one.
-    /// None has the name of a `native` policy.
+    /// The translation to install. For each untranslated SQL policy, it keeps the old translation
+    /// from `in_force`. It avoids the names in `native`, which belong to a user's own policies.
     pub fn merge(&self, in_force: &[Policy], native: &[String]) -> NativeTable {
         let is_kept = |policy: &&Policy| {
             let name = &policy.name;
@@ -128,8 +131,8 @@ fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
     Ok(CatalogUpgrade { tables, definitions, files })
 }
 
-/// Keeps the form of IDs, and the unique indexes and references that have no successor. Replacing
-/// them with checks in SQL needs the validation of a statement that changes the table.
+/// Keeps the kind of document IDs that is already `built`, and each unique index and reference that
+/// `new` lacks. Only a statement that changes the table can safely replace those.
 fn keep_constraints(new: &mut NativeTable, mut built: NativeTable) {
     built.indexes.retain(|old| old.unique && new.indexes.iter().all(|it| it.name != old.name));
     built.references.retain(|old| new.references.iter().all(|it| it.field != old.field));
@@ -139,8 +142,8 @@ fn keep_constraints(new: &mut NativeTable, mut built: NativeTable) {
     new.id_name = built.id_name;
 }
 
-/// What SQL owns in each collection that it created, and in `_objects`. Only records that have not
-/// been upgraded yet are translated for this.
+/// The translation in force for each SQL table and for `_objects`, by collection. It is read from
+/// the record, or computed if the record has not been upgraded yet.
 pub fn read_translations(stored: &StoredCatalog) -> SqlResult<BTreeMap<String, NativeTable>> {
     let mut records = Vec::new();
     for collection in &stored.collections {

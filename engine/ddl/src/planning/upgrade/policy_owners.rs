@@ -1,8 +1,10 @@
-//! Infers which native policies an earlier release has generated. Below feature level 10, that was
-//! not recorded. The naming rules here are those of all such releases, and must not change.
+//! Infers which policies of a collection an earlier release generated from SQL, and which a user
+//! created through the admin API. Below feature level 10, that was not recorded. An upgrade must
+//! replace the first kind and keep the second.
 //!
-//! A SQL policy `p` became `p`, `p 2` and so on: one part for each group of roles, each granted
-//! operation, and each alternative that reads an optional claim.
+//! A SQL policy `p` became the native policies `p`, `p 2` and so on, called its *parts*: one for
+//! each group of roles, each granted operation, and each alternative that reads an optional claim.
+//! The naming rules here are those of the earlier releases, and must not change.
 
 use aerodb_engine::field_access::HIDDEN_KEY_POLICY;
 use aerodb_engine::policy::{READABLE_POLICY, UNEXPOSED_POLICY};
@@ -23,11 +25,11 @@ const FIXED_NAMES: [&str; 3] = [READABLE_POLICY, UNEXPOSED_POLICY, HIDDEN_KEY_PO
 /// The native policies that have generated names, but differ from the current translation.
 #[derive(Debug, Default, PartialEq)]
 pub struct InferredOwners {
-    /// Those of an earlier translation.
+    /// Those that an earlier release generated.
     pub former: Vec<String>,
-    /// Those that the native API can have created as well.
+    /// Those that either an earlier release or a user can have created.
     pub ambiguous: Vec<String>,
-    /// Those that no earlier translation explains, although the current one wants their names.
+    /// Those that a user has created under a name that the new translation needs.
     pub contested: Vec<String>,
 }
 
@@ -58,7 +60,7 @@ pub fn infer_policy_owners(
         let is_former = if sources.peek().is_some() {
             sources.any(|source| is_former_part(source, policy, derived, live))
         } else if is_table_rule(policy) {
-            // A native `aerodb move` gives the policies of files the same names.
+            // On `_objects`, such a name can also come from `aerodb move`, without any SQL.
             table.is_some()
         } else if !policy.restrictive && live.iter().any(|it| it.name == HIDDEN_KEY_POLICY) {
             // Release 0.2.0 derives fewer policies for such a table, so `DROP POLICY` on one of its
@@ -73,7 +75,7 @@ pub fn infer_policy_owners(
     Ok(owners)
 }
 
-/// Whether `policy` only happens to have the name of a part that an earlier release did not need.
+/// Whether `policy` is a user's, although the new translation has a part with its name.
 fn is_contested(
     declared: &[PolicyStatement],
     policy: &Policy,
@@ -116,6 +118,7 @@ pub(super) fn depends_on(name: &str, source: &str) -> bool {
     [source, READABLE_POLICY].iter().any(|base| find_part_number(base, name).is_some())
 }
 
+/// Whether the name, kind and operation of `policy` fit a part of the SQL policy `source`.
 fn can_generate(source: &PolicyStatement, policy: &Policy) -> bool {
     find_part_number(&source.name, &policy.name).is_some()
         && source.restrictive == policy.restrictive
@@ -124,7 +127,8 @@ fn can_generate(source: &PolicyStatement, policy: &Policy) -> bool {
         && !policy.disabled
 }
 
-/// Whether `policy`, which `source` can have generated, is unlikely to have another author.
+/// Whether `policy` is most likely a part of `source`: its number continues the series, `source`
+/// applies to its roles, and an earlier release had a reason to generate it.
 fn is_former_part(
     source: &PolicyStatement,
     policy: &Policy,

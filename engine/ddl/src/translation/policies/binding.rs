@@ -1,4 +1,5 @@
-//! Asks the binder for conditions and function bodies, each once and only when it is needed.
+//! Binds policy conditions and function bodies, which resolves their names and types. Each is bound
+//! on first use and then cached.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -9,10 +10,11 @@ use aerodb_sql::logical::{LogicalSource, TypeRules};
 use super::facts::{DatabaseFacts, UnknownFunction};
 use crate::translation::layout::TableLayout;
 
-/// The size of a function that the server inlines.
+/// The maximum source size of a function that is inlined, if the interpreter can run it instead.
 const INLINED_SOURCE_BYTES_MAX: usize = 16 << 10;
 
 impl DatabaseFacts<'_> {
+    /// The functions called `name` whose definitions could not be read.
     pub(super) fn list_unknown_routines(&self, name: &str) -> Vec<&UnknownFunction> {
         self.unknown_functions.iter().filter(|function| function.name == name).collect()
     }
@@ -30,7 +32,8 @@ impl DatabaseFacts<'_> {
         })
     }
 
-    /// The body of `function`, if it is one query.
+    /// Binds the body of `function` under its caller's search path. Returns `None` unless the body
+    /// is a single query.
     pub(super) fn bind_body(
         &self,
         function: &Arc<SqlFunction>,
@@ -39,7 +42,8 @@ impl DatabaseFacts<'_> {
         if self.has_interpreter() && function.source().len() > INLINED_SOURCE_BYTES_MAX {
             return None;
         }
-        // PostgreSQL raises the type errors of a body when it runs.
+        // PostgreSQL raises the type errors of a body when it runs. Earlier releases ignored them,
+        // and the functions from that time (`lenient_helpers`) keep that behavior.
         let is_strict = self.model.postgres_rules
             || (self.has_interpreter() && !self.model.lenient_helpers.contains(function.source()));
         let rules = if is_strict { TypeRules::Strict } else { TypeRules::Lenient };

@@ -1,5 +1,5 @@
-//! Results that the translation needs many times: for each role, for the check of updated rows, and
-//! for each lookup into a table.
+//! Memoizes the steps of policy translation. The same condition is needed many times: for each
+//! role, for the check of updated rows, and for each subquery that reads its table.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -24,7 +24,8 @@ impl<K, V> Default for ResultCache<K, V> {
 }
 
 impl<K: Ord, V: Clone> ResultCache<K, V> {
-    /// `compute` can use this cache too.
+    /// Returns the cached result, or computes and stores it. The map is not borrowed while
+    /// `compute` runs, so `compute` can use the cache recursively.
     pub(super) fn find_or(&self, key: K, compute: impl FnOnce() -> V) -> V {
         if let Some(known) = self.0.borrow().get(&key) {
             return known.clone();
@@ -38,21 +39,22 @@ impl<K: Ord, V: Clone> ResultCache<K, V> {
 /// A table's schema and name, and a condition on its rows.
 type ConditionKey = (String, String, String);
 
-/// The memory address of a function, which the cached source of its call keeps alive, and the
-/// search path of that call.
+/// The memory address of a function, and the search path of its caller. The address cannot be
+/// reused, because the cached expression that calls the function keeps it alive.
 type CallKey = (usize, Option<Vec<String>>);
 
 /// What has been translated for one database.
 #[derive(Default)]
 pub(crate) struct TranslationCache {
+    /// Syntax trees or parse errors, by SQL source.
     expressions: ResultCache<String, Result<Rc<Expr>, String>>,
     /// By a table's schema and name.
     pub(super) layouts: ResultCache<(String, String), Option<Arc<TableLayout>>>,
     pub(super) conditions: ResultCache<ConditionKey, Rc<LogicalSource>>,
     pub(super) bodies: ResultCache<CallKey, Option<Rc<LogicalSource>>>,
-    /// Also by the caller's role.
+    /// Translated conditions, by condition and caller's role.
     pub(super) filters: ResultCache<(ConditionKey, String), Result<Formula, FilterObstacle>>,
-    /// Why a predicate does not compile.
+    /// Why the interpreter cannot evaluate a condition, or `None` if it can.
     pub(super) problems: ResultCache<ConditionKey, Option<String>>,
 }
 

@@ -1,4 +1,6 @@
-//! Maps reads of the caller's JWT, such as `auth.jwt() -> 'app_metadata' ->> 'team'`, to variables.
+//! Maps SQL that reads the caller's JWT to the variables of native policies. For example,
+//! `auth.uid()` becomes `$auth.uid`, and `auth.jwt() -> 'app_metadata' ->> 'team'` becomes
+//! `$auth.claims.app_metadata.team`.
 
 use aerodb_sql::logical::LogicalExpr;
 use aerodb_sql::{SqlType, SqlValue};
@@ -8,7 +10,7 @@ use super::translator::{FilterTranslator, unwrap_value};
 use super::values::{FilterValue, PolicyVariable, VariableKind};
 
 impl FilterTranslator<'_> {
-    /// Returns `None` if `expr` is no claim.
+    /// Returns `None` if `expr` does not read a claim, and an error if no variable has that claim.
     pub(super) fn read_claim(
         &self,
         expr: &LogicalExpr,
@@ -41,7 +43,8 @@ impl FilterTranslator<'_> {
                     variable => variable,
                 }
             }
-            // As JSON, a string has quotes.
+            // The remaining claims are strings. `->` returns them as JSON, with quotes, which
+            // differs from the value of the variable.
             _ if is_json => return None,
             ["sub"] => self.read_variable("$auth.uid", VariableKind::Required),
             ["role"] => self.read_role(),
@@ -55,7 +58,9 @@ impl FilterTranslator<'_> {
         }))
     }
 
-    /// Without PostgreSQL's rules, a policy for `authenticated` also applies to custom roles.
+    /// The caller's role, which is a constant because each role is translated separately. The
+    /// exception is `authenticated` without the setting `aerodb.postgres_rules`: its policies also
+    /// apply to users with custom roles.
     fn read_role(&self) -> FilterValue {
         let role = self.caller.role();
         if role == "authenticated" && !self.facts.model.postgres_rules {
@@ -65,6 +70,7 @@ impl FilterTranslator<'_> {
         }
     }
 
+    /// The variable `name`, or null for an anonymous caller, who has no claims.
     fn read_variable(&self, name: &str, kind: VariableKind) -> FilterValue {
         match self.caller {
             CallerClass::Anonymous => FilterValue::Null,

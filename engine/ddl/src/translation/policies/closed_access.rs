@@ -1,5 +1,8 @@
-//! How PostgreSQL responds to the operations that a table's policies leave closed: with an error,
-//! or as if a policy admitted no row.
+//! Records how to respond to a *closed* operation: one that no native policy allows to a role.
+//!
+//! PostgreSQL distinguishes the causes. A `DELETE` without the privilege fails with "permission
+//! denied for table", but one that merely has no policy succeeds and deletes nothing. Native
+//! policies cannot express that difference, so it is stored beside them.
 
 use aerodb_engine::policy::UNEXPOSED_POLICY;
 use aerodb_proto::{Policy, SqlClosedAccess};
@@ -18,23 +21,25 @@ pub(super) const DENIED: SqlState = sqlstate::INSUFFICIENT_PRIVILEGE;
 /// The SQLSTATE of recursive policies.
 pub(super) const RECURSIVE: SqlState = sqlstate::INVALID_OBJECT_DEFINITION;
 
-/// Closes a table that only SQL may reach to all other routes, if `bodies` open anything.
-pub(in crate::translation) fn hide_unexposed(access: &TableAccess, bodies: &mut Vec<Policy>) {
-    if access.is_unexposed && !bodies.is_empty() {
+/// If the table's schema is not exposed, adds a restrictive policy that keeps every route except
+/// SQL away from it. A table without policies is inaccessible anyway.
+pub(in crate::translation) fn hide_unexposed(access: &TableAccess, policies: &mut Vec<Policy>) {
+    if access.is_unexposed && !policies.is_empty() {
         let closed = PolicyRule::new("all", Formula::NEVER);
-        add_policy(bodies, UNEXPOSED_POLICY, closed.require(&CALLERS));
+        add_policy(policies, UNEXPOSED_POLICY, closed.require(&CALLERS));
     }
 }
 
-/// The responses for `collection`, which stores `table` and has the policies `bodies`.
+/// Lists the response to each closed operation on `table`, given its native `policies`. The
+/// operations of a role that have the same response share one entry.
 pub(crate) fn list_closed_access(
     facts: &DatabaseFacts<'_>,
     table: &TableLayout,
     collection: &str,
     access: &TableAccess,
-    bodies: &[Policy],
+    policies: &[Policy],
 ) -> Vec<SqlClosedAccess> {
-    let mut found: Vec<SqlClosedAccess> = Vec::new();
+    let mut responses: Vec<SqlClosedAccess> = Vec::new();
     for role in CALLERS.into_iter().chain(facts.user_roles.iter().map(String::as_str)) {
         for operation in ROW_OPERATIONS {
             let opens = |policy: &Policy| {
@@ -51,8 +56,9 @@ pub(crate) fn list_closed_access(
             } else if operation != "select"
                 && facts.model.is_exposed(&table.key.0)
                 && access.allows(role, operation)
-                && !bodies.iter().any(opens)
+                && !policies.iter().any(opens)
             {
+                // An empty SQLSTATE means that the write runs as if a policy admitted no row.
                 (String::new(), String::new())
             } else {
                 continue;
@@ -61,12 +67,13 @@ pub(crate) fn list_closed_access(
             let is_function_denial = operation == "select"
                 && access.find_failure(role, operation).is_some_and(|it| it.is_function_denial)
                 && access.find_column_limit(role, operation).is_none();
-            match found.iter_mut().find(|known| known.role == role && known.message == message) {
+            match responses.iter_mut().find(|known| known.role == role && known.message == message)
+            {
                 Some(known) => {
                     known.operations.push(operation.to_owned());
                     known.is_function_denial |= is_function_denial;
                 }
-                None => found.push(SqlClosedAccess {
+                None => responses.push(SqlClosedAccess {
                     collection: collection.to_owned(),
                     role: role.to_owned(),
                     operations: vec![operation.to_owned()],
@@ -77,5 +84,5 @@ pub(crate) fn list_closed_access(
             }
         }
     }
-    found
+    responses
 }

@@ -1,5 +1,9 @@
-//! SQL's three-valued logic. A null condition is neither true nor false, so each function returns
-//! the formula for one `wanted` result, and `NOT` swaps that result.
+//! Translates boolean expressions, following SQL's three-valued logic.
+//!
+//! If `n` is null, neither `n = 1` nor `NOT (n = 1)` is true, so a filter cannot be negated by
+//! taking its complement. Instead, the functions here take the result that is `wanted`, true or
+//! false, and return a formula that matches the rows for which the expression has that result.
+//! `NOT` asks its operand for the opposite result.
 
 use aerodb_sql::SqlValue;
 use aerodb_sql::logical::{LogicalComparison, LogicalExpr, LogicalQuery, SubqueryUse};
@@ -14,13 +18,14 @@ use super::values::FilterValue;
 use crate::model::columns::ColumnKind;
 
 impl FilterTranslator<'_> {
-    /// When `expr` has the result `wanted` for the tested row.
+    /// Returns the formula for the rows for which `expr` evaluates to `wanted`.
     pub(super) fn decide(
         &self,
         expr: &LogicalExpr,
         wanted: bool,
     ) -> Result<Formula, FilterObstacle> {
         self.facts.spend(1)?;
+        // In `coalesce(value, true)` or `coalesce(value, false)`, null counts as the fallback.
         if let Some((value, SqlValue::Bool(fallback))) = split_coalesce(expr) {
             return if *fallback == wanted {
                 self.decide_other_than(value, !wanted)
@@ -32,6 +37,7 @@ impl FilterTranslator<'_> {
             LogicalExpr::And(parts) | LogicalExpr::Or(parts) => {
                 let parts = parts.iter().map(|part| self.decide(part, wanted));
                 let parts = parts.collect::<Result<Vec<_>, _>>()?;
+                // By De Morgan's laws, a true `AND` and a false `OR` need all of their operands.
                 let needs_all = matches!(expr, LogicalExpr::And(_)) == wanted;
                 Ok(if needs_all { Formula::all(parts) } else { Formula::any(parts) })
             }
@@ -67,13 +73,14 @@ impl FilterTranslator<'_> {
                 call.translator.decide_query(call.body.query.as_ref()?, wanted)
             }
             _ => {
+                // Any other boolean, such as a column, is compared with `true`.
                 let truth = FilterValue::Constant(SqlValue::Bool(true));
                 self.compare(&self.read_value(expr)?, choose_equality(wanted), &truth)
             }
         }
     }
 
-    /// When the only value of `query` is `wanted`.
+    /// Returns the formula for the scalar subquery `query` evaluating to `wanted`.
     fn decide_query(&self, query: &LogicalQuery, wanted: bool) -> Result<Formula, FilterObstacle> {
         if let Some(value) = query.as_value() {
             return self.decide(value, wanted);
@@ -83,7 +90,7 @@ impl FilterTranslator<'_> {
         self.look_up(query, Some(test), true)
     }
 
-    /// When `expr` is null or the opposite of `excluded`.
+    /// Returns the formula for `expr IS NOT excluded`, which also matches null.
     fn decide_other_than(
         &self,
         expr: &LogicalExpr,
@@ -106,13 +113,14 @@ impl FilterTranslator<'_> {
         }
     }
 
-    /// When a comparison is true.
+    /// Returns the formula for a comparison being true.
     fn decide_comparison(
         &self,
         left: &LogicalExpr,
         comparison: LogicalComparison,
         right: &LogicalExpr,
     ) -> Result<Formula, FilterObstacle> {
+        // A `coalesce` or a subquery can be on either side, so both orders are tried.
         for (left, comparison, right) in
             [(left, comparison, right), (right, comparison.mirror(), left)]
         {
@@ -136,7 +144,7 @@ impl FilterTranslator<'_> {
         self.compare(&left, comparison, &right)
     }
 
-    /// When `coalesce(value, fallback) = constant`, or the same with `<>`, is true.
+    /// Translates `coalesce(value, fallback) = constant`, or the same with `<>`.
     fn compare_coalesced(
         &self,
         coalesce: &LogicalExpr,
@@ -156,6 +164,7 @@ impl FilterTranslator<'_> {
             SqlValue::Bool(constant) => self.decide(coalesce, *constant == is_equal),
             SqlValue::Text(_) | SqlValue::Uuid(_) | SqlValue::Enum(..) => {
                 let compared = self.decide_comparison(value, comparison, other)?;
+                // A null value matches only if the fallback satisfies the comparison.
                 if (fallback == constant) != is_equal {
                     return Ok(compared);
                 }

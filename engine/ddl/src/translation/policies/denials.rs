@@ -1,5 +1,8 @@
-//! Policies that are recursive, or use a function or table for which the caller has no privilege.
-//! PostgreSQL then fails the whole statement, whatever the other policies allow.
+//! Finds the operations that always fail for a role because of a table's policies.
+//!
+//! If a policy says `USING (EXISTS (SELECT FROM admins))` and `anon` cannot select from `admins`,
+//! PostgreSQL fails the whole statement, whatever the other policies allow. The same happens if a
+//! policy calls a function without `EXECUTE`, or is recursive.
 
 use std::collections::BTreeSet;
 
@@ -69,6 +72,7 @@ pub(super) fn list_policy_failures(
         } else {
             continue;
         };
+        // Operations that fail for the same reason share one entry.
         let mut known = found.iter_mut().map(|failure| &mut failure.restriction);
         if let Some(known) = known.find(|it| it.subject == subject && it.reason == reason) {
             known.operations.push(operation);
@@ -89,20 +93,23 @@ pub(super) fn list_policy_failures(
     found
 }
 
+/// Where the SQL that is being searched comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SourceKind {
+    /// A policy's condition, whose names were resolved when it was created.
     Condition,
     /// Its names are resolved at each call, which requires `USAGE` on their schemas.
     FunctionBody,
 }
 
-/// A search for a missing privilege of one role.
+/// A depth-first search for a privilege that one role lacks. Each `in_*` method searches one kind
+/// of object and what it uses, and returns the first missing privilege.
 struct DenialSearch<'s> {
     facts: &'s DatabaseFacts<'s>,
     role: &'s str,
     /// The tables and functions that were searched already.
     visited: Vec<(String, String)>,
-    /// Only the privileges on tables count.
+    /// Whether function calls are ignored, so that only privileges on tables are found.
     skips_calls: bool,
 }
 
@@ -119,6 +126,7 @@ impl DenialSearch<'_> {
         if !self.facts.has_interpreter() || !found.1.is_on_function {
             return Some(found);
         }
+        // Search again without the functions, in case a table lacks a privilege too.
         self.visited.clear();
         self.skips_calls = true;
         self.in_policies(table, operation, 0).or(Some(found))
@@ -158,6 +166,7 @@ impl DenialSearch<'_> {
         depth: usize,
     ) -> Option<MissingPrivilege> {
         let uses = &source.uses;
+        // The search ends when the translation's work budget is used up.
         self.facts.spend(1 + uses.functions.len() + uses.relations.len()).ok()?;
         if !self.skips_calls
             && let Some(missing) = self.in_calls(source, kind, depth)
@@ -253,7 +262,7 @@ impl DenialSearch<'_> {
         })
     }
 
-    /// Marks an object as searched. `None`: it is not to be searched.
+    /// Marks an object as searched. Returns `None` if it was searched before or is too deep.
     fn visit(&mut self, name: &(String, String), depth: usize) -> Option<()> {
         (depth < DEPTH_MAX && !self.visited.contains(name)).then(|| self.visited.push(name.clone()))
     }

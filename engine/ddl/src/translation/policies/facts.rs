@@ -1,4 +1,6 @@
-//! What the translation knows about a database and its callers, and why it can fail.
+//! The inputs and errors of policy translation: [`DatabaseFacts`] describes the database,
+//! [`CallerClass`] the callers, and [`FilterObstacle`] and [`Refusal`] explain why an expression or
+//! a whole policy cannot be translated.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -22,16 +24,16 @@ pub(crate) struct DatabaseFacts<'s> {
     pub(crate) model: &'s DefinitionModel,
     /// Binds the conditions.
     pub(crate) catalog: &'s SqlCatalog,
-    /// It is called once for each table that is needed.
+    /// Computes a table's layout, which [`Self::find_table`] then caches.
     pub(crate) find_layout: LayoutSource<'s>,
-    /// What the filters of policies are for.
+    /// Whether the filters of policies must be exact, or may admit fewer rows than SQL.
     pub(crate) policy_use: FilterUse,
     /// Pairs of a role and a member that inherits its privileges on schemas and functions.
     pub(crate) memberships: BTreeSet<(String, String)>,
     /// The roles of users to whom policies for `authenticated` do not apply.
     pub(crate) user_roles: BTreeSet<String>,
     pub(crate) unknown_functions: Vec<UnknownFunction>,
-    /// The work that remains for translating policies. Inlining functions can be exponential.
+    /// The remaining work budget. It is limited because inlining can take exponential time.
     pub(crate) steps_left: Cell<usize>,
     pub(crate) cache: TranslationCache,
 }
@@ -40,6 +42,7 @@ pub(crate) struct DatabaseFacts<'s> {
 /// it is bound to.
 pub(crate) struct UnknownFunction {
     pub(crate) name: String,
+    /// The roles that have `EXECUTE` on it.
     pub(crate) executors: BTreeSet<String>,
 }
 
@@ -64,7 +67,8 @@ impl DatabaseFacts<'_> {
         self.cache.layouts.find_or(key.clone(), || (self.find_layout)(key))
     }
 
-    /// Whether policies can have SQL predicates.
+    /// Whether the SQL interpreter can evaluate conditions that have no filter. It cannot for the
+    /// collections that `aerodb move` creates without a SQL definition.
     pub(super) fn has_interpreter(&self) -> bool {
         self.policy_use == FilterUse::Exact
     }
@@ -78,7 +82,7 @@ impl DatabaseFacts<'_> {
         Ok(())
     }
 
-    /// The table `key`, unless it belongs to a service.
+    /// The table `key`, unless it is a built-in one such as `storage.objects`.
     pub(super) fn find_app_table(&self, key: &ObjectKey) -> Option<Arc<TableLayout>> {
         self.find_table(key).filter(|table| !table.collection.is_empty())
     }
@@ -104,7 +108,8 @@ impl DatabaseFacts<'_> {
     }
 }
 
-/// Who asks. What PostgreSQL finds out for each request is known for a class of callers.
+/// The callers that share a role. A policy is translated separately for each class, so tests of the
+/// role can be resolved in advance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::translation) enum CallerClass {
     /// Callers who are not signed in.
@@ -122,7 +127,7 @@ impl CallerClass {
     }
 }
 
-/// Why a policy has no counterpart.
+/// Why a SQL policy cannot be translated, in words for the user.
 #[derive(Clone, Debug)]
 pub(in crate::translation) struct Refusal {
     /// The clause, and what is wrong with it.
@@ -131,7 +136,7 @@ pub(in crate::translation) struct Refusal {
     pub(in crate::translation) advice: String,
 }
 
-/// Characters of a clause that a note quotes.
+/// The maximum number of characters that a message quotes from a clause.
 const CLAUSE_CHARS_MAX: usize = 200;
 
 impl Refusal {
@@ -162,7 +167,7 @@ impl FilterObstacle {
         Self { reason, advice: "" }
     }
 
-    /// A limit of lookups.
+    /// An obstacle for a subquery that is more complex than a native lookup can be.
     pub(super) const fn in_lookup(reason: &'static str) -> Self {
         Self::new(reason).advise(
             "store the data that the policy needs in that collection, or check access in a \
@@ -174,7 +179,7 @@ impl FilterObstacle {
         Self { advice, ..self }
     }
 
-    /// The refusal of the clause in which it was found.
+    /// Turns the obstacle into a refusal that quotes `clause`.
     pub(super) fn locate(self, clause: &str) -> Refusal {
         Refusal { advice: self.advice.to_owned(), ..Refusal::of(clause, self.reason) }
     }

@@ -1,4 +1,8 @@
-//! How documents store the columns that a condition reads, and the values that it compares them to.
+//! Maps the columns in a condition to document fields, and constants to their stored JSON form.
+//!
+//! A filter compares JSON values, while SQL compares typed ones. In `author_id = 7`, for example,
+//! the column may be stored as a document ID, so 7 must be encoded as one too. Where a JSON
+//! comparison could give another result than SQL, the functions here return `None`.
 
 use aerodb_engine::ids::format_integer_id;
 use aerodb_engine::json::EXACT;
@@ -16,17 +20,18 @@ const DATE_BYTES: usize = 10;
 /// The field of a column.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct StoredField {
-    /// The number of its row.
+    /// Which row has the field: 0 for the policy's row, and higher numbers for subqueries.
     pub(super) row: usize,
     pub(super) path: String,
     pub(super) kind: ColumnKind,
     pub(super) is_not_null: bool,
-    /// Whether it can be in a new row, to which policies apply before `NOT NULL` does.
+    /// Whether the row may be one that is being written. Policies are checked before constraints,
+    /// so the field can then be null despite `NOT NULL`.
     can_be_new: bool,
     content: FieldContent,
 }
 
-/// What the JSON type of a field, or of its elements, does not tell.
+/// Details of the SQL type that affect comparisons, but that the JSON type does not show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FieldContent {
     /// Strings that are equal only if their bytes are.
@@ -43,6 +48,7 @@ enum FieldContent {
 }
 
 impl StoredField {
+    /// Whether a filter must allow for null in this field.
     pub(super) fn needs_null_test(&self) -> bool {
         !self.is_not_null || self.can_be_new
     }
@@ -88,6 +94,7 @@ fn find_file_field(row: usize, column: &str) -> Option<StoredField> {
 }
 
 impl FilterTranslator<'_> {
+    /// The field of the column `name`, or `None` if a filter cannot use that column.
     pub(super) fn find_field(&self, table_id: usize, name: &str) -> Option<StoredField> {
         let row = self.rows.iter().find(|row| row.id == table_id)?;
         let table = row.table;
@@ -125,7 +132,7 @@ impl FilterTranslator<'_> {
         })
     }
 
-    /// Whether the stored value of `field` also represents the result of `cast`.
+    /// Whether `cast` can be ignored, because it does not change the stored value of `field`.
     pub(super) fn keeps_field(&self, field: &StoredField, cast: &TypeCast) -> bool {
         use SqlType::{Array, Citext, Enum, Float4, Float8, Int2, Int4, Int8, Numeric, Text, Uuid};
         if field.is_array() != matches!(cast.target, Array(_)) {
@@ -145,7 +152,7 @@ impl FilterTranslator<'_> {
         }
     }
 
-    /// What a document has in `field`, or in one of its elements, where SQL has `value`.
+    /// Converts `value` to the JSON that `field`, or one of its elements, would store for it.
     pub(super) fn encode(&self, field: &StoredField, value: &FilterValue) -> Option<Value> {
         let kind = match &field.kind {
             ColumnKind::Array(element) => &**element,
@@ -163,6 +170,7 @@ impl FilterTranslator<'_> {
         let text = constant.to_string();
         match (kind, constant) {
             (_, SqlValue::Text(_)) if field.content == FieldContent::Uuid => {
+                // The column was cast to text, so only the canonical spelling can be equal to it.
                 let canonical = SqlValue::parse(&text, &SqlType::Uuid).ok()?.to_string();
                 (canonical == text).then(|| json!(text))
             }
@@ -199,7 +207,7 @@ impl FilterTranslator<'_> {
         is_kept.then_some(number)
     }
 
-    /// In a policy, a string that starts with `$` would be a variable.
+    /// Doubles a leading `$`, which in a policy would otherwise start a variable.
     pub(super) fn escape(&self, text: &str) -> String {
         if self.usage != FilterUse::Index && text.starts_with('$') {
             format!("${text}")

@@ -1,33 +1,38 @@
-//! Conditions on a document, put together from tests of its fields.
+//! The intermediate form between a SQL condition and a JSON filter: a tree of `AND` and `OR` over
+//! tests of single fields. It has no `NOT`, because negations are pushed into the tests.
+//!
+//! A test can use an *optional variable*, such as `$auth.email`, which some callers lack. A native
+//! policy admits nothing for such a caller, even if the test is only one side of an `OR`.
+//! [`Formula::branches`] therefore splits the alternatives into separate policies.
 
 use serde_json::{Map, Value, json};
 
-/// Tests and listed values of a policy at most.
+/// The maximum number of comparisons and list values in a native policy.
 const TESTS_MAX: usize = 64;
-/// Policies that one policy is taken apart into at most.
+/// The maximum number of native policies into which one SQL policy is split.
 const BRANCHES_MAX: usize = 16;
-/// How deep the lookups of a policy can be nested.
+/// The maximum nesting of lookups (`$from`) in a policy.
 pub(super) const LISTS_DEEP_MAX: usize = 3;
 
-/// When a document satisfies a rule.
+/// A condition on a document.
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::translation) enum Formula {
-    /// All of these hold. Of none: always.
+    /// A conjunction. An empty one is always true.
     All(Vec<Formula>),
-    /// One of these holds. Of none: never.
+    /// A disjunction. An empty one is never true.
     Any(Vec<Formula>),
-    /// A field has a value.
+    /// A test of one field.
     Test(FieldCondition),
 }
 
 /// A test of a field.
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::translation) struct FieldCondition {
-    /// The path.
+    /// The path of the field, or the name of a variable.
     pub(in crate::translation) field: String,
     /// Operators, such as `{"$eq":"$auth.uid"}`.
     pub(in crate::translation) test: Value,
-    /// It has a variable that some callers lack. For them the whole policy does not hold.
+    /// Whether the test uses an optional variable.
     pub(in crate::translation) may_lack: bool,
 }
 
@@ -44,7 +49,7 @@ impl Formula {
         Self::Test(FieldCondition { field: field.to_owned(), test, may_lack: false })
     }
 
-    /// All of `parts` hold.
+    /// The conjunction of `parts`, flattened and simplified.
     pub(crate) fn all(parts: impl IntoIterator<Item = Self>) -> Self {
         let mut all = Vec::new();
         for part in parts {
@@ -57,7 +62,7 @@ impl Formula {
         Self::of(all, Self::All)
     }
 
-    /// One of `parts` holds.
+    /// The disjunction of `parts`, flattened and simplified.
     pub(crate) fn any(parts: impl IntoIterator<Item = Self>) -> Self {
         let mut any = Vec::new();
         for part in parts {
@@ -70,16 +75,17 @@ impl Formula {
         Self::of(any, Self::Any)
     }
 
-    fn of(parts: Vec<Self>, whole: fn(Vec<Self>) -> Self) -> Self {
-        let mut different: Vec<Self> = Vec::with_capacity(parts.len());
+    /// Removes duplicates, and combines the rest unless only one part remains.
+    fn of(parts: Vec<Self>, combine: fn(Vec<Self>) -> Self) -> Self {
+        let mut distinct: Vec<Self> = Vec::with_capacity(parts.len());
         for part in parts {
-            if !different.contains(&part) {
-                different.push(part);
+            if !distinct.contains(&part) {
+                distinct.push(part);
             }
         }
-        match different.len() {
-            1 => different.remove(0),
-            _ => whole(different),
+        match distinct.len() {
+            1 => distinct.remove(0),
+            _ => combine(distinct),
         }
     }
 
@@ -91,7 +97,7 @@ impl Formula {
         }
     }
 
-    /// Whether some callers lack a variable in it.
+    /// Whether the formula uses an optional variable.
     pub(in crate::translation) fn may_lack(&self) -> bool {
         match self {
             Self::All(parts) | Self::Any(parts) => parts.iter().any(Self::may_lack),
@@ -99,7 +105,7 @@ impl Formula {
         }
     }
 
-    /// Whether it asks another collection.
+    /// Whether the formula has a lookup in another collection.
     pub(in crate::translation) fn looks_elsewhere(&self) -> bool {
         match self {
             Self::All(parts) | Self::Any(parts) => parts.iter().any(Self::looks_elsewhere),
@@ -107,7 +113,7 @@ impl Formula {
         }
     }
 
-    /// How many lists of other collections stand within each other in it.
+    /// The deepest nesting of lookups in the formula.
     pub(in crate::translation) fn lists_deep(&self) -> usize {
         match self {
             Self::All(parts) | Self::Any(parts) => {
@@ -117,8 +123,9 @@ impl Formula {
         }
     }
 
-    /// Formulas of which one has to hold, such that a caller without a variable loses only those
-    /// that name it. `None`: they are too many.
+    /// Splits the formula into alternatives, so that a caller who lacks a variable loses only those
+    /// that use it. For example, `a AND (b OR email_test)` becomes `a AND b` and
+    /// `a AND email_test`. Returns `None` if there would be more than [`BRANCHES_MAX`].
     pub(in crate::translation) fn branches(&self) -> Option<Vec<Self>> {
         let branches = match self {
             _ if !self.may_lack() => vec![self.clone()],
@@ -147,7 +154,7 @@ impl Formula {
         (branches.len() <= BRANCHES_MAX).then_some(branches)
     }
 
-    /// Why no policy can have it, if that is so.
+    /// Returns an explanation if the formula exceeds [`TESTS_MAX`].
     pub(in crate::translation) fn too_long(&self) -> Option<String> {
         let tests = self.tests();
         (tests > TESTS_MAX).then(|| {
@@ -158,6 +165,7 @@ impl Formula {
         })
     }
 
+    /// Counts the comparisons and list values.
     fn tests(&self) -> usize {
         match self {
             Self::All(parts) | Self::Any(parts) => parts.iter().map(Self::tests).sum(),
@@ -171,13 +179,14 @@ impl Formula {
         }
     }
 
-    /// The filter that says this.
+    /// Converts the formula to a JSON filter.
     pub(in crate::translation) fn to_filter(&self) -> Value {
         let mut filter = Map::new();
+        // A JSON object has each key once, so further tests of the same key go into `$and`.
         let mut further = Vec::new();
         for part in self.conjuncts() {
             let (key, value) = match part {
-                Self::Test(test) => (test.field.clone(), short(&test.test)),
+                Self::Test(test) => (test.field.clone(), shorten_equality(&test.test)),
                 Self::Any(parts) if parts.is_empty() => ("id".to_owned(), json!({ "$in": [] })),
                 Self::Any(parts) => {
                     ("$or".to_owned(), parts.iter().map(Self::to_filter).collect::<Vec<_>>().into())
@@ -196,7 +205,7 @@ impl Formula {
     }
 }
 
-/// Whether the caller has one of these roles, or (`is_wanted` is false) none.
+/// Tests that the caller has one of `roles`, or none of them if `is_wanted` is false.
 pub(super) fn about_roles<'r>(
     roles: impl IntoIterator<Item = &'r String>,
     is_wanted: bool,
@@ -210,13 +219,13 @@ pub(super) fn about_roles<'r>(
     }
 }
 
-/// `{"$from":…}` in a test.
+/// The lookup (`{"$from": ...}`) of an `$in` or `$nin` test, if it has one.
 pub(in crate::translation) fn membership(test: &Value) -> Option<&Map<String, Value>> {
     let list = test.get("$in").or_else(|| test.get("$nin"))?.as_object()?;
     list.contains_key("$from").then_some(list)
 }
 
-/// The same of a part of a filter.
+/// The deepest nesting of lookups in a part of a JSON filter.
 fn lists_deep(part: &Value) -> usize {
     match part {
         Value::Object(members) => {
@@ -228,8 +237,8 @@ fn lists_deep(part: &Value) -> usize {
     }
 }
 
-/// A test of equality alone is written as the value.
-fn short(test: &Value) -> Value {
+/// Shortens `{"$eq": value}` to `value`.
+fn shorten_equality(test: &Value) -> Value {
     match test.as_object() {
         Some(tests) if tests.len() == 1 => match tests.get("$eq") {
             Some(value) if !value.is_object() => value.clone(),

@@ -1,4 +1,8 @@
-//! What roles were granted on a table, which binds them beside its policies.
+//! The privileges of roles on a table.
+//!
+//! PostgreSQL requires both a `GRANT` and a policy. Collections have only policies, so each
+//! translated policy is limited to the granted operations, and a table without row-level security
+//! gets policies that stand for its grants.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +17,7 @@ use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::{DefinitionModel, TableDeclaration};
 use crate::translation::layout::TableLayout;
 
-/// Roles of callers in Supabase.
+/// The roles of Supabase's clients.
 pub(super) const CALLERS: [&str; 2] = ["anon", "authenticated"];
 
 /// What is granted on a table.
@@ -25,11 +29,11 @@ pub(crate) struct TableAccess {
     column_grants: BTreeSet<(String, &'static str, String)>,
     /// The table's columns, in their order.
     columns: Vec<String>,
-    /// What keeps operations closed although they are granted.
+    /// Reasons to deny operations although they are granted, such as a schema without `USAGE`.
     pub(super) restrictions: Vec<AccessRestriction>,
-    /// The operations that fail because of a policy. The server derives the same from the grants.
+    /// The operations that always fail because of a policy, for example a recursive one.
     pub(super) failures: Vec<PolicyFailure>,
-    /// Only SQL can reach the table.
+    /// Whether the API does not serve the table's schema, so that only SQL can reach it.
     pub(super) is_unexposed: bool,
     /// The callers have each privilege that is not revoked, as by Supabase's default grants.
     pub(crate) assumes_grants: bool,
@@ -37,13 +41,14 @@ pub(crate) struct TableAccess {
     assumes_membership: bool,
 }
 
+/// Whether `restriction` denies `operation` to `role`.
 fn closes(restriction: &AccessRestriction, role: &str, operation: &str) -> bool {
     restriction.operations.contains(&operation)
         && restriction.role.as_deref().is_none_or(|only| only == role)
 }
 
 impl TableAccess {
-    /// No role has a privilege yet.
+    /// Starts without any privileges.
     pub(in crate::translation) fn new(model: &DefinitionModel, table: &TableDeclaration) -> Self {
         Self {
             grants: BTreeMap::new(),
@@ -57,7 +62,7 @@ impl TableAccess {
         }
     }
 
-    /// Once a privilege is stated, no other one is assumed.
+    /// Records a grant. From the first one on, Supabase's default grants are no longer assumed.
     pub(crate) fn grant(&mut self, role: &str, operation: &'static str) {
         self.assumes_grants = false;
         self.grants.insert((role.to_owned(), operation), true);
@@ -81,7 +86,8 @@ impl TableAccess {
         whole.chain(self.column_grants.iter().map(|(role, ..)| role.as_str())).collect()
     }
 
-    /// The columns on which a role has an operation, if it has it on some but not on the table.
+    /// The columns to which a role's privilege is limited. Returns `None` if the role has the
+    /// privilege on the whole table, or not at all.
     pub(super) fn find_column_limit(&self, role: &str, operation: &str) -> Option<Vec<&str>> {
         let is_user = role != "anon" && self.assumes_membership;
         // Every user has the fields of `authenticated`, so its role cannot have fewer.
@@ -131,7 +137,7 @@ impl TableAccess {
         })
     }
 
-    /// Whether a policy may open an operation to a role.
+    /// Whether the operation is granted and nothing denies it, so that the policies decide.
     pub(super) fn allows(&self, role: &str, operation: &str) -> bool {
         self.is_unrestricted(role, operation) && self.find_failure(role, operation).is_none()
     }
@@ -146,14 +152,15 @@ impl TableAccess {
         self.failures.iter().find(|failure| closes(&failure.restriction, role, operation))
     }
 
-    /// Whether callers may do something with the table, if a policy opens it.
+    /// Whether `anon` or `authenticated` has any privilege on the table.
     pub(crate) fn is_granted(&self) -> bool {
         CALLERS
             .iter()
             .any(|role| ROW_OPERATIONS.iter().any(|operation| self.has_privilege(role, operation)))
     }
 
-    /// The rule for the operations that the role is granted.
+    /// Limits `rule` to the operations that `role` is allowed. If those are only some, a `FOR ALL`
+    /// rule becomes one rule for each.
     pub(super) fn bound(&self, rule: PolicyRule, role: &str) -> Vec<PolicyRule> {
         let operations = match rule.operation.as_str() {
             "all" => &ROW_OPERATIONS[..],
@@ -180,12 +187,13 @@ impl TableAccess {
     }
 }
 
-/// Policies of a table without row-level security, and what to say about it: it is open as far as
-/// the grants say so.
+/// For a table without row-level security, returns policies that admit all rows for each granted
+/// operation, and a note that tells the user so.
 pub(in crate::translation) fn open_table(
     table: &TableLayout,
     access: &TableAccess,
 ) -> (Vec<Policy>, PlanNote) {
+    // Pairs of a list of operations and the roles that have exactly those.
     let mut open: Vec<(Vec<&str>, Vec<&str>)> = Vec::new();
     let custom = access.list_roles().into_iter();
     let custom = custom.filter(|role| !access.assumes_membership && !CALLERS.contains(role));

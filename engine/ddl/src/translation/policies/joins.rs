@@ -1,4 +1,8 @@
-//! Rewrites an inner join as a query of one table, with `EXISTS` for the others.
+//! Rewrites an inner join as nested queries, because a native lookup reads only one collection.
+//!
+//! `SELECT m.team FROM members m JOIN roles r ON r.id = m.role` becomes `SELECT m.team FROM members
+//! m WHERE EXISTS (SELECT FROM roles r WHERE r.id = m.role)`. Only duplicate rows are lost, which
+//! do not matter to `IN` and `EXISTS`.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -31,7 +35,8 @@ fn find_inputs(expr: &LogicalExpr, query: &LogicalQuery) -> ExprInputs {
     inputs
 }
 
-/// Keeps the table that provides the output, or else the one that the outer row is compared with.
+/// Moves all tables but one into an `EXISTS`. The table that stays is the one that provides the
+/// output, or else the one that is compared with the policy's row.
 pub(super) fn nest_joins(query: &LogicalQuery) -> Cow<'_, LogicalQuery> {
     if query.tables.len() < 2 {
         return Cow::Borrowed(query);

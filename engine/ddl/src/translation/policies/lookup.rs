@@ -1,5 +1,20 @@
-//! Translates a subquery into a `$from` lookup, which lists the values of a field in another
-//! collection. The filter compares one of its own fields, or the caller's ID, with that list.
+//! Translates a subquery of a policy into a *lookup*: a filter that tests whether a value is among
+//! the values of a field in another collection. For example,
+//!
+//! ```text
+//! team_id IN (SELECT team FROM members WHERE user_id = auth.uid())
+//! ```
+//!
+//! becomes
+//!
+//! ```text
+//! {"team_id": {"$in": {"$from": "members", "field": "team", "where": {"user_id": "$auth.uid"}}}}
+//! ```
+//!
+//! The *outer* row is the one that the policy tests, and the *inner* row is the one that the
+//! subquery reads. The equality that connects them, here `team_id = team`, is the *link*.
+//!
+//! An *exact* translation must admit the same rows as SQL. Other translations may admit fewer.
 
 use aerodb_sql::logical::{LogicalComparison, LogicalExpr, LogicalQuery};
 use serde_json::json;
@@ -12,8 +27,9 @@ use super::values::FilterValue;
 use crate::model::columns::ColumnKind;
 use crate::translation::layout::TableLayout;
 
-/// How deep subqueries can be nested. Each condition is tried for two rows.
-const ROWS_MAX: usize = 8;
+/// The maximum nesting of subqueries. The work can double with each level, because a condition is
+/// tried on both the inner and the outer row.
+const SUBQUERY_DEPTH_MAX: usize = 8;
 
 /// A comparison of an outer value with the output of a query.
 #[derive(Clone, Copy)]
@@ -30,7 +46,9 @@ pub(super) struct OutputTest<'v> {
 struct LookupParts {
     /// Pairs of equal fields: one of the outer row, and one of the query's row.
     links: Vec<(String, String)>,
+    /// Conditions on the inner row, which become the lookup's `where`.
     inner: Vec<Formula>,
+    /// Conditions on the outer row only, which are tested beside the lookup.
     outer: Vec<Formula>,
     /// Different strings in linked fields can be equal in SQL, as those of `citext` are.
     ignores_case: bool,
@@ -45,7 +63,8 @@ struct LookupSides<'s> {
 }
 
 impl FilterTranslator<'_> {
-    /// When `query` has a row that passes `test`, or has none if `wanted` is false.
+    /// If `wanted` is true, returns the formula for "`query` has a row that passes `test`", and
+    /// otherwise the formula for "it has no such row". `EXISTS` has no `test`.
     pub(super) fn look_up(
         &self,
         query: &LogicalQuery,
@@ -59,7 +78,7 @@ impl FilterTranslator<'_> {
             return Err(FilterObstacle::new(reason)
                 .advise("use `$auth` for the user's ID, email address, role and metadata"));
         };
-        if self.last_row >= ROWS_MAX {
+        if self.last_row >= SUBQUERY_DEPTH_MAX {
             return Err(FilterObstacle::new("subqueries are nested too deeply"));
         }
         let table = &*layout;
@@ -77,11 +96,12 @@ impl FilterTranslator<'_> {
             ));
         }
 
-        let asked = Formula::all(parts.inner);
-        let visible = sides.inner.find_visible(table, collection, &asked)?;
-        let conditions = Formula::all([asked, visible]);
-        let own = Formula::all(parts.outer);
-        let is_empty = conditions == Formula::NEVER || own == Formula::NEVER;
+        // A lookup ignores the policies of the table that it reads, so they become conditions.
+        let inner_conditions = Formula::all(parts.inner);
+        let visible = sides.inner.find_visible(table, collection, &inner_conditions)?;
+        let conditions = Formula::all([inner_conditions, visible]);
+        let outer_conditions = Formula::all(parts.outer);
+        let is_empty = conditions == Formula::NEVER || outer_conditions == Formula::NEVER;
         if wanted && is_empty && !self.is_exact() {
             return Ok(Formula::NEVER);
         }
@@ -89,6 +109,8 @@ impl FilterTranslator<'_> {
         if is_empty {
             return Ok(Formula::constant(!wanted));
         }
+        // The size of a lookup's list is limited, unlike the result of a subquery. Only the rows
+        // that belong to one caller are assumed to be few enough.
         if self.is_exact() && (conditions.may_lack() || !is_callers_own(&conditions)) {
             return Err(FilterObstacle::new(
                 "the lookup could list more values than a filter can have",
@@ -98,11 +120,15 @@ impl FilterTranslator<'_> {
             let reason = "the policy has too many nested lookups in other collections";
             return Err(FilterObstacle::in_lookup(reason));
         }
+        // The lookup would miss values that differ only in case. Under a negation, that would admit
+        // too many rows.
         if (sides.inner.is_negated || self.is_exact()) && parts.ignores_case {
             let reason = "these strings can be equal in PostgreSQL but different in AeroDB";
             return Err(FilterObstacle::new(reason));
         }
-        if !wanted && (parts.can_be_null || conditions.may_lack() || own != Formula::ALWAYS) {
+        if !wanted
+            && (parts.can_be_null || conditions.may_lack() || outer_conditions != Formula::ALWAYS)
+        {
             let reason = "the negated lookup can give a different result when a value is null";
             return Err(FilterObstacle::new(reason).advise("use `IN` instead of a negated lookup"));
         }
@@ -110,11 +136,12 @@ impl FilterTranslator<'_> {
         let list = json!({ "$from": collection, "field": listed, "where": conditions.to_filter() });
         let test = if wanted { json!({ "$in": list }) } else { json!({ "$nin": list }) };
         let lookup = FieldCondition { field, test, may_lack: conditions.may_lack() };
-        Ok(Formula::all([own, Formula::Test(lookup)]))
+        Ok(Formula::all([outer_conditions, Formula::Test(lookup)]))
     }
 }
 
 impl LookupSides<'_> {
+    /// Sorts `test` and the conditions of `query` into links, inner and outer conditions.
     fn split_query(
         &self,
         query: &LogicalQuery,
@@ -143,10 +170,13 @@ impl LookupSides<'_> {
             match self.inner.decide(condition, true) {
                 Ok(formula) => parts.inner.push(formula),
                 Err(obstacle) => {
+                    // If it fits neither row, the obstacle for the inner row is reported.
                     parts.outer.push(self.outer.decide(condition, true).map_err(|_| obstacle)?);
                 }
             }
         }
+        // A lookup lists all matching rows. It can replace `LIMIT 1` or a scalar subquery only if
+        // at most one row matches.
         let needs_one_row =
             test.is_some_and(|test| query.is_limited || (test.is_scalar && self.inner.is_exact()));
         if needs_one_row
@@ -168,17 +198,17 @@ impl LookupSides<'_> {
         comparison: LogicalComparison,
         right: &FilterValue,
     ) -> Result<(), FilterObstacle> {
-        let own = self.outer.as_tested(left).or(self.outer.as_tested(right));
-        let listed = self.inner.as_tested(left).or(self.inner.as_tested(right));
-        match (own, listed) {
-            (Some(own), Some(listed)) if comparison == LogicalComparison::Equal => {
+        let outer_field = self.outer.as_tested(left).or(self.outer.as_tested(right));
+        let inner_field = self.inner.as_tested(left).or(self.inner.as_tested(right));
+        match (outer_field, inner_field) {
+            (Some(outer_field), Some(inner_field)) if comparison == LogicalComparison::Equal => {
                 // In a filter, an array equals each of its elements.
-                if own.is_array() || listed.kind != own.kind {
+                if outer_field.is_array() || inner_field.kind != outer_field.kind {
                     return Err(FilterObstacle::new("the two fields have different types"));
                 }
-                parts.ignores_case |= own.kind == ColumnKind::Text
-                    && !(own.is_plain_text() && listed.is_plain_text());
-                parts.links.push((own.path.clone(), listed.path.clone()));
+                parts.ignores_case |= outer_field.kind == ColumnKind::Text
+                    && !(outer_field.is_plain_text() && inner_field.is_plain_text());
+                parts.links.push((outer_field.path.clone(), inner_field.path.clone()));
             }
             (Some(_), _) => parts.outer.push(self.outer.compare(left, comparison, right)?),
             (None, _) => parts.inner.push(self.inner.compare(left, comparison, right)?),
@@ -187,12 +217,13 @@ impl LookupSides<'_> {
     }
 }
 
-/// The field or variable that the filter tests, and the field that the lookup lists.
+/// Returns the outer field to test and the inner field to list. Without a link, as in
+/// `EXISTS (SELECT FROM admins WHERE id = auth.uid())`, the caller's ID is tested instead.
 fn choose_link(
     links: &[(String, String)],
     conditions: &Formula,
 ) -> Result<(String, String), FilterObstacle> {
-    match (links, own_field(conditions)) {
+    match (links, find_user_id_field(conditions)) {
         ([link], _) => Ok(link.clone()),
         ([], Some(listed)) => Ok(("$auth.uid".to_owned(), listed)),
         ([], None) => {
@@ -238,11 +269,11 @@ fn is_callers_own(conditions: &Formula) -> bool {
     }
 }
 
-/// The field that is compared with the caller's id.
-fn own_field(conditions: &Formula) -> Option<String> {
-    let own = json!({ "$eq": "$auth.uid" });
+/// The field that `conditions` require to equal the caller's ID, if any.
+fn find_user_id_field(conditions: &Formula) -> Option<String> {
+    let equals_user_id = json!({ "$eq": "$auth.uid" });
     conditions.conjuncts().iter().find_map(|condition| match condition {
-        Formula::Test(test) if test.test == own && !test.field.starts_with('$') => {
+        Formula::Test(test) if test.test == equals_user_id && !test.field.starts_with('$') => {
             Some(test.field.clone())
         }
         _ => None,

@@ -1,11 +1,12 @@
-//! Translates row-level security into native policies. The interpreter's binder resolves all names,
-//! overloads and casts, and this module maps its result to filters.
+//! Translates row-level security into *native* policies, which are those of collections and have
+//! JSON filters as conditions. `USING (owner = auth.uid())` becomes `{"owner": "$auth.uid"}`.
 //!
-//! PostgreSQL asks a policy for each request who the caller is. Here that is known for callers who
-//! are not signed in and for users, so each policy is translated for both: `auth.uid()` is null for
-//! the former, and a value for the latter. What no filter expresses exactly becomes a SQL
-//! predicate. If the server cannot run that either, a permissive policy opens nothing, and a
-//! restrictive one closes everything.
+//! Each SQL policy is translated once for each of its roles. For `anon`, `auth.uid()` is null, so
+//! the example admits nothing and needs no policy. Roles with equal results share a policy.
+//!
+//! A condition that no filter expresses exactly becomes a *predicate*, which the SQL interpreter
+//! evaluates for each row. If that is impossible too, the translation fails closed: a permissive
+//! policy admits nothing, and a restrictive one denies everything.
 
 mod binding;
 mod cache;
@@ -55,12 +56,12 @@ use visibility::is_for;
 /// What to do about a statement of a migration file that is skipped.
 pub(crate) const USE_DUMP: &str =
     "run the migrations in PostgreSQL, then migrate from a dump of that database or from its URL";
-/// Bytes of a policy's name at most.
+/// The maximum length of a native policy's name.
 const NAME_BYTES_MAX: usize = 64;
-/// Policies of a collection at most.
+/// The maximum number of policies on a collection.
 const POLICIES_MAX: usize = 64;
 
-/// Roles of PostgreSQL that no policy binds, or that nobody signs in with.
+/// Roles that bypass policies, or that no user signs in with.
 pub(crate) const SERVICE_ROLES: [&str; 8] = [
     "service_role",
     "postgres",
@@ -91,15 +92,16 @@ pub(crate) fn translate_access(
     policies
 }
 
-/// The native form of a table's SQL policies. Those that have none get `notes`.
+/// Translates a table's SQL policies. Each one that cannot be translated adds to `notes`.
 fn translate_policies(
     facts: &DatabaseFacts<'_>,
     table: &TableLayout,
     access: &TableAccess,
     notes: &mut Vec<PlanNote>,
 ) -> Vec<Policy> {
-    let mut bodies = Vec::new();
+    let mut native_policies = Vec::new();
     for policy in &table.policies {
+        // The distinct translations and the distinct refusals, each with its roles.
         let mut rules: Vec<(Vec<String>, Vec<PolicyRule>)> = Vec::new();
         let mut refused: Vec<(Refusal, Vec<String>)> = Vec::new();
         for caller in callers(policy, notes) {
@@ -127,16 +129,17 @@ fn translate_policies(
             let translated = match policy.restrictive {
                 true => translated,
                 false => {
-                    // All users are `authenticated` here; there, those with another role are not.
+                    // A native policy for `authenticated` applies to all users, but in PostgreSQL
+                    // it excludes those who have a custom role.
                     let others = facts.user_roles.iter().filter(|own| !is_for(policy, own));
-                    let asked = match role.as_str() {
+                    let role_condition = match role.as_str() {
                         "authenticated" if !facts.model.postgres_rules => {
                             about_roles(others, false)
                         }
                         _ => Formula::ALWAYS,
                     };
                     let bound = translated.into_iter().flat_map(|rule| access.bound(rule, &role));
-                    bound.map(|rule| rule.narrowed(&asked)).collect()
+                    bound.map(|rule| rule.narrowed(&role_condition)).collect()
                 }
             };
             match rules.iter_mut().find(|(_, known)| *known == translated) {
@@ -148,22 +151,22 @@ fn translate_policies(
             if facts.has_interpreter() {
                 note(policy, &refusal.text, &refusal.advice)
             } else {
-                lost(policy, refusal, roles)
+                report_untranslated(policy, refusal, roles)
             }
         }));
         for (roles, rules) in rules {
             for rule in rules {
                 let native = Policy { restrictive: policy.restrictive, ..rule.permit(&roles) };
-                add_policy(&mut bodies, &policy.name, native);
+                add_policy(&mut native_policies, &policy.name, native);
             }
         }
     }
     for (role, rule) in readable_updates(facts, table, access) {
-        add_policy(&mut bodies, READABLE_POLICY, rule.require(&[role]));
+        add_policy(&mut native_policies, READABLE_POLICY, rule.require(&[role]));
     }
     if !access.is_granted()
         && table.policies.iter().any(|policy| !policy.restrictive)
-        && bodies.iter().all(|policy| policy.restrictive)
+        && native_policies.iter().all(|policy| policy.restrictive)
     {
         notes.push(PlanNote {
             kind: NoteKind::Differs,
@@ -176,10 +179,10 @@ fn translate_policies(
             advice: "write policies for the collection if users need access".to_owned(),
         });
     }
-    if bodies.len() > POLICIES_MAX {
+    if native_policies.len() > POLICIES_MAX {
         let text = format!(
             "{} policies exceed the limit of {POLICIES_MAX} per collection, so none are created",
-            bodies.len()
+            native_policies.len()
         );
         notes.push(PlanNote {
             kind: NoteKind::Missing,
@@ -189,25 +192,25 @@ fn translate_policies(
             text,
             advice: "merge policies for the same operation".to_owned(),
         });
-        bodies.clear();
+        native_policies.clear();
     }
-    bodies
+    native_policies
 }
 
 /// What a policy allows one class of callers.
 #[derive(Clone, Debug, PartialEq)]
 struct PolicyRule {
     operation: String,
-    /// `None`: there is nothing before an insert.
+    /// The condition on existing rows. An insert has none.
     using: Option<Formula>,
-    /// `None`: as `using`.
+    /// The condition on new rows. If it is `None`, `using` applies to them.
     check: Option<Formula>,
 }
 
 impl PolicyRule {
-    /// The rule for callers of whom `asked` holds, too.
-    fn narrowed(self, asked: &Formula) -> Self {
-        let narrowed = |rule: Option<Formula>| Some(Formula::all([rule?, asked.clone()]));
+    /// Adds `condition` to both conditions of the rule.
+    fn narrowed(self, condition: &Formula) -> Self {
+        let narrowed = |rule: Option<Formula>| Some(Formula::all([rule?, condition.clone()]));
         Self { using: narrowed(self.using), check: narrowed(self.check), ..self }
     }
 
@@ -242,7 +245,7 @@ impl PolicyRule {
     }
 }
 
-/// Whether users can have a role here, beside `authenticated`.
+/// Whether `role` is valid as the custom role of a user.
 pub(crate) fn is_user_role(role: &str) -> bool {
     role.len() <= NAME_BYTES_MAX
         && role.starts_with(|one: char| one.is_ascii_lowercase())
@@ -265,7 +268,7 @@ pub(crate) fn list_user_roles<'p>(
     named.filter(|role| *role != "authenticated" && is_user_role(role)).cloned().collect()
 }
 
-/// The note about such a role, unless PostgreSQL's rules apply.
+/// The note for a custom role, which is needed only without `aerodb.postgres_rules`.
 pub(crate) fn describe_user_role(role: &str) -> PlanNote {
     let text = "policies for `authenticated` do not apply to them";
     PlanNote::new(NoteKind::Differs, NoteSubject::RoleUsers(role.to_owned()), text).advise(
@@ -292,7 +295,7 @@ fn callers(policy: &PolicyStatement, notes: &mut Vec<PlanNote>) -> Vec<CallerCla
         } else {
             let users = CallerClass::User("authenticated".to_owned());
             if policy.restrictive && !callers.contains(&users) {
-                // Its users are among all others here.
+                // No native policy can name the role, so the restriction applies to all users.
                 callers.push(users);
             }
             let text = format!(
@@ -309,6 +312,7 @@ fn callers(policy: &PolicyStatement, notes: &mut Vec<PlanNote>) -> Vec<CallerCla
     callers
 }
 
+/// Translates one policy for one class of callers.
 fn translated(
     facts: &DatabaseFacts<'_>,
     table: &TableLayout,
@@ -322,7 +326,8 @@ fn translated(
     if !sees_own_statement(facts, table, policy) {
         return translation.try_translations(|translate| build_rules(policy, translate));
     }
-    // A lookup would see the state before the statement, so only reads can use one.
+    // The policy must see the rows that its own statement has written. A filter's lookup sees the
+    // state before the statement, so the rules for writes use predicates.
     let mut rules = Vec::new();
     for operation in
         ROW_OPERATIONS.into_iter().filter(|it| ["all", *it].contains(&&*policy.operation))
@@ -354,20 +359,22 @@ fn sees_own_statement(
     })
 }
 
+/// Translates both conditions of `policy`. There are several rules if alternatives must be
+/// separated because they use variables that a caller can lack; see [`Formula::branches`].
 fn build_rules(
     policy: &PolicyStatement,
     translate: impl Fn(&str) -> Result<Formula, Refusal>,
 ) -> Result<Vec<PolicyRule>, Refusal> {
     let rule = |text: &Option<String>| text.as_deref().map(&translate).transpose();
     let (using, check) = (rule(&policy.using)?, rule(&policy.check)?);
-    // What a policy does not say opens nothing, and closes nothing.
-    let unsaid = if policy.restrictive { Formula::ALWAYS } else { Formula::NEVER };
+    // An omitted condition neither admits nor denies anything.
+    let neutral = if policy.restrictive { Formula::ALWAYS } else { Formula::NEVER };
     let (using, check) = match policy.operation.as_str() {
-        "insert" => (None, Some(check.unwrap_or(unsaid))),
-        "select" | "delete" => (Some(using.unwrap_or(unsaid)), None),
+        "insert" => (None, Some(check.unwrap_or(neutral))),
+        "select" | "delete" => (Some(using.unwrap_or(neutral)), None),
         _ => {
             let check = check.filter(|check| Some(check) != using.as_ref());
-            (Some(using.unwrap_or(unsaid)), check)
+            (Some(using.unwrap_or(neutral)), check)
         }
     };
     let too_many = || {
@@ -385,10 +392,12 @@ fn build_rules(
     };
     let (mut using, mut check): (Vec<Option<Formula>>, Vec<Option<Formula>>) =
         (branches(using)?, branches(check)?);
+    // Restrictive policies are combined with `AND`, so they cannot express alternatives.
     if policy.restrictive && (using.len() > 1 || check.len() > 1) {
         return Err(too_many());
     }
-    // Branches that stand side by side: one with nothing beside it opens nothing on that side.
+    // The alternatives of `USING` and `WITH CHECK` are paired up. The shorter list is padded with a
+    // condition that admits nothing.
     let count = using.len().max(check.len());
     if !using.is_empty() && !check.is_empty() {
         using.resize(count, Some(Formula::NEVER));
@@ -400,6 +409,7 @@ fn build_rules(
         using: side(&using, at),
         check: side(&check, at),
     });
+    // Rules without any effect are omitted.
     let idle = if policy.restrictive { Formula::ALWAYS } else { Formula::NEVER };
     let is_idle = |side: &Option<Formula>| side.as_ref().is_none_or(|side| *side == idle);
     Ok(rules.filter(|rule| !(is_idle(&rule.using) && is_idle(&rule.check))).collect())
@@ -411,7 +421,7 @@ fn add_policy(policies: &mut Vec<Policy>, name: &str, policy: Policy) {
     policies.push(Policy { name, ..policy });
 }
 
-/// A name that a policy can have, and that is not taken.
+/// Makes `name` valid for a native policy, and appends a number if it is taken.
 pub(crate) fn name_policy(name: &str, is_taken: impl Fn(&str) -> bool) -> String {
     let allowed = |one: char| if one.is_control() || "/\\?#%".contains(one) { '-' } else { one };
     let name: String = name.chars().map(allowed).collect();
@@ -437,8 +447,8 @@ pub(crate) fn name_policy(name: &str, is_taken: impl Fn(&str) -> bool) -> String
     free
 }
 
-/// The note about a policy without a counterpart, with what that means for those whom it is for.
-fn lost(policy: &PolicyStatement, refusal: &Refusal, roles: &[String]) -> PlanNote {
+/// The note that a policy could not be translated, with the consequences for `roles`.
+fn report_untranslated(policy: &PolicyStatement, refusal: &Refusal, roles: &[String]) -> PlanNote {
     let callers = roles.iter().map(|role| describe_callers(role));
     let callers = callers.collect::<Vec<_>>().join(" and ");
     let action = match policy.operation.as_str() {

@@ -1,4 +1,11 @@
-//! The filter operators for SQL's operators on fields, constants and variables.
+//! Translates SQL operators into filter operators: `n < 5` becomes `{"n": {"$lt": 5}}`, and
+//! `name LIKE 'a%'` becomes `{"name": {"$startsWith": "a"}}`.
+//!
+//! Two differences explain most special cases. Filters treat null as an ordinary value, so negative
+//! tests must exclude it. And a filter on an array matches if any element does.
+//!
+//! With `wanted` set to false, a function returns the formula for the rows where the operator is
+//! false, which does not include those where it is null.
 
 use aerodb_sql::SqlValue;
 use aerodb_sql::logical::LogicalComparison;
@@ -25,7 +32,7 @@ pub(super) fn choose_equality(wanted: bool) -> LogicalComparison {
 }
 
 impl FilterTranslator<'_> {
-    /// The field that `value` is, if it belongs to the tested row.
+    /// Returns `value` as a field, if it is a field of the row that the filter tests.
     pub(super) fn as_tested<'v>(&self, value: &'v FilterValue) -> Option<&'v StoredField> {
         match value {
             Field(field) if field.row == self.tested_row => Some(field),
@@ -33,7 +40,7 @@ impl FilterTranslator<'_> {
         }
     }
 
-    /// When a comparison is true. A field with an array stands for any of its elements.
+    /// Translates a comparison. A field with an array stands for any of its elements.
     pub(super) fn compare(
         &self,
         left: &FilterValue,
@@ -79,6 +86,8 @@ impl FilterTranslator<'_> {
                     SqlValue::Bool(value) => value.to_string(),
                     other => other.to_string(),
                 };
+                // A user is `authenticated` unless they have a custom role, and is never `anon` or
+                // a service role.
                 let is_role = variable.name == "$auth.role";
                 Ok(if is_role && text == "authenticated" {
                     about_roles(&self.facts.user_roles, !is_equal)
@@ -124,7 +133,7 @@ impl FilterTranslator<'_> {
         test
     }
 
-    /// When `value IS NULL` has the result `wanted`.
+    /// Translates `value IS NULL`.
     pub(super) fn test_null(
         &self,
         value: &FilterValue,
@@ -147,7 +156,7 @@ impl FilterTranslator<'_> {
         }
     }
 
-    /// When `value = ANY (array)` has the result `wanted`.
+    /// Translates `value = ANY (array)`, and so `value IN (...)`.
     pub(super) fn test_membership(
         &self,
         value: &FilterValue,
@@ -190,7 +199,7 @@ impl FilterTranslator<'_> {
         items.iter().map(|item| self.encode(field, item).ok_or(INCOMPARABLE)).collect()
     }
 
-    /// When a built-in operator has the result `wanted`.
+    /// Translates `LIKE` (`~~`), `ILIKE` (`~~*`), their negations, `?`, `@>` and `&&`.
     pub(super) fn test_operator(
         &self,
         left: &FilterValue,
@@ -234,7 +243,7 @@ impl FilterTranslator<'_> {
         }
     }
 
-    /// When `value LIKE pattern` has the result `wanted`.
+    /// Translates `value LIKE pattern` for the patterns `'text%'` and `'%text%'`.
     fn test_pattern(
         &self,
         value: &FilterValue,
@@ -269,7 +278,8 @@ fn test_with(path: &str, test: Value, value: &FilterValue) -> Formula {
     Formula::Test(FieldCondition { field: path.to_owned(), test, may_lack: value.may_lack() })
 }
 
-/// A test that no null satisfies. Returns `None` if filters order the values differently.
+/// Compares `field` with `value` in a way that never matches null. Returns `None` if filters order
+/// such values differently than SQL.
 fn compare_field(
     field: &StoredField,
     comparison: LogicalComparison,

@@ -10,7 +10,7 @@ use super::translator::{FilterTranslator, FilterUse};
 use crate::translation::layout::TableLayout;
 use crate::translation::sql::{arguments, bare, type_text};
 
-/// Returns `None` if the index has no filter.
+/// Returns the filter for an index's `WHERE` condition, or `None` if there is no equivalent.
 pub(in crate::translation) fn translate_index_condition(
     facts: &DatabaseFacts<'_>,
     table: &TableLayout,
@@ -20,14 +20,16 @@ pub(in crate::translation) fn translate_index_condition(
     if visit_expressions(&*syntax, find_unfiltered_form).is_break() {
         return None;
     }
+    // An index condition cannot depend on the caller, so any class of callers will do.
     let caller = CallerClass::Anonymous;
     let translator = FilterTranslator::new(facts, &caller, FilterUse::Index);
     let formula = translator.translate(table, condition).ok()?;
     (!formula.looks_elsewhere()).then(|| formula.to_filter())
 }
 
-/// Released versions stored no filter for these forms, which bind like others that have one. Adding
-/// a filter would rebuild the index, and change which queries it serves.
+/// Breaks at syntax that earlier releases could not translate. It could be translated now, but an
+/// upgrade would then rebuild the index and change which queries it serves. The syntax tree is
+/// needed, because these forms look like supported ones once they are bound.
 fn find_unfiltered_form(expr: &Expr) -> ControlFlow<()> {
     let is_unfiltered = match expr {
         Expr::IsDistinctFrom(..)

@@ -1,5 +1,8 @@
-//! The parts of a policy that no filter expresses become `$sql` predicates. The other parts stay
-//! filters, so that indexes serve them.
+//! Falls back to *predicates* for the parts of a policy that no filter expresses. A predicate is
+//! SQL that the interpreter evaluates for each row.
+//!
+//! `owner = auth.uid() AND length(title) > 3` becomes
+//! `{"owner": "$auth.uid", "$sql": "length(title) > 3"}`, so an index on `owner` still helps.
 
 use aerodb_engine::filter::PREDICATE_BYTES_MAX;
 use aerodb_sql::RowCondition;
@@ -24,8 +27,8 @@ pub(super) struct PolicyTranslation<'s> {
 }
 
 impl PolicyTranslation<'_> {
-    /// Calls `build` with each way to translate a condition until one succeeds: as an exact filter,
-    /// with predicates, and where SQL is unavailable as a filter that may admit fewer documents.
+    /// Calls `build` with a function that translates conditions into pure filters. If that fails
+    /// and the interpreter is available, calls it again with one that can use predicates.
     pub(super) fn try_translations<T>(
         &self,
         build: impl Fn(&dyn Fn(&str) -> Result<Formula, Refusal>) -> Result<T, Refusal>,
@@ -37,7 +40,8 @@ impl PolicyTranslation<'_> {
             .or_else(|_| build(&|text| self.translate_with_predicates(text)))
     }
 
-    /// The condition `text`, if possible without a variable that a caller can lack.
+    /// Translates the condition `text`. Predicates are preferred to a filter with a variable that
+    /// some callers lack, because such a filter admits nothing for them.
     pub(super) fn translate_condition(&self, text: &str) -> Result<Formula, Refusal> {
         let formula = self.try_translations(|translate| translate(text))?;
         if formula.may_lack() && self.facts.has_interpreter() {
@@ -46,6 +50,7 @@ impl PolicyTranslation<'_> {
         Ok(formula)
     }
 
+    /// The cache key of the condition `text`.
     fn identify(&self, text: &str) -> (String, String, String) {
         (self.table.key.0.clone(), self.table.key.1.clone(), text.to_owned())
     }
@@ -58,7 +63,8 @@ impl PolicyTranslation<'_> {
         }
     }
 
-    /// The condition `text` as a formula that has no variable which a caller can lack.
+    /// Uses filters for the operands that have one, and predicates for the rest. If that fails or
+    /// is too long, the whole condition becomes one predicate.
     fn translate_with_predicates(&self, text: &str) -> Result<Formula, Refusal> {
         self.facts.spend(1 + text.len() / 64).map_err(|obstacle| obstacle.locate("policy"))?;
         let split = self.facts.cache.parse(text).ok().and_then(|it| self.split(&it).ok());
@@ -68,6 +74,7 @@ impl PolicyTranslation<'_> {
         }
     }
 
+    /// Translates `source` into a pure filter, and caches the result.
     fn decide(&self, source: &str) -> Result<Formula, FilterObstacle> {
         let facts = self.facts;
         facts.cache.filters.find_or((self.identify(source), self.caller.role().to_owned()), || {
@@ -99,7 +106,8 @@ impl PolicyTranslation<'_> {
         obstacle.locate(&expression.to_string())
     }
 
-    /// `AND` and `OR` are true by whether their operands are, so each can be translated alone.
+    /// Translates each operand of `AND` and `OR` separately. This is safe with nulls, because only
+    /// whether an operand is true matters for whether the whole is.
     fn split(&self, expression: &Expr) -> Result<Formula, Refusal> {
         let expression = bare(expression);
         if let Expr::BinaryOp { op: op @ (BinaryOperator::And | BinaryOperator::Or), .. } =

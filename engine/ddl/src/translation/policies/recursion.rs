@@ -1,5 +1,7 @@
 //! Policies whose subqueries lead back to a table whose policies are being applied. PostgreSQL
 //! finds these when it rewrites a statement, and fails it with `42P17` whatever the rows are.
+//!
+//! The usual case is a policy on `members` with `USING (team IN (SELECT team FROM members))`.
 
 use std::collections::BTreeSet;
 
@@ -55,6 +57,7 @@ pub(super) fn find_recursion<'s>(
         .visit(table, operation)
 }
 
+/// A depth-first search for a cycle among the tables that policies read.
 struct RecursionSearch<'s> {
     facts: &'s DatabaseFacts<'s>,
     role: &'s str,
@@ -73,6 +76,7 @@ impl RecursionSearch<'_> {
         let sides = list_sides(operation).iter();
         let mut conditions: Vec<_> =
             sides.flat_map(|is_check| list_conditions(table, role, operation, *is_check)).collect();
+        // The search ends when the translation's work budget is used up.
         facts.spend(conditions.iter().map(|(_, text)| 1 + text.len() / 64).sum()).ok()?;
         conditions
             .retain(|(policy, _)| policy.unknown.is_none() && has_subquery(facts, table, policy));

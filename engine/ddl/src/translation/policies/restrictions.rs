@@ -1,5 +1,8 @@
-//! Everything besides policies and table grants that restricts access to a table. If it is not
-//! migrated, the operations that it affects stay closed, and the report says why.
+//! Finds what denies access to a table besides its grants and the conditions of its policies: a
+//! schema that is not exposed or lacks `USAGE`, a policy that always fails, or a guard such as a
+//! trigger that `aerodb move` could not migrate.
+//!
+//! The affected operations get no native policy, and a note tells the user why.
 
 use super::denials::{PolicyFailure, list_policy_failures};
 use super::describe_callers;
@@ -9,7 +12,7 @@ use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::translation::layout::TableLayout;
 
-/// Something that restricts access to a table and is not migrated. Its operations stay closed.
+/// A reason to deny some operations on a table, whatever its policies allow.
 #[derive(Clone, Debug)]
 pub(crate) struct AccessRestriction {
     /// The operations that it affects.
@@ -26,8 +29,9 @@ pub(crate) struct AccessRestriction {
     pub(crate) place: String,
 }
 
-/// What policies may open on a table, and a note for each restriction that keeps something closed.
-/// `served_schemas` are those of `pgrst.db_schemas`, and `guards` are further restrictions.
+/// Returns the table's privileges with all restrictions added, and a note for each restriction.
+/// `served_schemas` is the setting `pgrst.db_schemas`. `guards` are restrictions that the caller
+/// has already found.
 pub(crate) fn restrict_access(
     facts: &DatabaseFacts<'_>,
     table: &TableLayout,
@@ -35,33 +39,36 @@ pub(crate) fn restrict_access(
     guards: Vec<AccessRestriction>,
 ) -> (TableAccess, Vec<PlanNote>) {
     let mut access = table.access.clone();
-    let mut found = if facts.has_interpreter() { Vec::new() } else { hidden_keys(table, &access) };
+    let mut restrictions =
+        if facts.has_interpreter() { Vec::new() } else { hidden_keys(table, &access) };
     let unexposed = unexposed_schema(facts, table, served_schemas);
     let mut failures = Vec::<PolicyFailure>::new();
-    // SQL can read such a table with its caller's rights.
+    // With the interpreter, functions and policies can still read an unexposed table with their
+    // caller's rights, so it keeps its policies. Without it, the table is denied to everyone.
     access.is_unexposed = unexposed.is_some() && facts.has_interpreter();
     if unexposed.is_some() && !access.is_unexposed {
-        found.extend(unexposed.clone());
+        restrictions.extend(unexposed.clone());
     } else {
-        let own_roles = facts.user_roles.iter().map(String::as_str);
-        for role in CALLERS.into_iter().chain(own_roles) {
+        let custom_roles = facts.user_roles.iter().map(String::as_str);
+        for role in CALLERS.into_iter().chain(custom_roles) {
             if facts.may_use_schema(&table.key.0, role) {
-                let own = list_policy_failures(facts, table, &access, role);
+                let role_failures = list_policy_failures(facts, table, &access, role);
                 if facts.has_interpreter() {
-                    failures.extend(own);
+                    failures.extend(role_failures);
                 } else {
-                    found.extend(own.into_iter().map(|failure| failure.restriction));
+                    restrictions
+                        .extend(role_failures.into_iter().map(|failure| failure.restriction));
                 }
             } else {
                 let reason = format!("`{role}` has no `USAGE` on it");
                 let restriction =
                     of_schema(table, reason, "write policies if these callers need access");
-                found.push(AccessRestriction { role: Some(role.to_owned()), ..restriction });
+                restrictions.push(AccessRestriction { role: Some(role.to_owned()), ..restriction });
             }
         }
-        found.extend(guards);
+        restrictions.extend(guards);
     }
-    access.restrictions.extend(found);
+    access.restrictions.extend(restrictions);
     // With SQL, there are only restrictions that PostgreSQL enforces too, so nothing is missing.
     let kind = if facts.has_interpreter() { NoteKind::Differs } else { NoteKind::Missing };
     let restricted = access.restrictions.iter().map(|restriction| {
@@ -69,6 +76,7 @@ pub(crate) fn restrict_access(
         let is_usage = access.is_unexposed && matches!(restriction.subject, NoteSubject::Schema(_));
         note(restriction, if is_usage { NoteKind::Differs } else { kind })
     });
+    // These denials match PostgreSQL's own behavior, but the user may not expect them.
     let mirrored = failures.iter().map(|failure| &failure.restriction);
     let mirrored = unexposed.iter().filter(|_| access.is_unexposed).chain(mirrored);
     let mirrored = mirrored.map(|restriction| note(restriction, NoteKind::Differs));
@@ -94,6 +102,7 @@ fn note(restriction: &AccessRestriction, kind: NoteKind) -> PlanNote {
     }
 }
 
+/// A restriction of all operations for all callers, caused by the table's schema.
 fn of_schema(table: &TableLayout, reason: String, advice: &str) -> AccessRestriction {
     AccessRestriction {
         operations: ROW_OPERATIONS.to_vec(),
@@ -105,8 +114,8 @@ fn of_schema(table: &TableLayout, reason: String, advice: &str) -> AccessRestric
     }
 }
 
-/// Supabase serves only the schemas that a project exposes, and a dump does not list them. Grants
-/// in other schemas usually exist so that policies can read their tables.
+/// The restriction for a table whose schema the API does not serve. Grants do not prove that it
+/// should be served: they often exist only so that policies can read the table.
 fn unexposed_schema(
     facts: &DatabaseFacts<'_>,
     table: &TableLayout,
@@ -136,8 +145,8 @@ pub(super) fn is_key_hidden(table: &TableLayout, access: &TableAccess, role: &st
 /// Only SQL can read rows without their IDs, so a native collection cannot hide the primary key.
 fn hidden_keys(table: &TableLayout, access: &TableAccess) -> Vec<AccessRestriction> {
     let hides_key = |role: &&str| is_key_hidden(table, access, role);
-    let own_roles = access.list_roles().into_iter().filter(|role| super::is_user_role(role));
-    let roles = CALLERS.into_iter().chain(own_roles).filter(hides_key);
+    let custom_roles = access.list_roles().into_iter().filter(|role| super::is_user_role(role));
+    let roles = CALLERS.into_iter().chain(custom_roles).filter(hides_key);
     roles
         .map(|role| AccessRestriction {
             operations: vec!["select"],

@@ -1,4 +1,7 @@
 //! Finds the query behind an operand, through casts, function calls and `(SELECT value)`.
+//!
+//! In `team_id IN (SELECT my_teams())`, for example, the query that matters is the body of
+//! `my_teams`. The module `lookup` then translates it.
 
 use aerodb_sql::SqlType;
 use aerodb_sql::logical::{LogicalComparison, LogicalExpr, LogicalQuery, SubqueryUse};
@@ -9,13 +12,14 @@ use super::lookup::OutputTest;
 use super::translator::FilterTranslator;
 use super::values::FilterValue;
 
-/// What an operand makes of the rows of a query.
+/// How an operand uses the rows of a query.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ResultShape {
     /// It uses one row, or null if there is none.
     Value,
     /// It is the call of a set-returning function.
     Set,
+    /// It collects all rows, as the right side of `IN` does.
     Array,
 }
 
@@ -27,6 +31,7 @@ pub(super) struct OperandQuery<'s> {
 }
 
 impl<'s> FilterTranslator<'s> {
+    /// Returns `None` if `operand` is a plain value that reads no table.
     pub(super) fn find_subquery(
         &self,
         operand: &LogicalExpr,
@@ -39,6 +44,7 @@ impl<'s> FilterTranslator<'s> {
                     (ResultShape::Array, _) => return Err(FilterObstacle::NO_EQUIVALENT),
                     _ => cast.clone(),
                 };
+                // Casting the result is the same as casting the output of each row.
                 found.query.output = LogicalExpr::Cast(Box::new(found.query.output), cast);
                 Ok(Some(found))
             }
@@ -63,6 +69,7 @@ impl<'s> FilterTranslator<'s> {
                     let translator = self.clone();
                     return Ok(Some(OperandQuery { translator, query: query.clone(), shape }));
                 };
+                // This is `(SELECT value)` without `FROM`, so the query can only be inside `value`.
                 let Some(found) = self.find_subquery(value)? else { return Ok(None) };
                 match (found.shape, shape) {
                     (ResultShape::Set, _) => Ok(Some(OperandQuery { shape, ..found })),
@@ -76,7 +83,7 @@ impl<'s> FilterTranslator<'s> {
 }
 
 impl OperandQuery<'_> {
-    /// When the comparison of `value` with this operand is true.
+    /// Translates the comparison of `value` with this operand.
     pub(super) fn compare(
         &self,
         value: &FilterValue,
@@ -89,7 +96,7 @@ impl OperandQuery<'_> {
         self.translator.look_up(&self.query, Some(test), true)
     }
 
-    /// When `value = ANY (operand)` has the result `wanted`.
+    /// Returns the formula for `value = ANY (operand)` evaluating to `wanted`.
     pub(super) fn test_membership(
         &self,
         value: &FilterValue,

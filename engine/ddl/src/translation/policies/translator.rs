@@ -1,4 +1,9 @@
-//! The state of translating a bound condition into a filter, and the inlining of functions.
+//! [`FilterTranslator`], which turns a SQL condition into a native filter. The condition is already
+//! bound, so its names, overloads and casts are resolved.
+//!
+//! This file has the translator's state and the inlining of functions: a filter cannot call
+//! `is_member(team_id)`, so the function's query is translated in place of the call. The sibling
+//! modules add the methods for each kind of expression.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,15 +17,17 @@ use super::formula::Formula;
 use super::values::FilterValue;
 use crate::translation::layout::TableLayout;
 
-/// How deep functions and the policies of other tables are followed.
+/// The maximum depth to which function calls and the policies of other tables are followed.
 pub(super) const DEPTH_MAX: usize = 4;
 
 /// What a filter is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FilterUse {
-    /// A policy that can have a predicate instead, so the filter must admit the same rows as SQL.
+    /// A policy whose filter must admit the same rows as SQL. If there is no such filter, the SQL
+    /// interpreter evaluates the condition instead.
     Exact,
-    /// A policy where SQL is not installed. The filter may admit fewer rows.
+    /// A policy of a collection that has no SQL definition, as `aerodb move` can create. There is
+    /// no interpreter to fall back on, so the filter may admit fewer rows than SQL.
     Fallback,
     /// A partial index, whose filter has no variables.
     Index,
@@ -29,18 +36,20 @@ pub(crate) enum FilterUse {
 /// A table that the current condition or function body reads.
 #[derive(Clone, Copy)]
 pub(super) struct TableRow<'s> {
-    /// Its ID in that source.
+    /// The ID by which the bound expressions refer to the table.
     pub(super) id: usize,
     /// The policy's own row is 0, and each nested lookup takes the next number.
     pub(super) number: usize,
     pub(super) table: &'s TableLayout,
 }
 
+/// The context of one expression. Each subquery and inlined function gets a modified copy.
 #[derive(Clone)]
 pub(super) struct FilterTranslator<'s> {
     pub(super) facts: &'s DatabaseFacts<'s>,
     pub(super) caller: &'s CallerClass,
     pub(super) usage: FilterUse,
+    /// The tables whose columns are in scope.
     pub(super) rows: Vec<TableRow<'s>>,
     /// The number of the row that the filter tests.
     pub(super) tested_row: usize,
@@ -51,7 +60,8 @@ pub(super) struct FilterTranslator<'s> {
     pub(super) search_path: Option<Vec<String>>,
     /// Inside a `SECURITY DEFINER` function, no policies or privileges apply.
     pub(super) is_definer: bool,
-    /// Inside a query that must have no row, missing a row would grant access.
+    /// Whether this is inside `NOT EXISTS` or `NOT IN`, where a filter that matches too few rows
+    /// would grant too much access.
     pub(super) is_negated: bool,
     /// The number of enclosing functions and policies.
     pub(super) depth: usize,
@@ -88,7 +98,7 @@ impl<'s> FilterTranslator<'s> {
         self.usage == FilterUse::Exact
     }
 
-    /// When the condition `source` is true for the tested row, which is a row of `table`.
+    /// Translates `source`, a SQL condition on a row of `table`.
     pub(super) fn translate(
         &self,
         table: &'s TableLayout,
@@ -109,6 +119,7 @@ impl<'s> FilterTranslator<'s> {
         translator.decide(condition.ok_or(FilterObstacle::NO_EQUIVALENT)?, true)
     }
 
+    /// Fails if a definition of `function` could not be read, so that its body is uncertain.
     fn require_known(&self, function: &str) -> Result<(), FilterObstacle> {
         if self.facts.list_unknown_routines(function).is_empty() {
             return Ok(());
@@ -117,6 +128,7 @@ impl<'s> FilterTranslator<'s> {
             .advise(USE_DUMP))
     }
 
+    /// Returns the body of `function`, with a translator in which its parameters are `arguments`.
     pub(super) fn inline(
         &self,
         function: &Arc<SqlFunction>,
@@ -138,6 +150,7 @@ impl<'s> FilterTranslator<'s> {
             ));
         }
         let arguments = self.read_values(arguments)?;
+        // A `STRICT` function returns null for a null argument, whatever its body says.
         if self.is_exact() && function.is_strict() && arguments.iter().any(FilterValue::may_be_null)
         {
             return Err(FilterObstacle::NOT_INLINED);

@@ -1,6 +1,8 @@
-//! What an update may leave. PostgreSQL refuses a changed row that its writer could not read,
-//! beside what the policies for updates say. Where these do not see to it, a restrictive policy
-//! does.
+//! Makes sure that an updated row stays readable for the caller, as PostgreSQL does.
+//!
+//! With `FOR SELECT USING (NOT is_deleted)`, an update that sets `is_deleted` fails, even if the
+//! update policies allow it. Native policies have no such rule. So unless the update policies
+//! already imply the read policies, a restrictive update policy is added that checks them.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +20,8 @@ use crate::translation::layout::TableLayout;
 /// Translates a condition of a policy, if it can.
 type ConditionTranslator<'f> = &'f dyn Fn(&PolicyTranslation<'_>, &str) -> Option<Formula>;
 
-/// Callers of one kind, and the roles that policies know them by.
+/// The callers that one added policy covers. Without `aerodb.postgres_rules`, the policy for
+/// `authenticated` also covers all custom roles.
 struct UpdateScope<'s> {
     facts: &'s DatabaseFacts<'s>,
     table: &'s TableLayout,
@@ -32,11 +35,11 @@ pub(super) fn readable_updates<'t>(
     table: &'t TableLayout,
     access: &TableAccess,
 ) -> Vec<(&'t str, PolicyRule)> {
-    let own = table.policies.iter().flat_map(|policy| &policy.roles).map(String::as_str);
-    let own = own.filter(|role| {
+    let custom_roles = table.policies.iter().flat_map(|policy| &policy.roles).map(String::as_str);
+    let custom_roles = custom_roles.filter(|role| {
         !matches!(*role, "public" | "anon" | "authenticated") && !SERVICE_ROLES.contains(role)
     });
-    let users = std::iter::once("authenticated").chain(own);
+    let users = std::iter::once("authenticated").chain(custom_roles);
     let to_class = |role: &str| CallerClass::User(role.to_owned());
     let mut kinds = vec![("anon", vec![CallerClass::Anonymous])];
     if facts.model.postgres_rules {
@@ -58,7 +61,8 @@ pub(super) fn readable_updates<'t>(
 }
 
 impl UpdateScope<'_> {
-    /// What updates have to leave, and their own policies do not ask for.
+    /// The condition that an updated row must satisfy besides the update policies, if any. If it is
+    /// too long as a filter, it uses predicates. If it is still too long, updates are denied.
     fn missing_condition(&self) -> Option<Formula> {
         let translate =
             |policy: &PolicyTranslation<'_>, text: &str| policy.translate_condition(text).ok();
@@ -72,12 +76,14 @@ impl UpdateScope<'_> {
     fn build_missing(&self, translate: ConditionTranslator<'_>) -> Option<Formula> {
         let readable = Formula::any(self.list_permitted("select", translate));
         let written = self.list_permitted("update", translate);
+        // Callers who can read nothing or update nothing need no further check.
         if readable == Formula::NEVER || written.iter().all(|one| *one == Formula::NEVER) {
             return None;
         }
         let mut missing = self.list_required(translate);
         if !written.iter().all(|one| implies(one, &readable)) {
-            // A restrictive policy does not hold for callers without one of its variables.
+            // A restrictive policy denies everything to a caller who lacks one of its variables, so
+            // alternatives with optional variables are left out if others remain.
             let certain = readable.branches().unwrap_or_default();
             let certain = Formula::any(certain.into_iter().filter(|branch| !branch.may_lack()));
             missing.push(if certain == Formula::NEVER { readable } else { certain });
@@ -140,35 +146,37 @@ impl UpdateScope<'_> {
     }
 }
 
-/// Whether all that satisfies `asked` satisfies `rule`, as far as that can be seen.
-fn implies(asked: &Formula, rule: &Formula) -> bool {
-    if let Formula::Any(parts) = asked {
+/// Whether every row that satisfies `premise` satisfies `rule`. This compares only their structure,
+/// so it can miss an implication, which merely adds a redundant check.
+fn implies(premise: &Formula, rule: &Formula) -> bool {
+    if let Formula::Any(parts) = premise {
         return parts.iter().all(|part| implies(part, rule));
     }
     let is_seen = match rule {
-        Formula::All(parts) => parts.iter().all(|part| implies(asked, part)),
-        Formula::Any(parts) => parts.iter().any(|part| implies(asked, part)),
-        Formula::Test(test) => asked
+        Formula::All(parts) => parts.iter().all(|part| implies(premise, part)),
+        Formula::Any(parts) => parts.iter().any(|part| implies(premise, part)),
+        Formula::Test(test) => premise
             .conjuncts()
             .iter()
             .any(|part| matches!(part, Formula::Test(part) if is_narrower(part, test))),
     };
     let has_alternatives = |part: &Formula| matches!(part, Formula::Any(_)) && implies(part, rule);
-    is_seen || asked.conjuncts().iter().any(has_alternatives)
+    is_seen || premise.conjuncts().iter().any(has_alternatives)
 }
 
-/// Whether a test is the other one, or lists fewer values of the same collection.
+/// Whether `test` equals `other`, or is the same lookup with additional conditions.
 fn is_narrower(test: &FieldCondition, other: &FieldCondition) -> bool {
     if test == other {
         return true;
     }
     let list = |one: &FieldCondition| one.test.get("$in").and(membership(&one.test)).cloned();
     let (Some(listed), Some(others)) = (list(test), list(other)) else { return false };
-    let (Some(asked), Some(wanted)) = (listed["where"].as_object(), others["where"].as_object())
+    let (Some(conditions), Some(other_conditions)) =
+        (listed["where"].as_object(), others["where"].as_object())
     else {
         return false;
     };
     test.field == other.field
         && ["$from", "field"].iter().all(|name| listed[*name] == others[*name])
-        && wanted.iter().all(|(name, value)| asked.get(name) == Some(value))
+        && other_conditions.iter().all(|(name, value)| conditions.get(name) == Some(value))
 }

@@ -1,4 +1,6 @@
-//! The bound expressions that a filter can name: fields, constants and attributes of the caller.
+//! Translates the operands of a condition into what a filter can use: fields, constants and
+//! variables. In `owner = auth.uid()`, the left operand is a field and the right one a variable. A
+//! computed operand such as `length(title)` has no equivalent.
 
 use aerodb_sql::logical::{LogicalExpr, SubqueryUse, TypeCast};
 use aerodb_sql::{SqlType, SqlValue};
@@ -10,15 +12,16 @@ use super::translator::{FilterTranslator, FilterUse, unwrap_value};
 /// The variable for the current time.
 pub(super) const NOW: &str = "$now";
 
+/// An operand of a filter.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum FilterValue {
     Field(StoredField),
-    /// Neither null nor an array.
+    /// A scalar constant other than null.
     Constant(SqlValue),
     Variable(PolicyVariable),
-    /// A member of the caller's metadata as JSON.
+    /// The variable for a member of the caller's metadata that is read as JSON, with `->`.
     Metadata(String),
-    /// A member of the caller's metadata as a boolean.
+    /// The variable for a member of the caller's metadata that is cast to `boolean`.
     Flag(String),
     List(Vec<FilterValue>),
     Null,
@@ -155,11 +158,13 @@ impl FilterTranslator<'_> {
         }
     }
 
-    /// Converts a constant. Any other value must keep its JSON form.
+    /// Applies `cast` to a constant. A filter cannot convert fields and variables, so for them this
+    /// returns `None` unless the cast leaves the JSON value unchanged.
     pub(super) fn cast(&self, value: FilterValue, cast: &TypeCast) -> Option<FilterValue> {
         match (value, &cast.target) {
             (FilterValue::Null, _) => Some(FilterValue::Null),
-            // The stored filter of an index has each number as it was written.
+            // Existing indexes store each number as it was written. Converting it would change
+            // their filters and rebuild them.
             (
                 number @ FilterValue::Constant(SqlValue::Int(_) | SqlValue::Numeric(_)),
                 SqlType::Float4 | SqlType::Float8,

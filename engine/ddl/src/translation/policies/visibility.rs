@@ -1,4 +1,8 @@
-//! Applies the caller's privileges and policies to the table that a lookup reads.
+//! Applies the caller's privileges and policies to a table that a policy's subquery reads.
+//!
+//! In PostgreSQL, `team IN (SELECT team FROM members)` sees only the members that the caller may
+//! read. A native lookup sees all documents, so the read policies of `members` are added to its
+//! conditions. None of this applies inside a `SECURITY DEFINER` function.
 
 use serde_json::Value;
 
@@ -14,13 +18,15 @@ const UNKNOWN_ROWS: FilterObstacle = FilterObstacle::new(
 .advise("read the table in a function with `security definer`, or write a simpler policy for it");
 
 impl<'s> FilterTranslator<'s> {
+    /// Fails unless the caller has the privilege to read `table`.
     pub(super) fn require_select(&self, table: &TableLayout) -> Result<(), FilterObstacle> {
         if self.is_definer {
             return Ok(());
         }
         let role = self.caller.role();
         let access = &table.access;
-        // The privileges that a policy itself needs are checked for the whole statement.
+        // For a table that the policy reads directly, `denials` checks the columns and the schema.
+        // At greater depth, an exact filter is safe only if neither is limited.
         let needs_all = self.is_exact() && self.depth > 0;
         let has_all = access.find_column_limit(role, "select").is_none()
             && self.facts.may_use_schema(&table.key.0, role);
@@ -33,12 +39,13 @@ impl<'s> FilterTranslator<'s> {
         .advise("read the table in a function with `security definer`"))
     }
 
-    /// What the policies of `table` require of the tested row, given that it satisfies `asked`.
+    /// The condition that the read policies of `table` add to a subquery whose own conditions are
+    /// `premise`. It is `ALWAYS` if `premise` already implies one of the policies.
     pub(super) fn find_visible(
         &self,
         table: &'s TableLayout,
         collection: &str,
-        asked: &Formula,
+        premise: &Formula,
     ) -> Result<Formula, FilterObstacle> {
         if self.is_definer || !table.has_row_security {
             return Ok(Formula::ALWAYS);
@@ -51,7 +58,7 @@ impl<'s> FilterTranslator<'s> {
         }
         let translator = Self { depth: self.depth + 1, ..self.clone() };
         let mut visible = Vec::new();
-        let mut is_known = true;
+        let mut are_all_translated = true;
         let mut is_implied = false;
         for policy in policies {
             let rule = match &policy.using {
@@ -62,9 +69,9 @@ impl<'s> FilterTranslator<'s> {
             match rule {
                 // Such a policy can raise an error, even if another one admits the row.
                 None if self.is_exact() => return Err(UNKNOWN_ROWS),
-                Some(rule) if follows(&rule, asked, collection) => is_implied = true,
+                Some(rule) if follows(&rule, premise, collection) => is_implied = true,
                 Some(rule) if rule.lists_deep() < LISTS_DEEP_MAX => visible.push(rule),
-                _ => is_known = false,
+                _ => are_all_translated = false,
             }
             if is_implied && !self.is_exact() {
                 break;
@@ -73,7 +80,7 @@ impl<'s> FilterTranslator<'s> {
         if is_implied {
             return Ok(Formula::ALWAYS);
         }
-        if is_known { Ok(Formula::any(visible)) } else { Err(UNKNOWN_ROWS) }
+        if are_all_translated { Ok(Formula::any(visible)) } else { Err(UNKNOWN_ROWS) }
     }
 }
 
@@ -82,26 +89,28 @@ pub(super) fn is_for(policy: &PolicyStatement, role: &str) -> bool {
     policy.roles.is_empty() || policy.roles.iter().any(|known| known == "public" || known == role)
 }
 
-/// Whether a row that satisfies `asked` satisfies `rule`, as far as that can be seen.
-fn follows(rule: &Formula, asked: &Formula, collection: &str) -> bool {
+/// Whether every row of `collection` that satisfies `premise` satisfies `rule`. This compares only
+/// their structure, so it can miss an implication.
+fn follows(rule: &Formula, premise: &Formula, collection: &str) -> bool {
     match rule {
-        Formula::All(parts) => parts.iter().all(|part| follows(part, asked, collection)),
-        Formula::Any(parts) => parts.iter().any(|part| follows(part, asked, collection)),
+        Formula::All(parts) => parts.iter().all(|part| follows(part, premise, collection)),
+        Formula::Any(parts) => parts.iter().any(|part| follows(part, premise, collection)),
         Formula::Test(test) => {
-            // The row itself is in the list: members see the members of their teams.
+            // A lookup in the same collection holds if it lists the row itself. For example, the
+            // caller's own membership satisfies "members of the teams that the caller is in".
             let is_in_list = || {
                 membership(&test.test)?;
                 let list = test.test.get("$in")?;
                 let conditions = list["where"].as_object()?;
-                let asked = asked.to_filter();
-                let is_asked = |(name, value): (&String, &Value)| asked.get(name) == Some(value);
+                let premise = premise.to_filter();
+                let is_asked = |(name, value): (&String, &Value)| premise.get(name) == Some(value);
                 Some(
                     list["$from"] == collection
                         && list["field"] == test.field.as_str()
                         && conditions.iter().all(is_asked),
                 )
             };
-            asked.conjuncts().contains(rule) || is_in_list() == Some(true)
+            premise.conjuncts().contains(rule) || is_in_list() == Some(true)
         }
     }
 }

@@ -67,10 +67,8 @@ impl DefinitionReader {
         let defines =
             is_definition || (has_calls && calls_defining(&facts, self.compile()?.catalog()));
         if defines && let Some(range) = find_block_body(text) {
-            let (origin, mut host) = (
-                advance_position(START, &text[..range.start]),
-                BlockHost::new(self, Some(context)),
-            );
+            let origin = advance_position(START, &text[..range.start]);
+            let mut host = BlockHost::new(self, Some(context));
             host.run_body(&text[range]).map_err(|error| shift_error(error, origin))?;
             return Ok(Some(host.effects));
         }

@@ -18,7 +18,8 @@ impl DefinitionModel {
         &'m self,
         key: &'m ObjectKey,
     ) -> BTreeSet<&'m ObjectKey> {
-        let (mut found, mut pending) = (BTreeSet::new(), vec![key]);
+        let mut found = BTreeSet::new();
+        let mut pending = vec![key];
         while let Some(key) = pending.pop() {
             if found.insert(key) {
                 pending.extend(
@@ -46,8 +47,8 @@ impl DefinitionModel {
     /// Whether the stored values of the type `from` in `old` keep their meaning as values of `to`.
     /// Types can have been renamed, and can have gained attributes and labels.
     pub(crate) fn extends_type(&self, to: &ColumnType, old: &Self, from: &ColumnType) -> bool {
-        let (mut pending, mut seen) =
-            (vec![(old.resolve_type(from), self.resolve_type(to))], BTreeSet::new());
+        let mut pending = vec![(old.resolve_type(from), self.resolve_type(to))];
+        let mut seen = BTreeSet::new();
         // Compares the old and the new type level by level. Old attributes must keep their names
         // and positions, and old enum labels must remain.
         while let Some((from, to)) = pending.pop() {

@@ -339,7 +339,8 @@ impl DefinitionReader {
             return Err(cursor.refuse_next("Check that all of the columns or none are null."));
         }
         let is_full = cursor.eat_any(&["match simple", "match full"]) == Some("match full");
-        let (mut on_delete, mut on_update) = ("no action", "no action");
+        let mut on_delete = "no action";
+        let mut on_update = "no action";
         let mut assigned_on_delete = Vec::new();
         while let Some(event) = cursor.eat_any(&["on delete", "on update"]) {
             let action =
@@ -362,7 +363,8 @@ impl DefinitionReader {
         let stem = columns.join("_");
         let name = name
             .unwrap_or_else(|| choose_name(&key.1, &stem, "fkey", |it| table.has_constraint(it)));
-        let (on_delete, on_update) = (on_delete.to_owned(), on_update.to_owned());
+        let on_delete = on_delete.to_owned();
+        let on_update = on_update.to_owned();
         let part = ObjectPart::new(PartKind::Constraint, &name);
         table.foreign_keys.push(ForeignKey {
             name,
@@ -386,7 +388,8 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
         key: &ObjectKey,
     ) -> SqlResult<()> {
-        let (name, table) = (cursor.read_name()?, self.edit_table(key, USE_COLLECTION_API)?);
+        let name = cursor.read_name()?;
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
         for check in table.checks.iter_mut().filter(|check| check.name == name) {
             check.is_unvalidated = false;
         }
@@ -404,7 +407,8 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
         key: &ObjectKey,
     ) -> SqlResult<()> {
-        let (is_optional, name) = (cursor.eat("if exists"), cursor.read_name()?);
+        let is_optional = cursor.eat("if exists");
+        let name = cursor.read_name()?;
         let cascades = cursor.read_cascade();
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         if !table.has_constraint(&name) {

@@ -93,7 +93,9 @@ impl DefinitionReader {
         dependents: Vec<String>,
         cascades: bool,
     ) -> SqlResult<()> {
-        if let Some(first) = dependents.first().filter(|_| !cascades) {
+        if let Some(first) = dependents.first()
+            && !cascades
+        {
             let message = format!("cannot drop {object} because {first} depends on it");
             return Err(advise(
                 SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message),
@@ -241,7 +243,8 @@ impl DefinitionReader {
         key: &ObjectKey,
     ) -> SqlResult<()> {
         cursor.eat("column");
-        let (is_optional, name) = (cursor.eat("if exists"), cursor.read_name()?);
+        let is_optional = cursor.eat("if exists");
+        let name = cursor.read_name()?;
         let cascades = cursor.read_cascade();
         match self.edit_table(key, USE_COLLECTION_API)?.require_column(&name).map(drop) {
             Ok(()) => {

@@ -124,13 +124,15 @@ impl DefinitionReader {
     }
 
     fn create_foreign_table(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        let (is_optional, key) = (cursor.eat("if not exists"), cursor.read_key()?);
+        let is_optional = cursor.eat("if not exists");
+        let key = cursor.read_key()?;
         if !cursor.is_at("(") || cursor.is_at("( )") {
             return Err(refuse("a foreign table without its own columns", "List the columns."));
         }
         let stops = [&COLUMN_OPTIONS[..], &["options"][..]].concat();
         let columns = cursor.read_group(|cursor| {
-            let (name, written) = (cursor.read_name()?, cursor.take_until(&stops));
+            let name = cursor.read_name()?;
+            let written = cursor.take_until(&stops);
             if !cursor.is_at(",") {
                 cursor.take_until(&[","]);
             }

@@ -201,21 +201,7 @@ impl DefinitionReader {
         }
         let mut routine = *cursor;
         if routine.eat_any(&["function", "procedure", "routine"]).is_some() {
-            let key = routine.read_key()?;
-            // Dumps also grant each function that an extension has created in `public`. Every role
-            // can execute those that are built in.
-            let is_foreign = (!is_app_schema(&key.0) || !self.model.extensions.is_empty())
-                && !self.compile()?.has_function(&key.0, &key.1);
-            if routine.is_at("(") {
-                routine.take_group()?;
-            }
-            if is_granted && is_foreign && !routine.is_at(",") {
-                cursor.take_until(&[]);
-                let message = "grants on functions that no statement has defined are skipped";
-                self.notify("notice", message.to_owned());
-                return Ok(());
-            }
-            return self.define_routine(cursor);
+            return self.change_function_privileges(cursor, routine, is_granted);
         }
         if routine.eat_any(&["all functions", "all procedures", "all routines"]).is_some() {
             return self.define_routine(cursor);
@@ -291,6 +277,30 @@ impl DefinitionReader {
             change.apply_to_columns(table)?;
         }
         Ok(())
+    }
+
+    /// Applies a statement about named functions. `routine` is at the first name.
+    fn change_function_privileges(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        mut routine: StatementCursor<'_>,
+        is_granted: bool,
+    ) -> SqlResult<()> {
+        let key = routine.read_key()?;
+        // Dumps also grant each function that an extension has created in `public`. Every role
+        // can execute those that are built in.
+        let is_foreign = (!is_app_schema(&key.0) || !self.model.extensions.is_empty())
+            && !self.compile()?.has_function(&key.0, &key.1);
+        if routine.is_at("(") {
+            routine.take_group()?;
+        }
+        if is_granted && is_foreign && !routine.is_at(",") {
+            cursor.take_until(&[]);
+            let message = "grants on functions that no statement has defined are skipped";
+            self.notify("notice", message.to_owned());
+            return Ok(());
+        }
+        self.define_routine(cursor)
     }
 
     /// Records what `service_role` loses or regains on tables and views.
@@ -518,7 +528,8 @@ impl DefinitionReader {
         &mut self,
         cursor: &mut StatementCursor<'_>,
     ) -> SqlResult<()> {
-        let (mut schemas, mut applies) = (vec![String::new()], true);
+        let mut schemas = vec![String::new()];
+        let mut applies = true;
         while let Some(option) = cursor.eat_any(&["for role", "for user", "in schema"]) {
             if option == "in schema" {
                 schemas = cursor.read_list(StatementCursor::read_name)?;

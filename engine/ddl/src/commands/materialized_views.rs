@@ -24,7 +24,9 @@ pub(super) fn split_creation(text: &str) -> Option<[String; 2]> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
     cursor.expect("create materialized view").ok()?;
-    (!cursor.ends_with(REFRESH_FOLLOWS)).then_some(())?;
+    if cursor.ends_with(REFRESH_FOLLOWS) {
+        return None;
+    }
     let mut ahead = cursor;
     let is_optional = ahead.eat("if not exists");
     let name = quote_key(&ahead.read_key().ok()?);
@@ -58,7 +60,8 @@ impl DefinitionReader {
             let alternative = "Create it in a migration, or with `aerodb sql`.";
             return Err(refuse("creating a materialized view here", alternative));
         }
-        let (is_optional, key) = (cursor.eat("if not exists"), cursor.read_key()?);
+        let is_optional = cursor.eat("if not exists");
+        let key = cursor.read_key()?;
         let columns = cursor.is_at("(").then(|| cursor.take_group()).transpose()?;
         let columns = columns.map(|names| format!("({names})")).unwrap_or_default();
         cursor.eat("using heap");
@@ -77,7 +80,8 @@ impl DefinitionReader {
         }
         let locate = |name: &str| (MATERIALIZED_SCHEMA.to_owned(), name.to_owned());
         let name = choose_name(&key.1, "", "query", |it| self.model.has_relation(&locate(it)));
-        let (table, view) = (quote_key(&key), quote_key(&locate(&name)));
+        let table = quote_key(&key);
+        let view = quote_key(&locate(&name));
         self.is_stale |= self.model.schemas.insert(MATERIALIZED_SCHEMA.to_owned());
         for statement in [
             format!("create view {view} {columns} with (security_invoker = on) as {query}"),

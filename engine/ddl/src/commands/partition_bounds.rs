@@ -71,7 +71,8 @@ pub(super) fn render_condition<'b>(
     key: &str,
     bounds: impl Iterator<Item = &'b PartitionBound>,
 ) -> Option<String> {
-    let (mut tests, mut moduli) = (Vec::new(), Vec::new());
+    let mut tests = Vec::new();
+    let mut moduli = Vec::new();
     for bound in bounds {
         match bound {
             PartitionBound::Default => return None,

@@ -128,7 +128,8 @@ impl DefinitionReader {
     }
 
     fn create_partition(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
-        let (is_optional, key) = (cursor.eat("if not exists"), cursor.read_key()?);
+        let is_optional = cursor.eat("if not exists");
+        let key = cursor.read_key()?;
         if !cursor.eat("partition of") {
             return Ok(false);
         }
@@ -211,7 +212,8 @@ impl DefinitionReader {
         let model = &self.model;
         let find =
             |key: &ObjectKey| model.tables.get(key).ok_or_else(|| report_missing_relation(key));
-        let (parent_table, attached) = (find(parent)?, find(&key)?);
+        let parent_table = find(parent)?;
+        let attached = find(&key)?;
         if !attached.is_unstored() || attached.partitioning.is_some() {
             let what =
                 "attaching a table that is partitioned, or that an earlier transaction created,";

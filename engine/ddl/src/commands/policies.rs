@@ -70,7 +70,8 @@ impl DefinitionReader {
     }
 
     pub(super) fn alter_policy(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        let ((name, key), place) = (read_policy_name(cursor)?, format_origin(self.origin));
+        let (name, key) = read_policy_name(cursor)?;
+        let place = format_origin(self.origin);
         let policies = self.edit_policies(&key)?;
         let at = policies.iter().position(|policy| policy.name == name);
         let at = at.ok_or_else(|| report_missing_policy(&name, &key))?;
@@ -86,7 +87,8 @@ impl DefinitionReader {
     }
 
     pub(super) fn drop_policy(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        let (is_optional, (name, key)) = (cursor.eat("if exists"), read_policy_name(cursor)?);
+        let is_optional = cursor.eat("if exists");
+        let (name, key) = read_policy_name(cursor)?;
         cursor.read_cascade();
         let dropped = if is_optional && !self.has_table(&key) && is_app_schema(&key.0) {
             None
@@ -131,7 +133,8 @@ fn read_policy_clauses(
 /// Reads a condition in parentheses. Parsing it here reports syntax errors and limits its nesting.
 /// Syntax that the interpreter lacks is left for the translation to accept or refuse.
 fn read_condition(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
-    let (start, condition) = (*cursor, cursor.take_group()?);
+    let start = *cursor;
+    let condition = cursor.take_group()?;
     match SqlStatement::parse(&format!("select ({condition})")) {
         Err(error) if error.kind != ErrorKind::Unsupported => Err(start.locate(error)),
         _ => Ok(condition.to_owned()),

@@ -52,7 +52,9 @@ impl DefinitionReader {
         // Without the setting, a custom role can be a member only of `authenticated`.
         let other_membership =
             self.model.memberships.iter().find(|(role, _)| role != "authenticated");
-        if let Some((role, member)) = other_membership.filter(|_| !is_on) {
+        if let Some((role, member)) = other_membership
+            && !is_on
+        {
             let what = format!("the membership of {member} in {role} without {POSTGRES_RULES}");
             return Err(refuse(&what, "Revoke it first."));
         }
@@ -66,7 +68,8 @@ impl DefinitionReader {
                 self.notify("warning", message.to_owned());
             }
         }
-        (self.model.postgres_rules, self.is_stale) = (is_on, true);
+        self.model.postgres_rules = is_on;
+        self.is_stale = true;
         Ok(true)
     }
 

@@ -94,7 +94,8 @@ impl DefinitionReader {
             if kind == "table" {
                 return self.read_published_table(cursor, is_added);
             }
-            let (schemas, name) = (&mut self.model.publication.schemas, cursor.read_name()?);
+            let schemas = &mut self.model.publication.schemas;
+            let name = cursor.read_name()?;
             schemas.remove(&name);
             schemas.extend(is_added.then_some(name));
             Ok(())

@@ -321,7 +321,8 @@ impl DefinitionReader {
     }
 
     fn create_schema(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        let (is_optional, name) = (cursor.eat("if not exists"), cursor.read_name()?);
+        let is_optional = cursor.eat("if not exists");
+        let name = cursor.read_name()?;
         if cursor.eat("authorization") {
             read_owner_role(cursor)?;
         }
@@ -460,7 +461,8 @@ pub(crate) fn read_owner(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
 
 /// Accepts only the database owner. Another one would gain privileges and bypass policies.
 fn read_owner_role(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-    let (start, role) = (*cursor, cursor.read_name()?);
+    let start = *cursor;
+    let role = cursor.read_name()?;
     let owners =
         ["postgres", "supabase_admin", "pg_database_owner", "current_user", "session_user"];
     if owners.contains(&role.as_str()) {

@@ -145,7 +145,8 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
         is_granted: bool,
     ) -> SqlResult<()> {
-        let (start, roles) = (*cursor, read_roles(cursor)?);
+        let start = *cursor;
+        let roles = read_roles(cursor)?;
         cursor.expect(if is_granted { "to" } else { "from" })?;
         for member in read_roles(cursor)? {
             for role in &roles {

@@ -43,10 +43,14 @@ impl DefinitionReader {
     /// Copies new functions and triggers from the catalog to the model.
     pub(crate) fn collect_routines(&mut self) {
         let has_new = std::mem::take(&mut self.has_new_routines);
-        let Some(compiled) = self.compiled.as_ref().filter(|_| has_new) else { return };
-        let (definitions, model) = (compiled.definitions(), &mut self.model);
-        (model.functions, model.service_triggers) =
-            (definitions.functions, definitions.service_triggers);
+        if !has_new {
+            return;
+        }
+        let Some(compiled) = &self.compiled else { return };
+        let definitions = compiled.definitions();
+        let model = &mut self.model;
+        model.functions = definitions.functions;
+        model.service_triggers = definitions.service_triggers;
         let names = model.tables.iter().map(|(key, table)| table.name_collection(key));
         let names = names.chain(model.native_collections.keys().cloned());
         *model.triggers =
@@ -258,7 +262,8 @@ impl DefinitionReader {
 
 /// Reads an option that `ALTER FUNCTION` can change, and returns its kind and its source.
 fn read_option<'t>(cursor: &mut StatementCursor<'t>) -> Option<(&'static str, &'t str)> {
-    let (start, mut ahead) = (*cursor, *cursor);
+    let start = *cursor;
+    let mut ahead = *cursor;
     let read_value = |cursor: &mut StatementCursor<'_>| {
         let number = cursor.read_integer().map(|it| it.to_string());
         number.or_else(|_| cursor.read_string()).or_else(|_| cursor.read_name())
@@ -305,7 +310,8 @@ fn replace_option(source: &str, kind: &str, option: &str) -> SqlResult<String> {
     let mut cursor = StatementCursor::new(source, &tokens);
     let verb = cursor.eat_any(&CREATE_VERBS).unwrap_or_default();
     let object = verb.rsplit(' ').next().unwrap_or_default();
-    let (mut replaced, mut copied) = (format!("create or replace {object} "), cursor.offset());
+    let mut replaced = format!("create or replace {object} ");
+    let mut copied = cursor.offset();
     let is_replaced = |found: &str| match kind {
         "all" => matches!(found, "search_path" | "timezone"),
         _ => found == kind && kind != ADDED_OPTION,

@@ -83,7 +83,8 @@ pub(super) fn shift_error(mut error: SqlError, origin: SourcePosition) -> SqlErr
 
 /// The statements of a script.
 pub fn classify_script(script: &str) -> SqlResult<Vec<ScriptStatement<'_>>> {
-    let (mut offset, mut position) = (0, START);
+    let mut offset = 0;
+    let mut position = START;
     let statements = split_script(script)?.into_iter().map(|text| {
         // Each statement is a slice of `script`, so its address gives its offset.
         let start = text.as_ptr().addr() - script.as_ptr().addr();
@@ -178,7 +179,9 @@ pub(super) fn find_definition_block(text: &str) -> Option<std::ops::Range<usize>
 pub(crate) fn find_block_body(text: &str) -> Option<std::ops::Range<usize>> {
     let tokens = tokenize(text);
     let mut cursor = TokenCursor(&tokens);
-    cursor.eat_any(&["do language plpgsql", "do"]).then_some(())?;
+    if !cursor.eat_any(&["do language plpgsql", "do"]) {
+        return None;
+    }
     let (quoted, rest) = cursor.0.split_first()?;
     let mut rest = TokenCursor(rest);
     rest.eat("language plpgsql");

@@ -48,7 +48,8 @@ impl DefinitionReader {
             "statistics",
             "compression",
         ];
-        let (from, mut included) = (cursor.read_key()?, BTreeSet::<&str>::new());
+        let from = cursor.read_key()?;
+        let mut included = BTreeSet::<&str>::new();
         while let Some(verb) = cursor.eat_any(&["including", "excluding"]) {
             let option = cursor.eat_any(&OPTIONS).ok_or_else(|| cursor.reject("an option"))?;
             let options = OPTIONS.into_iter().filter(|it| option == "all" || *it == option);
@@ -57,7 +58,7 @@ impl DefinitionReader {
                 included.extend((verb == "including").then_some(option));
             }
         }
-        let source = self.model.tables.get(&from).filter(|_| from != *key);
+        let source = if from == *key { None } else { self.model.tables.get(&from) };
         let source = source.ok_or_else(|| report_missing_relation(&from))?.clone();
         self.spend(source.columns.len() + source.indexes.len())?;
         for mut column in source.columns.clone() {
@@ -85,12 +86,14 @@ impl DefinitionReader {
         if included.contains("indexes") && !source.primary_key.is_empty() {
             let name = self.choose_relation_name(key, "", "pkey");
             let table = self.edit_table(key, USE_COLLECTION_API)?;
-            (table.primary_key, table.primary_key_name) = (source.primary_key.clone(), name);
+            table.primary_key = source.primary_key.clone();
+            table.primary_key_name = name;
         }
         let indexes =
             if included.contains("indexes") { source.indexes.clone() } else { Vec::new() };
         for mut index in indexes {
-            (index.name, index.origin) = (self.name_index(key, &index), self.origin);
+            index.name = self.name_index(key, &index);
+            index.origin = self.origin;
             self.edit_table(key, USE_COLLECTION_API)?.indexes.push(index);
         }
         self.is_stale = true;
@@ -132,7 +135,8 @@ impl DefinitionReader {
         &mut self,
         cursor: &mut StatementCursor<'_>,
     ) -> SqlResult<Vec<ModelColumn>> {
-        let (start, query) = (*cursor, cursor.take_until(&DATA_CLAUSES));
+        let start = *cursor;
+        let query = cursor.take_until(&DATA_CLAUSES);
         if !cursor.eat("with no data") {
             let alternative = "Add WITH NO DATA and an INSERT, or run it with `aerodb migration`.";
             return Err(start.locate(refuse("CREATE TABLE AS with data here", alternative)));
@@ -144,7 +148,8 @@ impl DefinitionReader {
             let tokens = tokenize(&written);
             let column_type = self.read_type(&mut StatementCursor::new(&written, &tokens));
             let column_type = column_type.map_err(|error| start.locate(error))?;
-            let (name, source) = (name.clone(), ValueSource::Plain);
+            let name = name.clone();
+            let source = ValueSource::Plain;
             Ok(ModelColumn { name, column_type, is_not_null: false, source, stored_form: None })
         };
         result.row_type.fields().iter().map(describe).collect()
@@ -171,7 +176,8 @@ fn spell_type(column_type: &SqlType) -> String {
 
 /// A query on one line, without comments, and with `TABLE name` written as a `SELECT`.
 fn spell_query(query: &str) -> String {
-    let (mut line, mut copied) = (String::new(), 0);
+    let mut line = String::new();
+    let mut copied = 0;
     for token in tokenize(query) {
         line.extend((token.offset > copied).then_some(' '));
         let is_table = copied == 0 && token.is("table");
@@ -184,7 +190,8 @@ fn spell_query(query: &str) -> String {
 /// Rewrites a migration, keeping its line numbers. Temporary tables become ordinary ones without
 /// privileges, and temporary functions get a real schema. Both are dropped at the end.
 pub(crate) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
-    let (mut edits, mut temporary) = (Vec::new(), BTreeSet::new());
+    let mut edits = Vec::new();
+    let mut temporary = BTreeSet::new();
     let mut has_temporary_functions = false;
     for statement in classify_script(script)? {
         let expanded = match statement.command.as_str() {
@@ -259,7 +266,8 @@ fn release_names(
     for key in &keys {
         was_temporary |= temporary.remove(&quote_key(key));
     }
-    let (action, (schema, name)) = (action?, keys.into_iter().next()?);
+    let action = action?;
+    let (schema, name) = keys.into_iter().next()?;
     let target = cursor.read_name().ok()?;
     let renamed = if action == "rename to" { (schema, target) } else { (target, name) };
     let renamed = quote_key(&renamed);
@@ -291,8 +299,10 @@ fn expand_table(text: &str, temporary: &mut BTreeSet<String>) -> Option<String> 
     cursor.expect("create").ok()?;
     let is_temporary = cursor.eat_any(&TEMPORARY).is_some();
     cursor.eat_any(&["table", "unlogged table"]);
-    let (mut is_optional, key) = (cursor.eat("if not exists"), cursor.read_key().ok()?);
-    let (name, columns) = (quote_key(&key), cursor.is_at("(").then(|| cursor.take_group()));
+    let mut is_optional = cursor.eat("if not exists");
+    let key = cursor.read_key().ok()?;
+    let name = quote_key(&key);
+    let columns = cursor.is_at("(").then(|| cursor.take_group());
     let columns = columns.transpose().ok()?;
     if !is_temporary {
         temporary.remove(&name);
@@ -306,7 +316,9 @@ fn expand_table(text: &str, temporary: &mut BTreeSet<String>) -> Option<String> 
         (None, Some(query)) => format!("as {query} with no data"),
         _ => return None,
     };
-    cursor.is_done().then_some(())?;
+    if !cursor.is_done() {
+        return None;
+    }
     // The first creation of a temporary table loses `IF NOT EXISTS`. Otherwise, the end of the
     // script could drop a permanent table of the same name.
     is_optional &= !is_temporary || !temporary.insert(name.clone());
@@ -316,9 +328,13 @@ fn expand_table(text: &str, temporary: &mut BTreeSet<String>) -> Option<String> 
     if is_temporary {
         expanded += &format!("; revoke all on table {name} from public, anon, authenticated");
     }
-    if let Some(query) = query.filter(|_| has_data) {
+    if let Some(query) = query
+        && has_data
+    {
         // The rows must not be added to a table that already exists.
-        (!is_optional).then_some(())?;
+        if is_optional {
+            return None;
+        }
         expanded += &format!("; insert into {name} select * from ({query}) copied");
     }
     Some(expanded)
@@ -334,7 +350,9 @@ fn expand_file_deletion(text: &str) -> Option<String> {
     let mut clauses = cursor;
     clauses.tokens.take_until(&["using", "returning"]);
     let is_plain = clauses.is_done();
-    (is_plain && is_key(&cursor.read_key().ok()?, "storage", "objects")).then_some(())?;
+    if !is_plain || !is_key(&cursor.read_key().ok()?, "storage", "objects") {
+        return None;
+    }
     let body = format!(
         "begin if exists (select 1 from {}) then raise exception \
          'deleting existing files with SQL is not supported' using errcode = '0A000', \
@@ -349,7 +367,9 @@ fn expand_hypertable(text: &str) -> Option<String> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
     cursor.eat_any(&["select * from", "select"])?;
-    (cursor.read_key().ok()?.1 == "create_hypertable" && cursor.eat("(")).then_some(())?;
+    if cursor.read_key().ok()?.1 != "create_hypertable" || !cursor.eat("(") {
+        return None;
+    }
     let table = cursor.read_string().ok()?;
     cursor.eat_any(&[", by_range (", ","])?;
     let column = quote_name(&cursor.read_string().ok()?);

@@ -136,7 +136,8 @@ impl DefinitionReader {
 
     /// Reads what follows `ALTER INDEX`.
     pub(super) fn alter_index(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        let (is_optional, key) = (cursor.eat("if exists"), cursor.read_key()?);
+        let is_optional = cursor.eat("if exists");
+        let key = cursor.read_key()?;
         if self.model.has_relation(&key) {
             return self.change_index(cursor, &key);
         }
@@ -178,7 +179,8 @@ impl DefinitionReader {
         let names = table.indexes.iter_mut().map(|index| &mut index.name);
         let names = names.chain([&mut table.primary_key_name]);
         names.filter(|name| **name == key.1).for_each(|name| name.clone_from(&to.1));
-        (table.origin, self.is_stale) = (self.origin, true);
+        table.origin = self.origin;
+        self.is_stale = true;
         let parent = parent.clone();
         self.model.rename_key_parts(&parent, &key.1, &to.1);
         Ok(())

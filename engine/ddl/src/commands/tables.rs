@@ -73,7 +73,8 @@ impl DefinitionReader {
     }
 
     pub(super) fn create_table(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        let (is_optional, key) = (cursor.eat("if not exists"), cursor.read_key()?);
+        let is_optional = cursor.eat("if not exists");
+        let key = cursor.read_key()?;
         self.require_table_schema(&key.0)?;
         if self.model.has_relation(&key) {
             cursor.take_until(&[]);
@@ -221,7 +222,8 @@ impl DefinitionReader {
     }
 
     fn add_column(&mut self, cursor: &mut StatementCursor<'_>, key: &ObjectKey) -> SqlResult<()> {
-        let (start, name) = (*cursor, cursor.read_name()?);
+        let start = *cursor;
+        let name = cursor.read_name()?;
         self.require_new_column(key, &name).map_err(|error| start.locate(error))?;
         let (column_type, source) = match read_serial_type(cursor) {
             Some(integer) => (integer, ValueSource::Sequence(self.add_owned_sequence(key, &name)?)),
@@ -596,7 +598,8 @@ impl DefinitionReader {
                 }
                 self.edit_column(key, &name)?.column_type = column_type;
                 self.edit_table(key, USE_COLLECTION_API)?.inexact_columns.remove(&name);
-                (self.is_stale, self.revalidates_all) = (true, true);
+                self.is_stale = true;
+                self.revalidates_all = true;
                 read_collation(cursor)?;
                 if cursor.eat("using") {
                     cursor.read_expression(&[","])?;
@@ -692,20 +695,26 @@ pub(super) fn read_default_expression(cursor: &mut StatementCursor<'_>) -> SqlRe
 fn find_sequence(expression: &str) -> Option<ObjectKey> {
     let tokens = tokenize(expression);
     let mut call = StatementCursor::new(expression, &tokens);
-    (call.read_name().ok()? == "nextval" && call.eat("(")).then_some(())?;
+    if call.read_name().ok()? != "nextval" || !call.eat("(") {
+        return None;
+    }
     let name = call.read_string().ok()?;
     if call.eat(": :") {
         call.read_name().ok()?;
     }
-    (call.eat(")") && call.is_done()).then_some(())?;
+    if !call.eat(")") || !call.is_done() {
+        return None;
+    }
     let tokens = tokenize(&name);
     let mut name = StatementCursor::new(&name, &tokens);
-    name.read_key().ok().filter(|_| name.is_done())
+    let key = name.read_key().ok()?;
+    name.is_done().then_some(key)
 }
 
 /// Reads the expression of a check or a generated column.
 pub(super) fn read_row_expression(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
-    let (start, expression) = (*cursor, cursor.read_enclosed()?);
+    let start = *cursor;
+    let expression = cursor.read_enclosed()?;
     reject_subquery(&expression).map_err(|error| start.locate(error))?;
     Ok(expression)
 }

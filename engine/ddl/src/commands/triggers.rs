@@ -138,7 +138,10 @@ impl DefinitionReader {
             is_found = true;
             switch_trigger(source, parts, is_enabled).map(Some)
         })?;
-        name.filter(|_| !is_found).map_or(Ok(()), |name| Err(report_missing_trigger(&name, key)))
+        match name {
+            Some(name) if !is_found => Err(report_missing_trigger(&name, key)),
+            _ => Ok(()),
+        }
     }
 
     /// Reads what follows `ALTER TRIGGER`.
@@ -149,7 +152,8 @@ impl DefinitionReader {
         if !cursor.eat("rename to") {
             return Err(cursor.refuse_next("A trigger can only be renamed."));
         }
-        let (to, mut is_found) = (cursor.read_name()?, false);
+        let to = cursor.read_name()?;
+        let mut is_found = false;
         if !self.has_table(&key) {
             return Err(report_missing_relation(&key));
         }

@@ -42,7 +42,8 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
         is_field: bool,
     ) -> SqlResult<ColumnType> {
-        let (mut element, start) = (*cursor, *cursor);
+        let mut element = *cursor;
+        let start = *cursor;
         let ends = [&COLUMN_OPTIONS[..], &["cascade", "restrict"]].concat();
         let written = cursor.take_until(&ends);
         if COMMON_TYPES.contains(&written) {
@@ -171,9 +172,14 @@ impl DefinitionReader {
         {
             return self.alter_composite_type(cursor, key);
         }
-        let labels = self.model.enums.get(&key).filter(|_| cursor.eat("add value"));
-        let Some(labels) = labels else { return self.change_type(cursor, &key) };
-        let (is_optional, label) = (cursor.eat("if not exists"), cursor.read_string()?);
+        let Some(labels) = self.model.enums.get(&key) else {
+            return self.change_type(cursor, &key);
+        };
+        if !cursor.eat("add value") {
+            return self.change_type(cursor, &key);
+        }
+        let is_optional = cursor.eat("if not exists");
+        let label = cursor.read_string()?;
         let mut position = labels.len();
         if let Some(side) = cursor.eat_any(&["before", "after"]) {
             let neighbor = cursor.read_string()?;

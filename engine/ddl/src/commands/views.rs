@@ -29,7 +29,8 @@ fn read_options(
     is_set: bool,
 ) -> SqlResult<()> {
     let options = cursor.read_group(|cursor| {
-        let (start, name) = (*cursor, cursor.read_name()?);
+        let start = *cursor;
+        let name = cursor.read_name()?;
         let value = if cursor.eat("=") { cursor.take_until(&[","]) } else { "true" };
         let value = value.trim_matches(['\'', '"']).to_ascii_lowercase();
         match (name.as_str(), parse_switch(&value)) {
@@ -80,7 +81,7 @@ impl DefinitionReader {
         view.has_check_option |= cursor.eat_any(&CHECK_OPTIONS).is_some();
         cursor.expect_end()?;
 
-        let existing = self.model.views.get(&key).filter(|_| replaces).cloned();
+        let existing = if replaces { self.model.views.get(&key).cloned() } else { None };
         if existing.is_none() && self.model.has_relation(&key) {
             return Err(if replaces {
                 report_other_kind(&key)
@@ -96,7 +97,8 @@ impl DefinitionReader {
         let pinned = self.compile()?.catalog().pin_view_query(written);
         view.query = pinned.map_err(|error| shift_error(error, position))?;
         if let Some(existing) = existing {
-            (view.grantees, view.write_grants) = (existing.grantees, existing.write_grants);
+            view.grantees = existing.grantees;
+            view.write_grants = existing.write_grants;
             view.service_revocations = existing.service_revocations;
             let added = self.list_added_columns(&key, &view)?;
             return self.add_objects(&added, |reader| reader.replace_view(&key, view));
@@ -127,11 +129,13 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
         replaces: bool,
     ) -> SqlResult<()> {
-        let (key, columns) = (cursor.read_key()?, cursor.take_group()?);
+        let key = cursor.read_key()?;
+        let columns = cursor.take_group()?;
         let options = cursor.eat("with").then(|| cursor.take_group()).transpose()?;
         let options = options.map(|it| format!("with ({it})")).unwrap_or_default();
         cursor.expect("as")?;
-        let (name, query) = (quote_name(&key.1), cursor.take_until(&[]));
+        let name = quote_name(&key.1);
+        let query = cursor.take_until(&[]);
         let statement = format!(
             "create {}view {} {options} as with recursive {name} ({columns}) as ({query}) \
              select {columns} from {name}",
@@ -190,7 +194,8 @@ impl DefinitionReader {
 
     /// Reads what follows `ALTER VIEW`.
     pub(super) fn alter_view(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        let (is_optional, key) = (cursor.eat("if exists"), cursor.read_key()?);
+        let is_optional = cursor.eat("if exists");
+        let key = cursor.read_key()?;
         if self.model.views.contains_key(&key) {
             return self.change_view(cursor, &key);
         }

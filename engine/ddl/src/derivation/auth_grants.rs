@@ -16,7 +16,8 @@ const GRANTEES: [&str; 2] = [AUTH_SERVICE_ROLE, "public"];
 
 /// Lists each operation on each table that the role may perform, with the rows that it covers.
 pub(super) fn describe_auth_grants(model: &DefinitionModel) -> Vec<SqlAuthGrant> {
-    let (mut grants, grantees) = (Vec::new(), BTreeSet::from(GRANTEES));
+    let mut grants = Vec::new();
+    let grantees = BTreeSet::from(GRANTEES);
     let usage = model.schema_usage.iter().filter(|(_, role)| grantees.contains(role.as_str()));
     let schemas: BTreeSet<_> = usage.map(|(schema, _)| schema).collect();
     for (key, table) in &model.tables {
@@ -37,7 +38,7 @@ pub(super) fn describe_auth_grants(model: &DefinitionModel) -> Vec<SqlAuthGrant>
                     collection: model.name_collection(key),
                     operation: operation.to_owned(),
                     // With privileges on some columns only, the result depends on the statement.
-                    admits_rows: evaluate_policies(table, operation).filter(|_| is_whole),
+                    admits_rows: if is_whole { evaluate_policies(table, operation) } else { None },
                 });
             }
         }
@@ -69,14 +70,17 @@ fn evaluate_policies(table: &ModelTable, operation: &str) -> Option<bool> {
     if !table.has_row_security {
         return Some(true);
     }
-    let (mut has_permissive, mut is_open, mut is_restricted) = (false, false, false);
+    let mut has_permissive = false;
+    let mut is_open = false;
+    let mut is_restricted = false;
     for policy in &table.policies {
         let is_for_role =
             policy.roles.is_empty() || policy.roles.iter().any(|it| GRANTEES.contains(&&**it));
         if !is_for_role || !["all", operation].contains(&policy.operation.as_str()) {
             continue;
         }
-        let (using, check) = (policy.using.as_ref(), policy.check.as_ref());
+        let using = policy.using.as_ref();
+        let check = policy.check.as_ref();
         let is_true = |condition: Option<&String>| condition.is_some_and(|it| is_literal_true(it));
         let admits_all = (operation == "insert" || is_true(using))
             && (["select", "delete"].contains(&operation) || is_true(check.or(using)));

@@ -28,7 +28,10 @@ const SERVICE_TARGETS: [(&str, &str, &str, &str); 3] = [
 
 /// The collection and the ID type of the service's table that the key references.
 fn find_service_target(key: &ForeignKey) -> Option<(&'static str, &'static str)> {
-    SERVICE_TARGETS.iter().find(|it| is_key(&key.table, it.0, it.1)).map(|it| (it.2, it.3))
+    let mut targets = SERVICE_TARGETS.into_iter();
+    let (_, _, collection, id_type) =
+        targets.find(|(schema, name, ..)| is_key(&key.table, schema, name))?;
+    Some((collection, id_type))
 }
 
 /// Whether the key references a file, a bucket or a secret.
@@ -111,7 +114,8 @@ pub(super) fn list_referrers(model: &DefinitionModel, target: &ObjectKey) -> Vec
 
 /// The condition for the rows of the table `alias` that violate a key to `target`.
 pub(crate) fn render_violation(key: &SqlForeignKey, alias: &str, target: &ObjectKey) -> String {
-    let (mut present, mut equal) = (Vec::new(), Vec::new());
+    let mut present = Vec::new();
+    let mut equal = Vec::new();
     for (column, referenced) in key.columns.iter().zip(&key.referenced) {
         let column = format!("{}.{}", quote_always(alias), quote_always(column));
         present.push(format!("{column} is not null"));
@@ -189,7 +193,8 @@ fn check_key_target(
         return Err(SqlError::new(sqlstate::INVALID_FOREIGN_KEY, message));
     }
     if !is_unique(target, referenced) {
-        let (columns, target) = (referenced.join(", "), describe_key(&key.table));
+        let columns = referenced.join(", ");
+        let target = describe_key(&key.table);
         let error = SqlError::new(
             sqlstate::INVALID_FOREIGN_KEY,
             format!("no unique constraint matches {target}({columns})"),

@@ -74,7 +74,11 @@ pub(crate) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         exposed_schemas: model.exposed_schemas.iter().cloned().collect(),
         database_settings: model.database_settings.iter().cloned().collect(),
         postgres_rules: model.postgres_rules,
-        extensions: model.extensions.iter().filter(|_| model.postgres_rules).cloned().collect(),
+        extensions: if model.postgres_rules {
+            model.extensions.iter().cloned().collect()
+        } else {
+            Vec::new()
+        },
         closed_access: Vec::new(),
         has_file_policies: !model.file_policies.is_empty(),
         roles: model.describe_roles(),
@@ -156,33 +160,7 @@ pub(crate) fn describe_table(
         .map(|it| SqlCheck { name: it.name.clone(), expression: it.expression.clone() })
         .collect();
     checks.extend(table.columns.iter().flat_map(|column| list_domain_checks(model, column)));
-    // Errors of the document store have the native names of indexes and references. The pairs that
-    // are built below map those back to the names of the SQL constraints.
-    let key_index = (table.primary_key.len() > 1)
-        .then(|| (free_name(&format!("{}_pkey", key.1), |_| false), &table.primary_key_name));
-    let indexes = table.indexes.iter().map(|it| (free_name(&it.name, |_| false), &it.name));
-    let (mut targets, mut stems) = (BTreeMap::new(), BTreeMap::<_, usize>::new());
-    let references = table.foreign_keys.iter().filter_map(|foreign_key| {
-        if !has_reference(model, table, foreign_key) {
-            return None;
-        }
-        let column = foreign_key.columns.first()?;
-        // A repeated key shares the reference, but PostgREST takes it for another relationship.
-        if let Some(native) = targets.get(&(column, &foreign_key.table)) {
-            let name = &foreign_key.name;
-            return model.postgres_rules.then(|| (format!("{native} {name}"), name));
-        }
-        let field = find_own_field(table, column).unwrap_or_else(|| column.clone());
-        let plain = |it: char| if it.is_ascii_alphanumeric() || it == '-' { it } else { '_' };
-        let stem: String = field.chars().take(REFERENCE_FIELD_CHARS_MAX).map(plain).collect();
-        // The engine numbers further references whose names would be the same.
-        let count = *stems.entry(stem.clone()).and_modify(|count| *count += 1).or_insert(1);
-        let number = if count > 1 { format!("_{count}") } else { String::new() };
-        let native = format!("_ref_{stem}{number}");
-        targets.insert((column, &foreign_key.table), native.clone());
-        Some((native, &foreign_key.name))
-    });
-    let names = indexes.chain(key_index).chain(references).filter(|(native, name)| native != *name);
+
     let standalone =
         table.indexes.iter().filter(|it| model.postgres_rules && it.is_unique && !it.is_constraint);
     SqlTableSchema {
@@ -193,7 +171,7 @@ pub(crate) fn describe_table(
         checks,
         triggers: model.triggers.get(&model.name_collection(key)).cloned().unwrap_or_default(),
         source: String::new(),
-        constraint_names: names.map(|(native, name)| (native, name.clone())).collect(),
+        constraint_names: list_constraint_names(model, key, table).into_iter().collect(),
         primary_key_name: table
             .indexes
             .iter()
@@ -215,6 +193,42 @@ pub(crate) fn describe_table(
         identities: Vec::new(),
         translation: None,
     }
+}
+
+/// Pairs the name of each native index and reference with that of its SQL constraint, where they
+/// differ. Errors of the document store have the former, and must show the latter.
+fn list_constraint_names(
+    model: &DefinitionModel,
+    key: &ObjectKey,
+    table: &ModelTable,
+) -> Vec<(String, String)> {
+    let key_index = (table.primary_key.len() > 1)
+        .then(|| (free_name(&format!("{}_pkey", key.1), |_| false), &table.primary_key_name));
+    let indexes = table.indexes.iter().map(|it| (free_name(&it.name, |_| false), &it.name));
+    let mut targets = BTreeMap::new();
+    let mut stems = BTreeMap::<_, usize>::new();
+    let references = table.foreign_keys.iter().filter_map(|foreign_key| {
+        if !has_reference(model, table, foreign_key) {
+            return None;
+        }
+        let column = foreign_key.columns.first()?;
+        // A repeated key shares the reference, but PostgREST takes it for another relationship.
+        if let Some(native) = targets.get(&(column, &foreign_key.table)) {
+            let name = &foreign_key.name;
+            return model.postgres_rules.then(|| (format!("{native} {name}"), name));
+        }
+        let field = find_own_field(table, column).unwrap_or_else(|| column.clone());
+        let plain = |it: char| if it.is_ascii_alphanumeric() || it == '-' { it } else { '_' };
+        let stem: String = field.chars().take(REFERENCE_FIELD_CHARS_MAX).map(plain).collect();
+        // The engine numbers further references whose names would be the same.
+        let count = *stems.entry(stem.clone()).and_modify(|count| *count += 1).or_insert(1);
+        let number = if count > 1 { format!("_{count}") } else { String::new() };
+        let native = format!("_ref_{stem}{number}");
+        targets.insert((column, &foreign_key.table), native.clone());
+        Some((native, &foreign_key.name))
+    });
+    let names = indexes.chain(key_index).chain(references).filter(|(native, name)| native != *name);
+    names.map(|(native, name)| (native, name.clone())).collect()
 }
 
 fn list_domain_columns(model: &DefinitionModel, table: &ModelTable) -> Vec<SqlDomainColumn> {
@@ -302,8 +316,10 @@ pub(crate) fn describe_column(
     table: &ModelTable,
     column: &ModelColumn,
 ) -> SqlColumn {
-    let domain = model.find_domain(&column.column_type).filter(|_| !column.column_type.is_array);
-    let (base, is_id) = (model.resolve_type(&column.column_type), is_id(table, &column.name));
+    let domain =
+        if column.column_type.is_array { None } else { model.find_domain(&column.column_type) };
+    let base = model.resolve_type(&column.column_type);
+    let is_id = is_id(table, &column.name);
     // An empty expression tells the interpreter to use the collection's counter of IDs.
     let next_value = |sequence: &ObjectKey| {
         let is_native = is_id && is_id_counter(model, sequence);
@@ -353,17 +369,22 @@ fn list_domain_checks(model: &DefinitionModel, column: &ModelColumn) -> Vec<SqlC
         let array = quote_always(&column.name);
         format!("not exists (select from unnest({array}) {ELEMENT}s({ELEMENT}) where {condition})")
     };
-    let (is_array, mut checks) = (column.column_type.is_array, Vec::new());
+    let is_array = column.column_type.is_array;
+    let mut checks = Vec::new();
     // A cast raises the domain's own errors. `unnest` would expand a composite element.
     let is_composite = model.is_composite(&column.column_type);
     if is_array && (domain.is_not_null || is_composite) {
-        let (array, domain) = (quote_always(&column.name), render_type(&column.column_type));
+        let array = quote_always(&column.name);
+        let domain = render_type(&column.column_type);
         checks.push(SqlCheck {
             name: format!("{} elements", column.name),
             expression: format!("cardinality({array}::{domain}) >= 0"),
         });
     }
-    for check in domain.checks.iter().filter(|_| !(is_array && is_composite)) {
+    if is_array && is_composite {
+        return checks;
+    }
+    for check in &domain.checks {
         let expression = if is_array {
             forbid_elements(format!("not ({})", substitute_value(&check.expression, ELEMENT)))
         } else {

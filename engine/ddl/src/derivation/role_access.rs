@@ -51,7 +51,8 @@ impl DefinitionModel {
 
     /// `role`, `public`, and the roles from which `role` inherits privileges and policies.
     pub(crate) fn list_grantees<'m>(&'m self, role: &'m str) -> BTreeSet<&'m str> {
-        let (mut grantees, mut pending) = (BTreeSet::from(["public"]), vec![role]);
+        let mut grantees = BTreeSet::from(["public"]);
+        let mut pending = vec![role];
         while let Some(role) = pending.pop() {
             if grantees.insert(role) && !self.non_inheriting_roles.contains(role) {
                 let groups = self.memberships.iter().filter(|(_, member)| member == role);

@@ -18,7 +18,10 @@ const FUNCTIONS: [(&str, &[&str]); 3] =
 impl DefinitionModel {
     pub(super) fn describe_sequence_usage(&self) -> Vec<SqlSequenceUsage> {
         let mut records = Vec::new();
-        for (key, sequence) in self.sequences.iter().filter(|_| self.postgres_rules) {
+        if !self.postgres_rules {
+            return records;
+        }
+        for (key, sequence) in &self.sequences {
             let grants = sequence.list_grants();
             let owner = sequence.owner.as_ref();
             let owner = owner.and_then(|(table, name)| self.tables.get(table)?.find_column(name));

@@ -35,7 +35,7 @@ fn combine_policies(policies: &[PolicyStatement], operation: &str) -> String {
     let mut restrictive = vec!["current_user in ('anon', 'authenticated')".to_owned()];
     let mut permissive = vec!["false".to_owned()];
     for policy in policies.iter().filter(|it| it.operation == "all" || it.operation == operation) {
-        let check = policy.check.as_ref().filter(|_| operation == "insert");
+        let check = if operation == "insert" { policy.check.as_ref() } else { None };
         let Some(condition) = check.or(policy.using.as_ref()) else { continue };
         let is_named = |role: &str| policy.roles.iter().any(|it| it == role || it == "public");
         let holds = ["anon", "authenticated"].map(|role| {
@@ -45,7 +45,8 @@ fn combine_policies(policies: &[PolicyStatement], operation: &str) -> String {
                 "false".to_owned()
             }
         });
-        let (applies, condition) = (holds.join(" or "), remove_schema(condition));
+        let applies = holds.join(" or ");
+        let condition = remove_schema(condition);
         let list = if policy.restrictive { &mut restrictive } else { &mut permissive };
         // For other roles, a restrictive policy is true and a permissive one is false.
         list.push(format!(
@@ -116,8 +117,8 @@ pub(crate) fn render_bucket_function(
 ) -> Option<Result<SqlFunctionSource, String>> {
     let policies = model.service_policies.get(&("storage".to_owned(), "buckets".to_owned()));
     let policies = policies.filter(|all| model.postgres_rules && !all.is_empty())?;
-    let (condition, (schema, name)) =
-        (combine_policies(policies, "select"), BUCKET_POLICY_FUNCTION);
+    let condition = combine_policies(policies, "select");
+    let (schema, name) = BUCKET_POLICY_FUNCTION;
     let select = |buckets: &str| {
         let rows = format!("jsonb_populate_recordset(null::storage.buckets, {buckets})");
         format!("select buckets.id from {rows} buckets where {condition}")

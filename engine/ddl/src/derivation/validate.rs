@@ -40,7 +40,8 @@ pub(crate) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlR
     }
     let mut fields = BTreeMap::new();
     for column in &table.columns {
-        let (name, is_id) = (column.name.as_str(), table.primary_key == [column.name.as_str()]);
+        let name = column.name.as_str();
+        let is_id = table.primary_key == [column.name.as_str()];
         let field = if is_id { name.to_owned() } else { name_field(name) };
         if let Some(other) = fields.insert(field.clone(), name) {
             let what = format!("storing both \"{other}\" and \"{name}\" as the field {field}");
@@ -235,10 +236,10 @@ pub(crate) fn bind_expressions(
             format!("select not ({}) from {name}", check.expression),
         )?;
     }
-    for index in &table.indexes {
+    // Other indexes are simply not built if they use an unsupported function.
+    for index in table.indexes.iter().filter(|index| index.restricts_rows()) {
         let keys = index.keys.iter().filter(|key| key.is_expression).map(|key| &key.source);
-        // Other indexes are simply not built if they use an unsupported function.
-        for expression in keys.chain(&index.condition).filter(|_| index.restricts_rows()) {
+        for expression in keys.chain(&index.condition) {
             bind(format!("index {}", index.name), format!("select ({expression}) from {name}"))?;
         }
     }
@@ -294,7 +295,10 @@ pub(crate) fn evaluate_constant(
 ) -> Option<SqlValue> {
     let mut host = EmptyHost::new(now_micros);
     let result = host.run(compiled, query, PROBE_LIMITS).ok()?;
-    result.rows.first()?.first().filter(|_| !host.is_volatile).cloned()
+    if host.is_volatile {
+        return None;
+    }
+    result.rows.first()?.first().cloned()
 }
 
 /// A database without rows.

@@ -45,10 +45,12 @@ impl MigrationPlanner<'_, '_> {
             }
             let is_replica = self.replica_sections.contains(statement.position);
             let parts = split_insert(model, text, is_replica);
-            let first_part = parts.as_ref().filter(|_| text.len() > CHECKED_BYTES_MAX);
-            check_statement(compiled, first_part.map_or(text, |parts| &parts[0]))
-                .map_err(|error| statement.locate_error(error))?;
-            let facts = CodeFacts::of_script(first_part.map_or(text, |parts| &parts[0]));
+            let checked = match &parts {
+                Some(parts) if text.len() > CHECKED_BYTES_MAX => parts[0].as_str(),
+                _ => text,
+            };
+            check_statement(compiled, checked).map_err(|error| statement.locate_error(error))?;
+            let facts = CodeFacts::of_script(checked);
             self.note_writes(&derivation, text, &facts);
             let mut with_calls = facts.clone();
             compiled.catalog().add_called_code(&mut with_calls);
@@ -122,20 +124,29 @@ impl MigrationPlanner<'_, '_> {
 fn split_insert(model: &DefinitionModel, text: &str, is_replica: bool) -> Option<Vec<String>> {
     let tokens = (text.len() > TRANSACTION_BYTES_MAX).then(|| tokenize(text))?;
     let mut cursor = StatementCursor::new(text, &tokens);
-    cursor.eat("insert into").then_some(())?;
+    if !cursor.eat("insert into") {
+        return None;
+    }
     let key = cursor.read_key().ok()?;
     // A row must not see, or depend on, other rows of the same statement.
     let table = model.tables.get(&key);
-    (table.is_some() || is_replica).then_some(())?;
+    if table.is_none() && !is_replica {
+        return None;
+    }
     let is_recursive = table.is_some_and(|it| it.foreign_keys.iter().any(|it| it.table == key));
     if !cursor.is_at("values") {
         cursor.take_until(&["values", "select", "with"]);
     }
-    (cursor.eat("values") && !is_recursive).then_some(())?;
+    if !cursor.eat("values") || is_recursive {
+        return None;
+    }
     let head = &text[..cursor.offset()];
     let rows = cursor.read_list(StatementCursor::take_group).ok()?;
-    (cursor.is_done() || cursor.is_at("on conflict") || cursor.is_at("returning")).then_some(())?;
-    let (tail, bytes) = (&text[cursor.offset()..], cursor.offset() - head.len());
+    if !cursor.is_done() && !cursor.is_at("on conflict") && !cursor.is_at("returning") {
+        return None;
+    }
+    let tail = &text[cursor.offset()..];
+    let bytes = cursor.offset() - head.len();
     let count = (TRANSACTION_BYTES_MAX * rows.len() / bytes).clamp(1, INSERT_ROWS_MAX);
     let parts: Vec<_> =
         rows.chunks(count).map(|rows| format!("{head}({}) {tail}", rows.join("), ("))).collect();

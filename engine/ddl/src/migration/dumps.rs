@@ -50,12 +50,14 @@ pub(super) fn expand_copies(script: &str) -> SqlResult<Cow<'_, str>> {
     if !has(b"stdin") && !has(b"\\restrict") {
         return Ok(Cow::Borrowed(script));
     }
-    let (mut scanner, mut lines) =
-        (StatementScanner::default(), (1..).zip(script.split_inclusive('\n')));
+    let mut scanner = StatementScanner::default();
+    let mut lines = (1..).zip(script.split_inclusive('\n'));
     // `start` is where the current statement begins in `output`.
-    let (mut output, mut start) = (String::with_capacity(script.len()), None);
+    let mut output = String::with_capacity(script.len());
+    let mut start = None;
     while let Some((number, line)) = lines.next() {
-        let (offset, mut at) = (output.len(), 0);
+        let offset = output.len();
+        let mut at = 0;
         output += line;
         // Each iteration handles one statement that ends on this line. The line is already in
         // `output`, so a `COPY` is cut off again and replaced.
@@ -71,7 +73,8 @@ pub(super) fn expand_copies(script: &str) -> SqlResult<Cow<'_, str>> {
             let Some(first) = start else { break };
             let Some(end) = scanner.find_end(line.as_bytes(), at) else { break };
             scanner.next_statement();
-            (start, at) = (None, end + 1);
+            start = None;
+            at = end + 1;
             let Some((target, options)) = copy_target(&output[first..offset + end]) else {
                 continue;
             };
@@ -125,7 +128,8 @@ fn convert_rows<'s>(
 }
 
 fn convert_row(row: &str) -> SqlResult<String> {
-    let (mut bytes, mut cells) = (Vec::new(), Vec::new());
+    let mut bytes = Vec::new();
+    let mut cells = Vec::new();
     split_copy_row(row.as_bytes(), &mut bytes, &mut cells);
     let mut values = Vec::new();
     for cell in cells {
@@ -161,7 +165,8 @@ pub(super) struct ReplicaSections {
 impl ReplicaSections {
     /// Finds the sections, and removes the statements that change the setting.
     pub(super) fn extract(statements: &mut Vec<ScriptStatement<'_>>) -> Self {
-        let (mut switches, mut session_value) = (Vec::new(), false);
+        let mut switches = Vec::new();
+        let mut session_value = false;
         statements.retain(|statement| {
             // `COMMIT` ends the effect of `SET LOCAL`.
             if statement.kind == StatementKind::Commit {
@@ -247,7 +252,9 @@ fn read_switch(statement: &ScriptStatement<'_>) -> Option<(bool, bool)> {
         return cursor.is_done().then_some((false, false));
     }
     let is_local = cursor.eat_any(&["set local", "set session", "set"]) == Some("set local");
-    cursor.eat("session_replication_role").then_some(())?;
+    if !cursor.eat("session_replication_role") {
+        return None;
+    }
     cursor.eat_any(&["to", "="])?;
     let [value] = cursor.tokens.0 else { return None };
     match &*value.text.to_lowercase() {
@@ -275,7 +282,8 @@ pub(super) fn list_postponed_keys(
             inserts.entry(key).or_insert((at, at)).1 = at;
         }
     }
-    let (mut drops, mut additions) = (Vec::new(), Vec::new());
+    let mut drops = Vec::new();
+    let mut additions = Vec::new();
     for (key, (first, _)) in &inserts {
         let Some(table) = model.tables.get(key) else { continue };
         let record = describe_table(model, key, table);
@@ -288,7 +296,8 @@ pub(super) fn list_postponed_keys(
                 && has_reference(model, table, foreign)
                 && !columns.any(|it| it.stores_integer_id)
             {
-                let (table, name) = (quote_key(key), quote_always(&foreign.name));
+                let table = quote_key(key);
+                let name = quote_always(&foreign.name);
                 let definition = render_foreign_key(foreign);
                 drops.push(format!("alter table {table} drop constraint {name}"));
                 additions.push(format!("alter table {table} add constraint {name} {definition}"));
@@ -319,7 +328,9 @@ impl SkippedStatement {
             let is_skipped = is_alone && SERVICE_SCHEMAS.contains(&&*schema.text);
             return is_skipped.then_some(Self::ServiceSequence);
         }
-        cursor.eat("insert into").then_some(())?;
+        if !cursor.eat("insert into") {
+            return None;
+        }
         let key = cursor.read_key().ok()?;
         let is_listed = |(schema, names): &(&str, &str)| {
             key.0 == *schema && names.split(' ').any(|name| key.1 == name)

@@ -63,7 +63,8 @@ impl MigrationPlanner<'_, '_> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
         let mut reader = stored.start_reader();
         self.inputs.blocks.written_tables.clear();
-        let (before, mut expanded) = (self.inputs.blocks.buckets.clone(), Vec::new());
+        let before = self.inputs.blocks.buckets.clone();
+        let mut expanded = Vec::new();
         let mut expanded_bytes = 0;
         for (index, statement) in statements.iter().enumerate() {
             // A transaction returns the result of each data statement, so it must really run.

@@ -51,7 +51,8 @@ impl MigrationPlanner<'_, '_> {
         }
         // The shared step can grow only while it is the last one and has the same trigger mode.
         let is_last = self.identity.step == self.planned.steps.len().checked_sub(1);
-        let last = self.planned.steps.last_mut().filter(|_| is_last).map(|it| &mut it.action);
+        let last =
+            if is_last { self.planned.steps.last_mut().map(|it| &mut it.action) } else { None };
         let ((Some(StepAction::Run(statements)), false)
         | (Some(StepAction::Load(statements)), true)) = (last, is_replica)
         else {

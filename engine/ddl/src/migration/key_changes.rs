@@ -32,7 +32,8 @@ impl KeyChange<'_> {
     /// The statement that copies the rows, up to its `WHERE`. `None` if the key does not change, or
     /// a copy cannot make the change.
     fn render_insert(&self) -> Option<String> {
-        let ((old, _), (new, model)) = (self.old, self.new);
+        let (old, _) = self.old;
+        let (new, model) = self.new;
         let converted = match self.moved {
             Some(ColumnMove::Retype { column, expression }) => Some((column, expression)),
             _ => None,
@@ -59,7 +60,8 @@ impl KeyChange<'_> {
         {
             return None;
         }
-        let (mut targets, mut values) = (Vec::new(), Vec::new());
+        let mut targets = Vec::new();
+        let mut values = Vec::new();
         for column in &old.record.columns {
             let target = follow_column(edits, &column.name).and_then(|it| new.find_column(it));
             let Some(target) = target.filter(|it| it.source() != SqlColumnSource::Generated) else {
@@ -91,14 +93,16 @@ impl KeyChange<'_> {
     /// The `setval` calls that move sequences past the copied values. They are needed if a sequence
     /// is, or was, the collection's counter of IDs, whose state does not survive the copy.
     fn list_sequence_updates(&self) -> Vec<String> {
-        let ((_, before), (new, after)) = (self.old, self.new);
+        let (_, before) = self.old;
+        let (new, after) = self.new;
         let table = quote_key(&new.key);
         let restarted = new.table.columns.iter().filter(|column| {
             let sequence = column.source.sequence();
             sequence.is_some_and(|it| is_id_counter(before, it) || is_id_counter(after, it))
         });
         let updates = restarted.map(|column| {
-            let (names, name) = ([&table, &column.name], quote_always(&column.name));
+            let names = [&table, &column.name];
+            let name = quote_always(&column.name);
             let names = names.map(|it| quote_string(it)).join(", ");
             format!(
                 "select setval(pg_get_serial_sequence({names}), max({name})) from {table} \
@@ -116,9 +120,13 @@ impl MigrationPlanner<'_, '_> {
         statement: &PlacedStatement,
         change: &KeyChange<'_>,
     ) -> SqlResult<bool> {
-        let head = change.render_insert().filter(|_| !self.catalog.is_below_level_9);
-        let Some(head) = head else { return Ok(false) };
-        let ((old, _), (new, _), position) = (change.old, change.new, statement.1);
+        if self.catalog.is_below_level_9 {
+            return Ok(false);
+        }
+        let Some(head) = change.render_insert() else { return Ok(false) };
+        let (old, _) = change.old;
+        let (new, _) = change.new;
+        let position = statement.1;
         let set_aside = format!("alter table {} {SET_ASIDE}", quote_key(&old.key));
         self.flush(vec![(set_aside, position), statement.clone()])?;
         let rows = change.select_former_rows();

@@ -256,6 +256,12 @@ impl MigrationPlanner<'_, '_> {
                 return Err(refuse(&what, "Split the file."));
             }
         }
+        self.add_access_steps();
+        Ok(())
+    }
+
+    /// Adds the empty definition steps that close and open tables, where the script has none.
+    fn add_access_steps(&mut self) {
         let is_definition = |it: &MigrationStep| matches!(it.action, StepAction::Define { .. });
         let writes = |it: &MigrationStep| {
             matches!(it.action, StepAction::Run(_) | StepAction::Load(_) | StepAction::Write { .. })
@@ -265,7 +271,8 @@ impl MigrationPlanner<'_, '_> {
         if let Some(first) = steps.iter().position(is_definition)
             && let Some(at) = steps[..first].iter().position(writes)
         {
-            let (line, statements) = (steps[at].line, Vec::new());
+            let line = steps[at].line;
+            let statements = Vec::new();
             let action = StepAction::Define { statements, is_rewrite: true, temporary: None };
             steps.insert(at, MigrationStep { line, action, is_internal: false });
         }
@@ -277,7 +284,6 @@ impl MigrationPlanner<'_, '_> {
             let position = SourcePosition { line: last.line, ..START };
             self.push_definition(position, Vec::new(), None);
         }
-        Ok(())
     }
 
     /// Plans data statements in `replica` mode, in which rows can precede those that they
@@ -430,7 +436,8 @@ impl MigrationPlanner<'_, '_> {
             let mut cursor = StatementCursor::new(text, &tokens);
             eat_table_head(&mut cursor) && cursor.eat_any(&["rename to", "set schema"]).is_some()
         });
-        let (mut pending, mut statements) = (Vec::new(), group.iter().peekable());
+        let mut pending = Vec::new();
+        let mut statements = group.iter().peekable();
         while let Some(statement) = statements.next() {
             let next = statements.peek();
             let joined =

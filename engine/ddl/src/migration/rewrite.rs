@@ -69,7 +69,8 @@ impl TableState {
 
     pub(super) fn select(&self, filter: String) -> RowSelection {
         let key = self.record.primary_key.first().map(|name| quote_always(name));
-        let (table, alias) = (quote_key(&self.key), quote_always(&self.key.1));
+        let table = quote_key(&self.key);
+        let alias = quote_always(&self.key.1);
         RowSelection { table, alias, key, is_key_text: has_text_key(&self.record), filter }
     }
 
@@ -210,7 +211,9 @@ pub(super) fn refuse_rewrite(reason: String, position: SourcePosition) -> SqlErr
 pub(super) fn read_move(text: &str) -> Option<ColumnMove> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
-    eat_table_head(&mut cursor).then_some(())?;
+    if !eat_table_head(&mut cursor) {
+        return None;
+    }
     let verb = cursor.eat_any(&["rename", "alter"])?;
     cursor.eat("column");
     let column = cursor.read_name().ok()?;
@@ -299,7 +302,9 @@ impl MigrationPlanner<'_, '_> {
             TableState::find(model, &collection).zip(TableState::find(&reader.model, &collection));
         let moved = read_move(&text);
         // The remaining strategies work only if no second table needs a rewrite.
-        if let Some((old, new)) = states.as_ref().filter(|_| rewrites.is_empty()) {
+        if rewrites.is_empty()
+            && let Some((old, new)) = &states
+        {
             let old = (old, model);
             let new = (new, &reader.model);
             let change = KeyChange { old, new, moved: moved.as_ref() };
@@ -395,7 +400,8 @@ fn list_move_actions(
         stores_integer_id: target.stores_integer_id,
         vacated: source.to_owned(),
     };
-    let (source, name) = (quote_always(source), quote_always(&target.name));
+    let source = quote_always(source);
+    let name = quote_always(&target.name);
     let mut actions = Vec::new();
     if let ColumnMove::Retype { expression, .. } = moved {
         let converted = format!("({expression})::{}", target.sql_type);

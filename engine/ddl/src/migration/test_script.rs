@@ -147,8 +147,12 @@ fn split_table_copy(action: TestAction) -> Vec<TestAction> {
     let mut cursor = StatementCursor::new(sql, &tokens);
     let key = cursor.eat("create table").then(|| cursor.read_key().ok()).flatten();
     let has_option = tokens.last().is_some_and(|last| last.is("data"));
-    let Some(key) = key.filter(|_| cursor.eat("as") && !has_option) else { return vec![action] };
-    let (table, query) = (quote_key(&key), &sql[cursor.offset()..]);
+    let Some(key) = key else { return vec![action] };
+    if has_option || !cursor.eat("as") {
+        return vec![action];
+    }
+    let table = quote_key(&key);
+    let query = &sql[cursor.offset()..];
     vec![
         TestAction::Define(format!(
             "create table {table} as {query}\nwith no data;\ngrant all on {table} to public"
@@ -182,7 +186,8 @@ fn read_action(
     statement: &ScriptStatement<'_>,
     library: &TestLibrary,
 ) -> SqlResult<Option<TestAction>> {
-    let (text, tokens) = (statement.text, tokenize(statement.text));
+    let text = statement.text;
+    let tokens = tokenize(statement.text);
     let mut cursor = StatementCursor::new(text, &tokens);
     if tokens.iter().any(|token| token.is("\\")) {
         return Err(refuse("a psql command in a test", "Use only SQL statements."));
@@ -252,7 +257,9 @@ fn read_setting(cursor: &mut StatementCursor<'_>) -> Option<String> {
     while cursor.eat(".") {
         name = format!("{name}.{}", cursor.read_name().ok()?);
     }
-    (name == "role" || name.contains('.')).then_some(())?;
+    if name != "role" && !name.contains('.') {
+        return None;
+    }
     cursor.eat_any(&["to", "="]);
     let value = match cursor.tokens.0 {
         _ if is_reset => String::new(),
@@ -269,7 +276,10 @@ fn read_setting(cursor: &mut StatementCursor<'_>) -> Option<String> {
 /// If `tokens[at]` names a function that is called without a schema, or with one that pgTAP or the
 /// helpers can have: the offset of the call, and the name.
 fn find_call(tokens: &[SqlToken], at: usize) -> Option<(usize, &str)> {
-    let name = tokens[at].name().filter(|_| tokens.get(at + 1).is_some_and(|it| it.is("(")))?;
+    let name = tokens[at].name()?;
+    if !tokens.get(at + 1)?.is("(") {
+        return None;
+    }
     let start = match &tokens[..at] {
         [.., schema, dot] if dot.is(".") => {
             let is_known = matches!(schema.name(), Some("extensions" | "pg_catalog"));
@@ -323,7 +333,8 @@ fn rewrite_calls(sql: &str, library: &TestLibrary) -> String {
             }
             let mut cursor = StatementCursor::new(sql, &tokens[at + 1..]);
             let arguments = cursor.read_group(|cursor| {
-                let (start, is_array) = (cursor.offset(), cursor.is_at("array"));
+                let start = cursor.offset();
+                let is_array = cursor.is_at("array");
                 Ok((start, start + cursor.take_until(&[","]).len(), is_array))
             });
             let arguments = arguments.unwrap_or_default();
@@ -358,7 +369,8 @@ fn rewrite_calls(sql: &str, library: &TestLibrary) -> String {
     }
     // The sort is stable, so an argument's parenthesis precedes a call at its start.
     insertions.sort_by_key(|(range, _)| range.start);
-    let (mut rewritten, mut copied) = (String::new(), 0);
+    let mut rewritten = String::new();
+    let mut copied = 0;
     for (range, text) in insertions {
         rewritten.extend([sql.get(copied..range.start).unwrap_or_default(), &text]);
         copied = copied.max(range.end);

@@ -91,7 +91,8 @@ pub struct PlanNote {
 impl PlanNote {
     /// A note without a place or advice.
     pub fn new(kind: NoteKind, subject: impl Into<NoteSubject>, text: impl Into<String>) -> Self {
-        let (place, advice) = (String::new(), String::new());
+        let place = String::new();
+        let advice = String::new();
         Self {
             kind,
             cause: NoteCause::Other,

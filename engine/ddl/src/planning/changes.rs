@@ -69,19 +69,11 @@ pub(crate) fn plan_changes(
     let mut wanted = describe_wanted(old, &mut reader)?;
     let derivation = wanted.derivation.clone();
     review_notes(old, &derivation, &mut reader)?;
-    let channels = render_channel_function(&reader.model, &derivation.compiled);
-    if let Some((function, warning)) = channels {
-        wanted.definitions.functions.push(function);
-        warning.into_iter().for_each(|message| reader.notify("warning", message));
-    }
-    match render_bucket_function(&reader.model, &derivation.compiled) {
-        Some(Ok(function)) => wanted.definitions.functions.push(function),
-        Some(Err(message)) => reader.notify("warning", message),
-        None => {}
-    }
+    add_service_functions(&derivation, &mut wanted, &mut reader);
     let unverified = add_row_constraints(old, &derivation, &mut wanted)?;
     wanted.definitions.closed_access = derivation.list_closed_access();
-    let (model, no_origins) = (&reader.model, CollectionOrigins::new());
+    let model = &reader.model;
+    let no_origins = CollectionOrigins::new();
     let origins = origins.cloned().unwrap_or_else(|| list_renamed(old, model));
     let change = RecordedChange { old, wanted: &derivation, origins: &origins };
     let owned = change.complete_records(&mut wanted.records, &mut wanted.definitions)?;
@@ -113,13 +105,14 @@ pub(crate) fn plan_changes(
         comparison.origins = &no_origins;
         changes = compare(comparison);
     }
-    let (mut collections, mut notices) = (Vec::new(), Vec::new());
+    let mut collections = Vec::new();
+    let mut notices = Vec::new();
     for (WantedTable { key, table, .. }, change) in changes {
         if old.stored.is_below_level_10 {
             refuse_hidden_key(&change).map_err(attribute(table.origin))?;
         }
         let known = comparison.find_stored(change.stored_name());
-        let known = known.filter(|_| change.before.is_some() && !change.is_recreated);
+        let known = if change.before.is_some() && !change.is_recreated { known } else { None };
         let known = known.map(|(key, it)| (it, old.model.is_exposed(&key.0)));
         let current = (table, model.is_exposed(&key.0));
         notices.extend(list_table_notices(key, known, current, model.postgres_rules));
@@ -165,6 +158,24 @@ pub(crate) fn plan_changes(
         file_policies_after: owned.file_policies_after,
         notices: reader.notices,
     })
+}
+
+/// Adds the generated functions that evaluate the policies of channels and buckets.
+fn add_service_functions(
+    derivation: &CatalogDerivation,
+    wanted: &mut WantedState,
+    reader: &mut DefinitionReader,
+) {
+    let channels = render_channel_function(&reader.model, &derivation.compiled);
+    if let Some((function, warning)) = channels {
+        wanted.definitions.functions.push(function);
+        warning.into_iter().for_each(|message| reader.notify("warning", message));
+    }
+    match render_bucket_function(&reader.model, &derivation.compiled) {
+        Some(Ok(function)) => wanted.definitions.functions.push(function),
+        Some(Err(message)) => reader.notify("warning", message),
+        None => {}
+    }
 }
 
 /// Older nodes derive no `SELECT` policy for a role that cannot read the primary key, so their
@@ -243,6 +254,55 @@ fn describe_wanted(
     for table in reader.model.tables.values().filter(|it| is_affected(reader.revalidates_all, it)) {
         check_storage(&reader.model, table).map_err(attribute(table.origin))?;
     }
+    adapt_to_older_nodes(old, reader)?;
+    // A statement about one table can remove what the key of another needs.
+    for (key, table) in &reader.model.tables {
+        check_key_targets(&reader.model, key, table).map_err(attribute(table.origin))?;
+    }
+    reader.is_stale = true;
+    let compiled = reader.compile()?.clone();
+    compiled.check_against(&old.compiled).map_err(|mut error| {
+        error.position = None;
+        error
+    })?;
+    let model = &reader.model;
+    let derivation =
+        Arc::new(CatalogDerivation::new(model.clone(), compiled, Some(&old.derivation)));
+    // Older nodes write records that lack newer fields.
+    let keys: BTreeSet<_> = if reader.revalidates_all || old.stored.is_below_level_10 {
+        model.tables.keys().collect()
+    } else {
+        derivation.list_unshared(old).map(|(key, _)| key).chain(&old.outdated).collect()
+    };
+    let mut records = BTreeMap::new();
+    for (key, table) in keys.into_iter().filter_map(|key| model.tables.get_key_value(key)) {
+        let source = render_table(model, key, table);
+        let record = SqlTableSchema { source, ..describe_table(model, key, table) };
+        if is_affected(reader.revalidates_all, table) {
+            bind_expressions(&derivation.compiled, key, table, &record)
+                .map_err(attribute(table.origin))?;
+        }
+        records.insert(table.name_collection(key), (key.clone(), record));
+    }
+    let mut definitions =
+        SqlDefinitions { source: render_definitions(model), ..describe_definitions(model) };
+    // The order of triggers and functions means nothing, and must not look like a change.
+    definitions.service_triggers.sort();
+    check_owner_roles(
+        &definitions.owner_roles,
+        &old.stored.definitions.owner_roles,
+        &derivation.compiled,
+    )?;
+    let wanted = WantedState { derivation, records, definitions };
+    check_sources(old, &wanted)?;
+    Ok(wanted)
+}
+
+/// During a rolling upgrade, refuses or removes what the older nodes could not store or enforce.
+fn adapt_to_older_nodes(
+    old: &StoredState<'_>,
+    reader: &mut DefinitionReader,
+) -> Result<(), DefinitionError> {
     let has_older_nodes = old.stored.is_below_level_9 || old.stored.is_below_level_10;
     if has_older_nodes && reader.model.clear_service_revocations() {
         let message = "REVOKE from service_role is not enforced below feature level 10; run it \
@@ -291,50 +351,11 @@ fn describe_wanted(
         }
         // Older nodes would drop these fields. No view can be written without its grants.
         for view in reader.model.views.values_mut() {
-            (view.write_grants, view.has_check_option) = (Vec::new(), false);
+            view.write_grants = Vec::new();
+            view.has_check_option = false;
         }
     }
-    // A statement about one table can remove what the key of another needs.
-    for (key, table) in &reader.model.tables {
-        check_key_targets(&reader.model, key, table).map_err(attribute(table.origin))?;
-    }
-    reader.is_stale = true;
-    let compiled = reader.compile()?.clone();
-    compiled.check_against(&old.compiled).map_err(|mut error| {
-        error.position = None;
-        error
-    })?;
-    let model = &reader.model;
-    let derivation =
-        Arc::new(CatalogDerivation::new(model.clone(), compiled, Some(&old.derivation)));
-    // Older nodes write records that lack newer fields.
-    let keys: BTreeSet<_> = if reader.revalidates_all || old.stored.is_below_level_10 {
-        model.tables.keys().collect()
-    } else {
-        derivation.list_unshared(old).map(|(key, _)| key).chain(&old.outdated).collect()
-    };
-    let mut records = BTreeMap::new();
-    for (key, table) in keys.into_iter().filter_map(|key| model.tables.get_key_value(key)) {
-        let source = render_table(model, key, table);
-        let record = SqlTableSchema { source, ..describe_table(model, key, table) };
-        if is_affected(reader.revalidates_all, table) {
-            bind_expressions(&derivation.compiled, key, table, &record)
-                .map_err(attribute(table.origin))?;
-        }
-        records.insert(table.name_collection(key), (key.clone(), record));
-    }
-    let mut definitions =
-        SqlDefinitions { source: render_definitions(model), ..describe_definitions(model) };
-    // The order of triggers and functions means nothing, and must not look like a change.
-    definitions.service_triggers.sort();
-    check_owner_roles(
-        &definitions.owner_roles,
-        &old.stored.definitions.owner_roles,
-        &derivation.compiled,
-    )?;
-    let wanted = WantedState { derivation, records, definitions };
-    check_sources(old, &wanted)?;
-    Ok(wanted)
+    Ok(())
 }
 
 /// Limits the size of all sources. Below feature level 10, later statements start from `source`, so
@@ -469,7 +490,9 @@ pub(super) fn list_table_notices(
         let roles: BTreeSet<_> = holders.map(|(role, _)| role.as_str()).collect();
         let (roles, others): (Vec<_>, Vec<_>) =
             roles.into_iter().partition(|role| has_postgres_rules || API_ROLES.contains(role));
-        if let Some(role) = others.first().filter(|_| !table.has_row_security) {
+        if let Some(role) = others.first()
+            && !table.has_row_security
+        {
             let message = format!(
                 "the grant on table {name} to the role {role} has no effect without row-level \
                  security; enable it, and create a policy for the role"

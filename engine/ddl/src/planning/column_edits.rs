@@ -121,7 +121,8 @@ pub(crate) struct EditedTable<'t> {
 impl EditedTable<'_> {
     /// The changes for the catalog, and what they leave in the added columns.
     pub(super) fn plan_columns(&self) -> (Option<ChangeColumns>, InitialValues) {
-        let (mut changes, mut initial) = (Vec::new(), InitialValues::new());
+        let mut changes = Vec::new();
+        let mut initial = InitialValues::new();
         let edits = &self.table.column_edits;
         for (at, edit) in edits.iter().enumerate() {
             // A single-column primary key is stored as the document ID, whatever its name is.
@@ -158,7 +159,8 @@ impl EditedTable<'_> {
     /// The value of a column that ends up as `name`, and its JSON. `None` if it is not constant.
     fn compute_value(&self, added: &SqlColumn, name: &str) -> Option<(InitialValue, Vec<u8>)> {
         let at = self.wanted.columns.iter().position(|column| column.name == name)?;
-        let (column, sql_type) = (&self.wanted.columns[at], &added.sql_type);
+        let column = &self.wanted.columns[at];
+        let sql_type = &added.sql_type;
         let is_computed = |it: &SqlColumn| {
             matches!(it.source(), SqlColumnSource::Generated | SqlColumnSource::Identity)
         };

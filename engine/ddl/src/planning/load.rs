@@ -49,14 +49,17 @@ pub(crate) fn apply_files(
     statements: &[FileStatement<'_>],
 ) -> Result<Vec<usize>, DefinitionError> {
     reader.is_reading_files = true;
-    let (mut order, mut waiting_types, mut type_failure) = (Vec::new(), Vec::new(), None);
+    let mut order = Vec::new();
+    let mut waiting_types = Vec::new();
+    let mut type_failure = None;
     let numbered: Vec<_> = statements.iter().map(|(_, statement)| statement).enumerate().collect();
     for group in numbered.chunk_by(|a, b| rank_statement(a.1) == rank_statement(b.1)) {
         let mut pending = group.to_vec();
         pending.append(&mut waiting_types);
         type_failure = None;
         while !pending.is_empty() {
-            let (count, mut first_failure) = (pending.len(), None);
+            let count = pending.len();
+            let mut first_failure = None;
             for (index, statement) in std::mem::take(&mut pending) {
                 reader.origin = Some(index);
                 let Err(error) = reader.apply(statement.text) else {
@@ -80,12 +83,15 @@ pub(crate) fn apply_files(
                 pending.push((index, statement));
             }
             // Retrying ends after a pass in which no statement succeeds.
-            if let Some(failure) = first_failure.filter(|_| pending.len() == count) {
+            if let Some(failure) = first_failure
+                && pending.len() == count
+            {
                 // A composite type can contain the row type of a table, which comes later.
                 if pending.iter().any(|(_, it)| it.command != "CREATE TYPE") {
                     return Err(failure);
                 }
-                (waiting_types, type_failure) = (std::mem::take(&mut pending), Some(failure));
+                waiting_types = std::mem::take(&mut pending);
+                type_failure = Some(failure);
             }
         }
     }
@@ -103,7 +109,8 @@ pub(super) fn check_order_independent(
     };
     let alternative = "Revoke on each object, or run the statement with `aerodb sql` and pull.";
     let error = refuse("REVOKE on all objects of a schema in a project file", alternative);
-    let (error, file) = (statement.locate_error(error), Some((*file).to_owned()));
+    let error = statement.locate_error(error);
+    let file = Some((*file).to_owned());
     Err(DefinitionError { error, statement: None, file })
 }
 

@@ -210,7 +210,8 @@ pub fn apply_plan(stored: &StoredCatalog, plan: &DefinitionPlan) -> StoredCatalo
             None if change.before.is_some() => continue,
             None => former.is_some_and(|former| former.has_integer_ids),
         };
-        let (name, table) = (change.name.clone(), change.table.clone());
+        let name = change.name.clone();
+        let table = change.table.clone();
         collections.push(StoredCollection { name, table, has_integer_ids }.into());
     }
     let definitions = plan.definitions.as_ref().unwrap_or(&stored.definitions).clone();

@@ -121,7 +121,8 @@ impl EarlyRestrictions {
     }
 
     fn restrict_table(&mut self, key: &ObjectKey, table: &TableOpening, bounds: &[&TableOpening]) {
-        let (name, mut excess) = (quote_key(key), table.list_excess(bounds));
+        let name = quote_key(key);
+        let mut excess = table.list_excess(bounds);
         // If row-level security is what the table lacks, enable it before revoking anything.
         if !excess.is_empty()
             && !table.has_row_security

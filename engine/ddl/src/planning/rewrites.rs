@@ -238,7 +238,8 @@ fn holds_for_new_columns(
     let values: Vec<_> =
         added.filter(|column| reads_column(&check.expression, &column.name)).map(select).collect();
     // The query fails if the check also reads an old column.
-    let (expression, table) = (&check.expression, quote_name(&key.1));
+    let expression = &check.expression;
+    let table = quote_name(&key.1);
     let query =
         format!("select ({expression}) is not false from (select {}) {table}", values.join(", "));
     !values.is_empty()

@@ -85,7 +85,8 @@ impl<'c> TableComparison<'c> {
     /// The change that the table needs, or `None` if it stays as it is.
     pub(crate) fn compare(self, wanted: WantedTable<'_>) -> Option<CollectionChange> {
         let WantedTable { key, table, record, plan: after } = wanted;
-        let (name, origin) = (&after.name, self.origins.get(&after.name));
+        let name = &after.name;
+        let origin = self.origins.get(&after.name);
         let mut change = CollectionChange {
             name: name.clone(),
             after: Some(after.clone()),
@@ -94,12 +95,15 @@ impl<'c> TableComparison<'c> {
             ..CollectionChange::default()
         };
         // A new table takes the name of a collection that is being renamed.
-        if let Some(successor) = self.find_new_name(name).filter(|_| origin.is_none()) {
+        if let Some(successor) = self.find_new_name(name)
+            && origin.is_none()
+        {
             // During a change of the primary key, it is the replacement of the same table, and so
             // keeps the indexes and policies that were added through the admin API.
             let former = (key.0.clone(), FORMER_TABLE.to_owned());
             if *successor == self.model.name_collection(&former) {
-                (change.before, change.is_recreated) = (self.describe_stored(name), true);
+                change.before = self.describe_stored(name);
+                change.is_recreated = true;
             }
             return Some(change);
         }
@@ -107,9 +111,8 @@ impl<'c> TableComparison<'c> {
         change.before = self.describe_stored(stored_name);
         let stored = match origin {
             Some(origin) => self.find_stored(origin).map(|(_, table)| table),
-            None => {
-                self.old.model.tables.get(key).filter(|_| !(self.is_incremental && table.is_new))
-            }
+            None if self.is_incremental && table.is_new => None,
+            None => self.old.model.tables.get(key),
         };
         let (Some(before), Some(stored), Some(stored_record)) =
             (change.before.clone(), stored, self.old.find_record(stored_name))
@@ -157,8 +160,10 @@ impl<'c> TableComparison<'c> {
         (stored_table, stored): (&ModelTable, &SqlTableSchema),
         change: &mut CollectionChange,
     ) {
-        let (compiled, now_micros) = (self.compiled, self.old.stored.now_micros);
-        let (mut followed, mut initial) = (None, None);
+        let compiled = self.compiled;
+        let now_micros = self.old.stored.now_micros;
+        let mut followed = None;
+        let mut initial = None;
         if self.maps_columns() {
             let edited = EditedTable {
                 key,
@@ -170,7 +175,8 @@ impl<'c> TableComparison<'c> {
                 is_below_level_10: self.old.stored.is_below_level_10,
             };
             let (columns, values) = edited.plan_columns();
-            (change.columns, initial) = (columns, Some(values));
+            change.columns = columns;
+            initial = Some(values);
             let mut stored = stored.clone();
             for target in stored.foreign_keys.iter_mut().map(|key| &mut key.collection) {
                 if let Some(new) = self.find_new_name(target) {

@@ -143,7 +143,8 @@ pub(crate) fn render_table_head(key: &ObjectKey) -> String {
 /// A table with its sequences, indexes, privileges and policies.
 pub(crate) fn render_table(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) -> String {
     let name = quote_key(key);
-    let (mut statements, mut ownerships) = (Vec::new(), Vec::new());
+    let mut statements = Vec::new();
+    let mut ownerships = Vec::new();
     for (sequence_key, sequence) in &model.sequences {
         let Some((_, column)) = sequence.owner.as_ref().filter(|it| it.0 == *key) else { continue };
         ownerships.extend(sequence.render_grants(model, sequence_key));
@@ -152,7 +153,8 @@ pub(crate) fn render_table(model: &DefinitionModel, key: &ObjectKey, table: &Mod
                 if sequence == sequence_key)
         });
         if !is_identity {
-            let (sequence_name, column) = (quote_key(sequence_key), quote_name(column));
+            let sequence_name = quote_key(sequence_key);
+            let column = quote_name(column);
             statements.push(format!("create sequence {sequence_name}{}", render_steps(sequence)));
             ownerships.push(format!("alter sequence {sequence_name} owned by {name}.{column}"));
         }
@@ -275,7 +277,8 @@ pub(crate) fn render_constraints(table: &ModelTable) -> Vec<String> {
 }
 
 pub(crate) fn render_foreign_key(key: &ForeignKey) -> String {
-    let (columns, target) = (list_names(&key.columns), quote_key(&key.table));
+    let columns = list_names(&key.columns);
+    let target = quote_key(&key.table);
     let mut definition = format!("foreign key ({columns}) references {target}");
     if !key.referred.is_empty() {
         definition += &format!(" ({})", list_names(&key.referred));
@@ -295,7 +298,8 @@ pub(crate) fn render_foreign_key(key: &ForeignKey) -> String {
 fn render_exclusion(index: &ModelIndex) -> String {
     let elements = index.keys.chunks(1).zip(&index.operators);
     let elements = elements.map(|(key, operator)| format!("{} with {operator}", render_keys(key)));
-    let (method, elements) = (quote_name(&index.method), elements.collect::<Vec<_>>().join(", "));
+    let method = quote_name(&index.method);
+    let elements = elements.collect::<Vec<_>>().join(", ");
     let mut definition = format!("exclude using {method} ({elements})");
     definition.extend(index.condition.iter().map(|condition| format!(" where ({condition})")));
     definition
@@ -423,12 +427,14 @@ fn render_database_setting(name: &str) -> String {
 
 /// The statements that turn the privileges of a new project into those of `model`.
 fn render_privileges(model: &DefinitionModel) -> Vec<String> {
-    let (initial, mut statements) = (DefinitionModel::new(), Vec::new());
+    let initial = DefinitionModel::new();
+    let mut statements = Vec::new();
     for (verb, preposition, first, second) in
         [("revoke", "from", &initial, model), ("grant", "to", model, &initial)]
     {
         for (schema, role) in first.schema_usage.difference(&second.schema_usage) {
-            let (schema, role) = (quote_name(schema), quote_name(role));
+            let schema = quote_name(schema);
+            let role = quote_name(role);
             statements.push(format!("{verb} usage on schema {schema} {preposition} {role}"));
         }
         for (role, operation) in first.channel_grants.difference(&second.channel_grants) {

@@ -281,7 +281,8 @@ pub(crate) fn split_computed_column(text: &str) -> Option<(String, Vec<&'static 
 }
 
 fn split_key_functions(expression: &Expr) -> (&Expr, Vec<&'static str>) {
-    let (mut operand, mut functions) = (uncast(expression), Vec::new());
+    let mut operand = uncast(expression);
+    let mut functions = Vec::new();
     while let Some((function, argument)) = split_key_function(operand) {
         functions.insert(0, function);
         operand = uncast(argument);

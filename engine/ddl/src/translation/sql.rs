@@ -179,7 +179,8 @@ pub fn parse_expression(text: &str) -> Result<Expr, String> {
 
 /// Whether a condition is the constant `true`.
 pub(crate) fn is_literal_true(condition: &str) -> bool {
-    parse_expression(condition).is_ok_and(|expression| matches!(bare(&expression), Expr::Value(literal) if literal.value == Value::Boolean(true)))
+    let Ok(expression) = parse_expression(condition) else { return false };
+    matches!(bare(&expression), Expr::Value(literal) if literal.value == Value::Boolean(true))
 }
 
 /// An expression without parentheses around it.
@@ -204,7 +205,8 @@ pub fn readable(sql: &str) -> String {
     let Ok(tokens) = tokens else { return sql.to_owned() };
     let is_lowercase =
         |name: &str| name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'));
-    let (mut shown, mut is_type) = (String::with_capacity(sql.len()), false);
+    let mut shown = String::with_capacity(sql.len());
+    let mut is_type = false;
     for token in tokens {
         match &token {
             Token::Word(word) if word.quote_style.is_some() && is_lowercase(&word.value) => {

@@ -169,7 +169,8 @@ impl<'n> BlockDivider<'n> {
             self.add_series(&list[at + 1..end]);
             live = list_live(&list[at + 1..end], live);
             self.divide_node(node, &live, is_last && at + 1 == list.len());
-            (live, end) = (list_live(&list[at..=at], live), at);
+            live = list_live(&list[at..=at], live);
+            end = at;
         }
         self.add_series(&list[..end]);
     }
@@ -177,13 +178,17 @@ impl<'n> BlockDivider<'n> {
     /// Finds the parts inside a statement that stays in the block.
     fn divide_node(&mut self, node: &'n BlockNode, live: &NameSet, is_last: bool) {
         for (at, list) in node.lists.iter().enumerate() {
-            let (mut after, parts_before) = (live.clone(), self.parts.len());
+            let mut after = live.clone();
+            let parts_before = self.parts.len();
             if node.is_loop {
                 after.extend(list_live(list, node.reads.clone()));
                 after.extend(node.reads.iter().cloned());
             }
-            let handlers = node.lists[1..].iter().filter(|_| node.handlers.is_some());
-            after.extend(handlers.flat_map(|handler| list_live(handler, NameSet::new())));
+            if node.handlers.is_some() {
+                for handler in &node.lists[1..] {
+                    after.extend(list_live(handler, NameSet::new()));
+                }
+            }
             self.divide_list(list, after, is_last && !node.is_loop);
             // If the body has exactly one part, it gets a copy of the handlers, so that they can
             // catch its errors when it runs.

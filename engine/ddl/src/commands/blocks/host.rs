@@ -181,7 +181,8 @@ impl<'h> BlockHost<'h> {
         }
         // Only the types of variables are resolved in this catalog.
 
-        let (block, full) = (Rc::new(block), self.load_catalog()?);
+        let block = Rc::new(block);
+        let full = self.load_catalog()?;
         self.blocks.push(block.clone());
         let result = SqlSession::new(&full, self, BLOCK_LIMITS).run_delegated(&block.body);
         self.blocks.pop();
@@ -348,7 +349,8 @@ impl<'h> BlockHost<'h> {
         let context = self.context.as_ref().filter(|it| !it.written_tables.iter().any(names_table));
         let sampler = context.and_then(|context| context.sampler.as_ref());
         let Some(sampler) = sampler else { return Vec::new() };
-        let (definition, fields) = (&table.definition, table.row_type.fields());
+        let definition = &table.definition;
+        let fields = table.row_type.fields();
         let parse_row = |row: Vec<Option<String>>| {
             let texts = row.into_iter().chain(std::iter::repeat(None));
             let values = texts.zip(fields).map(|(text, (_, field_type))| {
@@ -383,7 +385,8 @@ impl<'h> BlockHost<'h> {
 
 impl SqlHost for BlockHost<'_> {
     fn run_block_query(&mut self, query: &BlockQuery<'_>) -> SqlResult<QueryResult> {
-        let (source, tokens) = (query.source(), tokenize(query.source()));
+        let source = query.source();
+        let tokens = tokenize(query.source());
         self.reader.spend(QUERY_STEPS + tokens.len() / 8)?;
         // A marker, `select aerodb_deferred(index)`, stands for statements that must run later.
         if let [_, marker, _, index, _] = &tokens[..]
@@ -449,11 +452,15 @@ impl SqlHost for BlockHost<'_> {
     }
 
     fn close_savepoint(&mut self, is_kept: bool) {
-        let Some(savepoint) = self.savepoints.pop().filter(|_| !is_kept) else { return };
+        let Some(savepoint) = self.savepoints.pop() else { return };
+        if is_kept {
+            return;
+        }
         self.effects.truncate(savepoint.effect_count);
         let Some((model, saved)) = savepoint.state.map(Rc::unwrap_or_clone) else { return };
-        (self.reader.model, self.reader.has_new_routines, self.reader.is_stale) =
-            (model, false, true);
+        self.reader.model = model;
+        self.reader.has_new_routines = false;
+        self.reader.is_stale = true;
         self.catalog = None;
         self.system_catalog = None;
         self.sampled_rows.clear();
@@ -476,7 +483,8 @@ impl SqlHost for BlockHost<'_> {
         let Some(context) = &mut self.context else { return };
         for chunk in bytes.chunks_mut(context.seed.len()) {
             let derive = |purpose: u8| Sha256::digest([&context.seed[..], &[purpose]].concat());
-            let (output, next) = (derive(0), derive(1));
+            let output = derive(0);
+            let next = derive(1);
             chunk.copy_from_slice(&output[..chunk.len()]);
             context.seed.copy_from_slice(&next);
         }
@@ -546,7 +554,9 @@ impl SqlHost for BlockHost<'_> {
         values: &[SqlValue],
         _meter: &mut SqlMeter,
     ) -> SqlResult<Option<StoredRow>> {
-        is_bucket_table(table).then_some(()).ok_or_else(refuse_mixed_write)?;
+        if !is_bucket_table(table) {
+            return Err(refuse_mixed_write());
+        }
         // The two unique indexes are on the first two columns.
         Ok(self.list_buckets()?.into_iter().find(|row| row.values[index] == values[index]))
     }
@@ -579,7 +589,9 @@ impl SqlHost for BlockHost<'_> {
         new: Option<&mut [SqlValue]>,
         _meter: &mut SqlMeter,
     ) -> SqlResult<()> {
-        is_bucket_table(table).then_some(()).ok_or_else(refuse_mixed_write)?;
+        if !is_bucket_table(table) {
+            return Err(refuse_mixed_write());
+        }
         self.save_state()?;
         let context = self.context.as_mut().ok_or_else(require_migration)?;
         let old = old.map(|row| &*row.key);

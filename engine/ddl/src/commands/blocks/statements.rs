@@ -30,7 +30,8 @@ fn render_value(value: &SqlValue, value_type: &SqlType) -> String {
 
 /// Replaces `$1`, `$2` and so on by the values of the parameters.
 pub(super) fn insert_parameters(source: &str, variables: &BlockVariables<'_>) -> String {
-    let (mut replaced, mut copied) = (String::new(), 0);
+    let mut replaced = String::new();
+    let mut copied = 0;
     for token in tokenize(source) {
         let number = source[token.offset..token.end].strip_prefix('$');
         let index = number.and_then(|it| it.parse::<usize>().ok()?.checked_sub(1));
@@ -108,7 +109,8 @@ pub(super) fn render_statements(
 ) -> Vec<String> {
     let body = statements.join("\n");
     let mut names = list_used_variables(&body, variables);
-    let (mut declarations, mut assignments) = (String::new(), String::new());
+    let mut declarations = String::new();
+    let mut assignments = String::new();
     for (name, value, value_type) in variables {
         // An inner variable hides outer ones of the same name.
         if !names.remove(*name) {
@@ -134,7 +136,8 @@ pub(super) fn render_statements(
                 assignments.insert_str(0, &format!("select {fields} into {quoted};"));
             }
             _ => {
-                let (declared, value) = (render_type(value_type), render_value(value, value_type));
+                let declared = render_type(value_type);
+                let value = render_value(value, value_type);
                 declarations += &format!("{quoted} {declared} := {value};");
             }
         }

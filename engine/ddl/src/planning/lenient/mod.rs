@@ -87,7 +87,8 @@ impl LenientReader {
 
     /// Attributes what follows to the statement with the index `origin`.
     pub(crate) fn start_statement(&mut self, origin: usize) {
-        (self.origin, self.reader.origin) = (origin, Some(origin));
+        self.origin = origin;
+        self.reader.origin = Some(origin);
     }
 
     /// Applies as much of a statement as possible. Returns its data statements, which are not run.
@@ -117,7 +118,9 @@ impl LenientReader {
         let statement =
             ScriptStatement { text, position: START, kind, command: command.to_uppercase() };
         let effects = self.expand(&statement);
-        if let Some(saved) = saved.filter(|_| effects.is_err()) {
+        if let Some(saved) = saved
+            && effects.is_err()
+        {
             (self.reader, self.context) = saved;
         }
         let (definitions, data): (Vec<_>, Vec<_>) = effects?
@@ -176,7 +179,8 @@ impl LenientReader {
         if subject.action == StatementAction::Create {
             self.forget_replaced(&subject);
         }
-        let (origin, text) = (self.origin, text.to_owned());
+        let origin = self.origin;
+        let text = text.to_owned();
         let part = SkippedPart { subject, origin, text, error, cause, is_current: !is_obsolete };
         if part.subject.kind == ObjectKind::Policy && part.subject.action != StatementAction::Drop {
             self.refuse_policy(part);
@@ -188,7 +192,8 @@ impl LenientReader {
     /// Records that an object of an earlier statement is left out. The caller removes it.
     pub(crate) fn skip(&mut self, subject: StatementSubject, text: &str, mut error: SqlError) {
         error.position = None;
-        let (origin, cause) = (self.find_origin(&subject), self.find_cause(&subject, text, &error));
+        let origin = self.find_origin(&subject);
+        let cause = self.find_cause(&subject, text, &error);
         let part =
             SkippedPart { subject, origin, text: text.to_owned(), error, cause, is_current: true };
         if part.subject.kind == ObjectKind::Policy {
@@ -401,7 +406,8 @@ impl LenientReader {
 
     /// The policies that are in force, with their tables.
     pub(crate) fn list_policies(&self) -> Vec<(ObjectKey, PolicyStatement)> {
-        let (model, objects) = (&self.reader.model, ("storage".to_owned(), "objects".to_owned()));
+        let model = &self.reader.model;
+        let objects = ("storage".to_owned(), "objects".to_owned());
         let tables = model.tables.iter().map(|(key, table)| (key, &table.policies));
         let mut all = Vec::new();
         for (key, policies) in
@@ -496,8 +502,10 @@ impl LenientReader {
     fn close_policy(&mut self, part: SkippedPart) {
         let policies = self.edit_policies(&part.subject.key).into_iter().flatten();
         for policy in policies.filter(|it| it.name == part.subject.name) {
-            let (never, is_insert) = (|| "false".to_owned(), policy.operation == "insert");
-            (policy.using, policy.check) = ((!is_insert).then(never), is_insert.then(never));
+            let never = || "false".to_owned();
+            let is_insert = policy.operation == "insert";
+            policy.using = (!is_insert).then(never);
+            policy.check = is_insert.then(never);
             // A native policy cannot name such a role, so the placeholder covers all users.
             for role in policy.roles.iter_mut().filter(|it| !is_built_in(it) && !is_policy_role(it))
             {

@@ -28,9 +28,11 @@ fn locate(mut error: SqlError, text: &str, offset: usize) -> SqlError {
 
 /// The options that follow a column's type.
 fn split_options(cursor: &mut StatementCursor<'_>) -> Vec<String> {
-    let (mut options, mut is_continued) = (Vec::<String>::new(), false);
+    let mut options = Vec::<String>::new();
+    let mut is_continued = false;
     loop {
-        let (is_name, option) = (cursor.is_at("constraint"), cursor.take_until(&COLUMN_OPTIONS));
+        let is_name = cursor.is_at("constraint");
+        let option = cursor.take_until(&COLUMN_OPTIONS);
         match options.last_mut() {
             _ if option.is_empty() => return options,
             Some(last) if is_continued => *last = format!("{last} {option}"),
@@ -45,7 +47,8 @@ fn split_options(cursor: &mut StatementCursor<'_>) -> Vec<String> {
 /// itself can be kept. Returns `None` if there is no such action.
 fn replace_key_actions(definition: &str) -> Option<String> {
     let tokens = tokenize(definition);
-    let (mut replaced, mut copied) = (String::new(), 0);
+    let mut replaced = String::new();
+    let mut copied = 0;
     for at in TokenCursor(&tokens).positions() {
         let mut cursor = StatementCursor::new(definition, at.0);
         if cursor.eat_any(&["on delete", "on update"]).is_none() {
@@ -89,7 +92,8 @@ impl LenientReader {
         error: &SqlError,
     ) -> SqlResult<()> {
         cursor.eat("if not exists");
-        let (text, key) = (cursor.text, cursor.read_key()?);
+        let text = cursor.text;
+        let key = cursor.read_key()?;
         let name = quote_key(&key);
         if self.reader.model.has_relation(&key) {
             return Err(report_duplicate_relation(&key));
@@ -106,7 +110,8 @@ impl LenientReader {
             return Ok(());
         }
         let items = cursor.read_group(|cursor| Ok((cursor.is_at("like"), take_item(cursor))))?;
-        let (tail, mut copies) = (cursor, Vec::new());
+        let tail = cursor;
+        let mut copies = Vec::new();
         let parents = cursor.eat("inherits").then(|| cursor.read_group(StatementCursor::read_key));
         let parents = parents.transpose()?.unwrap_or_default();
         for parent in parents.iter().filter(|it| self.reader.model.tables.contains_key(*it)) {
@@ -183,9 +188,11 @@ impl LenientReader {
         let mut cursor = StatementCursor::new(action, &tokens);
         cursor.eat_any(&["add column", "add"]);
         cursor.eat("if not exists");
-        let (name, written) = (cursor.read_name()?, cursor.take_until(&COLUMN_OPTIONS));
+        let name = cursor.read_name()?;
+        let written = cursor.take_until(&COLUMN_OPTIONS);
         let head = format!("alter table {} add column {}", quote_key(key), quote_name(&name));
-        let (mut accepted, mut refused) = (format!("{head} {written}"), Vec::new());
+        let mut accepted = format!("{head} {written}");
+        let mut refused = Vec::new();
         let type_error = self.probe(&accepted).err();
         if let Some(error) = &type_error {
             refused.push((ObjectKind::Column, name.clone(), accepted, error.clone()));
@@ -239,7 +246,8 @@ impl LenientReader {
     }
 
     fn skip_part(&mut self, subject: StatementSubject, text: &str, error: SqlError) {
-        let (origin, cause) = (self.origin, self.find_cause(&subject, text, &error));
+        let origin = self.origin;
+        let cause = self.find_cause(&subject, text, &error);
         let text = text.to_owned();
         self.skipped.push(SkippedPart { subject, origin, text, error, cause, is_current: true });
     }

@@ -45,7 +45,8 @@ fn reduce_table(
     key: &ObjectKey,
     table: &ModelTable,
 ) -> SqlResult<(ModelTable, Vec<RefusedPart>)> {
-    let (mut kept, mut refused) = (table.clone(), Vec::new());
+    let mut kept = table.clone();
+    let mut refused = Vec::new();
     kept.checks.clear();
     kept.foreign_keys.clear();
     kept.indexes.clear();
@@ -98,7 +99,8 @@ impl LenientReader {
         loop {
             let skipped_before = self.skipped.len();
             self.reader.collect_routines();
-            (self.reader.steps, self.reader.is_stale) = (0, true);
+            self.reader.steps = 0;
+            self.reader.is_stale = true;
             let compiled = self.reader.compile()?.clone();
             self.remove_broken_code(&compiled);
             if self.skipped.len() == skipped_before {
@@ -194,7 +196,8 @@ impl LenientReader {
 
     /// Removes the defaults, constraints and tables that cannot be stored or do not bind.
     fn remove_invalid_parts(&mut self, compiled: &SqlSchema) {
-        let (state, mut reduced) = ((&self.reader.model, compiled), Vec::new());
+        let state = (&self.reader.model, compiled);
+        let mut reduced = Vec::new();
         for (key, table) in &self.reader.model.tables {
             let is_affected = self.reader.revalidates_all || table.origin.is_some();
             if is_affected && check_table(state, key, table).is_err() {

@@ -192,7 +192,8 @@ impl StatementSubject {
         }
         let modifiers =
             ["unique", "constraint", "foreign", "materialized", "recursive", "unlogged"];
-        let (modifier, word) = (cursor.eat_any(&modifiers), cursor.read_name()?);
+        let modifier = cursor.eat_any(&modifiers);
+        let word = cursor.read_name()?;
         cursor.eat("concurrently");
         cursor.eat_any(&["if not exists", "if exists"]);
         cursor.eat("only");
@@ -355,7 +356,9 @@ pub(crate) fn list_column_names(text: &str) -> Option<Vec<String>> {
 pub(super) fn split_alteration(text: &str) -> Option<(ObjectKey, Vec<std::ops::Range<usize>>)> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
-    cursor.eat("alter table").then_some(())?;
+    if !cursor.eat("alter table") {
+        return None;
+    }
     cursor.eat("if exists");
     cursor.eat("only");
     let key = cursor.read_key().ok()?;

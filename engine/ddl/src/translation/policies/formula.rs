@@ -193,9 +193,10 @@ impl Formula {
                 }
                 Self::All(_) => ("$and".to_owned(), json!([part.to_filter()])),
             };
-            match filter.contains_key(&key) {
-                false => drop(filter.insert(key, value)),
-                true => further.push(Value::Object(Map::from_iter([(key, value)]))),
+            if filter.contains_key(&key) {
+                further.push(Value::Object(Map::from_iter([(key, value)])));
+            } else {
+                filter.insert(key, value);
             }
         }
         if !further.is_empty() {

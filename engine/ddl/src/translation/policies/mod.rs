@@ -101,59 +101,7 @@ fn translate_policies(
 ) -> Vec<Policy> {
     let mut native_policies = Vec::new();
     for policy in &table.policies {
-        // The distinct translations and the distinct refusals, each with its roles.
-        let mut rules: Vec<(Vec<String>, Vec<PolicyRule>)> = Vec::new();
-        let mut refused: Vec<(Refusal, Vec<String>)> = Vec::new();
-        for caller in callers(policy, notes) {
-            let role = caller.role().to_owned();
-            let translated = translated(facts, table, policy, &caller).unwrap_or_else(|refusal| {
-                let is_reachable = ROW_OPERATIONS.iter().any(|operation| {
-                    ["all", *operation].contains(&policy.operation.as_str())
-                        && access.allows(&role, operation)
-                });
-                // One note for all roles.
-                match refused.iter_mut().find(|(known, _)| known.text == refusal.text) {
-                    // The operation fails before the policy is evaluated.
-                    _ if facts.has_interpreter() && !is_reachable => {}
-                    Some((_, roles)) => roles.push(role.clone()),
-                    None => refused.push((refusal, vec![role.clone()])),
-                }
-                let closed = || Some(Formula::NEVER);
-                let rule = PolicyRule {
-                    operation: policy.operation.clone(),
-                    using: closed(),
-                    check: None,
-                };
-                if policy.restrictive { vec![rule] } else { Vec::new() }
-            });
-            let translated = match policy.restrictive {
-                true => translated,
-                false => {
-                    // A native policy for `authenticated` applies to all users, but in PostgreSQL
-                    // it excludes those who have a custom role.
-                    let others = facts.user_roles.iter().filter(|own| !is_for(policy, own));
-                    let role_condition = match role.as_str() {
-                        "authenticated" if !facts.model.postgres_rules => {
-                            about_roles(others, false)
-                        }
-                        _ => Formula::ALWAYS,
-                    };
-                    let bound = translated.into_iter().flat_map(|rule| access.bound(rule, &role));
-                    bound.map(|rule| rule.narrowed(&role_condition)).collect()
-                }
-            };
-            match rules.iter_mut().find(|(_, known)| *known == translated) {
-                Some((roles, _)) => roles.push(role),
-                None => rules.push((vec![role], translated)),
-            }
-        }
-        notes.extend(refused.iter().map(|(refusal, roles)| {
-            if facts.has_interpreter() {
-                note(policy, &refusal.text, &refusal.advice)
-            } else {
-                report_untranslated(policy, refusal, roles)
-            }
-        }));
+        let rules = translate_for_each_role(facts, table, access, policy, notes);
         for (roles, rules) in rules {
             for rule in rules {
                 let native = Policy { restrictive: policy.restrictive, ..rule.permit(&roles) };
@@ -195,6 +143,67 @@ fn translate_policies(
         native_policies.clear();
     }
     native_policies
+}
+
+/// Translates `policy` for each of its roles. Returns each distinct result with its roles.
+fn translate_for_each_role(
+    facts: &DatabaseFacts<'_>,
+    table: &TableLayout,
+    access: &TableAccess,
+    policy: &PolicyStatement,
+    notes: &mut Vec<PlanNote>,
+) -> Vec<(Vec<String>, Vec<PolicyRule>)> {
+    let mut rules: Vec<(Vec<String>, Vec<PolicyRule>)> = Vec::new();
+    let mut refused: Vec<(Refusal, Vec<String>)> = Vec::new();
+    for caller in list_callers(policy, notes) {
+        let role = caller.role().to_owned();
+        let translated =
+            translate_policy(facts, table, policy, &caller).unwrap_or_else(|refusal| {
+                let is_reachable = ROW_OPERATIONS.iter().any(|operation| {
+                    ["all", *operation].contains(&policy.operation.as_str())
+                        && access.allows(&role, operation)
+                });
+                // One note for all roles.
+                match refused.iter_mut().find(|(known, _)| known.text == refusal.text) {
+                    // The operation fails before the policy is evaluated.
+                    _ if facts.has_interpreter() && !is_reachable => {}
+                    Some((_, roles)) => roles.push(role.clone()),
+                    None => refused.push((refusal, vec![role.clone()])),
+                }
+                let closed = || Some(Formula::NEVER);
+                let rule = PolicyRule {
+                    operation: policy.operation.clone(),
+                    using: closed(),
+                    check: None,
+                };
+                if policy.restrictive { vec![rule] } else { Vec::new() }
+            });
+        let translated = if policy.restrictive {
+            translated
+        } else {
+            // A native policy for `authenticated` applies to all users, but in PostgreSQL
+            // it excludes those who have a custom role.
+            let others = facts.user_roles.iter().filter(|own| !is_for(policy, own));
+            let role_condition = match role.as_str() {
+                "authenticated" if !facts.model.postgres_rules => about_roles(others, false),
+                _ => Formula::ALWAYS,
+            };
+            let bound = translated.into_iter().flat_map(|rule| access.bound(rule, &role));
+            bound.map(|rule| rule.narrowed(&role_condition)).collect()
+        };
+        match rules.iter_mut().find(|(_, known)| *known == translated) {
+            Some((roles, _)) => roles.push(role),
+            None => rules.push((vec![role], translated)),
+        }
+    }
+    notes.extend(refused.iter().map(|(refusal, roles)| {
+        if facts.has_interpreter() {
+            note(policy, &refusal.text, &refusal.advice)
+        } else {
+            report_untranslated(policy, refusal, roles)
+        }
+    }));
+    rules
 }
 
 /// What a policy allows one class of callers.
@@ -278,7 +287,7 @@ pub(crate) fn describe_user_role(role: &str) -> PlanNote {
 }
 
 /// The classes of callers that a policy is for.
-fn callers(policy: &PolicyStatement, notes: &mut Vec<PlanNote>) -> Vec<CallerClass> {
+fn list_callers(policy: &PolicyStatement, notes: &mut Vec<PlanNote>) -> Vec<CallerClass> {
     let mut callers = Vec::new();
     if is_for(policy, "anon") {
         callers.push(CallerClass::Anonymous);
@@ -313,7 +322,7 @@ fn callers(policy: &PolicyStatement, notes: &mut Vec<PlanNote>) -> Vec<CallerCla
 }
 
 /// Translates one policy for one class of callers.
-fn translated(
+fn translate_policy(
     facts: &DatabaseFacts<'_>,
     table: &TableLayout,
     policy: &PolicyStatement,
@@ -366,7 +375,8 @@ fn build_rules(
     translate: impl Fn(&str) -> Result<Formula, Refusal>,
 ) -> Result<Vec<PolicyRule>, Refusal> {
     let rule = |text: &Option<String>| text.as_deref().map(&translate).transpose();
-    let (using, check) = (rule(&policy.using)?, rule(&policy.check)?);
+    let using = rule(&policy.using)?;
+    let check = rule(&policy.check)?;
     // An omitted condition neither admits nor denies anything.
     let neutral = if policy.restrictive { Formula::ALWAYS } else { Formula::NEVER };
     let (using, check) = match policy.operation.as_str() {

@@ -25,7 +25,8 @@ pub(super) fn list_conditions<'t>(
             && (policy.operation == operation || policy.operation == "all")
     };
     let conditions = table.policies.iter().filter(applies).filter_map(|policy| {
-        Some((policy, policy.check.as_deref().filter(|_| is_check).or(policy.using.as_deref())?))
+        let check = if is_check { policy.check.as_deref() } else { None };
+        Some((policy, check.or(policy.using.as_deref())?))
     });
     let conditions: Vec<_> = conditions.collect();
     if conditions.iter().all(|(policy, _)| policy.restrictive) { Vec::new() } else { conditions }
@@ -72,7 +73,8 @@ impl RecursionSearch<'_> {
         if self.finished.contains(&table.key) {
             return None;
         }
-        let (facts, role) = (self.facts, self.role);
+        let facts = self.facts;
+        let role = self.role;
         let sides = list_sides(operation).iter();
         let mut conditions: Vec<_> =
             sides.flat_map(|is_check| list_conditions(table, role, operation, *is_check)).collect();

@@ -78,7 +78,8 @@ pub(crate) fn restrict_access(
     });
     // These denials match PostgreSQL's own behavior, but the user may not expect them.
     let mirrored = failures.iter().map(|failure| &failure.restriction);
-    let mirrored = unexposed.iter().filter(|_| access.is_unexposed).chain(mirrored);
+    let hidden_schema = if access.is_unexposed { unexposed.as_ref() } else { None };
+    let mirrored = hidden_schema.into_iter().chain(mirrored);
     let mirrored = mirrored.map(|restriction| note(restriction, NoteKind::Differs));
     let notes = restricted.chain(mirrored).collect();
     access.failures = failures;

@@ -98,7 +98,10 @@ impl UpdateScope<'_> {
         for policy in table.policies.iter().filter(|it| it.restrictive && it.unknown.is_none()) {
             let is_unchecked = policy.operation == "select"
                 || (policy.operation == "all" && policy.check.is_some());
-            let Some(text) = policy.using.as_deref().filter(|_| is_unchecked) else { continue };
+            if !is_unchecked {
+                continue;
+            }
+            let Some(text) = policy.using.as_deref() else { continue };
             for caller in self.roles.iter().filter(|caller| is_for(policy, caller.role())) {
                 // Without a translation, the policy hides all rows from these callers.
                 let condition = translate(&PolicyTranslation { facts, table, caller }, text);
@@ -124,7 +127,7 @@ impl UpdateScope<'_> {
             for policy in policies.filter(|it| is_wanted(it) && is_for(it, caller.role())) {
                 let Self { facts, table, .. } = *self;
                 let translation = PolicyTranslation { facts, table, caller };
-                let check = policy.check.as_deref().filter(|_| operation == "update");
+                let check = if operation == "update" { policy.check.as_deref() } else { None };
                 let text = check.or(policy.using.as_deref());
                 let condition = text.and_then(|text| translate(&translation, text));
                 conditions.extend(condition.map(|condition| match caller {

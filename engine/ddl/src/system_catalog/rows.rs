@@ -81,6 +81,7 @@ fn find_builder(name: &str) -> RowBuilder {
         "pg_sequences" => PerRelation(sequences::add_named_sequence),
         "pg_settings" => Whole(database::add_settings),
         "pg_shdescription" => Whole(database::add_role_comments),
+        "pg_stat_user_indexes" => PerRelation(indexes::add_index_names),
         "pg_tables" => PerRelation(relations::add_table),
         "pg_timezone_names" => Whole(database::add_time_zones),
         "pg_trigger" => PerRelation(triggers::add_triggers),

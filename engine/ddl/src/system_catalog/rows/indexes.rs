@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::model::table_parts::ConstraintTiming;
 use crate::model::{AnnotationKind, ObjectPart, PartKind};
 use crate::system_catalog::declarations::Oid;
-use crate::system_catalog::objects::{OperatorClass, RelationEntry};
+use crate::system_catalog::objects::{OperatorClass, RelationEntry, RelationKind};
 use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, build_vector};
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -128,6 +128,27 @@ pub(super) fn add_index_definitions(
             tablename: relation.name(),
             indexname: &index.name,
             indexdef: TextKind::IndexDefinition.of(oid),
+        });
+    }
+}
+
+/// Fills `pg_stat_user_indexes`, which drizzle-kit reads. It has no usage counters here, and as in
+/// PostgreSQL it omits partitioned tables.
+pub(super) fn add_index_names(
+    catalog: &CatalogSnapshot,
+    relation: &RelationEntry,
+    rows: &mut RowSet,
+) {
+    if relation.is_system || relation.kind == RelationKind::PartitionedTable {
+        return;
+    }
+    for (oid, index) in catalog.list_indexes(relation) {
+        add_row!(rows, {
+            relid: relation.oid,
+            indexrelid: oid,
+            schemaname: relation.schema(),
+            relname: relation.name(),
+            indexrelname: &index.name,
         });
     }
 }

@@ -10,6 +10,20 @@
 //!
 //! A command on the decide task is atomic, so it [takes and releases](admission) its locks at one
 //! instant. While no connection has a transaction or a lock, commands are not tracked at all.
+//!
+//! For example, transactions A and B both run `update t set n = n + 1 where id = 1`:
+//!
+//! 1. A stages the new row, and acquires its lock.
+//! 2. B stages the row too, and finds the lock held. Its write is undone, and it joins the queue.
+//! 3. A commits at revision 8. The table records that revision, and grants the lock to B.
+//! 4. Once revision 8 is applied, B's statement runs again on a snapshot that has A's row.
+//!
+//! Terms used in this module:
+//!
+//! - A *command* is a write outside an interactive transaction, such as an HTTP request.
+//! - An *owner* holds or awaits locks. It is a connection, or a command that has had to wait.
+//! - An *attempt* is one execution of a statement. The client sees only the last one.
+//! - A *session lock* is an advisory lock that outlasts its transaction.
 
 mod admission;
 mod deadlocks;
@@ -62,7 +76,7 @@ impl LockTarget {
     }
 }
 
-/// One lock.
+/// A target and the mode in which it is locked.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct LockRequest {
     target: LockTarget,

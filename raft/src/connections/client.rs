@@ -1,4 +1,7 @@
 //! The side of an interactive transaction that runs on the connection's node.
+//!
+//! It sends one numbered request at a time. If a request or the lease is lost, the transaction is
+//! aborted. Only the first step, which starts over, and the commit command are ever sent again.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -94,7 +97,7 @@ pub struct LeaderConnection {
     /// Present while the leader has state for this connection.
     lease: Option<ConnectionLease>,
     stage: TransactionStage,
-    /// What the client relies on. It stays set if the lease is lost.
+    /// Whether the client believes that it has session-level locks, even if the lease is lost.
     holds_session_locks: bool,
 }
 

@@ -1,5 +1,9 @@
 //! The leader's task for one connection. It runs the connection's requests in order, and uses a
 //! thread only while a statement executes.
+//!
+//! A step first waits until the applied state is linearizable. It then alternates between an
+//! attempt on a worker thread and a wait for a lock, until it has an outcome. A large outcome is
+//! returned in pages. Each open transaction occupies a *slot*, which limits their number.
 
 use std::pin::pin;
 use std::sync::Arc;

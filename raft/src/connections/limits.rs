@@ -9,15 +9,15 @@ pub const TRANSACTION_TIME_MAX: Duration = Duration::from_secs(300);
 /// How long the leader waits for the next step. This includes sending results to the client.
 pub(super) const STEP_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
-/// The open transactions on the leader. Further ones wait for a slot.
+/// The maximum number of open transactions on the leader. Further ones wait for a slot.
 pub(super) const TRANSACTIONS_MAX: u32 = 256;
 /// How long a transaction waits for a slot.
 pub(super) const SLOT_WAIT_MAX: Duration = Duration::from_secs(30);
-/// The connections that have a transaction, wait for a slot or hold session-level locks.
+/// The maximum number of connections that have or await a transaction, or hold session-level locks.
 pub(super) const LEASES_MAX: usize = 4_096;
-/// The threads that run steps.
+/// The maximum number of threads that run steps.
 pub(super) const STEP_THREADS_MAX: usize = 16;
-/// The threads that prepare commits, which therefore never wait for slow statements.
+/// The maximum number of separate threads for commits, which must not wait for slow statements.
 pub(super) const COMMIT_THREADS_MAX: usize = 4;
 
 /// How long a node relies on its locks after it has sent a successful renewal.
@@ -38,7 +38,7 @@ pub(super) const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The size above which a request is large. [`LEASES_MAX`] smaller ones fit into an inbox.
 pub(super) const SMALL_REQUEST_BYTES_MAX: usize = 8 << 10;
-/// The part of a result that one response carries.
+/// The maximum size of the part of a result that one response carries.
 pub(super) const PAGE_BYTES_MAX: usize = 1 << 20;
-/// The locks that are listed. Waiters come first.
+/// The maximum number of listed locks. Waiters come first.
 pub(super) const LISTED_LOCKS_MAX: usize = 10_000;

@@ -30,6 +30,9 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     }
 }
 
+/// Routes a request to its lease, which the first step creates. Cancellations and the messages
+/// about a lease are handled here. The others are *ordered*: they go to the connection's task, and
+/// must have consecutive numbers.
 fn dispatch(node: &Arc<RaftNode>, message: Message) {
     let Ok(request) = ConnectionRequest::decode(message.body.clone()) else {
         return respond(message, ConnectionFailure::Lost);

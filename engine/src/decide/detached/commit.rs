@@ -22,6 +22,7 @@ use crate::planted;
 
 /// A transaction that only needs its commit. It still holds its locks; dropping it is a rollback.
 pub struct PreparedCommit {
+    /// `None` if the transaction has written nothing.
     staged: Option<Box<StagedRun>>,
     locks: TransactionLocks,
     isolation: IsolationLevel,
@@ -61,6 +62,8 @@ impl PreparedCommit {
         self.staged.as_ref().is_some_and(|run| run.is_large)
     }
 
+    /// Fails with `40001` if another commit has changed what the transaction relies on: the catalog
+    /// that it redefines, the rows that it replaces or, under `SERIALIZABLE`, anything it has read.
     fn validate(&self, run: &mut StagedRun, overlay: &Overlay) -> Result<(), DecideError> {
         let catalog = overlay.catalog();
         let has_new_catalog = catalog.revision > self.last_revision;
@@ -79,6 +82,7 @@ impl PreparedCommit {
         if self.isolation != IsolationLevel::Serializable {
             return Ok(());
         }
+        // Sequences are not transactional, so concurrent `nextval` calls do not conflict.
         for sequences in [SEQUENCES, SQL_COLLECTION].into_iter().filter_map(|it| catalog.get(it)) {
             run.reads.remove_collection(sequences.id);
         }

@@ -53,7 +53,8 @@ pub enum StepProgress<T> {
     Blocked(LockWait),
 }
 
-/// A transaction between its steps. It stores nothing, so dropping it is a rollback.
+/// A transaction between its steps. It stores nothing, so dropping it is a rollback. It is
+/// empty once it is aborted or prepared.
 pub struct OpenTransaction(Option<Box<ActiveTransaction>>);
 
 struct ActiveTransaction {
@@ -61,6 +62,7 @@ struct ActiveTransaction {
     locks: TransactionLocks,
     isolation: IsolationLevel,
     savepoints: SavepointStack,
+    /// The revision at which the transaction began.
     first_revision: u64,
     /// Whether a statement has taken the snapshot that all later ones must read.
     is_snapshot_fixed: bool,
@@ -70,6 +72,7 @@ struct ActiveTransaction {
 
 #[derive(Clone, Copy)]
 struct CurrentStep {
+    /// Restored after a `LOCK`, which does not fix the snapshot.
     was_snapshot_fixed: bool,
 }
 
@@ -190,6 +193,7 @@ impl OpenTransaction {
         }))
     }
 
+    /// Begins or resumes the step for `work`, and makes one attempt at it.
     fn advance(
         &mut self,
         work: StepWork<'_>,

@@ -1,5 +1,9 @@
 //! The savepoints of an interactive transaction. They cover its rows, definitions, deferred work
 //! and locks. Each step also runs in a savepoint of its own, so that it can be undone and repeated.
+//!
+//! A savepoint is normally a position in the overlay's undo log. A definition discards that log, so
+//! it is preceded by a *checkpoint*: a copy of the staged rows and the log. A rollback restores the
+//! checkpoint first, and then undoes the writes between the savepoint and the checkpoint.
 
 use aerodb_sql::SessionState;
 
@@ -85,6 +89,7 @@ impl SavepointStack {
         }));
     }
 
+    /// Attaches `checkpoint` to the latest savepoint, unless that has an earlier one.
     fn keep_checkpoint(&mut self, checkpoint: Box<RunCheckpoint>) {
         if let Some(latest) = self.savepoints.last_mut().filter(|it| it.checkpoint.is_none()) {
             self.bytes += checkpoint.bytes;

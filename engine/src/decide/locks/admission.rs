@@ -1,6 +1,10 @@
 //! Admits the commands of the decide task: checks their locks and records their releases, in one
 //! critical section. A command waits only for the holders of a lock, because it is too short to
 //! starve the waiters.
+//!
+//! A command is evaluated between [`Decider::begin_locking`] and [`Decider::end_locking`]. If
+//! [`Decider::admit`] finds one of its locks held, its writes are discarded. An autocommit
+//! statement then runs again as a transaction, and any other command joins the lock's queue.
 
 use aerodb_proto::command::Op;
 use aerodb_proto::effect::Kind;
@@ -28,8 +32,8 @@ pub(in crate::decide) fn require_transaction() -> Refusal {
     refuse_with_sqlstate(sqlstate::NO_ACTIVE_SQL_TRANSACTION, "the statement needs a transaction")
 }
 
-/// Whether a connection gets `verdict` as its error. As in PostgreSQL, that uses up the values
-/// which the statement has drawn.
+/// Whether a connection gets `verdict` as its error. As in PostgreSQL, that uses up the sequence
+/// values that the statement has drawn.
 fn is_failed_statement(command: &Command, verdict: &CommandVerdict) -> bool {
     let CommandVerdict::Read { outcome, .. } = verdict else { return false };
     let Some(outcome::Result::Refusal(refused)) = &outcome.result else { return false };
@@ -38,6 +42,8 @@ fn is_failed_statement(command: &Command, verdict: &CommandVerdict) -> bool {
 }
 
 impl LockState {
+    /// Journals the writes and lock releases of the command at `revision`. An exclusive lock on a
+    /// sequence's document means that it was overwritten, so the allocator must read it again.
     fn record_commit<'r>(
         &mut self,
         revision: u64,
@@ -70,6 +76,7 @@ impl Decider {
         }
     }
 
+    /// Chooses whether `command` requests locks, and whether it uses the sequence allocator.
     pub(in crate::decide) fn begin_locking(&mut self, command: &Command) {
         let locks = &mut self.overlay.locks;
         let mut state = locks.table.state();
@@ -82,6 +89,7 @@ impl Decider {
             writes_rows && (is_tracked || !state.sequences.is_empty() || is_autocommit(command));
     }
 
+    /// Returns unused sequence values, and frees the locks that a decided command has waited for.
     /// `verdict` is `None` if the command will be decided again.
     pub(in crate::decide) fn end_locking(
         &mut self,
@@ -103,6 +111,7 @@ impl Decider {
         let mut state = locks.table.state();
         state.decided_revision = self.revision;
         if std::mem::take(&mut state.has_untracked_command) {
+            // Its releases were not recorded, so every earlier snapshot counts as stale.
             state.horizon = self.revision;
             state.wake_connections();
         }

@@ -27,6 +27,7 @@ impl LockState {
         self.find_waiter(owner).into_iter().flat_map(|(entry, waiter)| entry.list_blockers(waiter))
     }
 
+    /// Searches the wait graph depth-first for a path from `start` back to itself.
     fn find_cycle(&self, start: u64) -> Option<Vec<WaitEdge>> {
         let mut reached_by = BTreeMap::new();
         let mut pending = vec![start];
@@ -74,6 +75,7 @@ impl LockState {
         self.enqueue(owner, request);
         // The owner may just have released what the waiters before it were blocked by.
         self.serve_queue(&request.target);
+        // Nobody waits for an owner that holds nothing and is last in its queue.
         let state = self.owner_mut(owner);
         if state.held.is_empty() && state.session.is_empty() {
             return Ok(());

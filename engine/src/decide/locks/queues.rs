@@ -1,4 +1,7 @@
 //! The holders, the FIFO queue and the latest releases of every lock.
+//!
+//! A release grants the lock to the next waiters at once. A waiting connection is woken only when
+//! the previous holder's commit is also applied, so that its next snapshot contains that commit.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::task::Waker;
@@ -15,6 +18,7 @@ const RELEASES_MAX: usize = 400_000;
 /// An empty table gives up any capacity beyond this many entries.
 const IDLE_CAPACITY: usize = 1_024;
 
+/// A granted lock. An owner can hold one target in several modes and scopes.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) struct LockHolder {
     pub(super) owner: u64,
@@ -22,14 +26,16 @@ pub(super) struct LockHolder {
     pub(super) scope: LockScope,
 }
 
+/// A request in the queue of a target.
 #[derive(Clone, Copy)]
 pub(super) struct LockWaiter {
     pub(super) owner: u64,
     pub(super) mode: LockMode,
-    /// It waits only for holders, because the waiters before it may be waiting for its owner.
+    /// Whether it waits only for holders, because earlier waiters may be waiting for its owner.
     pub(super) skips_queue: bool,
 }
 
+/// The state of one target. It is removed when it is free and no snapshot needs its releases.
 #[derive(Default)]
 pub(super) struct LockEntry {
     holders: Vec<LockHolder>,
@@ -58,6 +64,7 @@ impl LockEntry {
             .map(|(owner, _)| owner)
     }
 
+    /// An owner that already holds the target is upgrading its lock, so it skips the queue.
     fn describe_waiter(&self, owner: u64, mode: LockMode) -> LockWaiter {
         LockWaiter { owner, mode, skips_queue: self.holders.iter().any(|it| it.owner == owner) }
     }
@@ -74,6 +81,7 @@ pub(super) struct TransactionUsage {
     pub(super) is_serializable: bool,
     /// A lower bound of the revision that it is reading.
     pub(super) snapshot: Option<u64>,
+    /// The memory that is counted against the limit of all transactions.
     pub(super) bytes: usize,
 }
 
@@ -85,8 +93,9 @@ pub(super) struct LockOwner {
     pub(super) held: Vec<LockRequest>,
     /// How often it has taken each lock of its session.
     pub(super) session: BTreeMap<LockRequest, u64>,
+    /// The lock in whose queue the owner is waiting.
     pub(super) awaited: Option<LockRequest>,
-    /// It has asked for a session lock while none can be granted.
+    /// Whether it has asked for a session lock while [`LockState::are_session_locks_paused`].
     pub(super) is_paused: bool,
     /// Its next snapshot must include this revision.
     pub(super) needed_revision: u64,
@@ -102,10 +111,13 @@ pub(super) struct LockState {
     releases: VecDeque<(u64, LockTarget)>,
     /// Releases up to this revision may be forgotten, or were never recorded.
     pub(super) horizon: u64,
+    /// The revision of the last decided command.
     pub(super) decided_revision: u64,
+    /// The revision that every new snapshot includes.
     pub(super) applied_revision: u64,
     /// The decide task is running a command that began without any connection in the table.
     pub(super) has_untracked_command: bool,
+    /// Set early in an epoch, while connections may still rely on locks of the previous one.
     pub(super) are_session_locks_paused: bool,
     /// The keys written after `journal_start`, while a serializable transaction is open.
     pub(super) journal: Option<WriteJournal>,
@@ -114,6 +126,7 @@ pub(super) struct LockState {
     pub(super) sequences: HashMap<LockTarget, Option<i64>>,
     /// The sequences that transactions have drawn from, until their documents are seen to match.
     pub(super) unstored_sequences: BTreeSet<DocKey>,
+    /// The counter behind the IDs of transactions, outbox requests and waiting commands.
     pub(super) last_number: u64,
 }
 
@@ -168,6 +181,7 @@ impl LockState {
         self.owner_mut(owner).awaited = Some(request.clone());
     }
 
+    /// Cancels the wait of `owner`, which may unblock the waiters behind it.
     pub(super) fn leave_queue(&mut self, owner: u64) {
         let Some(state) = self.owners.get_mut(&owner) else { return };
         state.is_paused = false;
@@ -265,6 +279,7 @@ impl LockState {
         }
     }
 
+    /// Advances `horizon` to `revision`, and removes the entries that only recorded older releases.
     pub(super) fn forget_releases(&mut self, revision: u64) {
         self.horizon = self.horizon.max(revision);
         while self.releases.front().is_some_and(|(released, _)| *released <= self.horizon) {

@@ -2,6 +2,11 @@
 //!
 //! Writes only add requests. A transaction acquires them in that order, before each explicit lock
 //! and when its statement ends, so that it deadlocks only where PostgreSQL would.
+//!
+//! Each attempt starts with [`CommandLocks::begin_attempt`], and has to be discarded if it sets
+//! [`CommandLocks::conflict`]. Acquired locks stay held for the next attempt, so the statement does
+//! not lose its turn. [`CommandLocks::end_statement`] releases those that the last attempt did not
+//! need. A command only collects requests, which [`super::admission`] checks when it ends.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,7 +21,7 @@ use crate::base::hash_maps::IndexMap;
 use crate::decide::error::refuse_with_sqlstate;
 use crate::decide::refusal;
 
-/// The maximum number of locks after which a statement can still ask for an explicit one.
+/// The maximum number of locks of a statement that locks explicitly, as with `FOR UPDATE`.
 const STATEMENT_LOCKS_MAX: usize = 500_000;
 /// The maximum number of distinct advisory locks of one session.
 const SESSION_LOCKS_MAX: usize = 1_000;
@@ -29,10 +34,11 @@ const CHEAP_RERUN_LOCKS_MAX: usize = 256;
 pub(in crate::decide) enum LockRole {
     /// On the decide task, while no connection has a transaction or a lock.
     Untracked,
-    /// On the decide task otherwise.
+    /// On the decide task, while some connection has a transaction or a lock.
     Inline,
     /// A detached run. The decide task checks its requests, and adds those for its writes.
     Detached,
+    /// An interactive transaction, which acquires its requests and holds them until it ends.
     Transaction,
 }
 
@@ -41,7 +47,7 @@ pub(in crate::decide) enum LockRole {
 pub(in crate::decide) enum LockPurpose {
     /// Only to wait for its holder. The transaction releases it when the statement ends.
     Transient,
-    /// `LOCK TABLE`, which an old snapshot can take too.
+    /// `LOCK TABLE`. It is held until the commit, but causes no `40001` if the table has changed.
     Explicit,
     /// The transaction relies on the target being unchanged until it commits.
     Guard,
@@ -54,6 +60,7 @@ pub(in crate::decide) enum LockConflict {
     Stale,
     /// It must stop, and run again after a wait.
     Blocked,
+    /// Waiting would close a cycle, so the statement fails.
     Deadlock,
     /// It needs a newer snapshot, which its isolation level forbids.
     ConcurrentUpdate,
@@ -63,7 +70,7 @@ pub(in crate::decide) enum LockConflict {
 #[derive(Clone, Copy, Default)]
 pub(in crate::decide) struct StatementSnapshot {
     pub(in crate::decide) revision: u64,
-    /// Another attempt would read the same one.
+    /// Whether another attempt would read the same snapshot, as under `REPEATABLE READ`.
     pub(in crate::decide) is_fixed: bool,
 }
 
@@ -74,7 +81,9 @@ pub(in crate::decide) struct CommandLocks {
     owner: u64,
     /// Identifies an interactive transaction in its epoch.
     pub(in crate::decide) transaction_number: u64,
+    /// The locks that the attempt needs, in the order of their first requests.
     pub(super) requests: RefCell<IndexMap<LockRequest, LockPurpose>>,
+    /// How many of `requests` the transaction has already tried to acquire.
     acquired_count: usize,
     /// The number of locks that the transaction held before the statement.
     pub(in crate::decide) earlier_count: usize,
@@ -134,7 +143,8 @@ impl CommandLocks {
         }
     }
 
-    /// Takes over what a run on another thread leaves to its commit.
+    /// Prepares the commit of `run` on the decide task. A transaction holds its locks already, and
+    /// only its sequences remain to be stored. The requests of a detached run are still unchecked.
     pub(in crate::decide) fn adopt(&mut self, run: Self) {
         if run.is_transaction() {
             self.sequences.used = run.sequences.used;
@@ -184,7 +194,8 @@ impl CommandLocks {
         }
     }
 
-    /// Returns whether the transaction has obtained the lock.
+    /// Returns whether the transaction has obtained the lock. Sets `conflict` if the attempt has to
+    /// wait, or if a conflicting lock was released after its snapshot.
     fn acquire(&mut self, request: &LockRequest, purpose: LockPurpose, policy: LockPolicy) -> bool {
         let mut state = self.table.state();
         if !state.is_grantable(self.owner, request) {
@@ -256,6 +267,7 @@ impl CommandLocks {
         Ok(is_taken)
     }
 
+    /// How often the session holds `request`, including the changes of this attempt.
     fn count_session_lock(&self, request: &LockRequest) -> u64 {
         let read = || self.table.state().owner_mut(self.owner).session.get(request).copied();
         self.session_counts.get(request).copied().or_else(read).unwrap_or(0)

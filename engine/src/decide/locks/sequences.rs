@@ -21,11 +21,13 @@ use crate::decide::target::TargetCollection;
 use crate::decide::writer::OverlayWriter;
 use crate::document::json::Value;
 
+/// The field of a sequence's document that has its last value.
 const LAST: &str = "last";
 
 /// The sequences that a commit must store. A counter has the largest ID that the command has used.
 pub(in crate::decide) type UsedSequences = BTreeMap<DocKey, Option<i64>>;
 
+/// A value of the current attempt. Restoring `previous` returns it to the allocator.
 struct DrawnValue {
     sequence: LockTarget,
     previous: Option<i64>,
@@ -77,7 +79,7 @@ impl CommandLocks {
         advance: impl FnOnce(Option<i64>) -> Option<i64>,
     ) -> Result<Option<i64>, DecideError> {
         self.use_sequence(key, None);
-        // `stored` must be current, and an earlier lock may be there to order the values.
+        // Lock first: `stored` may be stale, and applications use locks to order their values.
         self.acquire_requested();
         if self.conflict.is_some() {
             return Err(self.stop().into());
@@ -156,6 +158,7 @@ impl OverlayWriter<'_> {
         staged
     }
 
+    /// Raises the allocator's value to `floor`, and writes it unless the document already has it.
     fn stage_sequence(&mut self, key: DocKey, floor: Option<i64>) -> Result<(), DecideError> {
         let Some(collection) = self.overlay.catalog().by_id(key.0) else { return Ok(()) };
         let target = TargetCollection::from(&**collection);

@@ -12,7 +12,7 @@ use super::{FIRST_COMMAND_OWNER, LockRequest, LockTarget, LockWait, is_command};
 use crate::decide::detached::{WriteHold, WriteJournal};
 use crate::decide::error::refuse_with_sqlstate;
 
-/// The memory that all open transactions can keep between their statements.
+/// The maximum memory that all open transactions can keep between their statements.
 const TRANSACTIONS_BYTES_MAX: usize = 512 << 20;
 /// The memory that is counted for a held lock.
 const LOCK_BYTES: usize = 320;
@@ -174,8 +174,9 @@ impl TransactionLocks {
         LockWait::new(&self.table, self.owner)
     }
 
-    /// Keeps the releases after the applied state, of which the caller then takes a snapshot. An
-    /// earlier pin stays. Returns false if the transaction has to wait first.
+    /// Must precede a snapshot: the table then remembers all later releases, until
+    /// [`Self::unpin_snapshot`]. Returns false if the transaction first has to wait for a lock, or
+    /// for a commit to be applied.
     pub(in crate::decide) fn pin_snapshot(&self) -> bool {
         let mut state = self.table.state();
         let horizon = state.horizon;

@@ -182,3 +182,20 @@ fn renames_reach_every_kind_of_use() {
         "public.is_any(1) as is_big, is_big(1::bigint) b",
     );
 }
+
+#[test]
+fn a_new_column_cannot_shift_the_aliases_of_a_join() {
+    let stored =
+        define("create view v as select e from (teams cross join tasks) j (a, b, c, d, e)");
+    let failure = try_plan(&stored, "alter table teams add secret int").unwrap_err();
+    assert_eq!(failure.error.code, FEATURE_NOT_SUPPORTED);
+}
+
+#[test]
+fn a_label_is_found_in_a_string_that_spans_lines() {
+    expect_source(
+        "create view v as select id from teams where state = 'op'\n'en'",
+        "alter type status rename value 'open' to 'started'",
+        "'started'",
+    );
+}

@@ -175,6 +175,24 @@ fn can_imply_columns(source: &str) -> bool {
         || (contains_ignoring_case(source.as_bytes(), b"natural") && can_name(source, "natural"))
 }
 
+/// Whether `source` can name the columns of a join by position, as in `(a join b) j (x, y)`, so
+/// that the new column `object` would shift them.
+fn can_alias_join(source: &str, object: &CatalogObject) -> bool {
+    let CatalogObject::Column { relation: (_, table), .. } = object else { return false };
+    if !contains_ignoring_case(source.as_bytes(), b"join") || !can_name(source, table) {
+        return false;
+    }
+    let mut tokens = tokenize(source);
+    tokens.retain(|token| !token.is("as"));
+    tokens.windows(5).any(|window| {
+        let [close, alias, open, _, separator] = window else { return false };
+        close.is(")")
+            && alias.name().is_some()
+            && open.is("(")
+            && (separator.is(",") || separator.is(")"))
+    })
+}
+
 impl DefinitionReader {
     /// Binds each definition that can refer to one of `objects`, or to another object of that name.
     pub(super) fn bind_candidates(
@@ -186,7 +204,9 @@ impl DefinitionReader {
         let mut searched_bytes = 0;
         let mut definitions = self.model.list_definitions(|_, source| {
             searched_bytes += source.len() * objects.len();
-            objects.iter().any(|object| can_name(source, object.name()))
+            objects
+                .iter()
+                .any(|object| can_name(source, object.name()) || can_alias_join(source, object))
                 || has_column && can_imply_columns(source)
         });
         self.spend(searched_bytes / SEARCHED_BYTES_PER_STEP)?;

@@ -436,7 +436,7 @@ mod tests {
             let stored = [true, false].map(|is_exact| {
                 let fidelity = ColumnFidelity { is_exact, ..ColumnFidelity::default() };
                 let stored = store_value(&value, column, StoredForm::Plain, fidelity);
-                stored.map_or_else(|error| error.code.clone(), |it| it.to_string())
+                stored.map_or_else(|error| error.code.to_string(), |it| it.to_string())
             });
             assert_eq!(stored, [exact, rounded]);
         }

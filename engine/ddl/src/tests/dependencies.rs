@@ -1,5 +1,6 @@
 //! Stored SQL keeps its meaning, and drops follow what it really uses.
 
+use aerodb_sql::SqlState;
 use aerodb_sql::sqlstate::{DEPENDENT_OBJECTS_STILL_EXIST, FEATURE_NOT_SUPPORTED};
 
 use super::alterations::render_after;
@@ -27,7 +28,7 @@ fn expect_source(definition: &str, change: &str, expected: &str) {
 }
 
 #[track_caller]
-fn expect_error(definition: &str, change: &str, sqlstate: &str, dependent: &str) {
+fn expect_error(definition: &str, change: &str, sqlstate: SqlState, dependent: &str) {
     let error = try_plan(&define(definition), change).unwrap_err().error;
     assert!(error.code == sqlstate && error.message.contains(dependent), "{error}");
 }

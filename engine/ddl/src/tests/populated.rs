@@ -1,7 +1,7 @@
 //! Migrations of tables that have rows.
 
 use aerodb_proto::SqlTableSchema;
-use aerodb_sql::sqlstate;
+use aerodb_sql::{SqlState, sqlstate};
 
 use super::*;
 use crate::migration::{MigrationInputs, StepAction, plan_migration};
@@ -31,9 +31,9 @@ fn migrate(stored: &mut StoredCatalog, script: &str) -> SqlResult<Vec<StepAction
 }
 
 /// The table of each step that verifies rows and fails with `code`.
-fn list_verified<'a>(actions: &'a [StepAction], code: &str) -> Vec<&'a str> {
+fn list_verified<'a>(actions: &'a [StepAction], code: SqlState) -> Vec<&'a str> {
     let tables = actions.iter().filter_map(|action| match action {
-        StepAction::Verify { rows, sqlstate, .. } if sqlstate == code => Some(rows.table.as_str()),
+        StepAction::Verify { rows, sqlstate, .. } if *sqlstate == code => Some(rows.table.as_str()),
         _ => None,
     });
     tables.collect()

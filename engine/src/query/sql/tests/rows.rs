@@ -96,7 +96,7 @@ fn an_update_cannot_set_a_token_or_make_an_operator() {
         let mut row = users.read_row(old.as_bytes()).unwrap().values;
         row[users.table.row_type.find(column).unwrap()] = value;
         let written = users.write_fields(&mut row, Some(old.as_bytes()));
-        written.map_or_else(|error| error.code.clone(), |fields| fields.to_string())
+        written.map_or_else(|error| error.code.to_string(), |fields| fields.to_string())
     };
     let json = |text: &str| SqlValue::parse(text, &SqlType::Jsonb).unwrap();
     assert_eq!(

@@ -1,6 +1,7 @@
 //! Runs reads and `EXPLAIN` on this node, and streams their rows.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use aerodb_api_core::sql::note_collection_reads;
 use aerodb_api_core::state::choose_read_priority;
@@ -110,7 +111,9 @@ impl DatabaseSession {
                 other => Ok((sink, Some(other?))),
             }
         };
-        let running = self.state.blocking_for(Some(&self.caller), TRANSACTION_TIME_MAX, work);
+        let query_time_max = Duration::from_millis(self.state.live_limits().query_ms_max());
+        let time_max = query_time_max.max(TRANSACTION_TIME_MAX);
+        let running = self.state.blocking_for(Some(&self.caller), time_max, work);
         let finished = self.interrupt.guard(running).await?;
         let (sink, outcome) = finished.map_err(|problem| self.report_problem(&problem))?;
         let outcome = outcome.ok_or_else(report_timeout)?;

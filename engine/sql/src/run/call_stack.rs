@@ -1,4 +1,7 @@
 //! The stack of running functions and blocks, and the items of `GET DIAGNOSTICS`.
+//!
+//! The stack provides `PG_CONTEXT` and `PG_EXCEPTION_CONTEXT`, whose lines look like `PL/pgSQL
+//! function pay(integer) line 4 at RAISE`.
 
 use std::sync::Arc;
 
@@ -8,7 +11,9 @@ use crate::{ErrorCause, SqlError, SqlResult, SqlSession, sqlstate};
 
 /// One running function or `DO` block.
 pub(crate) struct CallFrame {
+    /// `None` for a `DO` block.
     function: Option<Arc<FunctionSyntax>>,
+    /// Whether the body reads `PG_EXCEPTION_CONTEXT`. Errors record the stack only if a call does.
     reads_error_context: bool,
     statement: ActiveStatement,
     /// The value of `ROW_COUNT`.
@@ -18,11 +23,13 @@ pub(crate) struct CallFrame {
 /// The innermost running statement of a call.
 #[derive(Default)]
 pub(super) struct ActiveStatement {
-    /// Its line in the body.
+    /// The statement's line in the body.
     line: u64,
-    /// Its position in its list, counted from 1.
+    /// The statement's position in its block, counted from 1.
     number: usize,
+    /// PostgreSQL's name for the kind of statement, such as `assignment`.
     activity: &'static str,
+    /// The source of the statement, if it is SQL instead of PL/pgSQL.
     sql: Option<Arc<str>>,
 }
 
@@ -89,7 +96,7 @@ fn read_object_name(error: &SqlError, option: &str) -> SqlResult<Option<String>>
 }
 
 impl SqlSession<'_> {
-    /// Makes `statement` the running one, and returns the one that was.
+    /// Makes `statement` the running statement, and returns the previous one.
     pub(super) fn activate(&mut self, statement: ActiveStatement) -> ActiveStatement {
         match self.call_stack.last_mut() {
             Some(frame) => std::mem::replace(&mut frame.statement, statement),
@@ -106,7 +113,7 @@ impl SqlSession<'_> {
     /// Gives a new error the current call stack, if a handler can read that.
     pub(super) fn add_error_context(&mut self, mut error: SqlError) -> SqlError {
         if error.context.is_none() && self.call_stack.iter().any(|it| it.reads_error_context) {
-            // An exceeded limit is reported by the next step.
+            // If this exceeds the step limit, keep the original error. The next step fails anyway.
             error.context = Some(self.describe_calls().unwrap_or_default());
         }
         error

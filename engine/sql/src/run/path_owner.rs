@@ -1,4 +1,8 @@
 //! The search path that a function inherits, and the function's plans for that path.
+//!
+//! A function without `SET search_path` resolves names by the path of its caller, so it needs
+//! separate plans for each path. Connections can choose any number of paths, so a catalog interns a
+//! limited number of them, and caches plans only for those.
 
 use std::sync::{Arc, PoisonError};
 
@@ -7,12 +11,13 @@ use crate::syntax::definitions::FunctionSyntax;
 use crate::syntax::program::ProgramSyntax;
 use crate::{SqlCatalog, SqlResult, SqlType};
 
-/// The search paths of connections for which a catalog caches the plans of functions.
+/// The maximum number of search paths of connections for which a catalog caches plans.
 const CACHED_PATHS_MAX: usize = 64;
 
 /// What has set the search path.
 #[derive(Clone)]
 pub(crate) enum PathOwner {
+    /// A running function with `SET search_path`.
     Function(Arc<FunctionSyntax>),
     /// A connection, whose path lives as long as the catalog.
     Connection(Arc<[String]>),
@@ -30,6 +35,7 @@ impl PathOwner {
 }
 
 impl SqlCatalog {
+    /// Returns the catalog's shared copy of a connection's `path`, and adds it if there is space.
     pub(crate) fn intern_path(&self, path: Vec<String>) -> PathOwner {
         let mut known = self.connection_paths.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(shared) = known.get(path.as_slice()) {
@@ -43,6 +49,8 @@ impl SqlCatalog {
         PathOwner::Connection(path)
     }
 
+    /// The plan cache of a function body under the path of `owner`. `table` is the ID of the table
+    /// for which a trigger function runs.
     pub(super) fn load_function(
         &self,
         program: &ProgramSyntax,

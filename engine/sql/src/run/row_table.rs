@@ -12,7 +12,7 @@ use hashbrown::{DefaultHashBuilder, HashTable};
 use super::count_row_bytes;
 use crate::{SqlResult, SqlSession, SqlValue};
 
-/// The size of a segment, unless one row is larger.
+/// The maximum size of a segment, unless one row is larger.
 const SEGMENT_BYTES_MAX: usize = 32 << 10;
 
 /// Rows of equal width.

@@ -14,7 +14,7 @@ use crate::limits::{BYTES_PER_STEP, NEAREST_ROWS_MAX, NEAREST_ROWS_MIN};
 use crate::plan::SortPlan;
 use crate::{OperatorWork, SqlResult, SqlSession};
 
-/// The items that are sorted without a check for an interrupt.
+/// The maximum number of items that are sorted without a check for an interrupt.
 const UNINTERRUPTED_ITEMS_MAX: usize = 16_384;
 /// The number of parts into which a longer list is split.
 const MERGED_PARTS: usize = 8;

@@ -1,4 +1,7 @@
 //! Runs `TRUNCATE`, and the statements that create, extend, index and drop temporary tables.
+//!
+//! These statements run inside functions, which cannot change the catalog. A temporary table is
+//! changed by removing it from the session and creating it again with a new definition.
 
 use std::sync::Arc;
 
@@ -91,6 +94,7 @@ impl SqlSession<'_> {
         Ok(self.catalog.find_temporary(&tables, name, path).cloned())
     }
 
+    /// Compiles `definition`, and charges steps and memory in proportion to its size.
     fn compile_temporary(&mut self, definition: TableDefinition) -> SqlResult<Arc<SqlTable>> {
         let width = definition.columns.len();
         let sources = definition.columns.iter().filter_map(|column| match &column.source {
@@ -107,6 +111,7 @@ impl SqlSession<'_> {
         SqlTable::new_temporary(definition).map(Arc::new)
     }
 
+    /// Runs `CREATE TEMPORARY TABLE`, and returns the number of rows that `AS query` has inserted.
     fn create_temporary(
         &mut self,
         context: &QueryContext<'_>,
@@ -151,12 +156,14 @@ impl SqlSession<'_> {
         self.catalog.extend_temporary(&mut definition, added, path)?;
         let extended = self.compile_temporary(definition)?;
         let (rows, mut serials) = self.temporary.remove(table, &mut self.meter)?;
+        // Existing columns keep their counters, so add only those of the new columns.
         serials.append(&mut list_serials(&extended, added)?.split_off(&table.width()));
         self.temporary.create(extended.clone(), Vec::new(), serials, &mut self.meter)?;
         rows.into_iter().try_for_each(|row| self.insert_temporary(&extended, row))
     }
 
-    /// Returns false if the host cannot truncate one of the tables.
+    /// Empties temporary tables directly, and permanent ones by a generated `DELETE` that fires no
+    /// triggers. Returns false if the host cannot truncate one of the tables.
     fn truncate(&mut self, context: &QueryContext<'_>, syntax: &TruncateSyntax) -> SqlResult<bool> {
         if context.is_stable {
             bail!(
@@ -178,6 +185,7 @@ impl SqlSession<'_> {
             }
         }
         let mut deletions = Vec::new();
+        // `tables` is a work list: `CASCADE` appends the tables that reference the current one.
         while let Some(table) = tables.get(deletions.len()).cloned() {
             let Some(referrers) = self.host.list_truncated_with(&table) else { return Ok(false) };
             self.check_truncation(&table, syntax)?;
@@ -211,6 +219,7 @@ impl SqlSession<'_> {
         result.map(|()| true)
     }
 
+    /// Refuses the cases in which a `DELETE` without triggers would not behave like `TRUNCATE`.
     fn check_truncation(&mut self, table: &SqlTable, syntax: &TruncateSyntax) -> SqlResult<()> {
         let name = &table.definition.name;
         if !self.has_owner_rights() {

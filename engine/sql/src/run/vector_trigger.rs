@@ -1,4 +1,7 @@
 //! Runs `tsvector_update_trigger`.
+//!
+//! For example, `tsvector_update_trigger(search, 'pg_catalog.english', title, body)` stores the
+//! words of `title` and `body` in the column `search`.
 
 use crate::builtins::CallContext;
 use crate::builtins::text_search::convert_columns;
@@ -16,6 +19,7 @@ impl SqlSession<'_> {
         new: &SqlValue,
     ) -> SqlResult<SqlValue> {
         let mut row = new.items().to_vec();
+        // The second argument names the text search configuration, or a column that contains it.
         let argument = &trigger.syntax.arguments[1];
         let configuration = match columns.configuration.map(|at| &row[at]) {
             Some(SqlValue::Null) => {

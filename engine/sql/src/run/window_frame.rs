@@ -1,4 +1,9 @@
 //! Finds the frame of each row of a sorted partition.
+//!
+//! A frame is the set of rows that a window function sees, such as `ROWS BETWEEN 2 PRECEDING AND
+//! CURRENT ROW`. *Peers* are rows with equal `ORDER BY` keys. `ROWS` counts its offsets in rows and
+//! `GROUPS` in groups of peers. `RANGE` adds the offset to the current key, and searches for the
+//! sum.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -33,10 +38,13 @@ enum FrameEdge {
 /// The inputs of one window call for the rows of one partition, which is never empty.
 pub(super) struct WindowPartition<'p> {
     pub(super) call: &'p AggregateCall,
+    /// The sorted inputs. Each begins with the sort keys, followed by the offsets of the frame.
     pub(super) rows: &'p [&'p [SqlValue]],
     frame: WindowFrame,
     /// The first row of each group of peers, and then the number of rows.
     group_starts: Vec<usize>,
+    /// The offsets of `n PRECEDING` and `n FOLLOWING`: none, one, or those of the start and the
+    /// end.
     offsets: &'p [SqlValue],
     /// For `RANGE` with an offset, the key of each group in the type of its sum with the offset.
     range_keys: Vec<SqlValue>,
@@ -49,6 +57,7 @@ fn widen_key(zone: &SessionZone, key: &SqlValue) -> SqlResult<SqlValue> {
         SqlValue::Date(_) => shift(zone, key, NO_TIME)?,
         // A frame does not wrap around midnight.
         SqlValue::Time(micros) => SqlValue::Int(*micros),
+        // The first part of a `timetz` is its time in UTC.
         SqlValue::Structured(zoned_time) => zoned_time.parts[0].clone(),
         _ => key.clone(),
     })
@@ -91,6 +100,7 @@ fn read_integer_offset(offset: &SqlValue) -> i64 {
     if let SqlValue::Interval(interval) = offset { interval.micros } else { offset.int() }
 }
 
+/// Rejects a null, negative or NaN offset. `keys` are the sort keys of a `RANGE` frame.
 fn check_offset(offset: &SqlValue, keys: &[SqlValue]) -> SqlResult<()> {
     let has_integer_keys = keys.iter().any(|key| matches!(key, SqlValue::Int(_)));
     let is_negative = match offset {
@@ -138,9 +148,11 @@ impl<'p> WindowPartition<'p> {
         self.group_starts[at.group]..self.group_starts[at.group + 1]
     }
 
+    /// The rows in the frame of the row `at`, after `EXCLUDE` is applied.
     pub(super) fn find_frame(&self, at: RowPosition, meter: &mut SqlMeter) -> SqlResult<FrameRows> {
         let start = self.find_edge(FrameEdge::Start, at, meter)?;
         let end = self.find_edge(FrameEdge::End, at, meter)?.max(start);
+        // `kept` is 1 if the current row stays in the frame although its peers are excluded.
         let (excluded, kept) = match self.frame.exclusion {
             FrameExclusion::NoOthers => (end..end, 0),
             FrameExclusion::CurrentRow => (at.row..at.row + 1, 0),
@@ -169,6 +181,7 @@ impl<'p> WindowPartition<'p> {
             FrameBound::CurrentRow => 0,
             FrameBound::Following => 1,
         };
+        // The signed number of rows or groups between the current one and the edge.
         let distance = match offset {
             Some(offset) if self.frame.unit != FrameUnit::Range => offset.int() * i64::from(sign),
             Some(offset) if sign != 0 && !self.range_keys[at.group].is_null() => {
@@ -201,6 +214,7 @@ impl<'p> WindowPartition<'p> {
     ) -> SqlResult<usize> {
         let direction = self.call.directions.last().map_or(SortDirection::default(), |it| it.1);
         let sign = if direction.is_descending { -sign } else { sign };
+        // Counts the groups before the edge. A key equal to the edge is inside the frame.
         let count_before = |compare_to_edge: &dyn Fn(&SqlValue) -> Ordering| {
             self.range_keys.partition_point(|other| match other {
                 SqlValue::Null => direction.nulls_first,

@@ -7,17 +7,20 @@ use std::sync::Arc;
 use super::canonical::parse_canonical;
 use crate::{ExactDecimal, SqlType, SqlValue, StructuredType};
 
-/// Longer strings are not reused. Allocating them costs little beside copying them.
+/// The maximum length of a string that is kept for reuse. For a longer one, allocating costs little
+/// compared with copying.
 const SPARE_STRING_BYTES_MAX: usize = 512;
-/// The memory of the unused strings that one decoder keeps.
+/// The maximum memory of the unused strings that one decoder keeps.
 const SPARE_BYTES_MAX: usize = 128 << 10;
 /// The memory of a spare string besides its content.
 const STRING_OVERHEAD_BYTES: usize = 32;
 /// Every integer with this many digits fits into an `i64`.
 const INTEGER_DIGITS_MAX: usize = 18;
-/// A longer fraction can be a float whose stored digits are not its shortest form.
+/// The maximum length of a number with a fraction. A longer one can be a float whose stored digits
+/// are not its shortest form.
 const FRACTION_BYTES_MAX: usize = 16;
-/// Searching a larger enum takes enough work to be charged for.
+/// The maximum number of labels. A larger enum takes the general conversion, which charges for the
+/// search.
 const ENUM_LABELS_MAX: usize = 64;
 
 /// Decodes the values of one scan.
@@ -172,6 +175,8 @@ impl ValueDecoder {
         true
     }
 
+    /// Assigns a `char(n)` value, which holds both the padded string and, as its only part, the
+    /// string without trailing spaces.
     fn set_padded_text(&mut self, target: &mut SqlValue, padded: &str) {
         let mut content = padded.as_bytes();
         while let [rest @ .., b' '] = content {

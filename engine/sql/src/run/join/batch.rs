@@ -10,9 +10,9 @@ use crate::run::row_table::PackedRows;
 use crate::run::{QueryFrame, RowSink, count_row_bytes};
 use crate::{ScanOperator, SqlMeter, SqlResult, SqlSession, SqlType, SqlValue};
 
-/// The left rows that are joined singly, which shows what a lookup reads.
+/// The number of left rows that are joined singly first, to measure how many rows a lookup reads.
 pub(super) const UNBATCHED_ROWS: u64 = 64;
-/// The left rows of one batch.
+/// The maximum number of left rows in one batch.
 const BATCH_ROWS_MAX: usize = 512;
 /// A batch ends early once its left rows have this size.
 const BATCH_BYTES_MAX: usize = 256 << 10;

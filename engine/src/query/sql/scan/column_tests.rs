@@ -1,5 +1,8 @@
 //! Checks the simple conditions of a scan on decoded columns. They replace the document filter that
 //! was derived from them, which would parse each document a second time.
+//!
+//! For `WHERE price > 5`, a scan decodes only `price`, and decodes the other columns only for the
+//! rows that pass.
 
 use std::mem::discriminant;
 
@@ -8,9 +11,10 @@ use aerodb_sql::{ScanCondition, ScanOperator, ScanTest, SqlValue, TableField};
 use crate::catalog::sql::tables::{ID_FIELD, MappedTable};
 use crate::document::filter::{Filter, FilterCondition};
 
-/// A scan with more conditions keeps its filter, which charges for each of them.
+/// The maximum number of conditions. Tests have a fixed charge, so a scan with more conditions
+/// keeps its document filter, which charges for each.
 const CONDITIONS_MAX: usize = 16;
-/// The same holds for a larger operand.
+/// The maximum size of an operand, for the same reason.
 const OPERAND_BYTES_MAX: usize = 192;
 
 /// A comparison of a column with constants.
@@ -24,6 +28,7 @@ pub(super) struct ColumnTest {
 }
 
 impl ColumnTest {
+    /// Returns `None` unless `test` compares a plain column with small values of one scalar type.
     fn new(table: &MappedTable, test: &ScanTest<'_>) -> Option<Self> {
         use ScanOperator::*;
         use SqlValue::*;
@@ -53,8 +58,9 @@ impl ColumnTest {
         Some(Self { column: *column, is_id, operator: test.operator, operands })
     }
 
-    /// The tests that imply `residual`, in the order of their columns. `residual` must be derived
-    /// from `conditions` alone. Returns `None` if a part of it has no such test.
+    /// Builds the tests that replace `residual`, the part of the document filter that the access
+    /// path does not guarantee. `residual` must be derived from `conditions` alone, without
+    /// policies. The tests are sorted by column. Returns `None` if a condition cannot be replaced.
     pub(super) fn replace_filter(
         table: &MappedTable,
         residual: &Filter,
@@ -84,6 +90,7 @@ impl ColumnTest {
         use ScanOperator::*;
         Some(match (self.operator, &self.operands[..]) {
             (operator, _) if value.is_null() => matches!(operator, IsNull),
+            // `IS NULL`, `IS NOT NULL` and an empty `IN` list have no operands.
             (operator, []) => matches!(operator, IsNotNull),
             (_, [first, ..]) if discriminant(value) != discriminant(first) => return None,
             (Equal, [operand]) => value == operand,

@@ -13,7 +13,7 @@ use crate::storage::state::{DOC, INDEX, keys};
 
 /// Keys of changed documents that are listed at a time.
 const CHANGED_KEYS_MAX: usize = 64;
-/// The ranges that one iterator of the store reads.
+/// The maximum number of ranges that one iterator of the store reads.
 const SHARED_RANGES_MAX: usize = 64;
 
 /// A document key or an index entry.

@@ -1,11 +1,14 @@
 //! Finds the stored bytes of columns in a document. It passes over the document once, and only as
 //! far as the columns that are asked for.
+//!
+//! A document is a JSON object that starts with a header of system fields, as in
+//! `{"id":"7","_revision":1,...,"price":5}`. The other *members* are the columns.
 
 use crate::catalog::sql::tables::MappedTable;
 use crate::document::body::BodyHeader;
 use crate::document::json;
 
-/// Where the value of a column is.
+/// The byte range of a column's value in a document.
 #[derive(Clone, Copy, Default)]
 struct ValueSpan {
     /// The number of the document for which the span is valid.
@@ -23,7 +26,7 @@ pub(super) struct ColumnLocator {
     id_column: Option<usize>,
     /// Whether no field's name needs escapes, so that names can be compared with stored bytes.
     has_plain_names: bool,
-    /// Counts the documents.
+    /// The number of the current document. Incrementing it invalidates all spans at once.
     document: u64,
     /// The end of the last member that was passed, or 0 before the header.
     position: usize,
@@ -56,6 +59,7 @@ impl ColumnLocator {
             if matches!(self.id_column, Some(id) if id == self.expected) {
                 self.expected += 1;
             }
+            // Fast path: the next member is the expected column.
             if self.has_plain_names
                 && self.expected < columns.len()
                 && let Some(value) = json::locate_expected(
@@ -70,6 +74,7 @@ impl ColumnLocator {
                 self.expected += 1;
                 continue;
             }
+            // Otherwise read one member, and search for the column with its name.
             let mut next = None;
             json::each_member(body, self.position, |member| {
                 next = Some(member);
@@ -86,6 +91,7 @@ impl ColumnLocator {
         Some(&body[spans[at].start..spans[at].end])
     }
 
+    /// Moves to the end of the header. The first call also initializes the locator for `table`.
     fn skip_header(&mut self, table: &MappedTable, body: &[u8]) -> Option<()> {
         if self.spans.is_empty() {
             let columns = &table.layout.columns;

@@ -269,3 +269,18 @@ async fn asynchronous_calls_have_their_callers_rights_and_store_no_secret() {
 async fn user_id(api: &TestApi, token: &str) -> Value {
     api.done("GET", "/auth/v1/user", Some(token), &Value::Null).await["id"].clone()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sql_function_and_a_deployed_one_share_a_name() {
+    let dir = TempDir::new().unwrap();
+    let api = TestApi::with(with_functions(&dir), Limits::default(), Router::new()).await;
+    let create = "create function guest() returns int language sql as 'select 7'";
+    api.run_sql(create).await;
+    api.deploy_guest().await;
+    api.run_sql("drop function guest").await;
+    api.run_sql(create).await;
+    assert_eq!(api.ask("POST", "/rest/v1/rpc/guest", Some(KEY), "{}").await.json(), 7);
+    let deployed = api.ask("POST", "/functions/v1/guest/version", Some(KEY), "").await;
+    assert_eq!(&deployed.body[..], b"1hello\n");
+    api.end().await;
+}

@@ -53,6 +53,7 @@ pub(crate) const TABLE_CONSTRAINTS: [&str; 8] = [
     "exclude using",
     "exclude (",
 ];
+const TRIGGER_SWITCHES: [&str; 3] = ["enable trigger", "enable always trigger", "disable trigger"];
 pub(super) const USE_COLLECTION_API: &str =
     "Change the collection with `aerodb collection` or /admin/collections.";
 
@@ -353,10 +354,11 @@ impl DefinitionReader {
         let key = cursor.read_table()?;
         let partitioning =
             self.model.tables.get(&key).and_then(|table| table.partitioning.as_ref());
-        if is_only
-            && partitioning.is_some_and(|it| !it.bounds.is_empty())
-            && (cursor.is_at("add column") || cursor.is_at("drop column"))
-        {
+        let excludes_partitions = is_only && partitioning.is_some_and(|it| !it.bounds.is_empty());
+        if excludes_partitions && TRIGGER_SWITCHES.iter().any(|switch| cursor.is_at(switch)) {
+            return Err(refuse("switching a trigger without its partitions", "Remove ONLY."));
+        }
+        if excludes_partitions && (cursor.is_at("add column") || cursor.is_at("drop column")) {
             let message = "cannot change the columns of only a partitioned table; remove ONLY";
             return Err(SqlError::new(sqlstate::INVALID_TABLE_DEFINITION, message));
         }
@@ -391,8 +393,8 @@ impl DefinitionReader {
         if cursor.eat("replica identity") {
             return self.set_replica_identity(cursor, key);
         }
-        let switches = ["enable trigger", "enable always trigger", "disable trigger"];
-        if let Some(switch) = cursor.eat_any(&switches) {
+
+        if let Some(switch) = cursor.eat_any(&TRIGGER_SWITCHES) {
             if switch == "enable always trigger" {
                 let message = "ALWAYS has no effect: no trigger fires in replica mode";
                 self.notify("warning", message.to_owned());

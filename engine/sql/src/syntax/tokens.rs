@@ -134,7 +134,11 @@ pub(super) fn map_statements<'s, T>(
         source.len() - characters.as_str().len()
     };
     let tokens = tokenize_at(source, SourcePosition { line: 1, column: 1 })?;
-    let (mut previous, mut is_definition, mut depth) = (Token::SemiColon, false, 0_usize);
+    let mut previous = Token::SemiColon;
+    let mut is_definition = false;
+    let mut depth = 0_usize;
+    // The open parentheses within `CREATE RULE`, which can list several statements in a pair.
+    let mut rule_depth: Option<usize> = None;
     // Do not split inside a `BEGIN ATOMIC` body. `depth` counts the `END`s that are still expected:
     // one for the body, and one for each open `CASE`.
     let statements = tokens.split(|TokenWithSpan { token, .. }| {
@@ -150,8 +154,17 @@ pub(super) fn map_statements<'s, T>(
             depth =
                 depth + usize::from(is_token(token, "case")) - usize::from(is_token(token, "end"));
         }
+        let starts_rule = is_token(token, "rule")
+            && ["create", "replace"].iter().any(|it| is_token(&previous, it));
+        rule_depth = match (rule_depth, token) {
+            (None, _) if is_definition && starts_rule => Some(0),
+            (Some(0), Token::SemiColon) => None,
+            (Some(open), Token::LParen) => Some(open + 1),
+            (Some(open), Token::RParen) => open.checked_sub(1),
+            (unchanged, _) => unchanged,
+        };
         previous.clone_from(token);
-        depth == 0 && *token == Token::SemiColon
+        depth == 0 && rule_depth.is_none() && *token == Token::SemiColon
     });
     let converted = statements.filter_map(|tokens| {
         let range = find_offset(tokens.first()?.span.start)..find_offset(tokens.last()?.span.end);

@@ -253,7 +253,8 @@ pub fn check_privilege(
         let name = table.map_or(collection, |table| table.table.definition.name.as_str());
         let message = format!("permission denied for table {name}");
         let error = SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message);
-        return Err(with_hint(error, "Grant the privilege to the role that owns the function."));
+        let hint = format!("Grant the privilege to the role {}.", owner.role.stored.name);
+        return Err(with_hint(error, &hint));
     }
     // Refuse a custom role that neither the SQL definitions nor the table's policies know.
     if let Principal::User(user) = who

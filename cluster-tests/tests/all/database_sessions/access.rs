@@ -99,7 +99,7 @@ async fn definitions_and_rolled_back_reads_of_documents_are_audited() -> Result<
     expect(&client, "alter table test add note text default 'confidential'", OK).await?;
     let script = "begin; insert into patients (id, age) values ('a', 7);
         select id, age from patients; rollback";
-    expect(&client, script, "a,7").await?;
+    expect(&client, script, r#""a",7"#).await?;
     let has_entries = || async {
         let log = service.get("/admin/audit").await?.ok()?.body.to_string();
         ensure!(log.contains("add note text") && log.contains("documents_read"), "{log}");

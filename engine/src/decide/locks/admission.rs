@@ -12,6 +12,7 @@ use aerodb_proto::{Command, Effect, Refusal, outcome};
 use aerodb_sql::{LockMode, sqlstate};
 
 use super::queues::LockState;
+use super::requests::CHEAP_RERUN_LOCKS_MAX;
 use super::{
     FIRST_COMMAND_OWNER, LockRequest, LockRole, LockTable, LockTarget, LockWait, TransactionLocks,
     is_command,
@@ -42,6 +43,16 @@ fn is_failed_statement(command: &Command, verdict: &CommandVerdict) -> bool {
 }
 
 impl LockState {
+    /// The lock on the whole table of `blocked`, if a connection holds that table.
+    fn find_escalation(&self, blocked: &LockRequest) -> Option<LockRequest> {
+        let (LockTarget::Row(collection, _) | LockTarget::Value(collection, _)) = &blocked.target
+        else {
+            return None;
+        };
+        let table = LockTarget::Table(*collection).in_mode(LockMode::Exclusive);
+        self.is_held_against(FIRST_COMMAND_OWNER, &table).then_some(table)
+    }
+
     /// Journals the writes and lock releases of the command at `revision`. An exclusive lock on a
     /// sequence's document means that it was overwritten, so the allocator must read it again.
     fn record_commit<'r>(
@@ -157,12 +168,17 @@ impl Decider {
             drop(state);
             return Some(Ok(self.refuse(require_transaction())));
         }
+        // A large command that is blocked again waits for the whole table. Otherwise it would run
+        // once for each contended row, and could lose those rows to deadlocks indefinitely.
+        let is_starving = self.lock_wait.is_some() && requests.len() > CHEAP_RERUN_LOCKS_MAX;
+        let escalation = if is_starving { state.find_escalation(blocked) } else { None };
+        let awaited = escalation.as_ref().unwrap_or(blocked);
         let wait = self.lock_wait.clone().unwrap_or_else(|| {
             state.last_number += 1;
             LockWait::new(&table, FIRST_COMMAND_OWNER + state.last_number)
         });
         state.leave_queue(wait.owner());
-        let is_queued = state.begin_wait(wait.owner(), blocked).is_ok();
+        let is_queued = state.begin_wait(wait.owner(), awaited).is_ok();
         drop(state);
         debug_assert!(is_queued, "a command is never the victim of a deadlock");
         self.overlay.discard();

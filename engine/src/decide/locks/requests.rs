@@ -27,7 +27,7 @@ const STATEMENT_LOCKS_MAX: usize = 500_000;
 const SESSION_LOCKS_MAX: usize = 1_000;
 /// A blocked statement with more requests than this acquires them all before it runs again.
 /// Otherwise a large update would run once for each row that is locked.
-const CHEAP_RERUN_LOCKS_MAX: usize = 256;
+pub(super) const CHEAP_RERUN_LOCKS_MAX: usize = 256;
 
 /// How an overlay takes part in locking.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -25,6 +25,24 @@ fn transactions_and_commands_wait_in_order() {
 }
 
 #[test]
+fn a_large_command_that_is_blocked_twice_is_no_longer_overtaken() {
+    play(
+        "
+        a insert into c select g::text, 0, g from generate_series(3, 260) g
+        a commit
+        a update c set n = 1 where id = '1'
+        http update c set n = n + 1 => waits
+        b update c set n = 1 where id = '2'
+        a commit
+        http resume => waits
+        c update c set n = n * 10 where id = '3' returning n => waits
+        b commit
+        http resume
+        c resume => [[10]]",
+    );
+}
+
+#[test]
 fn a_deadlock_fails_the_last_waiter_but_never_a_command() {
     play(
         "

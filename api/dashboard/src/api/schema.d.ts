@@ -526,6 +526,40 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/admin/connections": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Lists the PostgreSQL ports and connections of all nodes. */
+        get: operations["listDatabaseConnections"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/connections/{pid}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /** Closes a PostgreSQL connection, and rolls its transaction back. */
+        delete: operations["terminateDatabaseConnection"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/digest": {
         parameters: {
             query?: never;
@@ -1419,6 +1453,23 @@ export interface paths {
         get: operations["readDashboardLook"];
         /** Sets the cluster's display name and color for all dashboard users. */
         put: operations["putDashboardLook"];
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/settings/dashboard/deployment": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Returns whether this is a project's local node, a fork or a production cluster. */
+        get: operations["readDeploymentKind"];
+        put?: never;
         post?: never;
         delete?: never;
         options?: never;
@@ -4087,6 +4138,11 @@ export interface paths {
 export type webhooks = Record<string, never>;
 export interface components {
     schemas: {
+        /**
+         * @description The state of a connection, as in `pg_stat_activity`.
+         * @enum {string}
+         */
+        ActivityState: "active" | "idle" | "idle in transaction" | "idle in transaction (aborted)";
         /** @description Measured cost of a query. */
         Actual: {
             /**
@@ -4923,6 +4979,53 @@ export interface components {
             /** @description The ID of the user who owns the local copy, or null. A different caller receives 401. */
             user?: string | null;
         };
+        /** @description A PostgreSQL connection. Times are milliseconds since the Unix epoch. */
+        ConnectionActivity: {
+            application_name: string;
+            /** @description The process IDs of the connections whose locks it waits for. */
+            blocked_by: number[];
+            /** @description Null for a connection from a function. */
+            client_address?: string | null;
+            /** Format: int32 */
+            client_port?: number | null;
+            /** Format: int64 */
+            connected_ms: number;
+            /** Format: int64 */
+            node: number;
+            /**
+             * Format: int32
+             * @description Its process ID, which identifies it in the cluster.
+             */
+            pid: number;
+            /** @description The start of its current or last statement. Only owners see the literals. */
+            query: string;
+            /** Format: int64 */
+            query_started_ms?: number | null;
+            state: components["schemas"]["ActivityState"];
+            /** Format: int64 */
+            state_changed_ms: number;
+            /** Format: int64 */
+            transaction_started_ms?: number | null;
+            user: string;
+        };
+        /** @description The PostgreSQL port of a node. */
+        ConnectionEndpoint: {
+            /** @description `host:port`, or null if the port is closed. */
+            address?: string | null;
+            /** Format: int64 */
+            node: number;
+            /** @description Whether it offers TLS. */
+            tls: boolean;
+        };
+        /** @description The PostgreSQL ports and connections of a cluster. */
+        ConnectionList: {
+            connections: components["schemas"]["ConnectionActivity"][];
+            /** @description The connection string with the well-known login of a local development node. */
+            local_url?: string | null;
+            nodes: components["schemas"]["ConnectionEndpoint"][];
+            /** @description The nodes that did not respond. Their connections are missing. */
+            unreachable_nodes: number[];
+        };
         /** @description The cluster's display name and color in the dashboard. */
         DashboardLook: {
             /** @description `red`, `orange`, `green`, `blue` or `purple`, or empty for no color. */
@@ -4965,6 +5068,19 @@ export interface components {
              * @description The new version, which is now active.
              */
             version: number;
+        };
+        /** @description What a node is used for. */
+        DeploymentKind: {
+            /** @enum {string} */
+            kind: "local";
+            /** @description The name of the project's directory. */
+            project: string;
+        } | {
+            /** @enum {string} */
+            kind: "fork";
+        } | {
+            /** @enum {string} */
+            kind: "production";
         };
         /** @description The current contents of a range of IDs. */
         DifferingRange: {
@@ -5692,6 +5808,8 @@ export interface components {
         Key: {
             collections?: string[] | null;
             created_at: string;
+            /** @description The user name of its PostgreSQL connections. */
+            database_user?: string | null;
             expires_at?: string | null;
             id: string;
             /** @description The value of a publishable key. Omitted for keys created by earlier versions. */
@@ -6139,6 +6257,11 @@ export interface components {
         NewKey: {
             /** @description For scoped keys: the allowed collections. Defaults to all. */
             collections?: string[] | null;
+            /**
+             * @description For service and read-only keys: the user name under which the key opens PostgreSQL
+             *     connections. The key is the password.
+             */
+            database_user?: string | null;
             /** @description The expiration time (RFC 3339). Not allowed for service keys. */
             expires_at?: string | null;
             kind: components["schemas"]["KeyKind"];
@@ -7855,6 +7978,8 @@ export interface components {
             /** Format: int64 */
             revision: number;
             sequences: components["schemas"]["SqlSequenceDescription"][];
+            /** @description The policies of `storage.objects`. Null if a stored definition cannot be read. */
+            storage_policies?: components["schemas"]["SqlPolicyDescription"][] | null;
             /** @description The tables that SQL created. Other collections are schemaless tables, and are not listed. */
             tables: components["schemas"]["SqlTableDescription"][];
             triggers: components["schemas"]["SqlTriggerDescription"][];
@@ -8114,6 +8239,8 @@ export interface components {
             /** @description Without the primary key. */
             indexes: components["schemas"]["SqlIndexDescription"][];
             is_materialized_view: boolean;
+            /** @description Whether the publication `supabase_realtime` includes it. */
+            is_published: boolean;
             policies: components["schemas"]["SqlPolicyDescription"][];
             /** @description All foreign keys, including those to `auth.users`. */
             references: components["schemas"]["SqlReferenceDescription"][];
@@ -11849,6 +11976,152 @@ export interface operations {
                 content: {
                     "application/json": components["schemas"]["Stats"];
                 };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    listDatabaseConnections: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ConnectionList"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    terminateDatabaseConnection: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The process ID of the connection */
+                pid: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The connection is being closed */
+            204: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
             /** @description The API key or access token is missing or invalid */
             401: {
@@ -16777,6 +17050,78 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    readDeploymentKind: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DeploymentKind"];
+                };
             };
             /** @description The API key or access token is missing or invalid */
             401: {

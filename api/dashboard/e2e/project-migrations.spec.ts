@@ -131,7 +131,7 @@ test('a form saves a migration in a local project, which survives a reset', asyn
     const table = page.url();
     await expect(page.getByRole('banner')).toContainText(`${basename(directory)}Local`);
     await page.getByRole('tab', { name: 'Settings' }).click();
-    await page.getByText('Publish changes').click();
+    await page.getByLabel('Publish changes').click();
     await submit(page);
     await expect.poll(() => output).toMatch(/(The project is applied.*){3}/s);
     run('db', 'reset');

@@ -157,7 +157,7 @@ function ClusterName() {
   const deployment = useDeployment();
   const project = deployment?.kind === 'local' ? deployment.project : '';
   const shown = (
-    <Text fw={600} className="cut" maw={220} title={look.name || undefined}>
+    <Text fw={600} className="cut" maw={220} title={look.name || project || undefined}>
       {look.name || project || 'AeroDB'}
     </Text>
   );

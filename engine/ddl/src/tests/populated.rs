@@ -31,7 +31,7 @@ fn migrate(stored: &mut StoredCatalog, script: &str) -> SqlResult<Vec<StepAction
 }
 
 /// The table of each step that verifies rows and fails with `code`.
-fn list_verified<'a>(actions: &'a [StepAction], code: SqlState) -> Vec<&'a str> {
+fn list_verified(actions: &[StepAction], code: SqlState) -> Vec<&str> {
     let tables = actions.iter().filter_map(|action| match action {
         StepAction::Verify { rows, sqlstate, .. } if *sqlstate == code => Some(rows.table.as_str()),
         _ => None,

@@ -318,7 +318,6 @@ async fn push_refuses_clashing_rpc_names_and_reports_differences() {
     let revoke = json!("revoke all on all tables in schema public from anon");
     for (files, expected) in [
         (with("queries/q", json!({ "query": "notes?select=id" })), "same RPC name"),
-        (with("functions/q", json!({})), "same RPC name"),
         (with("sql/closed", revoke), "REVOKE on all objects"),
         (json!({ "sql/notes": table }), "no file defines sequence public.numbers"),
     ] {

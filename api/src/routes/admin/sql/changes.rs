@@ -27,7 +27,6 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::catalog_change::{CatalogChangeSet, change_catalog};
 use aerodb_api_core::project::ProjectPart;
 use aerodb_api_core::state::ApiState;
-use aerodb_api_functions::FunctionsProject;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_postgrest::QueriesProject;
 
@@ -141,8 +140,7 @@ pub(super) fn check_definitions(
     if plan.definitions.is_none() {
         return Ok(());
     }
-    let mut files = QueriesProject.files(view)?;
-    files.extend(FunctionsProject.files(view)?);
+    let files = QueriesProject.files(view)?;
     check_function_names(&stored::apply_plan(catalog, plan), view, files.keys())
 }
 
@@ -161,11 +159,7 @@ pub(in crate::routes::admin) fn check_function_names<'a>(
     };
     let defined: Vec<_> =
         wanted.definitions.functions.iter().map(|it| name_function(&it.source)).collect();
-    let taken = files.filter_map(|file| match file.split_once('/')? {
-        ("queries", name) => Some((name, "a stored query")),
-        ("functions", name) => Some((name, "a JavaScript or WebAssembly function")),
-        _ => None,
-    });
+    let taken = files.filter_map(|file| Some((file.strip_prefix("queries/")?, "a stored query")));
     for (name, owner) in taken.chain([("transaction", "the built-in transaction endpoint")]) {
         if defined.contains(&("public".to_owned(), name.to_owned())) {
             let message = format!(

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
+use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep};
 
@@ -23,6 +24,12 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 /// abusers from taking the CPU that the nodes share with them.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(20);
 const LEADER_WITHIN: Duration = Duration::from_secs(30);
+
+/// Runs the PostgreSQL abusers. A client hashes its password for each login, which would otherwise
+/// block the tasks that time the writes.
+static SESSION_RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
+    Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("starting a runtime")
+});
 
 pub(super) struct WriteLatency {
     pub(super) median_ms: f64,
@@ -113,7 +120,8 @@ pub(super) async fn start_abuse(
     if scenario.service == POSTGRES_SERVICE {
         for _ in 0..2 * connections {
             let session = AbusiveSession::new(scenario, &cluster.logins, leader);
-            abusers.connections.spawn(repeat_session(session, abusers.statuses.clone()));
+            let abuse = repeat_session(session, abusers.statuses.clone());
+            abusers.connections.spawn_on(abuse, SESSION_RUNTIME.handle());
         }
         return Ok(abusers);
     }

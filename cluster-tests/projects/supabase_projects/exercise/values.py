@@ -121,7 +121,7 @@ class ValueSource:
         choices = self.list_choices(name, value_type, checks)
         is_closed = value_type.labels or "ARRAY[" in checks
         if choices and (is_closed or variant == 0 or rng.random() < 0.5):
-            return choices[-variant] if variant < 2 else rng.choice(choices)
+            return choices[-variant % len(choices)] if variant < 2 else rng.choice(choices)
         if kind == "uuid":
             return self.create_uuid()
         if kind == "bool":

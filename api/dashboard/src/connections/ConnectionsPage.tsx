@@ -20,6 +20,8 @@ const connections = queryOptions({
   queryKey: ['postgres connections'],
   queryFn: ({ signal }) => read<ConnectionList>(PATH, signal),
   refetchInterval: 2_000,
+  // An unchanged list is rendered again, because the durations grow.
+  structuralSharing: false,
 });
 
 /** How to connect with a PostgreSQL client, who is connected, and who blocks whom. */

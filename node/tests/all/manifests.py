@@ -34,7 +34,9 @@ def compose():
         return re.sub(r"\$\{(\w+)(?:(:[-?])([^}]*))?\}", value, str(text))
 
     def environment(env):
-        return {name: filled(text, env) for name, text in service["environment"].items()}
+        # Compose takes a variable without a value from `.env`, and omits it if that lacks it.
+        texts = {name: env.get(name) if text is None else text for name, text in service["environment"].items()}
+        return {name: filled(text, env) for name, text in texts.items() if text is not None}
 
     refusals = []
     for name in env:

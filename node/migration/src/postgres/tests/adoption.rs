@@ -357,8 +357,8 @@ fn tables_without_row_security_are_opened_only_by_their_own_grants() {
 fn privileges_that_are_revoked_on_files_stay_revoked() {
     let policy = "create policy files on storage.objects using (bucket_id = 'photos')";
     let adoption = adopt(&[policy, "revoke delete on storage.objects from anon"], &[]);
-    let revocation = "revoke delete on storage.objects from anon";
-    assert!(adoption.script.contains(revocation), "{}", adoption.script);
+    let denial = "on storage.objects as restrictive for delete to anon\n  using (false)";
+    assert!(adoption.script.contains(denial), "{}", adoption.script);
 }
 
 /// The plan of a table `cards` whose only policy has this condition.

@@ -115,9 +115,11 @@ impl RequestSender for OutboundGateway {
         request: Request<BoxedBody>,
     ) -> BoxFuture<'static, Result<Response<BoxedBody>, SendError>> {
         if request.uri().host().is_some_and(is_database_host) {
-            let responding = self
-                .serve_socket(request)
-                .unwrap_or_else(|problem| ready(problem.into_response()).boxed());
+            let responding = self.serve_socket(request).unwrap_or_else(|problem| {
+                // This response passes no middleware that would render the problem.
+                let body = problem.to_json(None).to_string();
+                ready((problem.status(), body).into_response()).boxed()
+            });
             return responding.map(|response| Ok(response.map(aerodb_wasm::body))).boxed();
         }
         match self.own_url.find_target(request.uri()) {

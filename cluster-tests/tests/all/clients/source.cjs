@@ -11,7 +11,7 @@ const vm = require("node:vm")
 const folder = join(__dirname, "../../../../api/support/wasm/javascript")
 const LOCALES = ["en", "en-GB", "de", "fr", "nb", "pl", "ja", "hi", "th", "fa"]
 // As `deploy/functions` puts them together.
-const files = /javascript\/\{(.*)\}\.js/.exec(readFileSync(join(folder, "../../../deploy/functions"), "utf8"))[1].split(",")
+const files = /javascript\/\{(.*)\}\.js/.exec(readFileSync(join(folder, "../../../../deploy/functions"), "utf8"))[1].split(",")
 const engine = [
   // The engine has neither.
   "delete globalThis.Intl; delete String.prototype.normalize;",

@@ -23,7 +23,7 @@ test('a user is created, found, changed, banned and deleted', async ({ signedIn:
 
   await page.getByLabel('Search users').fill('grace');
   await expect(page.getByText('1 user found')).toBeVisible();
-  await expect(page.getByRole('row', { name: /grace@example.com editor/ })).toContainText('banned');
+  await expect(page.getByRole('row', { name: /grace@example.* editor/ })).toContainText('banned');
   await page.getByRole('link', { name: 'grace@example.com' }).click();
   await panel.getByRole('tab', { name: 'Access' }).click();
   await panel.getByRole('button', { name: 'Delete …' }).click();

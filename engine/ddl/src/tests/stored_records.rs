@@ -175,6 +175,8 @@ fn newer_syntax_needs_feature_level_10() {
         "create view v as select id from t group by rollup (id)",
         "create view v as select count(*) over (order by id range 1 preceding) from t",
         "create view v as select now()::time(0)",
+        "create view v as select '1.234 s'::interval(2)",
+        "create view v as select interval '1.234' second(2)",
         "create function f() returns void language sql as
          'merge into t using t s on true when matched then delete'",
     ] {

@@ -64,7 +64,9 @@ pub(super) fn needs_level_10(expr: &Expr) -> bool {
         Expr::Cast { data_type, .. } | Expr::TypedString(ast::TypedString { data_type, .. }) => {
             matches!(
                 data_type,
-                DataType::Time(Some(0..6), _) | DataType::Interval { fields: Some(_), .. }
+                DataType::Time(Some(0..6), _)
+                    | DataType::Interval { fields: Some(_), .. }
+                    | DataType::Interval { precision: Some(_), .. }
             )
         }
         // `AT LOCAL`.

@@ -68,13 +68,13 @@ fn delete_all_rows(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable)
 }
 
 /// A parsed `TRUNCATE` statement.
-struct Truncation {
+struct TruncateStatement {
     /// Each table once, including those that `CASCADE` adds.
     tables: Vec<ObjectKey>,
     restarts_identity: bool,
 }
 
-fn read_truncation(model: &DefinitionModel, text: &str) -> SqlResult<Truncation> {
+fn read_truncation(model: &DefinitionModel, text: &str) -> SqlResult<TruncateStatement> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
     cursor.eat_any(&["truncate table", "truncate"]);
@@ -102,7 +102,7 @@ fn read_truncation(model: &DefinitionModel, text: &str) -> SqlResult<Truncation>
         }
         visited += 1;
     }
-    Ok(Truncation { tables, restarts_identity })
+    Ok(TruncateStatement { tables, restarts_identity })
 }
 
 fn read_truncated_table(
@@ -167,7 +167,7 @@ impl MigrationPlanner<'_, '_> {
         model: &DefinitionModel,
         statement: &ScriptStatement<'_>,
     ) -> SqlResult<()> {
-        let Truncation { tables: mut pending, restarts_identity } =
+        let TruncateStatement { tables: mut pending, restarts_identity } =
             read_truncation(model, statement.text)?;
         while !pending.is_empty() {
             let key = self.take_next_table(model, &mut pending, statement.position);

@@ -326,10 +326,9 @@ impl<'a> SqlSession<'a> {
                 .map_err(|_| error!(code, "LIMIT and OFFSET must not be negative")),
             _ => Ok(None),
         };
-        let (offset, limit) = (
-            read(offset, sqlstate::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE)?.unwrap_or(0),
-            read(limit, sqlstate::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE)?,
-        );
+        let offset =
+            read(offset, sqlstate::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE)?.unwrap_or(0);
+        let limit = read(limit, sqlstate::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE)?;
         if limit == Some(0) {
             return Ok(true);
         }

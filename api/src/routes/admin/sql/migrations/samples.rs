@@ -38,7 +38,8 @@ fn read_sample(
         None => "null::text".to_owned(),
     });
     let columns = columns.collect::<Vec<_>>().join(", ");
-    let (schema, name) = (quote_always(&wanted.schema), quote_always(&wanted.name));
+    let schema = quote_always(&wanted.schema);
+    let name = quote_always(&wanted.name);
     let query = format!("select {columns} from {schema}.{name} limit {SAMPLE_ROWS_MAX}");
     let (who, now_ms) = (caller.who(view).ok()?, state.now_ms());
     let context =

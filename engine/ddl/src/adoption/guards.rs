@@ -1,4 +1,6 @@
-//! Triggers, rules and check constraints that narrow what a policy allows.
+//! Finds the *guards* of a PostgreSQL database that is being migrated (the *source*): triggers,
+//! rules and check constraints that narrow what a policy allows. If a guard cannot be migrated, the
+//! operations that it protects are denied to clients.
 //!
 //! A trigger is a guard if it can reject a write, skip it, or replace a value that the caller
 //! wrote. Bookkeeping is not: timestamps, counters, defaults for missing values, columns derived
@@ -38,7 +40,7 @@ pub(super) struct GuardSearch<'s> {
 }
 
 impl SourceTable {
-    /// What each condition of its policies reads and calls.
+    /// Returns the tables, columns and functions that each policy condition uses.
     pub fn list_policy_facts(&self) -> impl Iterator<Item = CodeFacts> {
         let conditions = self.policies.iter().flat_map(|it| it.using.iter().chain(&it.check));
         conditions.map(|condition| CodeFacts::of_expression(condition))
@@ -86,7 +88,8 @@ impl<'s> GuardSearch<'s> {
         self.trusted.contains(&(table, column))
     }
 
-    /// Those of `triggers` that guard `table`. Auth has its own lists.
+    /// Returns the restrictions for the `triggers` that guard `table`. For tables in the schema
+    /// `auth`, use `list_auth_guards`.
     pub(super) fn list_trigger_guards(
         &self,
         table: &ObjectKey,
@@ -124,7 +127,8 @@ impl<'s> GuardSearch<'s> {
         guards
     }
 
-    /// The names of the triggers in `auth` that guard a table and an operation that `is_wanted`.
+    /// Returns the names of the guard triggers in the schema `auth`. `is_wanted` selects them by
+    /// table name and operation.
     pub(super) fn list_auth_guards(&self, is_wanted: fn(&str, &str) -> bool) -> Vec<String> {
         let guards = self.source.triggers.iter().filter(|trigger| {
             let mut operations =
@@ -135,8 +139,8 @@ impl<'s> GuardSearch<'s> {
         guards.map(|trigger| trigger.name.clone()).collect()
     }
 
-    /// The guards among the checks that are `lost`. Unless the migration fails closed, only those
-    /// count that depend on the caller.
+    /// Returns the restrictions for the check constraints in `lost`, which are not migrated. Unless
+    /// the migration fails closed, only checks that depend on the caller are guards.
     pub(super) fn list_check_guards(&self, lost: &[TableCheck]) -> Vec<AccessRestriction> {
         let fails_closed = self.source.settings.fails_closed;
         let reason = if fails_closed {
@@ -161,7 +165,8 @@ impl<'s> GuardSearch<'s> {
         guards.map(restrict).collect()
     }
 
-    /// PostgREST's `db_pre_request` function can reject any request for a table of the app.
+    /// Returns a restriction on all operations of `table` if the source has a PostgREST
+    /// `db_pre_request` function that may reject requests.
     pub(super) fn find_request_guard(&self, table: &ObjectKey) -> Option<AccessRestriction> {
         let setting = self.source.settings.pre_request.as_ref()?;
         let call = CodeFacts::of_expression(&format!("{}()", setting.text));
@@ -218,6 +223,7 @@ impl<'s> GuardSearch<'s> {
         })
     }
 
+    /// Whether an assignment such as `NEW.updated_at := now()` has no bearing on access control.
     fn is_bookkeeping(&self, table: &ObjectKey, assigned: &ColumnOverride) -> bool {
         let Some(column) = &assigned.column else { return false };
         let field = self.source.find_table(table).and_then(|it| it.find_field(column));

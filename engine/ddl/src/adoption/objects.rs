@@ -1,4 +1,6 @@
-//! The checks, views and extensions of a source, whether or not the reader has accepted them.
+//! Lists the check constraints, views and extensions of a PostgreSQL database that is being
+//! migrated (the *source*). Checks and extensions include those that were *skipped*, which means
+//! that AeroDB could not apply their statements.
 
 use super::skipped::{TableCheck, is_skipped, list_created};
 use super::source::SourceDatabase;
@@ -10,9 +12,9 @@ use crate::syntax::names::ObjectKey;
 /// The constraints that a column has through its domain.
 #[derive(Default)]
 pub struct DomainConstraints {
-    /// It is never null.
+    /// Whether the domain is `NOT NULL`.
     pub is_not_null: bool,
-    /// In these, `VALUE` stands for the column.
+    /// The domain's check constraints, in which `VALUE` stands for the column.
     pub checks: Vec<TableCheck>,
 }
 
@@ -22,11 +24,11 @@ pub struct SourceView<'s> {
     pub key: &'s ObjectKey,
     /// `None` if the view renames its columns, or if a skipped statement may have changed it.
     pub query: Option<&'s str>,
-    /// Where it is created.
+    /// The file and line of its `CREATE VIEW`.
     pub place: String,
 }
 
-fn place_check(check: &ModelCheck, place: String) -> TableCheck {
+fn to_table_check(check: &ModelCheck, place: String) -> TableCheck {
     let ModelCheck { name, expression, is_unvalidated } = check.clone();
     TableCheck { name, expression, is_unvalidated, place }
 }
@@ -35,7 +37,7 @@ impl SourceDatabase {
     /// The checks of a table.
     pub fn list_checks(&self, table: &SourceTable) -> Vec<TableCheck> {
         let locate = |check: &ModelCheck| {
-            place_check(check, self.locate(ObjectKind::Check, &table.key, &check.name))
+            to_table_check(check, self.locate(ObjectKind::Check, &table.key, &check.name))
         };
         table
             .checks
@@ -45,12 +47,14 @@ impl SourceDatabase {
             .collect()
     }
 
-    /// `None` unless the type of `column` is a domain.
+    /// Returns the constraints of the domain of `column`, or `None` if its type is not a domain.
     pub fn find_domain(&self, column: &ModelColumn) -> Option<DomainConstraints> {
         let key = column.column_type.named()?;
         let domain = self.lenient.reader.model.domains.get(key)?;
-        let checks =
-            domain.checks.iter().map(|it| place_check(it, self.locate(ObjectKind::Type, key, "")));
+        let checks = domain
+            .checks
+            .iter()
+            .map(|it| to_table_check(it, self.locate(ObjectKind::Type, key, "")));
         (!column.column_type.is_array).then(|| DomainConstraints {
             is_not_null: domain.is_not_null,
             checks: checks.collect(),

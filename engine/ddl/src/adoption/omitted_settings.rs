@@ -1,5 +1,9 @@
-//! Dumps omit the settings of the database and its roles. This module infers those that can
-//! restrict access from the code that would use them.
+//! Infers the access-related settings of a PostgreSQL database that is being migrated (the
+//! *source*).
+//!
+//! Dumps omit `ALTER DATABASE ... SET` and `ALTER ROLE ... SET`, so such settings are inferred from
+//! the code that uses them. For example, a policy that calls `current_setting('app.tenant')`
+//! implies that setting, unless other code sets it.
 
 use aerodb_sql::{CodeFacts, CodeFeature};
 
@@ -15,7 +19,8 @@ use crate::translation::custom_settings::is_custom_setting;
 /// The prefixes of the settings that describe an HTTP request.
 const REQUEST_SETTINGS: [&str; 3] = ["request.header", "request.method", "request.path"];
 
-/// Makes a migration close whatever depends on a setting that is missing or is not migrated.
+/// Records the custom settings whose values are not migrated, and the likely pre-request function.
+/// The migration later denies the access that depends on them.
 pub(super) fn close_unknown_access(source: &mut SourceDatabase, kind: SourceKind) {
     for ((owner, name), place) in list_custom_settings(&source.statements) {
         let subject = format!("setting {name} of {owner}");
@@ -39,7 +44,8 @@ pub(super) fn close_unknown_access(source: &mut SourceDatabase, kind: SourceKind
     }
 }
 
-/// The facts of the app's functions, of its other definitions, and of the code that a source runs.
+/// Returns the combined calls and setting uses of the app's functions, its other definitions, and
+/// the code that the source's statements run.
 fn collect_app_code(source: &SourceDatabase) -> CodeFacts {
     let mut code = CodeFacts::default();
     for definition in
@@ -58,6 +64,7 @@ fn collect_app_code(source: &SourceDatabase) -> CodeFacts {
     code
 }
 
+/// Whether the statement alters `authenticator`, the role that holds PostgREST's settings.
 fn configures_postgrest(statement: &SqlStatement) -> bool {
     let tokens = tokenize(&statement.text);
     let mut cursor = TokenCursor(&tokens);
@@ -70,7 +77,7 @@ fn guess_pre_request(source: &SourceDatabase, code: &CodeFacts) -> Option<SqlSta
     if source.statements.iter().any(configures_postgrest) {
         return None;
     }
-    let is_check = |function: &&SourceRoutine| {
+    let is_request_check = |function: &&SourceRoutine| {
         let (schema, name) = &function.name;
         let body = source.add_called(function.facts.clone());
         let mut settings = function.facts.read_settings.iter().flatten();
@@ -88,7 +95,7 @@ fn guess_pre_request(source: &SourceDatabase, code: &CodeFacts) -> Option<SqlSta
     };
     let mut candidates =
         source.routines.iter().filter(|it| it.arguments == 0 && it.result == RoutineResult::Void);
-    let function = candidates.find(is_check)?;
+    let function = candidates.find(is_request_check)?;
     let text = format!("{}.{}", function.name.0, function.name.1);
     Some(SqlStatement { text, place: function.source.place.clone() })
 }

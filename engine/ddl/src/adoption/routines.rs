@@ -1,4 +1,6 @@
-//! The functions of a source, including unsupported ones, and what their code does.
+//! Reads the functions of a PostgreSQL database that is being migrated (the *source*), including
+//! those that AeroDB cannot run. Their [`CodeFacts`] list the tables, functions and settings that
+//! they use, from which the migration decides whether they restrict access.
 
 use std::collections::BTreeSet;
 
@@ -21,9 +23,11 @@ pub struct SourceRoutine {
     pub result: RoutineResult,
     /// The statement that creates it.
     pub source: SqlStatement,
+    /// The number of input parameters.
     pub(super) arguments: usize,
     /// Its last argument has the type `json` or `jsonb`.
     pub(super) takes_json: bool,
+    /// Whether it is `SECURITY DEFINER`.
     pub(super) is_definer: bool,
     pub(super) body: String,
     /// It is written neither in SQL nor in PL/pgSQL, and so has no facts.
@@ -62,7 +66,9 @@ impl SourceRoutine {
     pub(super) fn read(text: &str, place: &str) -> Option<Self> {
         let tokens = tokenize(text);
         let mut cursor = TokenCursor(&tokens);
-        cursor.eat_any(&CREATE_VERBS).then_some(())?;
+        if !cursor.eat_any(&CREATE_VERBS) {
+            return None;
+        }
         let source = SqlStatement { text: text.to_owned(), place: place.to_owned() };
         let mut routine =
             Self { name: cursor.qualified_name()?.resolve(), source, ..Self::default() };
@@ -100,6 +106,7 @@ impl SourceRoutine {
             has_outputs |= declared.eat_any(&["out", "inout", "in out"]);
             declared.eat_any(&["in", "variadic"]);
             let name = declared.name().unwrap_or_default();
+            // If nothing follows the first word, that word is the type of an unnamed parameter.
             signature.parameters.push(if declared.0.is_empty() { "" } else { name });
         }
         if cursor.eat("returns table") {
@@ -123,6 +130,7 @@ impl SourceRoutine {
         Some(signature)
     }
 
+    /// Parses the body, and sets `is_foreign`, `outline`, `has_handler` and `facts`.
     fn analyze(&mut self, language: &str, signature: &BodySignature<'_>) {
         self.is_foreign = !matches!(language, "sql" | "plpgsql");
         if self.is_foreign {
@@ -159,7 +167,8 @@ pub(super) fn depends_on_caller(code: &CodeFacts) -> bool {
 }
 
 impl SourceDatabase {
-    /// The functions. A skipped version precedes the one that it would have replaced.
+    /// Lists all functions. One whose statement AeroDB could not apply comes before the version
+    /// that it would have replaced.
     pub(super) fn list_routines(&self) -> Vec<SourceRoutine> {
         let lenient = &self.lenient;
         let mut routines = Vec::new();
@@ -183,7 +192,8 @@ impl SourceDatabase {
         routines
     }
 
-    /// The functions that a call can mean. Without a schema, that is `public` if it has one.
+    /// Returns the functions to which the name `called` can refer. Matches in `public` hide those
+    /// in other schemas.
     pub(super) fn find_routines(&self, called: &QualifiedName) -> Vec<&SourceRoutine> {
         let mut found: Vec<_> =
             self.routines.iter().filter(|it| called.can_mean(&it.name.0, &it.name.1)).collect();
@@ -193,7 +203,7 @@ impl SourceDatabase {
         found
     }
 
-    /// `code` together with the app's functions that it calls, directly or through others.
+    /// Adds to `code` the facts of the app's functions that it calls, directly or indirectly.
     pub(super) fn add_called(&self, mut code: CodeFacts) -> CodeFacts {
         let mut pending: Vec<_> = code.calls.iter().cloned().collect();
         while let Some(called) = pending.pop() {

@@ -1,4 +1,5 @@
-//! Carries the settings of a source over to its model.
+//! The settings of a PostgreSQL database that is being migrated (the *source*), such as the schemas
+//! that its API exposes, and how they are applied to the migrated definitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,15 +15,17 @@ use crate::syntax::names::ObjectKey;
 /// What is known about a source besides its definitions.
 #[derive(Clone, Debug, Default)]
 pub struct SourceSettings {
-    /// The migration closes whatever depends on something that it lacks.
+    /// Whether the migration denies access that depends on an object or setting that it cannot
+    /// migrate.
     pub fails_closed: bool,
-    /// It lists all grants, as a dump or a database does. Migration files omit Supabase's defaults.
+    /// Whether the source lists all grants, as a dump or a live database does. Migration files omit
+    /// Supabase's default grants.
     pub has_all_grants: bool,
     /// The roles that users have, other than `authenticated`.
     pub user_roles: BTreeSet<String>,
     /// The schemas besides `public` whose tables may be opened to callers.
     pub exposed_schemas: Vec<String>,
-    /// It is a dump without any privileges, as `--no-privileges` writes it.
+    /// Whether the source is a dump without grants, as from `pg_dump --no-privileges`.
     pub(super) lacks_grants: bool,
     /// Supabase's default grants on tables and views must not be assumed.
     pub(super) has_no_default_grants: bool,
@@ -52,17 +55,21 @@ impl SourceSettings {
 /// The statement that exposes the source's schemas.
 fn render_exposure(settings: &SourceSettings) -> String {
     let others = settings.exposed_schemas.iter().map(String::as_str).filter(|it| *it != "public");
-    // Another cluster can have an app that needs `public`, so only the migrated objects are closed.
+    // Unless the migration fails closed, `public` stays exposed, because the target cluster may
+    // already have an app that needs it.
     let public = (settings.is_exposed("public") || !settings.fails_closed).then_some("public");
     let mut names: Vec<&str> = public.into_iter().chain(others).collect();
-    let served =
-        settings.served_schemas.as_deref().filter(|_| settings.fails_closed).unwrap_or_default();
-    names.sort_by_key(|name| served.iter().position(|it| it == name).unwrap_or(usize::MAX));
+    if settings.fails_closed
+        && let Some(served) = &settings.served_schemas
+    {
+        // Keep the source's order, since the first schema is the API's default.
+        names.sort_by_key(|name| served.iter().position(|it| it == name).unwrap_or(usize::MAX));
+    }
     render_api_setting(SCHEMAS, &names.join(", "))
 }
 
-/// Only a cluster under PostgreSQL's rules gets the settings that affect more than the source's
-/// objects.
+/// Applies `settings` to the reader's model. API limits and automatic row-level security affect the
+/// whole cluster, so they are applied only if the migration fails closed.
 pub(super) fn apply_settings(
     reader: &mut DefinitionReader,
     settings: &SourceSettings,
@@ -85,8 +92,8 @@ pub(super) fn apply_settings(
     reader.apply(&render_exposure(settings))
 }
 
-/// Turns `aerodb.auto_enable_rls` on if an event trigger function enables row-level security, or
-/// has definitions but cannot run here.
+/// Turns `aerodb.auto_enable_rls` on if an event trigger function enables row-level security. A
+/// function that contains DDL but fails in a dry run is assumed to enable it.
 pub(super) fn secure_new_tables(reader: &mut DefinitionReader) {
     let Ok(compiled) = reader.compile() else { return };
     let functions = compiled.catalog().functions().filter(|it| it.event_trigger_body().is_some());

@@ -1,4 +1,7 @@
-//! Finds the statements that the lenient reader has skipped, and their places in the source.
+//! Looks up the statements that were skipped while reading a PostgreSQL database for migration.
+//!
+//! [`LenientReader`] does not fail on a statement that AeroDB cannot apply, but records it as a
+//! [`SkippedPart`]. A *place* is the file and line of a statement, for the migration report.
 
 use super::source::SourceDatabase;
 use crate::planning::lenient::{
@@ -16,7 +19,7 @@ pub struct TableCheck {
     pub expression: String,
     /// It is `NOT VALID`, so existing rows can violate it.
     pub is_unvalidated: bool,
-    /// Where it is created.
+    /// The file and line of the statement that creates the constraint.
     pub place: String,
 }
 
@@ -57,6 +60,8 @@ impl SourceDatabase {
         self.statements.get(origin).map_or("", |statement| statement.place.as_str())
     }
 
+    /// Returns the file and line of the statement that creates an object. For a constraint or an
+    /// index, `key` is the table and `name` is the object's own name.
     pub(super) fn locate(&self, kind: ObjectKind, key: &ObjectKey, name: &str) -> String {
         self.find_place(self.lenient.find_origin(&StatementSubject::new(kind, key, name)))
             .to_owned()

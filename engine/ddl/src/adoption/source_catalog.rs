@@ -1,5 +1,6 @@
-//! The catalog in which the policies of a migration's source are bound, where no server has
-//! compiled its definitions.
+//! Builds a SQL catalog of the types, tables and functions of a PostgreSQL database that is being
+//! migrated (the *source*). Policy translation uses it to resolve (*bind*) the names in policy
+//! conditions without a running server.
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::SqlDefinitions;
@@ -20,8 +21,8 @@ pub(super) struct SourceCatalog {
 }
 
 impl SourceCatalog {
-    /// A type or table that cannot be added is left out, so conditions that use it do not bind.
-    /// The tables of services keep their built-in columns.
+    /// Builds the catalog. A type or table that cannot be added is left out, so conditions that use
+    /// it do not bind. Built-in tables such as `auth.users` keep AeroDB's columns.
     pub(super) fn build(source: &SourceDatabase) -> Self {
         let model = &source.lenient.reader.model;
         let services = SqlSchema::compile(&[], &SqlDefinitions::default(), None);
@@ -70,13 +71,14 @@ fn describe_table(catalog: &SqlCatalog, table: &SourceTable) -> TableDefinition 
     }
 }
 
-/// An unsupported type binds as `text`. Its declared type still keeps filters from comparing it.
-fn resolve_type(catalog: &SqlCatalog, base: &str) -> SqlType {
-    let element = base.trim_end_matches("[]");
+/// Resolves a type name such as `app.status[]`. An unsupported type becomes `text`, which is safe
+/// because policy translation checks a column's declared type before comparing it.
+fn resolve_type(catalog: &SqlCatalog, type_name: &str) -> SqlType {
+    let element = type_name.trim_end_matches("[]");
     let source = match element.split_once('.') {
         Some((namespace, name)) => format!("{}.{}", quote_always(namespace), quote_always(name)),
         None => element.to_owned(),
     };
     let element = catalog.parse_type(&source).unwrap_or(SqlType::Text);
-    if base.ends_with("[]") { element.to_array() } else { element }
+    if type_name.ends_with("[]") { element.to_array() } else { element }
 }

@@ -1,4 +1,8 @@
-//! The tables whose rows are copied, which include those that the reader has refused.
+//! Lists the tables of a PostgreSQL database that is being migrated (the *source*), with their
+//! storage layout, references and grants.
+//!
+//! A table whose `CREATE TABLE` AeroDB cannot apply is included with `text` columns, so that its
+//! rows can still be copied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -35,7 +39,8 @@ impl Deref for SourceTable {
     }
 }
 
-/// A table of which only the names of the columns are known, and which is closed to callers.
+/// Builds a placeholder table with `text` columns. It has row-level security and no policies, so
+/// clients cannot access it.
 fn declare_columns(names: &[String]) -> ModelTable {
     let columns = names.iter().map(|name| ModelColumn::of_type(name, "text")).collect();
     TableDeclaration { columns, has_row_security: true, ..TableDeclaration::default() }.into()
@@ -49,7 +54,8 @@ fn read_unsupported_type(written: &str) -> Option<ColumnType> {
     Some(ColumnType { element, is_array: name.ends_with("[]") })
 }
 
-/// Adds a reference for each foreign key that can have one. `referrers` counts them by target.
+/// Translates the table's foreign keys into collection references where possible. `referrers`
+/// counts the references to each table, which are limited to `REFERRERS_MAX`.
 fn add_references(
     model: &DefinitionModel,
     layout: &mut TableLayout,
@@ -90,7 +96,7 @@ impl SourceDatabase {
         self.tables.iter().filter(|table| !table.collection.is_empty())
     }
 
-    /// Whether a statement, and not Supabase's default, grants or revokes this privilege.
+    /// Whether an explicit `GRANT` (if `is_granted`) or `REVOKE` (otherwise) covers this privilege.
     pub(super) fn is_stated(
         &self,
         key: &ObjectKey,
@@ -102,26 +108,27 @@ impl SourceDatabase {
         scopes.any(|scope| scope.covers(key, role, operation))
     }
 
-    /// Whether Supabase's default grants are all that would open this table to callers.
+    /// Whether Supabase's implicit default grants would expose all rows of this table, because it
+    /// is in `public` and has no row-level security.
     pub(super) fn assumes_grants(&self, key: &ObjectKey, table: &ModelTable) -> bool {
         !self.settings.has_all_grants && key.0 == "public" && !table.has_row_security
     }
 
-    /// The reader's model with the tables and column types that it has refused.
+    /// Returns a copy of the reader's model, with the unsupported tables and column types added.
     fn complete_model(&self) -> DefinitionModel {
-        let read = &self.lenient.reader.model;
-        let mut model = DefinitionModel { postgres_rules: false, ..read.clone() };
+        let accepted = &self.lenient.reader.model;
+        let mut model = DefinitionModel { postgres_rules: false, ..accepted.clone() };
         for (key, table) in &mut model.tables {
             table.origin =
                 Some(self.lenient.find_origin(&StatementSubject::new(ObjectKind::Table, key, "")));
-            let id = read.find_integer_id(table).map(|column| column.name.clone());
+            let id = accepted.find_integer_id(table).map(|column| column.name.clone());
             for column in &mut table.columns {
                 column.stored_form = None;
-                let own = describe_type(&column.column_type);
+                let type_name = describe_type(&column.column_type);
                 if id.as_ref() == Some(&column.name) {
                     // The key of a domain type has string IDs, which a repeated move must keep.
-                    column.column_type.element = ElementType::BuiltIn(own);
-                } else if matches!(own.as_str(), "text" | "text[]")
+                    column.column_type.element = ElementType::BuiltIn(type_name);
+                } else if matches!(type_name.as_str(), "text" | "text[]")
                     && let Some(written) =
                         self.lenient.replaced_types.get(&(key.clone(), column.name.clone()))
                     && let Some(written) = read_unsupported_type(written)
@@ -162,10 +169,11 @@ impl SourceDatabase {
         tables
     }
 
+    /// Lays out the app's tables, followed by those of Supabase's services.
     pub(super) fn list_tables(&self) -> Vec<SourceTable> {
         let mut model = self.complete_model();
         let declared = model.tables.clone().into_iter().chain(self.list_service_tables());
-        // The rows of a partition are given to its table.
+        // The rows of a partition are stored in its parent table.
         for (partition, _) in self.statements.iter().filter_map(|it| attached_partition(&it.text)) {
             model.tables.remove(&partition);
         }
@@ -173,6 +181,7 @@ impl SourceDatabase {
         let mut referrers = BTreeMap::new();
         let mut tables = Vec::new();
         for (key, mut table) in declared {
+            // Until now, the `place` of a policy is the index of its statement.
             for policy in &mut table.policies {
                 policy.place =
                     policy.place.parse().map_or("", |origin| self.find_place(origin)).to_owned();
@@ -194,8 +203,8 @@ impl SourceDatabase {
         tables
     }
 
-    /// A table without row-level security is opened only as far as statements grant it, so
-    /// Supabase's defaults are merely assumed for those.
+    /// Copies the table's privileges to `layout.access`. If `assumes_grants` is true for the table,
+    /// only explicit grants are copied.
     fn add_grants(&self, layout: &mut TableLayout) {
         let TableLayout { key, access, .. } = layout;
         let has_defaults = !self.settings.has_all_grants && !self.settings.has_no_default_grants;

@@ -1,4 +1,8 @@
-//! What the body of a trigger function does to the row of one operation.
+//! Static analysis of a PL/pgSQL trigger function: for one operation (`insert`, `update` or
+//! `delete`), can it skip the row, and which columns of `NEW` does it overwrite?
+//!
+//! A migration uses the result to tell bookkeeping, such as `NEW.updated_at := now()`, from
+//! triggers that restrict what a client may write.
 
 use aerodb_sql::{CodeFacts, OutlineKind, StatementOutline};
 use sqlparser::ast::{BinaryOperator, Expr, SelectItem, SetExpr, Value};
@@ -30,6 +34,7 @@ pub(super) struct TriggerEffects {
     pub(super) has_other_statements: bool,
 }
 
+/// An assignment to `NEW` or to one of its columns.
 pub(super) struct ColumnOverride {
     /// `None` for the whole row.
     pub(super) column: Option<String>,
@@ -48,6 +53,7 @@ pub(super) enum AssignedValue {
 }
 
 impl TriggerEffects {
+    /// Analyzes `body`, without the `IF TG_OP = ...` branches of other operations.
     pub(super) fn find(body: &StatementOutline, operation: &str) -> Self {
         let mut effects = Self { facts: body.facts.clone(), ..Self::default() };
         for list in &body.lists {
@@ -56,7 +62,8 @@ impl TriggerEffects {
         effects
     }
 
-    /// `missing` are the columns for which the caller is known to have written no value.
+    /// Adds the effects of `statements`. `missing` lists the columns of `NEW` that are known to be
+    /// null or empty here, so that assigning them only supplies a default.
     fn add_list(
         &mut self,
         statements: &[StatementOutline],
@@ -73,13 +80,14 @@ impl TriggerEffects {
             self.add_overrides(statement, &missing);
             for (position, list) in statement.lists.iter().enumerate() {
                 let condition = read_condition(statement, position);
-                let holds = condition.as_ref().and_then(|it| test_operation(it, operation));
-                if holds != Some(false) {
+                let is_branch_taken =
+                    condition.as_ref().and_then(|it| test_operation(it, operation));
+                if is_branch_taken != Some(false) {
                     let mut missing = missing.clone();
                     missing.extend(condition.as_ref().and_then(find_missing_column));
                     self.add_list(list, operation, missing);
                 }
-                if holds == Some(true) {
+                if is_branch_taken == Some(true) {
                     break;
                 }
             }
@@ -194,7 +202,7 @@ fn find_early_return(statement: &StatementOutline) -> Option<String> {
     }
 }
 
-/// Whether it is `coalesce(NEW.column, ...)`.
+/// Whether `value` is `coalesce(NEW.column, ...)`.
 fn is_fallback(value: &Expr, column: &str) -> bool {
     read_call(value).is_some_and(|(name, values)| {
         name == "coalesce"
@@ -212,6 +220,7 @@ fn is_current_time(value: &Expr) -> bool {
     })
 }
 
+/// Classifies the expression that is assigned to `NEW.column`, if it has a known pattern.
 fn classify_value(value: &Expr, column: &str) -> Option<AssignedValue> {
     let is_previous = |value: &Expr| read_column(value, "old").as_deref() == Some(column);
     if let Some([counter, Expr::Value(step)]) = read_operands(value, &BinaryOperator::Plus) {
@@ -226,6 +235,7 @@ fn classify_value(value: &Expr, column: &str) -> Option<AssignedValue> {
     }
 }
 
+/// Whether an expression reads `NEW`, but not `OLD`, the clock, tables or the caller's identity.
 fn is_derived(value: &CodeFacts) -> bool {
     let reads = |name: &str| value.identifiers.contains(name);
     reads("new")

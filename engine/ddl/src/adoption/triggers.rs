@@ -1,4 +1,5 @@
-//! The triggers and rules of a source, including unsupported ones.
+//! Reads the triggers and rules of a PostgreSQL database that is being migrated (the *source*),
+//! including those that AeroDB cannot apply, so that their effect on access can be analyzed.
 
 use super::routines::SourceRoutine;
 use super::skipped::{is_skipped, list_created};
@@ -18,8 +19,9 @@ pub struct SourceTrigger {
     pub table: ObjectKey,
     /// What it does.
     pub action: TriggerAction,
-    /// Where it is created.
+    /// The file and line of the statement that creates it.
     pub place: String,
+    /// The operations that fire it, such as `insert`.
     pub(super) operations: Vec<&'static str>,
     /// It is `BEFORE ... FOR EACH ROW`, so it can change or skip the row.
     pub(super) is_before_row: bool,
@@ -40,13 +42,16 @@ pub enum TriggerAction {
 }
 
 impl SourceTrigger {
-    /// Reads `CREATE TRIGGER` or `CREATE RULE`. Dynamic SQL can compute the names in it.
+    /// Reads `CREATE TRIGGER` or `CREATE RULE`. The parser only looks for keywords and never fails,
+    /// because `text` can be dynamic SQL with placeholders for names.
     pub(super) fn read(subject: &StatementSubject, text: &str, place: &str) -> Self {
         let tokens = tokenize(text);
         let mut cursor = TokenCursor(&tokens);
         cursor.take_until(&["trigger", "rule"]);
         cursor.eat_any(&["trigger", "rule"]);
         cursor.name();
+
+        // Read the timing and the events. If they are unknown, assume that every write fires it.
         cursor.take_until(&["before", "after", "instead", "as"]);
         let is_before = cursor.eat("before");
         let has_timing = is_before || cursor.eat_any(&["after", "instead of", "as on"]);
@@ -61,6 +66,8 @@ impl SourceTrigger {
         });
         cursor.take_until(&["for", "execute", "do"]);
         let is_for_rows = cursor.eat_any(&["for each row", "for row"]);
+
+        // Read the action: `EXECUTE FUNCTION` for a trigger, `DO` for a rule.
         cursor.take_until(&["execute", "do"]);
         let rule = subject.name.strip_prefix(RULE_PREFIX);
         let action = if rule.is_some() || cursor.eat("do instead") {

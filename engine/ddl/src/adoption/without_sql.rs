@@ -1,5 +1,9 @@
-//! The references, indexes and policies that a source gets where SQL is not installed. Filters may
-//! admit fewer rows than the SQL policies, and operations with a guard stay closed.
+//! Plans the migration of a PostgreSQL database (the *source*) to plain collections, for when its
+//! SQL definitions are not installed. Foreign keys, indexes and policies are translated to their
+//! native equivalents, and each loss is reported as a note.
+//!
+//! The translation fails closed: a native policy may admit fewer rows than the SQL policy, and an
+//! operation is denied if a trigger or check that restricts it (a *guard*) is lost.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +42,7 @@ struct SourceTranslator<'s> {
 }
 
 impl SourceDatabase {
-    /// The plan without JSON Schemas, defaults and stored queries.
+    /// Plans the collections. The plan has no JSON Schemas, defaults or stored queries yet.
     pub fn plan_without_sql(&self, lost_checks: &LostChecks) -> ProjectPlan {
         let (user_roles, role_notes) = self.list_user_roles();
         let model = self.configure_model(&user_roles);
@@ -68,8 +72,8 @@ impl SourceDatabase {
         plan
     }
 
-    /// The role without privileges that replaces one that AeroDB cannot store, whose users would
-    /// otherwise gain the rights of `authenticated`.
+    /// Returns an unprivileged replacement for `role` if AeroDB cannot store that role and the
+    /// migration fails closed. Its users would otherwise gain the rights of `authenticated`.
     pub fn find_substitute_role(&self, role: &str) -> Option<&'static str> {
         let is_safe = role.is_empty()
             || is_user_role(role)
@@ -131,7 +135,7 @@ impl SourceDatabase {
 
     fn list_omissions(&self) -> Vec<(&ObjectKey, PlanNote)> {
         // Code, checks and named policies are reported where they are translated.
-        let is_left = |part: &&SkippedPart| match part.subject.kind {
+        let needs_note = |part: &&SkippedPart| match part.subject.kind {
             ObjectKind::Policy => part.subject.name.is_empty(),
             ObjectKind::Function
             | ObjectKind::Trigger
@@ -140,7 +144,7 @@ impl SourceDatabase {
             | ObjectKind::Extension => false,
             _ => true,
         };
-        let parts = self.lenient.skipped.iter().filter(is_left);
+        let parts = self.lenient.skipped.iter().filter(needs_note);
         let parts = parts.filter_map(|part| Some((&part.subject.key, describe_part(self, part)?)));
         parts.chain(self.closures.iter().map(|it| (&it.key, describe_closure(self, it)))).collect()
     }
@@ -212,20 +216,21 @@ impl SourceTranslator<'_> {
         if let Some(lost) = self.lost_checks.get(&table.key) {
             guards.extend(self.guards.list_check_guards(lost));
         }
-        let (access, mut more) =
+        let (access, mut access_notes) =
             restrict_access(&self.facts, table, settings.served_schemas.as_deref(), guards);
-        let policies = translate_access(&self.facts, table, &access, &mut more);
+        let policies = translate_access(&self.facts, table, &access, &mut access_notes);
         if settings.lacks_grants {
             // One note describes the grants of all tables.
-            more.retain(|it| {
+            access_notes.retain(|it| {
                 it.cause != NoteCause::Informational && !matches!(it.subject, NoteSubject::Table(_))
             });
         }
-        notes.extend(more);
+        notes.extend(access_notes);
         policies
     }
 
-    /// Adds the policies of files, and what the other services lose.
+    /// Adds the policies of `storage.objects`, and reports the policies and triggers on other
+    /// service tables that are not migrated.
     fn add_services(&self, plan: &mut ProjectPlan) {
         for table in self.source.tables.iter().filter(|table| table.collection.is_empty()) {
             let (schema, name) = &table.key;
@@ -257,7 +262,7 @@ impl SourceTranslator<'_> {
     }
 }
 
-/// The note about a dump without grants, which stands for all its tables.
+/// Returns the single note that covers all tables of a dump without grants.
 fn describe_absent_grants(source: &SourceDatabase) -> PlanNote {
     if source.settings.has_no_default_grants {
         let text = "the dump contains no grants, so the app's callers get no privileges";

@@ -50,7 +50,7 @@ impl TableCreation {
     }
 }
 
-fn name_function(trigger: &SqlEventTrigger) -> ObjectKey {
+fn function_key(trigger: &SqlEventTrigger) -> ObjectKey {
     (trigger.function_schema.clone(), trigger.function_name.clone())
 }
 
@@ -146,20 +146,19 @@ impl DefinitionReader {
         cascades: bool,
     ) -> SqlResult<()> {
         let dependents =
-            self.model.event_triggers.iter().filter(|it| name_function(it) == *function);
+            self.model.event_triggers.iter().filter(|it| function_key(it) == *function);
         let dependents = dependents.map(|it| format!("event trigger {}", it.name)).collect();
         self.report_dependents(
             &format!("function {}()", describe_key(function)),
             dependents,
             cascades,
         )?;
-        self.model.event_triggers.retain(|trigger| name_function(trigger) != *function);
+        self.model.event_triggers.retain(|trigger| function_key(trigger) != *function);
         Ok(())
     }
 
     pub(super) fn rename_event_function(&mut self, from: &ObjectKey, to: &ObjectKey) {
-        for trigger in self.model.event_triggers.iter_mut().filter(|it| name_function(it) == *from)
-        {
+        for trigger in self.model.event_triggers.iter_mut().filter(|it| function_key(it) == *from) {
             trigger.function_schema.clone_from(&to.0);
             trigger.function_name.clone_from(&to.1);
         }
@@ -193,7 +192,7 @@ impl DefinitionReader {
         }
         for trigger in self.model.event_triggers.clone() {
             if !trigger.is_disabled && trigger.tags.iter().any(|tag| tag == creation.tag) {
-                self.run_event_function(&name_function(&trigger), &creation)?;
+                self.run_event_function(&function_key(&trigger), &creation)?;
             }
         }
         Ok(())
@@ -266,9 +265,9 @@ impl DefinitionReader {
         })
     }
 
-    /// In an event trigger, makes the error of an unknown name uncatchable, since PostgreSQL may
-    /// know that name. Such functions often ignore all errors, which would leave a table
-    /// unprotected.
+    /// Inside an event trigger, turns an unknown-name error into an "unsupported" error, which
+    /// `EXCEPTION` cannot catch. The name may exist in PostgreSQL, and a trigger function that
+    /// ignores all errors would silently leave the new table unprotected.
     pub(super) fn escalate_in_event_trigger(&self, error: SqlError) -> SqlError {
         let unknown_names =
             [sqlstate::UNDEFINED_COLUMN, sqlstate::UNDEFINED_FUNCTION, sqlstate::UNDEFINED_OBJECT];

@@ -71,8 +71,8 @@ impl DefinitionReader {
         calls.any(|call| call.to_string() == REFUSE_FUNCTION)
     }
 
-    /// Records the name of a server or a wrapper. Earlier versions did not, so an unknown one is no
-    /// error.
+    /// Applies `CREATE`, `DROP` or `ALTER ... RENAME` to a foreign server or data wrapper. An
+    /// unknown name is not an error, because earlier releases did not store these objects.
     fn record_server(
         &mut self,
         cursor: &mut StatementCursor<'_>,

@@ -29,11 +29,15 @@ impl PartitionBound {
             }
             (Some("for values with"), "hash") => {
                 let options = cursor.read_group(|it| Ok((it.read_name()?, it.read_integer()?)))?;
-                let find = |name: &str| options.iter().find(|it| it.0 == name).map(|it| it.1);
-                let both =
-                    find("modulus").zip(find("remainder")).filter(|it| (0..it.0).contains(&it.1));
-                both.map(|(modulus, remainder)| Self::Hash { modulus, remainder })
-                    .ok_or_else(invalid)
+                let find_option = |wanted: &str| {
+                    options.iter().find(|(name, _)| name == wanted).map(|(_, value)| *value)
+                };
+                match (find_option("modulus"), find_option("remainder")) {
+                    (Some(modulus), Some(remainder)) if (0..modulus).contains(&remainder) => {
+                        Ok(Self::Hash { modulus, remainder })
+                    }
+                    _ => Err(invalid()),
+                }
             }
             _ => Err(invalid()),
         }
@@ -66,7 +70,8 @@ impl PartitionBound {
     }
 }
 
-/// The condition on the partition key `key`, or `None` if `bounds` accept every row.
+/// Renders the SQL condition that one of `bounds` accepts the partition key `key`. Returns `None`
+/// if they accept every row.
 pub(super) fn render_condition<'b>(
     key: &str,
     bounds: impl Iterator<Item = &'b PartitionBound>,

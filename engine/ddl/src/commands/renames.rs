@@ -47,6 +47,8 @@ impl DefinitionReader {
         }
         table.column_edits.push(ColumnEdit::Rename { from: from.clone(), to: to.clone() });
         table.column_grants.rename_column(&from, Some(&to));
+
+        // Update the table's own keys and indexes.
         let rename = |name: &mut String| {
             if *name == from {
                 name.clone_from(&to);
@@ -63,10 +65,20 @@ impl DefinitionReader {
             let columns = index.keys.iter_mut().filter(|part| !part.is_expression);
             columns.map(|part| &mut part.source).for_each(rename);
         }
-        let references = self.model.tables.values_mut().flat_map(|it| &mut it.foreign_keys);
-        references.filter(|it| it.table == *key).flat_map(|it| &mut it.referred).for_each(rename);
-        let owners = self.model.sequences.values_mut().filter_map(|it| it.owner.as_mut());
-        owners.filter(|it| it.0 == *key).map(|it| &mut it.1).for_each(rename);
+
+        // Update the foreign keys that refer to the column, and the sequences that it owns.
+        for foreign_key in self.model.tables.values_mut().flat_map(|it| &mut it.foreign_keys) {
+            if foreign_key.table == *key {
+                foreign_key.referred.iter_mut().for_each(rename);
+            }
+        }
+        for sequence in self.model.sequences.values_mut() {
+            if let Some((owner_table, owner_column)) = &mut sequence.owner
+                && *owner_table == *key
+            {
+                rename(owner_column);
+            }
+        }
         Ok(())
     }
 }

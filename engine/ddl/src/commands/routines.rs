@@ -23,8 +23,15 @@ use crate::syntax::tokens::{TokenCursor, tokenize};
 /// The kind of the function options that are simply appended, such as `COST`.
 const ADDED_OPTION: &str = "other";
 
+// Planning has a budget of *steps*, which bounds its CPU time. These constants estimate the costs.
+const SOURCE_BYTES_PER_STEP: usize = 1024;
+const PARSED_BYTES_PER_STEP: usize = 64;
+const ENUM_LABELS_PER_STEP: usize = 16;
+const FUNCTIONS_PER_STEP: usize = 4;
+const STEPS_PER_VIEW: usize = 4;
+
 impl DefinitionReader {
-    /// The steps that one pass over all definitions takes.
+    /// Estimates the cost of one pass over all definitions, in steps of the planning budget.
     pub(super) fn measure_model(&self) -> usize {
         let model = &self.model;
         let policies = model.tables.values().flat_map(|table| &table.policies);
@@ -33,11 +40,18 @@ impl DefinitionReader {
         let checks = tables.clone().flat_map(|table| &table.checks).map(|it| &it.expression);
         let functions = model.functions.iter().map(|function| &function.source);
         let sources = conditions.flatten().chain(checks).chain(functions);
-        sources.map(|source| 1 + source.len() / 1024).sum::<usize>()
-            + tables.map(|table| 1 + table.columns.len()).sum::<usize>()
-            + model.enums.values().map(|labels| 1 + labels.len() / 16).sum::<usize>()
-            + model.views.values().map(|view| 4 + view.query.len() / 64).sum::<usize>()
-            + model.native_collections.len()
+
+        let source_steps: usize =
+            sources.map(|source| 1 + source.len() / SOURCE_BYTES_PER_STEP).sum();
+        let table_steps: usize = tables.map(|table| 1 + table.columns.len()).sum();
+        let enum_steps: usize =
+            model.enums.values().map(|labels| 1 + labels.len() / ENUM_LABELS_PER_STEP).sum();
+        let view_steps: usize = model
+            .views
+            .values()
+            .map(|view| STEPS_PER_VIEW + view.query.len() / PARSED_BYTES_PER_STEP)
+            .sum();
+        source_steps + table_steps + enum_steps + view_steps + model.native_collections.len()
     }
 
     /// Copies new functions and triggers from the catalog to the model.
@@ -84,12 +98,13 @@ impl DefinitionReader {
         Ok((&self.model, self.compiled.insert(compiled)))
     }
 
+    /// Applies a statement about a routine to the compiled catalog.
     pub(crate) fn define(&mut self, source: &str) -> SqlResult<()> {
         let compiled = self.compile()?;
         compiled.define(source)?;
         let count = compiled.catalog().functions().count();
         self.has_new_routines = true;
-        self.spend(count / 4)
+        self.spend(count / FUNCTIONS_PER_STEP)
     }
 
     /// Passes the whole statement to the interpreter's catalog.
@@ -191,7 +206,7 @@ impl DefinitionReader {
             let Some((kind, option)) = read_option(cursor) else {
                 return Err(cursor.refuse_next("Use CREATE OR REPLACE FUNCTION."));
             };
-            self.spend(source.len() / 64)?;
+            self.spend(source.len() / PARSED_BYTES_PER_STEP)?;
             source = replace_option(&source, kind, option)?;
         }
         self.define(&source).map_err(|error| cursor.locate(error))

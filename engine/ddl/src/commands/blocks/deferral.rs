@@ -1,11 +1,11 @@
 //! Separates the data statements of a `DO` block from its DDL.
 //!
-//! The planner runs the block to learn which DDL it executes, but cannot write rows. So each *part*
-//! that only concerns rows is replaced by a *marker*:
+//! The planner runs the block to learn which DDL it executes, but cannot write rows. So each run of
+//! statements that only concerns rows (a *part*) is replaced by a placeholder call (a *marker*):
 //!
 //! ```text
-//! alter table t add n int; update t set n = 1;
-//! alter table t add n int; if aerodb_deferred(0) then end if;
+//! before: alter table t add n int; update t set n = 1;
+//! after:  alter table t add n int; if aerodb_deferred(0) then end if;
 //! ```
 //!
 //! When the planner reaches a marker, it adds that part to the migration, to run later.
@@ -22,14 +22,14 @@ use crate::system_catalog::uses_catalog;
 
 /// The function that a marker calls, with the index of its part.
 pub(super) const MARKER: &str = "aerodb_deferred";
-/// The variable that also stands for `ROW_COUNT`.
+/// PL/pgSQL's variable `FOUND`. The analysis treats a use of `ROW_COUNT` as a use of it.
 const FOUND: &str = "found";
 /// The pseudo-label to which `RETURN` jumps. An unlabeled `EXIT` or `CONTINUE` jumps to `""`.
 const BLOCK_END: &str = " ";
 
 type NameSet = BTreeSet<String>;
 
-/// Whether code calls a function that executes definitions.
+/// Whether code calls a function that executes DDL.
 pub(crate) fn calls_defining(facts: &CodeFacts, catalog: &SqlCatalog) -> bool {
     catalog.list_called_functions(facts).iter().any(|it| it.facts().has(CodeFeature::Definition))
 }
@@ -42,7 +42,7 @@ pub(super) fn calls_with_effects(facts: &CodeFacts, catalog: &SqlCatalog) -> boo
     is_stateful || !catalog.list_called_functions(facts).is_empty()
 }
 
-/// A statement, with what it and the statements inside it do.
+/// A statement of the block, with the combined effects of itself and its nested statements.
 #[derive(Default)]
 struct BlockNode {
     /// Its bytes, with the semicolon.
@@ -54,9 +54,9 @@ struct BlockNode {
     is_loop: bool,
     /// Whether it contains DDL or a loop. A caught error would undo the DDL or end the loop, so its
     /// handlers cannot be deferred.
-    has_sequels: bool,
-    /// The names that it reports, if it is a notice.
-    reported: NameSet,
+    has_ddl_or_loop: bool,
+    /// The names that it prints, if it is a `RAISE NOTICE`.
+    printed_names: NameSet,
     /// Whether it executes DDL or reads the catalog, and so cannot be deferred.
     needs_planner: bool,
     touches_rows: bool,
@@ -69,7 +69,7 @@ struct BlockNode {
     jumps: NameSet,
 }
 
-/// The names that `list` may read before it assigns them, if `live` are read after it.
+/// Returns the variables that are live before `list`, given those that are `live` after it.
 fn list_live(list: &[BlockNode], mut live: NameSet) -> NameSet {
     for node in list.iter().rev() {
         live.retain(|name| !node.overwrites.contains(name));
@@ -88,7 +88,7 @@ impl BlockNode {
             range: statement.bytes.clone(),
             handlers: statement.handlers.clone(),
             is_loop,
-            has_sequels: defines || is_loop,
+            has_ddl_or_loop: defines || is_loop,
             needs_planner: defines || uses_catalog(facts),
             touches_rows: *kind == OutlineKind::Command
                 || facts.has(CodeFeature::DynamicSql)
@@ -102,7 +102,7 @@ impl BlockNode {
             OutlineKind::Command => node.assigns.extend([FOUND.to_owned()]),
             OutlineKind::Return => node.jumps.extend([BLOCK_END.to_owned()]),
             OutlineKind::Exit(label) => node.jumps.extend([label.clone().unwrap_or_default()]),
-            OutlineKind::Notice => node.reported = std::mem::take(&mut node.reads),
+            OutlineKind::Notice => node.printed_names = std::mem::take(&mut node.reads),
             _ => {}
         }
         if statement.lists.is_empty() {
@@ -120,7 +120,7 @@ impl BlockNode {
             for inner in &list {
                 node.needs_planner |= inner.needs_planner;
                 node.touches_rows |= inner.touches_rows;
-                node.has_sequels |= inner.has_sequels;
+                node.has_ddl_or_loop |= inner.has_ddl_or_loop;
                 node.assigns.extend(inner.assigns.iter().cloned());
                 node.jumps.extend(inner.jumps.iter().cloned());
             }
@@ -177,26 +177,26 @@ impl<'n> BlockDivider<'n> {
 
     /// Finds the parts inside a statement that stays in the block.
     fn divide_node(&mut self, node: &'n BlockNode, live: &NameSet, is_last: bool) {
-        for (at, list) in node.lists.iter().enumerate() {
-            let mut after = live.clone();
+        for (list_index, list) in node.lists.iter().enumerate() {
+            let mut live_after = live.clone();
             let parts_before = self.parts.len();
             if node.is_loop {
-                after.extend(list_live(list, node.reads.clone()));
-                after.extend(node.reads.iter().cloned());
+                live_after.extend(list_live(list, node.reads.clone()));
+                live_after.extend(node.reads.iter().cloned());
             }
             if node.handlers.is_some() {
                 for handler in &node.lists[1..] {
-                    after.extend(list_live(handler, NameSet::new()));
+                    live_after.extend(list_live(handler, NameSet::new()));
                 }
             }
-            self.divide_list(list, after, is_last && !node.is_loop);
+            self.divide_list(list, live_after, is_last && !node.is_loop);
             // If the body has exactly one part, it gets a copy of the handlers, so that they can
             // catch its errors when it runs.
             let mut handlers = node.lists[1..].iter().flatten();
             let can_move = |it: &BlockNode| !it.needs_planner && it.assigns.is_disjoint(live);
             if let [(_, clause @ None)] = &mut self.parts[parts_before..]
-                && at == 0
-                && !node.has_sequels
+                && list_index == 0
+                && !node.has_ddl_or_loop
                 && handlers.all(|it| can_move(it) && (is_last || it.jumps.is_empty()))
             {
                 clause.clone_from(&node.handlers);
@@ -207,11 +207,15 @@ impl<'n> BlockDivider<'n> {
     /// Defers `series` from its first statement that touches rows. Earlier ones stay in the block.
     fn add_series(&mut self, series: &'n [BlockNode]) {
         let first = series.iter().position(|node| node.touches_rows).unwrap_or(series.len());
-        self.parts.extend(Some((&series[first..], None)).filter(|part| !part.0.is_empty()));
-        let mut unread: Vec<_> = series[..first].iter().collect();
-        while let Some(node) = unread.pop() {
-            self.notices.extend(Some(node).filter(|it| !it.reported.is_empty()));
-            unread.extend(node.lists.iter().flatten());
+        if first < series.len() {
+            self.parts.push((&series[first..], None));
+        }
+        let mut pending: Vec<_> = series[..first].iter().collect();
+        while let Some(node) = pending.pop() {
+            if !node.printed_names.is_empty() {
+                self.notices.push(node);
+            }
+            pending.extend(node.lists.iter().flatten());
         }
     }
 }
@@ -222,9 +226,11 @@ pub(super) fn divide_block(body: &str, catalog: &SqlCatalog) -> SqlResult<Divide
     let block = BlockNode::describe(&outline, catalog);
     let mut divider = BlockDivider::default();
     divider.divide_node(&block, &NameSet::new(), true);
+
+    // Extract each part, and plan its replacement by a marker.
     let mut edits: Vec<(Range<usize>, String)> = Vec::new();
     let mut divided = DividedBlock::default();
-    let mut unknown = BTreeSet::new();
+    let mut deferred_variables = BTreeSet::new();
     for (index, (part, handlers)) in divider.parts.iter().enumerate() {
         let range = part[0].range.start..part[part.len() - 1].range.end;
         // Unlike PERFORM, this leaves FOUND as it is.
@@ -235,15 +241,17 @@ pub(super) fn divide_block(body: &str, catalog: &SqlCatalog) -> SqlResult<Divide
             statements = vec![format!("begin {}\n{}\nend;", statements.join("\n"), &body[clause])];
         }
         divided.parts.push(statements);
-        unknown.extend(part.iter().flat_map(|node| &node.assigns).map(String::as_str));
+        deferred_variables.extend(part.iter().flat_map(|node| &node.assigns).map(String::as_str));
     }
     // A notice that prints the result of a deferred part would be wrong, so it is removed.
     for notice in divider.notices {
-        if notice.reported.iter().any(|name| unknown.contains(name.as_str())) {
+        if notice.printed_names.iter().any(|name| deferred_variables.contains(name.as_str())) {
             edits.push((notice.range.clone(), "null;".to_owned()));
         }
     }
     divided.reads_row_count = reads_row_count(&outline, &edits);
+
+    // Apply the edits, keeping the line breaks of the replaced code.
     edits.sort_by_key(|(range, _)| range.start);
     let mut copied = 0;
     for (range, replacement) in edits {

@@ -43,7 +43,8 @@ pub(super) fn insert_parameters(source: &str, variables: &BlockVariables<'_>) ->
     replaced + &source[copied..]
 }
 
-/// A query for the columns that a scan reads, of at least the rows that meet `conditions`.
+/// Renders a table scan as a `SELECT`. Only equality tests on strings become part of its `WHERE`
+/// clause, so it can return more rows than `conditions` allow.
 pub(super) fn render_scan(request: &ScanRequest<'_>, conditions: &[ScanCondition<'_>]) -> String {
     let table = &request.table.definition;
     let name_column = |at: usize| format!("aerodb_scan.{}", quote_always(&table.columns[at].name));
@@ -72,7 +73,7 @@ pub(super) fn render_scan(request: &ScanRequest<'_>, conditions: &[ScanCondition
     )
 }
 
-/// A `DO` block with this body.
+/// Wraps `body` in a `DO` statement, with a dollar-quote tag that does not occur in it.
 pub(super) fn quote_block(body: &str) -> String {
     let mut tags = (0_u32..).map(|number| format!("$block{number}$"));
     let tag = tags.find(|tag| !body.contains(tag)).unwrap_or_default();
@@ -102,7 +103,8 @@ fn list_used_variables<'v>(body: &str, variables: &BlockVariables<'v>) -> BTreeS
     if parse(&used).is_ok() { used } else { all }
 }
 
-/// Top-level statements that have the effect of `statements`, which end with semicolons.
+/// Renders `statements`, which end with semicolons, as top-level SQL. Plain writes that use no
+/// variables stay separate statements; otherwise all become one `DO` block.
 pub(super) fn render_statements(
     statements: &[String],
     variables: &BlockVariables<'_>,
@@ -132,7 +134,7 @@ pub(super) fn render_statements(
                     });
                 let fields = fields.collect::<Vec<_>>().join(", ");
                 declarations += &format!("{quoted} record;");
-                // `SELECT INTO` changes `FOUND`, so it must precede the assignment of that.
+                // `SELECT INTO` changes `FOUND`, so it must run before `FOUND` is restored.
                 assignments.insert_str(0, &format!("select {fields} into {quoted};"));
             }
             _ => {

@@ -29,7 +29,7 @@ impl Definition {
         catalog.functions().find(|function| function.source() == self.source).map(|it| &**it)
     }
 
-    /// Resolves its names. `catalog` is the compiled form of `model`.
+    /// Resolves the names in this definition. `catalog` is the compiled form of `model`.
     pub(crate) fn bind(
         &self,
         model: &DefinitionModel,
@@ -75,11 +75,11 @@ impl Definition {
     ) -> SqlResult<()> {
         let is_in_scope = match object {
             CatalogObject::Column { relation, .. } => {
-                self.parent == *relation || can_name(&self.source, &relation.1)
+                self.parent == *relation || may_mention(&self.source, &relation.1)
             }
             _ => true,
         };
-        if !is_in_scope || !can_name(&self.source, object.name()) {
+        if !is_in_scope || !may_mention(&self.source, object.name()) {
             return Ok(());
         }
         let message = format!(
@@ -94,7 +94,7 @@ impl Definition {
 
 /// Whether `source` can contain the name or label `name`. This only saves the work of binding
 /// everything: it must never miss a use, and the binder discards the false matches.
-fn can_name(source: &str, name: &str) -> bool {
+fn may_mention(source: &str, name: &str) -> bool {
     if has_composed_string(source) {
         return true;
     }
@@ -134,6 +134,7 @@ fn has_composed_string(source: &str) -> bool {
     is_possible && tokenize(source).windows(2).any(is_composed)
 }
 
+/// Whether `sql` starts with a line break and a string, or with a comment that may precede one.
 fn is_string_after_line_break(sql: &str) -> bool {
     let next = sql.trim_start();
     next.starts_with("--") || next.starts_with('\'') && sql[..sql.len() - next.len()].contains('\n')
@@ -172,14 +173,14 @@ fn can_imply_columns(source: &str) -> bool {
         && tokenize(source).windows(2).any(|pair| pair[0].is("table") && pair[1].name().is_some());
     has_star
         || has_table_query
-        || (contains_ignoring_case(source.as_bytes(), b"natural") && can_name(source, "natural"))
+        || (contains_ignoring_case(source.as_bytes(), b"natural") && may_mention(source, "natural"))
 }
 
 /// Whether `source` can name the columns of a join by position, as in `(a join b) j (x, y)`, so
 /// that the new column `object` would shift them.
 fn can_alias_join(source: &str, object: &CatalogObject) -> bool {
     let CatalogObject::Column { relation: (_, table), .. } = object else { return false };
-    if !contains_ignoring_case(source.as_bytes(), b"join") || !can_name(source, table) {
+    if !contains_ignoring_case(source.as_bytes(), b"join") || !may_mention(source, table) {
         return false;
     }
     let mut tokens = tokenize(source);
@@ -206,7 +207,7 @@ impl DefinitionReader {
             searched_bytes += source.len() * objects.len();
             objects
                 .iter()
-                .any(|object| can_name(source, object.name()) || can_alias_join(source, object))
+                .any(|object| may_mention(source, object.name()) || can_alias_join(source, object))
                 || has_column && can_imply_columns(source)
         });
         self.spend(searched_bytes / SEARCHED_BYTES_PER_STEP)?;
@@ -220,7 +221,8 @@ impl DefinitionReader {
         Ok(bound)
     }
 
-    /// The outer error ends the statement. The inner one says why the definition does not bind.
+    /// Binds `definition`. The outer error, such as an exhausted budget, aborts the statement. The
+    /// inner error says why the definition is invalid.
     pub(super) fn bind_definition(
         &mut self,
         definition: &Definition,

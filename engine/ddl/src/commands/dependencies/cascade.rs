@@ -32,7 +32,8 @@ impl DropSet {
 }
 
 impl DefinitionReader {
-    /// Drops `objects`, which errors call `subject`. The caller removes the functions among them.
+    /// Drops `objects` and, if `cascades`, their dependents. `subject` names the objects in error
+    /// messages. Functions in `objects` must be removed by the caller.
     pub(crate) fn drop_with_dependents(
         &mut self,
         objects: Vec<CatalogObject>,

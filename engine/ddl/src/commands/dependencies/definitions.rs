@@ -59,7 +59,7 @@ impl Definition {
         }
     }
 
-    /// What it reads and calls, including in a body that is bound only when it runs.
+    /// Returns the tables and functions that the SQL uses, including inside a function body.
     pub(crate) fn collect_facts(&self) -> CodeFacts {
         match self.kind {
             DefinitionKind::View | DefinitionKind::Function | DefinitionKind::Trigger => {
@@ -69,7 +69,7 @@ impl Definition {
         }
     }
 
-    /// The column whose values it computes.
+    /// Returns the column of a default or generation expression.
     pub(super) fn find_column(&self) -> Option<CatalogObject> {
         matches!(self.kind, DefinitionKind::Default | DefinitionKind::Generated)
             .then(|| CatalogObject::column(&self.parent, &self.name))
@@ -150,7 +150,8 @@ impl DefinitionModel {
         }
     }
 
-    /// The sources with the kind, parent and name of `definition`. `None` if its parent is gone.
+    /// Returns the stored SQL strings that have the kind, parent and name of `definition`, for
+    /// rewriting. Returns `None` if its parent has been dropped.
     pub(super) fn edit_sources(&mut self, definition: &Definition) -> Option<Vec<&mut String>> {
         let Definition { kind, parent, name, .. } = definition;
         Some(match kind {

@@ -20,13 +20,13 @@ use crate::syntax::cursor::refuse;
 
 /// A definition whose meaning must survive a change.
 struct PreservedDefinition {
-    /// As it is currently stored.
+    /// The definition as it is currently stored.
     definition: Definition,
-    /// Its names before the change.
+    /// The objects to which its names resolved before the change.
     names: BoundNames,
     /// Its source with only the renamed object replaced.
     plain: String,
-    /// The same, with the names pinned that the change can capture.
+    /// Like `plain`, but every name that the change could capture is pinned.
     pinned: String,
 }
 
@@ -38,7 +38,8 @@ enum Rewrite {
 }
 
 impl DefinitionReader {
-    /// Runs `create`, which adds the columns or the overload in `added`.
+    /// Runs `create`, which adds the columns or the overload in `added`, and then pins the names
+    /// that they capture.
     pub(crate) fn add_objects(
         &mut self,
         added: &[CatalogObject],
@@ -66,7 +67,8 @@ impl DefinitionReader {
         self.restore_meaning(preserved, None, &format!("adding {}", added[0]))
     }
 
-    /// Runs `update`, which gives the object its new name in the model, but edits no stored SQL.
+    /// Renames an object and rewrites the stored SQL that refers to it. The callback `update` only
+    /// has to change the object's name in the model.
     pub(crate) fn rename_object(
         &mut self,
         rename: &ObjectRename,
@@ -140,8 +142,10 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         for rewrite in [Rewrite::Plain, Rewrite::Pinned] {
             for entry in self.store_rewrites(std::mem::take(&mut pending), rewrite, rename) {
-                let later = self.bind_definition(&entry.definition)?;
-                if !later.is_ok_and(|later| entry.names.has_same_meaning(&later, rename)) {
+                let new_names = self.bind_definition(&entry.definition)?;
+                if !new_names
+                    .is_ok_and(|new_names| entry.names.has_same_meaning(&new_names, rename))
+                {
                     pending.push(entry);
                 }
             }
@@ -152,7 +156,8 @@ impl DefinitionReader {
         Err(refuse(&what, "Drop that first, and create it again afterwards."))
     }
 
-    /// Stores one rewrite of each entry. Returns the entries that the change has not replaced.
+    /// Writes the chosen rewrite of each entry to the model, and returns the updated entries. An
+    /// entry whose source is no longer in the model is left out.
     fn store_rewrites(
         &mut self,
         entries: Vec<PreservedDefinition>,

@@ -34,8 +34,8 @@ const IDENTITY_ACTIONS: [&str; 8] = [
     "set no",
 ];
 
-/// Removes the bounds that nodes below feature level 10 discard when they read a definition.
-/// Returns whether there were any.
+/// Removes the bounds of non-cycling sequences that end at the largest `smallint` or `integer`,
+/// which nodes below feature level 10 would discard. Returns whether any were removed.
 pub(crate) fn remove_type_bounds(model: &mut DefinitionModel) -> bool {
     let mut has_removed = false;
     for sequence in model.sequences.values_mut() {
@@ -50,22 +50,23 @@ impl DefinitionReader {
         let is_optional = cursor.eat("if not exists");
         let key = cursor.read_key()?;
         let mut sequence = DEFAULT_SEQUENCE;
-        let mut stated = self.read_sequence_options(cursor, &mut sequence, SequenceHistory::NEW)?;
+        let mut options =
+            self.read_sequence_options(cursor, &mut sequence, SequenceHistory::NEW)?;
         if self.model.has_relation(&key) {
             return self.fail_unless(is_optional, report_duplicate_relation(&key));
         }
         // `aerodb move` states MAXVALUE without MINVALUE, even if the sequence starts below 1.
-        let may_omit_minimum = matches!(stated.maximum, BoundOption::Value(_));
+        let may_omit_minimum = matches!(options.maximum, BoundOption::Value(_));
         if self.is_strict()
             && !may_omit_minimum
-            && sequence.start < stated.new_minimum().unwrap_or(1)
+            && sequence.start < options.new_minimum().unwrap_or(1)
         {
             let message = format!("START {} is less than MINVALUE; lower that", sequence.start);
             return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
         }
-        stated.integer_type.get_or_insert(SequenceType::BIGINT);
+        options.integer_type.get_or_insert(SequenceType::BIGINT);
         let key = self.add_sequence(key, sequence)?;
-        self.annotate_sequence(&key, &stated);
+        self.annotate_sequence(&key, &options);
         Ok(())
     }
 
@@ -108,11 +109,11 @@ impl DefinitionReader {
         Ok(cursor.offset() > start)
     }
 
-    fn annotate_sequence(&mut self, key: &ObjectKey, stated: &SequenceOptions) {
+    fn annotate_sequence(&mut self, key: &ObjectKey, options: &SequenceOptions) {
         for (kind, value) in [
-            (AnnotationKind::SequenceType, stated.integer_type.map(|it| it.name.to_owned())),
-            (AnnotationKind::SequenceCache, stated.cache.map(|it| it.to_string())),
-            (AnnotationKind::SequenceMinimum, stated.new_minimum().map(|it| it.to_string())),
+            (AnnotationKind::SequenceType, options.integer_type.map(|it| it.name.to_owned())),
+            (AnnotationKind::SequenceCache, options.cache.map(|it| it.to_string())),
+            (AnnotationKind::SequenceMinimum, options.new_minimum().map(|it| it.to_string())),
         ] {
             if let Some(value) = value {
                 self.annotate(key, ObjectPart::WHOLE, kind, vec![value]);
@@ -147,14 +148,14 @@ impl DefinitionReader {
             self.model.sequences.get(key).ok_or_else(|| report_missing_relation(key))?.clone();
         let had_bounds = sequence.bounds.is_some();
         let history = self.read_sequence_history(key);
-        let stated = self.read_sequence_options(cursor, &mut sequence, history)?;
-        if self.is_identity_sequence(key) && stated.has_owner {
+        let options = self.read_sequence_options(cursor, &mut sequence, history)?;
+        if self.is_identity_sequence(key) && options.has_owner {
             return Err(refuse("a new owner of an identity sequence", "Use DROP IDENTITY."));
         }
         // Earlier releases did not store the declared bounds of every sequence, so the range in
         // which it would cycle may be unknown.
         let has_bounds = had_bounds
-            || (stated.minimum != BoundOption::Omitted && stated.maximum != BoundOption::Omitted);
+            || (options.minimum != BoundOption::Omitted && options.maximum != BoundOption::Omitted);
         if !has_bounds && sequence.bounds.is_some_and(|it| it.cycles) {
             return Err(refuse("adding CYCLE without bounds", "State MINVALUE and MAXVALUE too."));
         }
@@ -163,7 +164,7 @@ impl DefinitionReader {
         }
         self.remove_implied_bounds(&mut sequence);
         self.model.sequences.insert(key.clone(), sequence);
-        self.annotate_sequence(key, &stated);
+        self.annotate_sequence(key, &options);
         Ok(())
     }
 
@@ -191,8 +192,9 @@ impl DefinitionReader {
             if cursor.eat("sequence name") {
                 key = (table.0.clone(), cursor.read_key()?.1);
             }
-            let stated = self.read_sequence_options(cursor, &mut sequence, SequenceHistory::NEW)?;
-            self.annotate_sequence(&key, &stated);
+            let options =
+                self.read_sequence_options(cursor, &mut sequence, SequenceHistory::NEW)?;
+            self.annotate_sequence(&key, &options);
             cursor.expect(")")?;
         }
         sequence.owner = Some((table.clone(), column.to_owned()));

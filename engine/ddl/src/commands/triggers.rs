@@ -38,13 +38,15 @@ pub(crate) fn is_writing_action(action: &str) -> bool {
     !["no action", "restrict"].contains(&action)
 }
 
+/// Returns the error for an attempt to disable a foreign key's `ON DELETE` or `ON UPDATE` action.
 pub(crate) fn refuse_suspension(foreign_key: &str) -> SqlError {
     let what = format!("disabling the actions of foreign key \"{foreign_key}\"");
     refuse(&what, "Use DISABLE TRIGGER USER, or drop the key and add it again.")
 }
 
 impl DefinitionReader {
-    /// Skips the triggers of Supabase's own services, which schema diffs often include.
+    /// Applies `CREATE TRIGGER`. The internal triggers of Supabase's services, which generated
+    /// schema diffs often include, are skipped with a notice.
     pub(crate) fn create_trigger(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let statement = SqlStatement::parse(cursor.text)?;
         let Some((target, function)) = statement.created_name().zip(statement.trigger_function())
@@ -122,7 +124,8 @@ impl DefinitionReader {
         Ok(())
     }
 
-    /// Enables or disables one trigger, or without a name all that do not stand for rules.
+    /// Enables or disables the trigger `name`. Without a name, it changes all triggers of the table
+    /// except those that implement a `CREATE RULE`.
     pub(super) fn switch_named_triggers(
         &mut self,
         key: &ObjectKey,
@@ -131,8 +134,11 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         let mut is_found = false;
         self.edit_triggers(key, |source, parts| {
-            let is_rule = parts.name.starts_with(RULE_PREFIX);
-            if name.as_ref().map_or(is_rule, |name| *name != parts.name) {
+            let is_selected = match &name {
+                Some(name) => *name == parts.name,
+                None => !parts.name.starts_with(RULE_PREFIX),
+            };
+            if !is_selected {
                 return Ok(Some(source.to_owned()));
             }
             is_found = true;

@@ -22,6 +22,7 @@ pub(crate) fn read_new_key(
 }
 
 impl DefinitionReader {
+    /// Applies `RENAME TO`, `SET SCHEMA`, `RENAME VALUE` or `OWNER TO` to the type `key`.
     pub(super) fn change_type(
         &mut self,
         cursor: &mut StatementCursor<'_>,

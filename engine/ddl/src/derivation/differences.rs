@@ -1,4 +1,5 @@
-//! Compares two models, so that a schema change derives only the tables that it can affect.
+//! Compares two versions of the schema model, so that a schema change recomputes (*derives*) the
+//! catalog records and native policies only of the tables that it can affect.
 //!
 //! After `ALTER TABLE books ADD FOREIGN KEY (author) REFERENCES authors`, `books` is *changed*: the
 //! policies of other tables that read it must be translated again too. `authors` is only *stale*:
@@ -22,7 +23,7 @@ pub(super) struct TableDifferences<'m> {
 }
 
 impl<'m> TableDifferences<'m> {
-    /// `None` if the change can affect every table.
+    /// Compares the models. Returns `None` if the change can affect every table.
     pub(super) fn find(before: &'m DefinitionModel, after: &'m DefinitionModel) -> Option<Self> {
         if !has_same_environment(before, after) {
             return None;
@@ -54,8 +55,10 @@ impl<'m> TableDifferences<'m> {
             let versions = before.sequences.get(*key).into_iter().chain(after.sequences.get(*key));
             stale.extend(versions.filter_map(|it| it.owner.as_ref()).map(|(table, _)| table));
         }
-        let mut triggered = list_different_keys(&before.triggers, &after.triggers);
-        triggered.retain(|name| list_triggers(before, name) != list_triggers(after, name));
+        let mut changed_trigger_collections =
+            list_different_keys(&before.triggers, &after.triggers);
+        changed_trigger_collections
+            .retain(|name| list_triggers(before, name) != list_triggers(after, name));
         for (key, table) in &after.tables {
             // A foreign key column is stored in the form of the primary key that it references.
             if table.foreign_keys.iter().any(|it| changed_primary_keys.contains(&it.table)) {
@@ -63,7 +66,8 @@ impl<'m> TableDifferences<'m> {
             }
             let mut used = table.columns.iter().filter_map(|column| column.source.sequence());
             if used.any(|sequence| sequences.contains(sequence))
-                || !triggered.is_empty() && triggered.contains(&table.name_collection(key))
+                || !changed_trigger_collections.is_empty()
+                    && changed_trigger_collections.contains(&table.name_collection(key))
             {
                 stale.insert(key);
             }

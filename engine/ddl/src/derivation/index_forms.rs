@@ -1,4 +1,5 @@
-//! The special *forms* of an index key, which index a computed value instead of the stored one:
+//! Translates SQL index keys that need a special *form*, in which the storage engine's (*native*)
+//! index holds a computed value instead of the stored one:
 //!
 //! | SQL key | Native path |
 //! |---|---|
@@ -6,9 +7,9 @@
 //! | `name gin_trgm_ops` | `name.$substrings` |
 //! | `name` with a linguistic `COLLATE` | `name.$collate1` |
 //!
-//! Indexes from below feature level 9 lack these forms, and must not change by themselves. So a key
-//! gets its form only if it is *marked* by an operator class or a collation. The planner adds the
-//! operator class to new indexes.
+//! Indexes created below feature level 9 lack these forms, and an upgrade must not rebuild them. So
+//! a key gets its form only if it is *marked* by an operator class or a collation. The planner adds
+//! the operator class to new indexes.
 
 use aerodb_engine::sql::is_indexable;
 use aerodb_sql::SqlCatalog;
@@ -45,17 +46,17 @@ pub(crate) fn find_form(
     } else {
         (key.source.clone(), Vec::new())
     };
-    let name = find_type(model, table, &column).filter(|it| is_text(it) || it == "citext")?;
+    let type_name = find_type(model, table, &column).filter(|it| is_text(it) || it == "citext")?;
     let (class, functions) = match index.method.as_str() {
         // With `btree_gin` or `btree_gist`, such a key is for equality.
-        "gin" | "gist" if (index.keys.len() > 1 || name != "text") && !is_trigram(key) => {
+        "gin" | "gist" if (index.keys.len() > 1 || type_name != "text") && !is_trigram(key) => {
             return None;
         }
         "gin" => ("gin_trgm_ops", vec![SUBSTRINGS]),
         "gist" => ("gist_trgm_ops", vec![SUBSTRINGS]),
         _ if functions.contains(&"$lower") && functions.contains(&"$upper") => return None,
         _ if !functions.is_empty() => ("text_ops", functions),
-        _ if name == "citext" && !key.is_expression => ("citext_ops", vec!["$lower"]),
+        _ if type_name == "citext" && !key.is_expression => ("citext_ops", vec!["$lower"]),
         _ => return None,
     };
     let is_descending = key.is_descending && functions != [SUBSTRINGS];
@@ -119,7 +120,8 @@ pub(super) fn request_forms(
 /// The start of the note about an index that no query can use.
 const SERVES_NO_QUERY: &str = "it will serve no query";
 
-/// Notes the indexes whose first column cannot be looked up, or that the primary key replaces.
+/// Adds a note for each index that no query can use: a unique index with the primary key as a later
+/// column, or an index whose first column has a type that cannot be looked up.
 pub(super) fn note_unused(
     model: &DefinitionModel,
     catalog: &SqlCatalog,

@@ -67,7 +67,7 @@ pub(crate) struct CatalogDerivation {
 /// What is derived for one table.
 #[derive(Debug)]
 pub(crate) struct DerivedTable {
-    /// What the interpreter compiles.
+    /// The table's description, from which the interpreter's catalog is compiled.
     pub(crate) collection: Arc<Collection>,
     pub(crate) translation: TableTranslation,
     /// The names on which its translation can depend.
@@ -75,7 +75,8 @@ pub(crate) struct DerivedTable {
 }
 
 impl CatalogDerivation {
-    /// `compiled` is the compiled form of `model`.
+    /// Derives all tables of `model`, reusing the unaffected ones of `earlier`. `compiled` is the
+    /// compiled form of `model`.
     pub(crate) fn new(
         model: DefinitionModel,
         compiled: CopyOnWrite<SqlSchema>,
@@ -194,7 +195,8 @@ impl CatalogDerivation {
     }
 }
 
-/// The notes about the references beyond the limit of their target, by referencing table.
+/// Returns a note for each foreign key whose target already has `REFERRERS_MAX` references. The
+/// notes are grouped by referencing table.
 fn list_excess_references(model: &DefinitionModel) -> BTreeMap<ObjectKey, Vec<PlanNote>> {
     let mut excess = BTreeMap::<_, Vec<_>>::new();
     if model.tables.values().map(|table| table.foreign_keys.len()).sum::<usize>() <= REFERRERS_MAX {

@@ -74,8 +74,8 @@ fn add_policies(
     notes.extend(restrictions);
     native.policies = translate_access(facts, table, &access, notes);
     // `storage.objects` is the only table here without a collection name.
-    let opening: &[_] = if table.collection.is_empty() { &[] } else { &native.policies };
-    *closed_access = list_closed_access(facts, table, &native.name, &access, opening);
+    let granting_policies: &[_] = if table.collection.is_empty() { &[] } else { &native.policies };
+    *closed_access = list_closed_access(facts, table, &native.name, &access, granting_policies);
     if facts.model.postgres_rules {
         exclude_custom_roles(&mut native.policies);
     }

@@ -137,7 +137,8 @@ impl DefinitionModel {
     }
 }
 
-/// Refuses what the engine could not enforce for `roles`, which replace `stored`.
+/// Fails if the engine cannot enforce the policies of `roles`. Grants that `stored` already has are
+/// not compiled again.
 pub(crate) fn check_owner_roles(
     roles: &[SqlOwnerRole],
     stored: &[SqlOwnerRole],
@@ -147,8 +148,10 @@ pub(crate) fn check_owner_roles(
         return Err(exceed("owner_roles_max", OWNER_ROLES_MAX));
     }
     for SqlOwnerRole { name, grants, .. } in roles {
-        let measure = |grant: &SqlOwnerGrant| grant.using.len().max(grant.check.len());
-        if let Some(grant) = grants.iter().find(|grant| measure(grant) > PREDICATE_BYTES_MAX) {
+        let condition_bytes = |grant: &SqlOwnerGrant| grant.using.len().max(grant.check.len());
+        if let Some(grant) =
+            grants.iter().find(|grant| condition_bytes(grant) > PREDICATE_BYTES_MAX)
+        {
             let what = format!(
                 "a total of more than {PREDICATE_BYTES_MAX} bytes in the policies on {} for the \
                  function owner {name}",
@@ -173,7 +176,7 @@ pub(crate) fn check_owner_roles(
         let unfiltered = functions
             .find(|it| it.disables_row_security() && it.acting_role() == Some(name.as_str()));
         if let Some(function) = unfiltered
-            && grants.iter().any(|grant| measure(grant) > 0)
+            && grants.iter().any(|grant| condition_bytes(grant) > 0)
         {
             let what = format!(
                 "SET row_security = off on function {}, whose owner {name} is subject to policies,",

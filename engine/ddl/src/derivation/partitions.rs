@@ -22,7 +22,8 @@ impl ModelTable {
         self.is_new && self.stored_key.is_none()
     }
 
-    /// Refuses a change of one partition that no later statement has extended to the whole table.
+    /// Refuses a script that drops a partition but keeps its stored table, or that gives a
+    /// partition a unique key which the whole table lacks.
     pub(super) fn check_partitions(&self) -> SqlResult<()> {
         let Some(partitioning) = &self.partitioning else { return Ok(()) };
         if partitioning.has_dropped && !self.is_unstored() {

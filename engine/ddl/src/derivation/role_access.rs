@@ -39,7 +39,8 @@ impl DefinitionModel {
         roles
     }
 
-    /// Pairs of a grantee and a custom role that has its privileges.
+    /// Returns a `(group, member)` pair for each role from which a custom client role inherits,
+    /// including itself and `public`.
     pub(super) fn resolve_memberships(&self) -> BTreeSet<(String, String)> {
         let mut memberships = BTreeSet::new();
         for role in self.list_resolved_roles() {
@@ -102,12 +103,12 @@ fn inherit_access(model: &DefinitionModel, role: &str, layout: &mut TableLayout)
     let TableLayout { key, declaration, access, .. } = layout;
     let grantees = model.list_grantees(role);
     let can_insert = model.can_use_id_counter(key, &grantees);
-    let whole = declaration.grants.iter().filter(|(holder, _)| !is_server_role(holder));
-    let whole = whole.map(|(holder, operation)| (holder.as_str(), *operation, None));
+    let table_grants = declaration.grants.iter().filter(|(holder, _)| !is_server_role(holder));
+    let table_grants = table_grants.map(|(holder, operation)| (holder.as_str(), *operation, None));
     let columns = declaration.column_grants.list_entries();
     let columns = columns.map(|(holder, operation, column)| (holder, operation, Some(column)));
     let mut has_privilege = false;
-    for (_, operation, column) in whole.chain(columns).filter(|it| grantees.contains(it.0)) {
+    for (_, operation, column) in table_grants.chain(columns).filter(|it| grantees.contains(it.0)) {
         has_privilege = true;
         match column {
             _ if operation == "insert" && !can_insert => {}

@@ -1,6 +1,7 @@
-//! Adds what catalog records store from feature level 10 on: the *declaration*, which is the model
-//! in structured form, so that loading parses no DDL, and the *identities*, which are the OIDs and
-//! comments of objects.
+//! Fills in two fields that catalog records have from feature level 10 on:
+//!
+//! - `declaration`: the definitions in structured form, so that loading them parses no DDL.
+//! - `identities`: the OIDs and comments of objects.
 
 use aerodb_proto::{SqlDefinitions, SqlObjectIdentity, SqlTableSchema};
 use aerodb_sql::logical::TypeRules;
@@ -11,7 +12,7 @@ use crate::model::{CatalogIdentities, DefinitionModel, ObjectName};
 use crate::rendering::render_comment_target;
 use crate::syntax::names::ObjectKey;
 
-/// Assigns IDs to the new objects in the records that it completes.
+/// Adds declarations and identities to catalog records, and assigns OIDs to new objects.
 pub(crate) struct RecordEncoder<'m> {
     model: &'m DefinitionModel,
     catalog: &'m SqlCatalog,
@@ -21,7 +22,7 @@ pub(crate) struct RecordEncoder<'m> {
 }
 
 impl<'m> RecordEncoder<'m> {
-    /// Prepares the shared definitions, and the `tables` whose records will be completed.
+    /// Assigns OIDs to the new objects in `tables`, and to new objects outside any table.
     pub(crate) fn new<'k>(
         model: &'m DefinitionModel,
         catalog: &'m SqlCatalog,
@@ -48,14 +49,15 @@ impl<'m> RecordEncoder<'m> {
         record.declaration =
             has_shared_objects(record).then(|| Box::new(encode_shared(self.model)));
         if let Some(declaration) = &mut record.declaration {
-            // Only the functions that really have type errors need to stay exempt from them.
+            // `lenient_helpers` lists functions that are exempt from strict type checks. Keep only
+            // those that would fail the checks.
             declaration.lenient_helpers.retain(|source| self.is_mistyped(source));
         }
         record.identities = self.encode_identities(&self.shared)?;
         Ok(())
     }
 
-    /// Whether a function has this source, and a body that only the lenient type rules accept.
+    /// Whether the function defined by `source` passes the lenient type rules but not the strict.
     fn is_mistyped(&self, source: &str) -> bool {
         self.catalog.functions().filter(|it| it.source() == source).any(|function| {
             let is_accepted = |rules| {

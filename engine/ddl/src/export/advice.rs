@@ -1,4 +1,5 @@
-//! Finds definitions that expose data, and writes the SQL that the advisors recommend.
+//! The security and performance advisor for SQL definitions. It finds problems such as tables
+//! without row-level security or unused indexes, and suggests the SQL that fixes each one.
 
 mod policies;
 mod usage;
@@ -45,7 +46,7 @@ pub struct SchemaAdvisor<'s> {
     model: DefinitionModel,
     /// For each materialized view, the view that holds its query.
     materialized_queries: BTreeMap<ObjectKey, ObjectKey>,
-    /// What reading each view or materialized view does.
+    /// The tables, views and functions that a query of each view or materialized view uses.
     view_facts: BTreeMap<ObjectKey, PlanFacts>,
     usage: SchemaUsage<'s>,
 }
@@ -196,8 +197,8 @@ impl<'s> SchemaAdvisor<'s> {
         dependents
     }
 
-    /// The SQL indexes that enforce nothing and that no query uses. `is_unused` has the native
-    /// indexes, by collection and name.
+    /// Returns the SQL indexes that enforce no constraint and that no query uses. `is_unused` maps
+    /// the collection and name of each storage-level index to whether it is unused.
     pub fn list_unused_indexes(
         &self,
         is_unused: &BTreeMap<(String, String), bool>,
@@ -206,11 +207,15 @@ impl<'s> SchemaAdvisor<'s> {
         for (key, table) in &self.model.tables {
             let collection = self.model.name_collection(key);
             for index in table.indexes.iter().filter(|index| !index.restricts_rows()) {
-                let own = (collection.clone(), free_name(&index.name, |_| false));
-                // The names of its other native forms, such as a collated one, add a suffix.
-                let mut forms = (is_unused.range(own.clone()..))
-                    .take_while(|(other, _)| other.0 == own.0 && other.1.starts_with(&own.1));
-                if is_unused.contains_key(&own) && forms.all(|(_, is_unused)| *is_unused) {
+                let native_name = free_name(&index.name, |_| false);
+                let native_key = (collection.clone(), native_name.clone());
+                // A SQL index can have further native indexes, such as a collated one. Their names
+                // add a suffix, and all of them must be unused.
+                let mut forms =
+                    is_unused.range(native_key.clone()..).take_while(|((other, name), _)| {
+                        *other == collection && name.starts_with(&native_name)
+                    });
+                if is_unused.contains_key(&native_key) && forms.all(|(_, is_unused)| *is_unused) {
                     let object = quote_key(&(key.0.clone(), index.name.clone()));
                     let sql = Some(format!("drop index {object};"));
                     fixes.push(SchemaFinding {

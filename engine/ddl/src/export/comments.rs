@@ -1,4 +1,5 @@
-//! The `COMMENT ON` statements of dumps and diffs. They follow all other definitions.
+//! Renders the `COMMENT ON` statements of dumps and diffs, which follow all other definitions. A
+//! comment belongs to a *part* of an object: a column, constraint or the like, or the whole object.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,8 @@ use crate::model::{DefinitionModel, ObjectName, ObjectPart, PartKind};
 use crate::rendering::{render_comment, render_comment_target};
 use crate::syntax::names::ObjectKey;
 
-/// Objects, each with the name of a part unless all of it is meant.
+/// The objects that a diff drops and recreates, each with the name of the affected part, or `None`
+/// for the whole object.
 pub(super) type ReplacedParts = BTreeSet<(ObjectKey, Option<String>)>;
 
 fn list_commented(model: &DefinitionModel) -> impl Iterator<Item = (&ObjectName, &ObjectPart)> {
@@ -52,8 +54,8 @@ pub(super) fn dump_comments(
     Ok(statements)
 }
 
-/// `catalog` is that of `new`. The `replaced` objects, or parts of them, have been dropped and
-/// created again, which removes their comments.
+/// Returns the statements that change the comments of `old` to those of `new`, whose compiled form
+/// is `catalog`. Comments on `replaced` objects are always set, because a drop removes them.
 pub(super) fn diff_comments(
     old: &DefinitionModel,
     new: &DefinitionModel,

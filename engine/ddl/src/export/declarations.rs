@@ -1,4 +1,5 @@
-//! The declarations of tables, for listings.
+//! Gives other crates a structured description of the stored SQL tables and storage policies, so
+//! that they can list columns, constraints and indexes without parsing DDL.
 
 use std::collections::BTreeMap;
 
@@ -12,16 +13,16 @@ use crate::planning::StoredCatalog;
 use crate::rendering::{quote_key, render_index};
 use crate::syntax::names::ObjectKey;
 
-/// A table with its typed record.
+/// A SQL table and its structured definition.
 #[derive(Debug)]
 pub struct DeclaredTable {
     /// Its schema and name.
     pub key: ObjectKey,
-    /// Its record, which is imported if the catalog has none yet.
+    /// Its columns, constraints, indexes, policies and grants.
     pub declaration: SqlTableDeclaration,
     /// Whether it holds the rows of a materialized view.
     pub is_materialized_view: bool,
-    /// Whether the publication of realtime includes it, also as part of a schema.
+    /// Whether the realtime publication includes it, by name or as part of a schema.
     pub is_published: bool,
 }
 
@@ -31,7 +32,7 @@ pub fn list_storage_policies(stored: &StoredCatalog) -> SqlResult<Vec<SqlPolicyD
 }
 
 impl DeclaredTable {
-    /// All tables, by collection.
+    /// Returns all SQL tables, keyed by the name of the collection that stores their rows.
     pub fn list(stored: &StoredCatalog) -> SqlResult<BTreeMap<String, Self>> {
         let model = load_model(stored)?;
         let tables = model.tables.iter().map(|(key, table)| Self {
@@ -48,7 +49,8 @@ impl DeclaredTable {
         render_index(&decode_index(index), &quote_key(&self.key))
     }
 
-    /// The name of the collection's index, if one is built.
+    /// Returns the name under which the table's collection stores `index`. It does not check that
+    /// the collection has such an index.
     pub fn name_native_index(index: &SqlIndexDeclaration) -> String {
         free_name(&index.name, |_| false)
     }

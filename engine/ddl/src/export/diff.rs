@@ -1,5 +1,5 @@
-//! The migration that turns one catalog into another. Objects are matched by name, so a rename
-//! becomes a drop and a creation, except for that of an enum.
+//! Generates the migration script that turns one catalog into another. Objects are matched by name,
+//! so a rename becomes a drop and a creation. Only renamed enums are detected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +39,7 @@ enum ObjectChange {
 struct CatalogPair<'m> {
     old: &'m DefinitionModel,
     new: &'m DefinitionModel,
-    /// The tables that both have.
+    /// The column changes of each table that both catalogs have.
     tables: BTreeMap<&'m ObjectKey, ColumnDiff>,
     replaced: ReplacedParts,
     warnings: Vec<String>,
@@ -126,21 +126,24 @@ impl CatalogPair<'_> {
                 _ => dropped.push(object),
             }
         }
+
         let mut statements = Vec::new();
         let mut final_drops = Vec::new();
-        let gone = dropped.iter().filter(|it| matches!(it.kind, ObjectKind::Table));
-        let gone: BTreeSet<_> = gone.map(|table| &table.key).collect();
+        let dropped_tables = dropped.iter().filter(|it| matches!(it.kind, ObjectKind::Table));
+        let dropped_tables: BTreeSet<_> = dropped_tables.map(|table| &table.key).collect();
         for object in old.iter().rev() {
             if alterations.contains_key(&object.identity()) {
-                let table =
-                    self.tables.get(&object.key).filter(|_| object.kind == ObjectKind::Table);
-                statements.extend(table.into_iter().flat_map(|table| table.removals.clone()));
+                if object.kind == ObjectKind::Table
+                    && let Some(table) = self.tables.get(&object.key)
+                {
+                    statements.extend(table.removals.clone());
+                }
             } else if object.kind <= ObjectKind::Sequence
                 && !wanted.contains_key(&object.identity())
             {
                 // Columns can use these until they are altered.
                 final_drops.extend(object.drop.clone());
-            } else if !gone.contains(&object.key) || !is_dropped_with_table(object) {
+            } else if !dropped_tables.contains(&object.key) || !is_dropped_with_table(object) {
                 statements.extend(object.drop.clone());
             }
         }
@@ -149,10 +152,13 @@ impl CatalogPair<'_> {
             statements.extend(altered.unwrap_or_else(|| object.create.clone()));
         }
         statements.extend(final_drops);
+
+        // Warn about the data that the script deletes or changes.
         let columns = self.tables.iter().flat_map(|(key, table)| {
             table.dropped.iter().map(move |name| format!("column {name} of {}", describe_key(key)))
         });
-        let lost = gone.iter().map(|key| format!("table {}", describe_key(key))).chain(columns);
+        let lost =
+            dropped_tables.iter().map(|key| format!("table {}", describe_key(key))).chain(columns);
         self.warnings.extend(lost.map(|what| {
             format!("{what} is dropped with its data; if it was renamed, use RENAME instead")
         }));
@@ -228,7 +234,9 @@ impl CatalogPair<'_> {
                 Some(vec![format!("alter role {} {option}{bypass}", quote_name(&key.1))])
             }
             ObjectKind::Sequence => self.new.sequences.get(key).map(|it| {
-                let (name, start, step) = (quote_key(key), it.start, it.increment);
+                let name = quote_key(key);
+                let start = it.start;
+                let step = it.increment;
                 vec![format!("alter sequence {name} start with {start} increment by {step}")]
             }),
             ObjectKind::Type if self.old.composite_types.contains_key(key) => None,
@@ -243,21 +251,27 @@ impl CatalogPair<'_> {
         statements.map_or(ObjectChange::Replace, ObjectChange::Alter)
     }
 
-    /// `None` unless the type is an enum that has only gained labels.
+    /// Returns `ALTER TYPE ... ADD VALUE` statements, or `None` unless the type is an enum that has
+    /// only gained labels.
     fn add_labels(&self, key: &ObjectKey) -> Option<Vec<String>> {
-        let (old, new) = self.old.enums.get(key).zip(self.new.enums.get(key))?;
-        new.iter().filter(|label| old.contains(label)).eq(old).then_some(())?;
+        let old = self.old.enums.get(key)?;
+        let new = self.new.enums.get(key)?;
+        let keeps_old_labels = new.iter().filter(|label| old.contains(label)).eq(old);
+        if !keeps_old_labels {
+            return None;
+        }
         let added = new.iter().enumerate().filter(|(_, label)| !old.contains(label));
         let render = |(at, label): (usize, &String)| {
             let next = new[at..].iter().find(|next| old.contains(next));
             let position = next.map(|next| format!(" before {}", quote_string(next)));
-            let (name, label) = (quote_key(key), quote_string(label));
+            let name = quote_key(key);
+            let label = quote_string(label);
             format!("alter type {name} add value {label}{}", position.unwrap_or_default())
         };
         Some(added.map(render).collect())
     }
 
-    /// Whether `object` has to be created again, because something that it needs is.
+    /// Whether `object` must be recreated, usually because one of its dependencies is dropped.
     fn is_dependent(&self, object: &SchemaObject, dropped: &[&SchemaObject]) -> bool {
         if object.kind <= ObjectKind::Table {
             return false;
@@ -312,7 +326,8 @@ fn list_lines(object: &SchemaObject) -> impl Iterator<Item = &str> {
     object.create.iter().flat_map(|statement| statement.lines())
 }
 
-/// Foreign keys and policies go first, because they can depend on another table that is dropped.
+/// Whether `DROP TABLE` can be left to remove `object`. Foreign keys, policies and triggers are
+/// dropped explicitly first, because they can depend on another table that is dropped.
 fn is_dropped_with_table(object: &SchemaObject) -> bool {
     object.kind > ObjectKind::SequenceOwner
         && !matches!(

@@ -1,5 +1,8 @@
-//! The extensions that a dump creates. Here their functions and types exist without
-//! `CREATE EXTENSION` and in any schema, so both are inferred from the definitions that use them.
+//! Renders the `CREATE EXTENSION` statements of a dump.
+//!
+//! In AeroDB, the functions and types of extensions are built in, but PostgreSQL needs each
+//! extension installed in the right schema. Both are inferred from usage: a call of
+//! `extensions.unaccent(...)` yields `create extension if not exists unaccent schema extensions`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +12,8 @@ use super::platform::render_attempt;
 use crate::model::DefinitionModel;
 use crate::rendering::{quote_name, render_type};
 
-/// Extensions, with the names that only they define. A name that ends in `_` is a prefix.
+/// Each extension, with the space-separated names that show its use. A name that ends in `_` is a
+/// prefix, and `exclude` stands for an exclusion constraint.
 const EXTENSIONS: [(&str, &str); 12] = [
     ("pgcrypto", "crypt digest gen_random_bytes gen_salt hmac pgp_sym_"),
     ("uuid-ossp", "uuid_generate_ uuid_nil uuid_ns_"),

@@ -1,5 +1,6 @@
-//! What each object depends on, according to the binder and the typed fields of the model. As in
-//! PostgreSQL, a function body in a string has no dependencies.
+//! Computes the dependencies (*needs*) of each object in a dump or diff, which decide the order of
+//! the statements. They come from resolving (*binding*) the names in its SQL, and from its column
+//! types and keys. As in PostgreSQL, a function body in a string has no dependencies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,7 @@ pub(super) struct ObjectNeeds {
     pub(super) functions: BTreeSet<CatalogObject>,
     /// Built-in and unknown functions.
     pub(super) other_calls: BTreeSet<ObjectKey>,
-    /// Why a part of the object does not bind, so that it may need more.
+    /// The error, if some of the object's SQL is invalid. The other fields may then be incomplete.
     pub(super) failure: Option<String>,
     /// How other objects refer to this one, if it is a function.
     own_function: Option<CatalogObject>,

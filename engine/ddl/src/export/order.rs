@@ -24,14 +24,16 @@ pub(super) fn sort_objects(mut objects: Vec<SchemaObject>) -> Vec<SchemaObject> 
     };
     let mut ranks = vec![usize::MAX; objects.len()];
     let mut is_visited = vec![false; count];
-    // Each entry is an object, and whether those that it needs have their ranks.
+    // Depth-first search. An object is pushed twice: with `false` to visit its dependencies, and
+    // with `true` to get its rank after them.
     let mut stack: Vec<_> = (0..count).rev().map(|index| (index, false)).collect();
     let mut next_rank = 0;
     while let Some((index, is_ready)) = stack.pop() {
         if is_ready {
             ranks[index] = next_rank;
             next_rank += 1;
-        } else if !std::mem::replace(&mut is_visited[index], true) {
+        } else if !is_visited[index] {
+            is_visited[index] = true;
             stack.push((index, true));
             stack.extend(list_needed(index).into_iter().map(|other| (other, false)));
         }

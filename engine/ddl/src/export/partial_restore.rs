@@ -1,8 +1,9 @@
-//! Selects the shared definitions that restored tables need.
+//! Selects the types, functions, sequences, views and schemas to restore along with some tables of
+//! a backup.
 //!
-//! The scripts of a partial backup cannot be bound, because their functions and views can use
-//! tables that are left out. So each name that a statement spells counts as a use, which can only
-//! restore more than is needed.
+//! Names in a partial backup cannot be resolved, because its functions and views can use tables
+//! that are left out. So every identifier in a statement counts as a use. At worst, this restores
+//! more than is needed.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,8 @@ use crate::syntax::cursor::StatementCursor;
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{TokenCursor, flatten_tokens, tokenize};
 
-/// The names in a statement and in its bodies. The words of a comment name nothing.
+/// Returns every identifier in a statement, including in function bodies. The result is empty for
+/// `COMMENT ON`.
 pub fn list_spelled_names(statement: &str) -> BTreeSet<String> {
     let tokens = flatten_tokens(statement);
     if TokenCursor(&tokens).starts_with("comment on") {
@@ -24,8 +26,8 @@ pub fn list_spelled_names(statement: &str) -> BTreeSet<String> {
     names.flat_map(|name| name.split('%').chain([name])).map(str::to_owned).collect()
 }
 
-/// The statements of `definitions` about the objects that `statements` can use, directly or
-/// indirectly, except for the objects that the script `present` has.
+/// Returns the statements of the script `definitions` that `statements` may need, directly or
+/// indirectly. Objects that the script `present` already defines are left out.
 pub fn select_definitions<'s>(
     definitions: &'s str,
     mut statements: Vec<&'s str>,

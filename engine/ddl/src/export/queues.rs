@@ -1,5 +1,7 @@
-//! Makes the functions of `pgmq` that an earlier version has installed safe for concurrent readers
-//! in PostgreSQL. They take no row locks, so the dump adds them.
+//! Adds `FOR UPDATE SKIP LOCKED` to old `pgmq` (message queue) functions in a dump.
+//!
+//! Earlier AeroDB releases installed these functions without row locks. In PostgreSQL, two
+//! concurrent readers could then receive the same message.
 
 use super::objects::{ObjectKind, SchemaObject};
 use crate::model::extensions::QUEUE_EXTENSION;

@@ -1,5 +1,5 @@
-//! Finds what a diff has missed. It compares the canonical SQL that the catalog stores, so it also
-//! covers properties that the diff knows nothing about.
+//! Verifies a generated migration, and warns about the differences that it leaves. The check
+//! compares the canonical SQL of both catalogs, so it also covers properties that the diff ignores.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,8 @@ use crate::rendering::{list_names, render_definitions, render_table};
 /// The lines of a remaining script that a warning shows.
 const SHOWN_LINES_MAX: usize = 10;
 
-/// Warnings about all that differs between `reached`, the result of a diff's script, and `wanted`.
+/// Returns warnings about the differences between `reached`, the catalog after a generated
+/// migration, and `wanted`, the catalog that it should have produced.
 pub fn describe_remainder(
     reached: &StoredCatalog,
     wanted: &StoredCatalog,
@@ -64,7 +65,7 @@ fn render_sources(mut model: DefinitionModel) -> BTreeMap<String, String> {
     sources
 }
 
-/// Removes what can differ although the migrations are complete.
+/// Clears the properties that can differ even after a complete migration.
 fn remove_incidental_parts(model: &mut DefinitionModel) {
     // The project's configuration sets these.
     model.exposed_schemas.clear();

@@ -1,6 +1,6 @@
-//! Empty tables for the extensions that a plain PostgreSQL server lacks, so that views, policies
-//! and foreign keys which use them still load. A check refuses every row: a secret would not be
-//! encrypted, and a job would never run.
+//! Adds placeholder tables (*stand-ins*) to a dump, for Supabase extensions that a plain PostgreSQL
+//! server lacks. Views, policies and foreign keys that use those tables then still load. A check
+//! refuses every row, because a secret would not be encrypted and a job would never run.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +36,8 @@ const STAND_INS: [StandIn; 2] = [
     },
 ];
 
-/// For each extension with one of `used_schemas`, creates it or else its stand-in.
+/// Renders SQL that tries to install each extension whose schema is in `used_schemas`, and creates
+/// its placeholder tables if that fails.
 pub(super) fn render_stand_ins(used_schemas: &BTreeSet<String>) -> Vec<String> {
     let mut statements = Vec::new();
     for StandIn { extension, schema, tables } in STAND_INS {

@@ -1,7 +1,7 @@
 //! Converts between the model and the typed records that the catalog stores from feature level 10.
 //!
-//! Both directions name every field, so that a new one cannot be forgotten. What only the current
-//! statements need, such as their positions, is not stored.
+//! Both directions name every field, so that a new one cannot be forgotten. Fields that matter only
+//! while a script is applied, such as statement positions, are not stored.
 
 mod elements;
 mod identities;

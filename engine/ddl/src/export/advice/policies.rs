@@ -17,7 +17,7 @@ impl SchemaAdvisor<'_> {
         let mut findings = Vec::new();
         for key in self.model.tables.keys() {
             let collection = self.model.name_collection(key);
-            // Requests already fail with this stored result if subqueries alone form the cycle.
+            // A cycle of subqueries alone was already detected when the policies were stored.
             let is_refused = self.stored.definitions.closed_access.iter().any(|closed| {
                 closed.collection == collection && closed.sqlstate == INVALID_OBJECT_DEFINITION
             });
@@ -55,6 +55,7 @@ impl SchemaAdvisor<'_> {
             let conditions = self.usage.list_read_conditions(&table, role);
             let (restrictive, permissive): (Vec<_>, Vec<_>) =
                 conditions.into_iter().partition(|it| it.is_restrictive);
+            // One permissive policy suffices, so only a table that all of them read is unavoidable.
             let common = permissive.into_iter().map(list_reads).reduce(|a, b| &a & &b);
             let Some(common) = common else { continue };
             let reads = restrictive.into_iter().flat_map(list_reads).chain(common);

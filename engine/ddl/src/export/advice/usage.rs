@@ -1,5 +1,5 @@
-//! What policies and functions read and call, according to the binder. The advisors use this to
-//! withhold a fix that would break a policy.
+//! Records which tables each policy and function reads, and which functions it calls. The schema
+//! advisor uses these [`PlanFacts`] to withhold a fix that would break a policy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,7 +56,7 @@ pub(super) enum FollowedCalls {
 /// The bound policies and function bodies.
 pub(super) struct SchemaUsage<'s> {
     pub(super) conditions: Vec<PolicyCondition>,
-    /// By the function's source.
+    /// The facts of each function body, keyed by the function's source.
     bodies: BTreeMap<&'s str, PlanFacts>,
 }
 
@@ -150,7 +150,8 @@ fn bind_policy(
     using.chain(policy.check.iter().map(bind)).collect()
 }
 
-/// A condition that does not bind admits no rows, so it has no facts.
+/// Returns the tables and functions that a policy condition on `table` uses. The result is empty
+/// for an invalid condition, which admits no rows.
 pub(super) fn bind_condition(catalog: &SqlCatalog, table: &ObjectKey, source: &str) -> PlanFacts {
     if is_key(table, "realtime", "messages") {
         return catalog.inspect_query(&render_channel_query(source)).unwrap_or_default();
@@ -162,7 +163,7 @@ pub(super) fn bind_condition(catalog: &SqlCatalog, table: &ObjectKey, source: &s
     facts
 }
 
-/// A view that does not bind returns no rows, so it has no facts.
+/// Returns the tables and functions that reading the view `key` uses, or none if it is invalid.
 pub(super) fn bind_relation(catalog: &SqlCatalog, key: &ObjectKey) -> PlanFacts {
     catalog.inspect_query(&format!("select * from {}", quote_key(key))).unwrap_or_default()
 }

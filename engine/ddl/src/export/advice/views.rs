@@ -26,8 +26,8 @@ pub struct ViewExposure {
 }
 
 impl SchemaAdvisor<'_> {
-    /// The views that bypass the protection of a table. One that filters by the caller, or that
-    /// returns only what a policy opens anyway, is not listed.
+    /// Returns the views that bypass a table's row-level security. A view is not listed if it
+    /// filters by the caller, or returns only rows that a policy allows anyway.
     pub fn list_exposing_views(&self) -> Vec<ViewExposure> {
         self.view_facts.iter().filter_map(|(key, facts)| self.find_exposure(key, facts)).collect()
     }
@@ -64,9 +64,12 @@ impl SchemaAdvisor<'_> {
         Some(self.schema.table(table.definition.id)?.kind)
     }
 
+    /// Returns the tables whose hidden rows `role` can read through the view that has `facts`.
     fn list_revealed_tables(&self, facts: &PlanFacts, role: &str) -> BTreeSet<ObjectKey> {
         let mut revealed = BTreeSet::new();
         let mut pending = Vec::new();
+        // A scan is safe if it requires a signed-in caller (for `anon`) or filters by the caller's
+        // identity. A scan that is only part of a filter returns no rows to the client.
         let sufficient =
             if role == "anon" { CallerFilter::SignedIn } else { CallerFilter::Identity };
         for scan in
@@ -113,16 +116,16 @@ impl SchemaAdvisor<'_> {
         let user_test = if role == "anon" { "is null" } else { "is not null" };
         let assumed = [format!("auth.role() = '{role}'"), format!("auth.uid() {user_test}")]
             .map(|source| bind_condition(self.schema.catalog(), &key, &source));
-        let holds = |condition: &PolicyCondition| {
+        let is_satisfied = |condition: &PolicyCondition| {
             scan.implies(&condition.facts, &assumed) || repeats_lookups(view, &condition.facts)
         };
         let conditions = self.usage.list_read_conditions(&key, role);
-        let is_open = conditions.iter().any(|it| !it.is_restrictive && holds(it))
-            && conditions.iter().all(|it| !it.is_restrictive || holds(it));
+        let is_open = conditions.iter().any(|it| !it.is_restrictive && is_satisfied(it))
+            && conditions.iter().all(|it| !it.is_restrictive || is_satisfied(it));
         !is_open
     }
 
-    /// A policy that reads the view, or a view inside it, which a fix would change too.
+    /// Finds a policy that reads the view or one of its nested views, and that a fix could break.
     fn find_reading_policy(&self, key: &ObjectKey, facts: &PlanFacts) -> Option<&PolicyCondition> {
         let views: BTreeSet<_> = facts.views.iter().map(|view| build_key(&view.table)).collect();
         self.usage.conditions.iter().find(|condition| {
@@ -133,8 +136,8 @@ impl SchemaAdvisor<'_> {
         })
     }
 
-    /// Whether the readers of every view that shares a view with `changed` have the privileges to
-    /// run it with their own rights.
+    /// Whether the views in `changed` can become `security_invoker` without a permission error:
+    /// each client that uses one, even through another view, must have `SELECT` on all it reads.
     fn can_become_invokers(&self, changed: &PlanFacts) -> bool {
         let changed: BTreeSet<_> = changed.views.iter().map(|it| build_key(&it.table)).collect();
         self.view_facts.iter().all(|(key, facts)| {
@@ -148,8 +151,8 @@ impl SchemaAdvisor<'_> {
         })
     }
 
-    /// Applies the tables' policies if the view's readers keep access then. Otherwise it closes the
-    /// view, unless that would hide rows that a policy opens.
+    /// Renders the fix for a view: `security_invoker = on` if possible, or else `REVOKE SELECT`.
+    /// Returns `None` if revoking would also hide rows that a policy allows.
     fn render_view_fix(
         &self,
         key: &ObjectKey,
@@ -174,8 +177,8 @@ impl SchemaAdvisor<'_> {
     }
 }
 
-/// Whether `view` filters each table that `condition` looks up regardless of the caller. A join
-/// cannot be compared with a subquery, so such a view is taken to repeat the policy.
+/// Guesses whether `view` enforces the subqueries of a policy `condition` through joins. It is
+/// assumed to if no subquery depends on the caller, and the view filters each table that they read.
 fn repeats_lookups(view: &PlanFacts, condition: &PlanFacts) -> bool {
     let is_repeated = |lookup: &ScanFacts| {
         let id = lookup.table.definition.id;

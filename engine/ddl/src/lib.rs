@@ -1,10 +1,12 @@
 //! Translates PostgreSQL's definitions (DDL) into AeroDB collections, indexes, references and
 //! policies. The crate does no I/O.
 //!
-//! One reader applies all statements. The server uses [`plan_statements`] and [`plan_files`], which
-//! refuse whatever would be lost. `aerodb move` uses [`read_source`] and [`plan_adoption`], which
-//! skip and report it, and close the access that it restricted. `aerodb check` uses
-//! [`CheckReport`] for what a temporary node refuses.
+//! There are three groups of entry points, which share one implementation of each statement:
+//!
+//! - The server calls [`plan_statements`] and [`plan_files`], which fail on unsupported SQL.
+//! - `aerodb move` calls [`read_source`] and [`plan_adoption`] to import a PostgreSQL database.
+//!   They skip and report unsupported SQL, and deny the access that it would have restricted.
+//! - `aerodb check` runs migrations on a temporary node and collects errors in a [`CheckReport`].
 //!
 //! Each directory is a layer, which imports only those before it: `syntax`, `model`, `rendering`,
 //! `translation`, `derivation`, `system_catalog`, `commands`, `planning`, `migration`, `export`,

@@ -43,6 +43,8 @@ impl MigrationPlanner<'_, '_> {
                 self.plan_verbatim(statement);
                 continue;
             }
+            // Under `session_replication_role = replica`, triggers do not fire. Such statements
+            // become `Load` steps instead of `Run` steps.
             let is_replica = self.replica_sections.contains(statement.position);
             let parts = split_insert(model, text, is_replica);
             let checked = match &parts {
@@ -108,12 +110,13 @@ impl MigrationPlanner<'_, '_> {
                 // After `INSERT ... VALUES`, the table certainly has rows.
                 inputs.uncertain.remove(&collection);
                 inputs.populated.insert(collection);
-            } else if (is_direct || indirect.contains(&key.1))
-                && (inputs.populated.insert(collection.clone())
-                    || (is_direct && !matches!(verb, Some("insert into" | "update"))))
-            {
+            } else if is_direct || indirect.contains(&key.1) {
+                let was_empty = inputs.populated.insert(collection.clone());
+                let may_delete = is_direct && !matches!(verb, Some("insert into" | "update"));
                 // An empty table may have gained rows, or a populated one may have lost them.
-                inputs.uncertain.insert(collection);
+                if was_empty || may_delete {
+                    inputs.uncertain.insert(collection);
+                }
             }
         }
     }
@@ -147,9 +150,11 @@ fn split_insert(model: &DefinitionModel, text: &str, is_replica: bool) -> Option
     }
     let tail = &text[cursor.offset()..];
     let bytes = cursor.offset() - head.len();
-    let count = (TRANSACTION_BYTES_MAX * rows.len() / bytes).clamp(1, INSERT_ROWS_MAX);
-    let parts: Vec<_> =
-        rows.chunks(count).map(|rows| format!("{head}({}) {tail}", rows.join("), ("))).collect();
+    let rows_per_part = (TRANSACTION_BYTES_MAX * rows.len() / bytes).clamp(1, INSERT_ROWS_MAX);
+    let parts: Vec<_> = rows
+        .chunks(rows_per_part)
+        .map(|rows| format!("{head}({}) {tail}", rows.join("), (")))
+        .collect();
     let reads_itself = parts.iter().any(|part| reads_table(&CodeFacts::of_script(part), &key));
     (!reads_itself).then_some(parts)
 }

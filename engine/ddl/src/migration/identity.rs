@@ -40,6 +40,7 @@ impl MigrationPlanner<'_, '_> {
             |it: &SourcePosition| (it.line, it.column) < (position.line, position.column);
         let passed_commits = self.identity.commits.partition_point(is_earlier);
         self.identity.commits.drain(..passed_commits);
+        // In replica mode, statements run in a `Load` step, which fires no triggers.
         let is_replica = self.replica_sections.contains(position);
         if self.identity.step.is_none() {
             if !may_change_identity(facts) {
@@ -51,17 +52,18 @@ impl MigrationPlanner<'_, '_> {
         }
         // The shared step can grow only while it is the last one and has the same trigger mode.
         let is_last = self.identity.step == self.planned.steps.len().checked_sub(1);
-        let last =
-            if is_last { self.planned.steps.last_mut().map(|it| &mut it.action) } else { None };
-        let ((Some(StepAction::Run(statements)), false)
-        | (Some(StepAction::Load(statements)), true)) = (last, is_replica)
-        else {
-            let what = "a definition between setting the role or claims and a data statement";
-            return Err(
-                statement.locate_error(refuse(what, "Move the definition, or split the file."))
-            );
+        let statements = match self.planned.steps.last_mut().map(|step| &mut step.action) {
+            Some(StepAction::Run(statements)) if is_last && !is_replica => statements,
+            Some(StepAction::Load(statements)) if is_last && is_replica => statements,
+            _ => {
+                let what = "a definition between setting the role or claims and a data statement";
+                let error = refuse(what, "Move the definition, or split the file.");
+                return Err(statement.locate_error(error));
+            }
         };
-        statements.extend((passed_commits > 0).then(|| END_OF_TRANSACTION.to_owned()));
+        if passed_commits > 0 {
+            statements.push(END_OF_TRANSACTION.to_owned());
+        }
         statements.push(statement.text.to_owned());
         Ok(true)
     }

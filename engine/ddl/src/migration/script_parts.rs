@@ -25,11 +25,11 @@ const SETTINGS_BYTES_MAX: usize = 64 << 10;
 pub struct ScriptPart {
     /// Its statements.
     pub sql: String,
-    /// What to add to one of its line numbers, to get that in the whole script.
+    /// Adding this to a line number of `sql` gives the line number in the whole script.
     pub line_offset: i64,
 }
 
-/// What the first pass finds out.
+/// The result of the first pass over a script.
 #[derive(Clone, Debug, Default)]
 pub struct ScriptSummary {
     /// The script's definitions, which can be checked before any part runs.
@@ -186,7 +186,8 @@ impl ScriptSplitter {
             self.copy_head = None;
             return;
         }
-        // Each cell gains two quotes, and each quote is doubled.
+        // Estimate the row's growth as `('a','b'),`: 5 bytes for the parentheses, the comma and the
+        // first cell's quotes, 2 for each further cell's quotes, and 1 for each doubled quote.
         let gained = 5 + 2 * row.matches('\t').count() + row.matches('\'').count();
         self.expansion_bytes += gained;
         self.summary.expanded_bytes += gained;
@@ -272,7 +273,7 @@ impl ScriptSplitter {
         classify_script(&source)?.iter().try_for_each(|it| self.record(it, statement.line))
     }
 
-    /// Keeps a statement that matters beyond its own part.
+    /// Records `BEGIN` and DDL in the summary, and saves settings for later parts to repeat.
     fn record(&mut self, statement: &ScriptStatement<'_>, line: u64) -> SqlResult<()> {
         let facts = match statement.command.as_str() {
             "SELECT" => CodeFacts::of_script(statement.text),

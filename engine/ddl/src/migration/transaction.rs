@@ -1,4 +1,5 @@
-//! Plans what differs when all steps share one transaction, as in a `BEGIN ... COMMIT` script.
+//! Plans `SET`, `RESET` and data statements for a migration whose steps share one transaction, as
+//! in a `BEGIN ... COMMIT` script.
 //!
 //! Settings then carry over from step to step, so a `RESET` must really run. And data statements
 //! are never divided into batches, so that each returns its result and fires its statement triggers
@@ -44,7 +45,8 @@ pub(super) fn check_reset_all(statements: &[ScriptStatement<'_>]) -> SqlResult<(
     }
 }
 
-/// Makes every `SET CONSTRAINTS` run, because it also applies to writes after a definition.
+/// Reclassifies each `SET CONSTRAINTS` as a data statement, so that it is executed. Its mode must
+/// also apply to writes that follow later DDL.
 pub(super) fn keep_constraint_modes(statements: &mut [ScriptStatement<'_>]) {
     for statement in statements.iter_mut().filter(|statement| statement.sets_constraints()) {
         statement.kind = StatementKind::Data;
@@ -52,8 +54,8 @@ pub(super) fn keep_constraint_modes(statements: &mut [ScriptStatement<'_>]) {
 }
 
 impl MigrationPlanner<'_, '_> {
-    /// Adds a step for each of `definitions` that resets what an earlier `set_config` may have set.
-    /// `SET` counts as a reset too, because it is accepted only with the default value here.
+    /// Adds a step for each `RESET` in `definitions`, to undo a `set_config` call that an earlier
+    /// step may have made. A `SET` in `definitions` can only assign the default, so it resets too.
     pub(super) fn plan_resets(&mut self, definitions: &[ScriptStatement<'_>]) {
         if self.planned.steps.iter().all(|it| matches!(it.action, StepAction::Define { .. })) {
             return;
@@ -73,8 +75,8 @@ impl MigrationPlanner<'_, '_> {
         }
     }
 
-    /// Adds `statement` as a step of its own. Through functions and triggers, it can fill or empty
-    /// any table.
+    /// Adds `statement` unchanged as a step of its own. Through functions and triggers it can fill
+    /// or empty any table, so all tables are marked as possibly having rows.
     pub(super) fn plan_verbatim(&mut self, statement: &ScriptStatement<'_>) {
         for collection in &self.catalog.collections {
             if !self.inputs.uncertain.contains(&collection.name)

@@ -1,4 +1,4 @@
-//! The document fields that store columns.
+//! Describes how SQL columns are stored: each row is a JSON document, and each column a field.
 
 use std::sync::Arc;
 

@@ -38,7 +38,7 @@ impl DefinitionModel {
         }
     }
 
-    /// The table, view or composite type `key`.
+    /// Returns the object that owns the columns of `key`: a composite type, or else a relation.
     pub(crate) fn name_column_parent(&self, key: &ObjectKey) -> ObjectName {
         if self.composite_types.contains_key(key) {
             ObjectName::Type(key.clone())
@@ -134,7 +134,7 @@ impl DefinitionModel {
         }
     }
 
-    /// Without a `catalog`, every function counts as existing.
+    /// Whether `object` exists. Without a `catalog`, every function is assumed to exist.
     pub(crate) fn has_object(&self, object: &ObjectName, catalog: Option<&SqlCatalog>) -> bool {
         match object {
             ObjectName::Schema(name) => {
@@ -155,8 +155,8 @@ impl DefinitionModel {
         }
     }
 
-    /// Copies what project files do not state from the `stored` objects with the same names: IDs,
-    /// and which columns round their numbers. `origins` has the collections of renamed tables.
+    /// Copies IDs and `inexact_columns`, which project files do not contain, from the matching
+    /// objects of `stored`. `origins` maps the new collection of a renamed table to its old one.
     pub(crate) fn inherit_stored(&mut self, stored: &Self, origins: &BTreeMap<String, String>) {
         let stored_keys: BTreeMap<_, _> =
             stored.tables.keys().map(|key| (stored.name_collection(key), key)).collect();

@@ -46,17 +46,19 @@ pub(crate) const EXTENSIONS_SCHEMA: &str = "extensions";
 /// Makes `name` valid for a collection or an index: letters, digits, `_` and `-`, starting with a
 /// letter. Appends `_2`, `_3` and so on while the name is taken.
 pub fn free_name(name: &str, is_taken: impl Fn(&str) -> bool) -> String {
-    let allowed = |one: char| one.is_ascii_alphanumeric() || one == '_' || one == '-';
-    let text: String = name.chars().map(|one| if allowed(one) { one } else { '_' }).collect();
-    let text = text.trim_start_matches(|one: char| !one.is_ascii_alphabetic());
-    let text = if text.is_empty() { "t" } else { text };
-    let text = &text[..text.len().min(NAME_BYTES_MAX)];
-    if !is_taken(text) {
-        return text.to_owned();
+    let allowed =
+        |character: char| character.is_ascii_alphanumeric() || character == '_' || character == '-';
+    let stem: String =
+        name.chars().map(|character| if allowed(character) { character } else { '_' }).collect();
+    let stem = stem.trim_start_matches(|character: char| !character.is_ascii_alphabetic());
+    let stem = if stem.is_empty() { "t" } else { stem };
+    let stem = &stem[..stem.len().min(NAME_BYTES_MAX)];
+    if !is_taken(stem) {
+        return stem.to_owned();
     }
     let mut numbered = (2..).map(|number: u32| {
-        let end = format!("_{number}");
-        format!("{}{end}", &text[..text.len().min(NAME_BYTES_MAX - end.len())])
+        let suffix = format!("_{number}");
+        format!("{}{suffix}", &stem[..stem.len().min(NAME_BYTES_MAX - suffix.len())])
     });
     numbered.find(|name| !is_taken(name)).unwrap_or_default()
 }

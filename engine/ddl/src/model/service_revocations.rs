@@ -1,9 +1,9 @@
-//! The privileges revoked from `service_role`. It needs no grant on views and in `public`,
-//! so the model records what it lacks instead of what it holds.
+//! Tracks the privileges revoked from `service_role`. That role can use all views, and all tables
+//! in `public`, without a grant, so the model records its revocations instead of its grants.
 
 use super::DefinitionModel;
 
-/// Grants or revokes `operations`.
+/// Updates the sorted list `revoked`: a grant removes `operations`, and a revocation adds them.
 pub(crate) fn change_revocations(revoked: &mut Vec<String>, operations: &[&str], is_granted: bool) {
     revoked.retain(|known| !operations.contains(&known.as_str()));
     if !is_granted {

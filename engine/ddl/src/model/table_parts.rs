@@ -76,8 +76,8 @@ pub(crate) struct PolicyStatement {
     pub(crate) using: Option<String>,
     /// The expression of `WITH CHECK`.
     pub(crate) check: Option<String>,
-    /// Set if a statement about the policy was skipped, to the reason for that. Its real conditions
-    /// are then unknown, so it is not translated.
+    /// The reason why a statement about this policy was skipped during an import, if one was. The
+    /// policy's real conditions are then unknown, so it is not translated.
     pub(crate) unknown: Option<String>,
     /// Where the policy is defined, for error messages. It is empty for a stored policy.
     pub(crate) place: String,

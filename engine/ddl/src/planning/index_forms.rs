@@ -1,7 +1,8 @@
-//! Enables the special index forms, such as those for `lower(name)` and trigrams, on new indexes.
+//! Decides which new index keys get a special *form*, in which the index stores a computed value
+//! such as `lower(name)` or trigrams; see `derivation::index_forms`.
 //!
-//! A key has such a form only if an operator class marks it; see `derivation::index_forms`. Marking
-//! only new indexes keeps the existing ones from being rebuilt.
+//! A key is *marked* for a form by giving it an operator class, such as `gin_trgm_ops`. Only new
+//! indexes are marked, so that existing ones are not rebuilt.
 
 use super::stored_state::StoredState;
 use crate::derivation::index_forms::{find_form, is_marked};
@@ -17,10 +18,17 @@ pub(super) fn choose_forms(
     // The model is borrowed during the search, so the changes are applied afterwards.
     let mut chosen = Vec::new();
     for (name, table) in &model.tables {
-        for (at, index) in table.indexes.iter().enumerate().filter(|it| it.1.origin.is_some()) {
-            let mut known = old.model.tables.get(name).into_iter().flat_map(|it| &it.indexes);
-            // Pushing the files that were pulled must change nothing.
-            if !is_incremental && known.any(|it| it.name == index.name && it.keys == index.keys) {
+        for (position, index) in table.indexes.iter().enumerate() {
+            // Only an index that the current statements define has an origin.
+            if index.origin.is_none() {
+                continue;
+            }
+            let mut stored_indexes =
+                old.model.tables.get(name).into_iter().flat_map(|it| &it.indexes);
+            // Deploying unchanged project files must not change an index.
+            if !is_incremental
+                && stored_indexes.any(|it| it.name == index.name && it.keys == index.keys)
+            {
                 continue;
             }
             let is_supported = !old.stored.is_below_level_9 && !index.is_constraint;
@@ -34,12 +42,12 @@ pub(super) fn choose_forms(
                 }
                 key.is_collated &= is_supported;
             }
-            chosen.push((name.clone(), at, keys));
+            chosen.push((name.clone(), position, keys));
         }
     }
-    for (name, at, keys) in chosen {
+    for (name, position, keys) in chosen {
         if let Some(table) = model.tables.get_mut(&name) {
-            table.indexes[at].keys = keys;
+            table.indexes[position].keys = keys;
         }
     }
 }

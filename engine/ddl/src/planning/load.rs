@@ -38,12 +38,13 @@ pub(crate) fn order_statements<'s>(
         script.iter().try_for_each(ScriptStatement::check_transaction_options).map_err(locate)?;
         statements.extend(script.into_iter().map(|statement| (file.name, statement)));
     }
-    statements.sort_by_cached_key(|(file, statement)| (rank_statement(statement), *file));
+    statements.sort_by_cached_key(|(file, statement)| (find_phase(statement), *file));
     Ok(statements)
 }
 
-/// Applies the result of [`order_statements`]. Views and functions can need each other, so one that
-/// lacks something is tried again after the others. Returns the indexes in the order that worked.
+/// Applies the result of [`order_statements`], and returns the statements' indexes in the order in
+/// which they succeeded. Views, functions and types can depend on each other, so one that names a
+/// missing object is retried after the others.
 pub(crate) fn apply_files(
     reader: &mut DefinitionReader,
     statements: &[FileStatement<'_>],
@@ -53,7 +54,7 @@ pub(crate) fn apply_files(
     let mut waiting_types = Vec::new();
     let mut type_failure = None;
     let numbered: Vec<_> = statements.iter().map(|(_, statement)| statement).enumerate().collect();
-    for group in numbered.chunk_by(|a, b| rank_statement(a.1) == rank_statement(b.1)) {
+    for group in numbered.chunk_by(|a, b| find_phase(a.1) == find_phase(b.1)) {
         let mut pending = group.to_vec();
         pending.append(&mut waiting_types);
         type_failure = None;
@@ -129,7 +130,7 @@ fn find_action(tokens: &[SqlToken]) -> TokenCursor<'_> {
     cursor
 }
 
-/// Whether a statement about a type cannot be one that a column needs.
+/// Whether an `ALTER TYPE` can wait until the tables exist, because no column depends on it.
 fn can_follow_tables(statement: &ScriptStatement<'_>) -> bool {
     let actions =
         ["add attribute", "alter attribute", "drop attribute", "rename attribute", "owner to"];
@@ -143,33 +144,51 @@ fn sets_automatic_rls(statement: &ScriptStatement<'_>) -> bool {
         && read_setting_name(&mut action).is_ok_and(|name| name == AUTO_ENABLE_RLS)
 }
 
-/// The phase in which a statement is applied, lowest first. The sort is stable, so statements of
-/// one phase keep their order within a file.
-fn rank_statement(statement: &ScriptStatement<'_>) -> usize {
+/// The phases in which statements are applied, in order. The sort is stable, so statements of one
+/// phase keep their order within a file.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum LoadPhase {
+    DatabaseSetup,
+    DefaultPrivileges,
+    Types,
+    Domains,
+    Tables,
+    SequencesAndTypeChanges,
+    TableChanges,
+    SequenceChanges,
+    RoutinesAndViews,
+    PublicationsAndSchemaGrants,
+    Other,
+    Comments,
+}
+
+fn find_phase(statement: &ScriptStatement<'_>) -> LoadPhase {
     let (verb, object) = statement.command.split_once(' ').unwrap_or((&statement.command, ""));
     match (verb, object) {
         // Files state the row-level security of each table, which this setting must not change.
-        (_, "DATABASE") if sets_automatic_rls(statement) => 10,
-        (_, "DATABASE" | "SCHEMA" | "EXTENSION" | "ROLE") => 0,
-        (_, "DEFAULT PRIVILEGES") => 1,
+        (_, "DATABASE") if sets_automatic_rls(statement) => LoadPhase::Other,
+        (_, "DATABASE" | "SCHEMA" | "EXTENSION" | "ROLE") => LoadPhase::DatabaseSetup,
+        (_, "DEFAULT PRIVILEGES") => LoadPhase::DefaultPrivileges,
         // A composite type can contain the row type of a table.
-        ("ALTER", "TYPE") if can_follow_tables(statement) => 5,
-        (_, "TYPE") | ("DO", _) => 2,
-        (_, "DOMAIN") => 3,
-        ("CREATE" | "DROP", "TABLE") => 4,
-        ("CREATE" | "DROP", "SEQUENCE") => 5,
-        (_, "TABLE" | "INDEX") => 6,
-        (_, "SEQUENCE") => 7,
-        ("CREATE" | "DROP", "FUNCTION" | "PROCEDURE" | "VIEW") => 8,
-        ("CREATE" | "DROP", "PUBLICATION") => 9,
-        ("GRANT" | "REVOKE", _) if is_schema_wide(statement) => 9,
-        ("COMMENT", _) => 11,
-        _ => 10,
+        ("ALTER", "TYPE") if can_follow_tables(statement) => LoadPhase::SequencesAndTypeChanges,
+        (_, "TYPE") | ("DO", _) => LoadPhase::Types,
+        (_, "DOMAIN") => LoadPhase::Domains,
+        ("CREATE" | "DROP", "TABLE") => LoadPhase::Tables,
+        ("CREATE" | "DROP", "SEQUENCE") => LoadPhase::SequencesAndTypeChanges,
+        (_, "TABLE" | "INDEX") => LoadPhase::TableChanges,
+        (_, "SEQUENCE") => LoadPhase::SequenceChanges,
+        ("CREATE" | "DROP", "FUNCTION" | "PROCEDURE" | "VIEW") => LoadPhase::RoutinesAndViews,
+        ("CREATE" | "DROP", "PUBLICATION") => LoadPhase::PublicationsAndSchemaGrants,
+        ("GRANT" | "REVOKE", _) if is_schema_wide(statement) => {
+            LoadPhase::PublicationsAndSchemaGrants
+        }
+        ("COMMENT", _) => LoadPhase::Comments,
+        _ => LoadPhase::Other,
     }
 }
 
-/// The table that SQL has created in `collection`. A copy under another name can have a `source`
-/// that describes the original, and counts as a native collection.
+/// Returns the name of the SQL table that `collection` stores. Returns `None` for a collection that
+/// SQL did not create, including a copy whose record still describes the original.
 pub(super) fn find_table_key(collection: &str, record: &SqlTableSchema) -> Option<ObjectKey> {
     let schema = if record.schema.is_empty() { "public" } else { &record.schema };
     let name = if record.name.is_empty() { collection } else { &record.name };
@@ -188,7 +207,7 @@ pub(super) fn find_table_key(collection: &str, record: &SqlTableSchema) -> Optio
 }
 
 impl StoredCollection {
-    /// The table that SQL has created in it.
+    /// Returns the name of the SQL table that this collection stores, if any.
     pub(crate) fn find_table_key(&self) -> Option<ObjectKey> {
         find_table_key(&self.name, self.table.as_ref()?)
     }
@@ -202,7 +221,7 @@ pub(crate) fn load_native(stored: &StoredCatalog) -> DefinitionModel {
     DefinitionModel { native_collections, ..DefinitionModel::new() }
 }
 
-/// Decodes the typed records, and imports the definitions that have none.
+/// Builds the model by decoding the typed records and parsing the SQL of the untyped ones.
 pub(crate) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, DefinitionError> {
     let definitions = &stored.definitions;
     let mut model = start_model(stored)?;

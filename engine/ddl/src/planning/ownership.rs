@@ -1,8 +1,11 @@
 //! Records which indexes, references and policies of a collection were generated from SQL.
 //!
 //! Users can add their own through the admin API, and DDL must leave those alone. So each table's
-//! record stores its *translation*, and the next change replaces exactly that. Translating the old
-//! SQL again would not do, because a newer release can give another result.
+//! catalog record stores the generated set, its *translation*, and the next change replaces exactly
+//! that set. It cannot be recomputed from the old SQL, because releases translate differently.
+//!
+//! If this release cannot translate a stored policy, the earlier release's translation is *kept*
+//! until a change may affect the policy's meaning.
 //!
 //! A record from below feature level 10 gets its first translation from the
 //! [upgrade](super::upgrade).
@@ -29,7 +32,7 @@ use crate::translation::policies::name_policy;
 /// The system collection that holds the policies of `storage.objects`.
 pub(super) const OBJECTS: &str = "_objects";
 
-/// What SQL owns in the collections that a plan compares.
+/// The SQL-generated indexes, references and policies before and after a change.
 pub(crate) struct OwnedDefinitions {
     /// The recorded translations, by stored collection. Older records have none.
     pub(crate) before: BTreeMap<String, NativeTable>,
@@ -49,7 +52,8 @@ pub(crate) struct RecordedChange<'c> {
 }
 
 impl RecordedChange<'_> {
-    /// Adds the typed records of feature level 10 to the wanted `tables` and `definitions`.
+    /// Adds the fields of feature level 10, including translations, to the new catalog records
+    /// `tables` and `definitions`. Returns the translations to replace and to keep.
     pub(super) fn complete_records(
         &self,
         tables: &mut BTreeMap<String, (ObjectKey, SqlTableSchema)>,
@@ -76,7 +80,7 @@ impl RecordedChange<'_> {
             let recorded = stored.and_then(|it| it.translation.as_deref());
             // An older record stays without a translation, so that the upgrade still finds it.
             if stored.is_none() || recorded.is_some() {
-                record.translation = Some(self.record(
+                record.translation = Some(self.update_translation(
                     &derived.translation.native,
                     stored_name,
                     recorded,
@@ -88,7 +92,7 @@ impl RecordedChange<'_> {
         let recorded = old.stored.definitions.file_translation.as_deref();
         if recorded.is_some() || !has_shared_objects(&old.stored.definitions) {
             let derived = wanted.files.native.clone();
-            let translation = self.record(&derived, OBJECTS, recorded, &mut owned);
+            let translation = self.update_translation(&derived, OBJECTS, recorded, &mut owned);
             definitions.file_translation = has_shared_objects(definitions).then_some(translation);
             owned.file_policies_before = owned.before.remove(OBJECTS).unwrap_or_default().policies;
             owned.file_policies_after = owned.kept.remove(OBJECTS).unwrap_or(derived).policies;
@@ -121,8 +125,9 @@ impl RecordedChange<'_> {
             || has_same_access(&self.old.model, &self.wanted.model)
     }
 
-    /// The translation that replaces the `recorded` one.
-    fn record(
+    /// Returns the translation to store in place of `recorded`, and adds the change to `owned`. It
+    /// is `derived`, except that policies may be kept or renamed.
+    fn update_translation(
         &self,
         derived: &NativeTable,
         stored_name: &str,
@@ -141,11 +146,11 @@ impl RecordedChange<'_> {
             if is_kept(recorded) {
                 owned.warnings.push(warn_of_untranslated(stored_name));
             }
-            let native = findings.iter().filter(|it| it.outcome() == SqlUpgradeOutcome::Ambiguous);
-            avoid_names(
-                &mut after.policies,
-                &native.map(|it| it.policy.clone()).collect::<Vec<_>>(),
-            );
+            // A policy of ambiguous origin may be the user's, so its name must not be reused.
+            let ambiguous =
+                findings.iter().filter(|it| it.outcome() == SqlUpgradeOutcome::Ambiguous);
+            let user_policies: Vec<_> = ambiguous.map(|it| it.policy.clone()).collect();
+            avoid_names(&mut after.policies, &user_policies);
             let rebound = std::cell::LazyCell::new(|| list_rebound(self.wanted));
             // An upgrade's finding stays only while what it describes is unchanged.
             findings.retain(|finding| match finding.outcome() {
@@ -178,7 +183,7 @@ pub(super) fn avoid_names(policies: &mut [Policy], native: &[String]) {
     }
 }
 
-/// Whether the native policies come from an earlier translator, because this one has failed.
+/// Whether `translation` keeps an earlier release's policies, which this release cannot translate.
 fn is_kept(translation: &SqlTranslation) -> bool {
     translation.findings.iter().any(|finding| finding.outcome() == SqlUpgradeOutcome::Kept)
 }

@@ -1,4 +1,5 @@
-//! Binds the code in a node's catalog without running it, and lists what would fail.
+//! The static analysis of `aerodb check`. It resolves (*binds*) the names and types in functions,
+//! views and `DO` blocks without running them, and lists the statements that would fail.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +23,7 @@ pub(super) struct CodeFinding {
     pub(super) error: ReportedError,
 }
 
-/// What contains a statement.
+/// The function, view or block that contains a failing statement.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub(super) enum CodeOwner {
@@ -98,7 +99,8 @@ pub fn inspect_code(compiled: &SqlSchema, blocks: &[String]) -> CodeFindings {
     }
     for (position, block) in blocks.iter().enumerate() {
         let Ok(statement) = SqlStatement::parse(block) else { continue };
-        // A block ran on earlier definitions, so an object that is missing now means nothing.
+        // Later statements may have dropped what the block used, so only unsupported features are
+        // reported.
         for error in catalog.list_statement_errors(&statement) {
             if error.code == sqlstate::FEATURE_NOT_SUPPORTED {
                 add(CodeOwner::Block { position }, error);

@@ -1,5 +1,6 @@
-//! The report of `aerodb check`. A temporary node applies the files and binds their code; this
-//! module attributes its errors to files, lines and objects.
+//! The report of `aerodb check`, which tests whether migration files work in AeroDB. A temporary
+//! node applies the files and analyzes their functions and views. This module attributes the node's
+//! errors to files, lines and objects.
 
 mod findings;
 mod outline;
@@ -32,7 +33,7 @@ pub struct SqlDiagnostic {
     pub message: String,
     /// What to do instead.
     pub alternative: Option<String>,
-    /// The refused object that it needs, if that is why it fails.
+    /// The earlier refused object whose absence causes this error, if any.
     pub caused_by: Option<String>,
 }
 
@@ -70,7 +71,7 @@ impl Default for CheckReport {
 
 impl SqlDiagnostic {
     fn new(file: &str, line: u64, object: String, error: ReportedError) -> Self {
-        let general = match SqlState::decode(&error.sqlstate) {
+        let default_hint = match SqlState::decode(&error.sqlstate) {
             sqlstate::UNDEFINED_FUNCTION => {
                 Some("Use a supported function or operator, or define a function in SQL.")
             }
@@ -85,7 +86,7 @@ impl SqlDiagnostic {
             object,
             sqlstate: error.sqlstate,
             message: error.message,
-            alternative: error.hint.or(general.map(str::to_owned)),
+            alternative: error.hint.or(default_hint.map(str::to_owned)),
             caused_by: None,
         }
     }
@@ -98,8 +99,8 @@ impl CheckReport {
         self.refused.push(SqlDiagnostic::new(file, line, "the file".to_owned(), error));
     }
 
-    /// Records that the node has refused the statement at `position`, which then has no further
-    /// effect on `outline`.
+    /// Records that the node has refused the statement at `position`. It is reclassified as plain
+    /// data in `outline`, so that it no longer counts as a setting or a definition.
     pub fn refuse_statement(
         &mut self,
         outline: &mut FileOutline,

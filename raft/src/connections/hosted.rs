@@ -85,7 +85,7 @@ impl LeaseContext {
         applied.and_then(Result::ok).ok_or(ConnectionFailure::Lost)
     }
 
-    /// Fences the node after a storage error (A7).
+    /// Stops the node from serving after a storage error, and reports the transaction as lost.
     fn fence(&self, error: &aerodb_engine::Error) -> ConnectionFailure {
         self.node.storage.fence.fence(&error.to_string());
         ConnectionFailure::Lost
@@ -150,6 +150,7 @@ impl HostedConnection {
         self.context.registry.locks.release_session(self.owner);
     }
 
+    /// Runs one request, and leaves its encoded outcome in `unsent`.
     async fn handle(
         &mut self,
         request: ConnectionRequest,
@@ -187,6 +188,7 @@ impl HostedConnection {
         Ok(())
     }
 
+    /// Builds a response with the connection's state and the next page of the outcome.
     fn build_response(&mut self, result: RequestResult<()>) -> ConnectionResponse {
         let is_lost = self.context.ended.is_cancelled() || self.context.node.check_fence().is_err();
         let failure = match result {
@@ -209,6 +211,7 @@ impl HostedConnection {
         }
     }
 
+    /// Waits for a slot and opens a transaction. The inner error is the engine's refusal.
     async fn begin(
         &mut self,
         isolation: i32,
@@ -317,6 +320,8 @@ impl HostedConnection {
         }
     }
 
+    /// Runs `work` once on a worker thread. If `interrupted` completes first, cancels the work and
+    /// waits for it to stop.
     async fn run_on_thread<T: Send + 'static>(
         &mut self,
         work: TransactionWork<T>,

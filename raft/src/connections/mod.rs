@@ -6,7 +6,7 @@
 //! and lasts only while the connection's node renews a [`lease`].
 //!
 //! A commit has two parts. The leader first prepares it, and keeps the result under a *ticket*. An
-//! ordinary numbered command then names that ticket, so rule 5 applies: any leader finds the
+//! ordinary numbered command then names that ticket, so it can be resent: any leader finds the
 //! command's outcome, commits the ticket, or knows that no leader ever will.
 
 mod client;

@@ -1,4 +1,8 @@
 //! The connections and prepared commits that the leader has in one epoch.
+//!
+//! An *epoch* is an uninterrupted period in which this node decides writes as the leader. A *lease*
+//! keeps a connection's transaction and locks alive while its node renews it. A *ticket* is the
+//! number by which a commit command names its prepared transaction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

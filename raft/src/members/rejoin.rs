@@ -38,19 +38,26 @@ impl RaftNode {
         }
         let _guard = self.consensus.joining.lock().await;
         self.read(ReadConsistency::Linearizable, READ_TIMEOUT).await.map_err(unavailable)?;
+
+        // Find the member's record. A founding member may be only in the Raft membership.
         let sender = request.target.clone().unwrap_or_default();
         let id = sender.from;
         let (revision, mut records) = self.storage.records().await.map_err(unavailable)?;
         let listed = self.network.peers.all().remove(&id);
-        let of_founder = listed.as_ref().map(|peer| MemberRecord::new(peer, DesiredRole::Voter));
-        let record = match records.remove(&id).or(of_founder) {
+        let founder_record =
+            listed.as_ref().map(|peer| MemberRecord::new(peer, DesiredRole::Voter));
+        let record = match records.remove(&id).or(founder_record) {
             Some(record) if record.wanted != DesiredRole::Removed => record,
             _ => return Ok(RejoinResult::Refused(REMOVED.to_owned())),
         };
+
+        // The incarnation identifies a data directory. If it matches, this move has already
+        // started.
         let incarnation = format!("{:016x}", request.incarnation);
         if record.incarnation == incarnation && record.peer_addr == request.peer_addr {
             return Ok(self.report_move_progress(id, &record));
         }
+
         let latest = match listed {
             Some(listed) if listed.generation >= record.generation => listed,
             _ => record.peer(),
@@ -66,6 +73,7 @@ impl RaftNode {
         if let Some(obstacle) = self.find_move_obstacle(&sender, request, &records).await? {
             return Err(Status::unavailable(obstacle));
         }
+
         let moved = MemberRecord {
             http_addr: request.http_addr.clone(),
             peer_addr: request.peer_addr.clone(),
@@ -84,8 +92,8 @@ impl RaftNode {
         Ok(RejoinResult::Pending(CHANGING.to_owned()))
     }
 
-    /// Why the move cannot start now, if so. Until it starts, the node can return to its former
-    /// address.
+    /// Returns the reason why the move cannot start yet, if there is one. Until it starts, the node
+    /// can return to its former address.
     async fn find_move_obstacle(
         &self,
         sender: &proto::Target,

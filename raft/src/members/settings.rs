@@ -75,18 +75,19 @@ impl SettingsComparison {
     /// How well the settings of member `id` suit a leader.
     pub(super) fn rate_fitness(&self, id: u64) -> LeaderFitness {
         let Some(member) = self.members.get(&id) else { return LeaderFitness::Fit };
-        let mut of_leader = member.shared.iter().filter(|(_, setting)| setting.affects_leader);
+        let mut leader_settings =
+            member.shared.iter().filter(|(_, setting)| setting.affects_leader);
         if self.can_decrypt(member) == Some(false) {
             LeaderFitness::CannotDecrypt
-        } else if of_leader.any(|(name, _)| self.is_mismatched(member, name)) {
+        } else if leader_settings.any(|(name, _)| self.is_mismatched(member, name)) {
             LeaderFitness::Mismatched
         } else {
             LeaderFitness::Fit
         }
     }
 
-    /// A member that is starting, lagging or of an older version has not tested its key, so it is
-    /// compared with the keys that were tested.
+    /// Whether the Vault key of `member` decrypts the secrets, or `None` if that is unknown. A
+    /// member that has not tested its key yet is compared with the members that have.
     fn can_decrypt(&self, member: &MemberSettings) -> Option<bool> {
         let infer_from = |other: &MemberSettings| {
             let is_same_key = other.vault_fingerprint == member.vault_fingerprint;
@@ -101,7 +102,8 @@ impl SettingsComparison {
         })
     }
 
-    /// `has_value` returns `None` for a voter that does not report the setting.
+    /// Whether a majority of the voters has a value, or no voter reports another. `has_value`
+    /// returns `None` for a voter that does not report the setting.
     fn is_agreed(&self, has_value: impl Fn(&MemberSettings) -> Option<bool>) -> bool {
         let reports = self.voters.iter().filter_map(|id| has_value(self.members.get(id)?));
         let agreeing = reports.clone().filter(|is_same| *is_same).count();

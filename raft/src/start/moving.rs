@@ -71,10 +71,10 @@ impl StartingNode {
     pub(super) async fn complete_move(&mut self, pending: &PendingMove) -> Result<(), StartError> {
         let former_addr = &pending.former_addr;
         let new_addr = self.options.peer_addr.clone();
-        let what = format!(
+        let mismatch = format!(
             "the cluster expects this node at {former_addr}, but its peer address is {new_addr}"
         );
-        self.options.starting.set_step(&what);
+        self.options.starting.set_step(&mismatch);
         let mut contacts = self.list_contacts(pending);
         let mut has_started = false;
         let admission = loop {
@@ -94,15 +94,17 @@ impl StartingNode {
                 }
                 RejoinRound::NotAccepted(reason) => reason,
             };
+
+            // The former address may still reach this very process, as a second DNS name would.
             if !has_started
                 && let Some(found) = self.peers.probe_address(former_addr).await
                 && found.incarnation == pending.incarnation
             {
-                tracing::warn!(reason, "{what}; both reach it, so it keeps the former for now");
+                tracing::warn!(reason, "{mismatch}; both reach it, so it keeps the former for now");
                 return Ok(());
             }
-            if self.options.starting.set_step(&format!("{what}; {reason}")) {
-                tracing::warn!("{what}; {reason}");
+            if self.options.starting.set_step(&format!("{mismatch}; {reason}")) {
+                tracing::warn!("{mismatch}; {reason}");
             }
             sleep(RETRY_DELAY).await;
         };
@@ -211,7 +213,7 @@ impl StartingNode {
         admission: proto::RejoinAdmission,
     ) -> io::Result<()> {
         // Leaders of earlier terms may still count this node as its former process.
-        if self.storage.log.vote().is_none_or(|held| held.leader_id.term < admission.term) {
+        if self.storage.log.vote().is_none_or(|vote| vote.leader_id.term < admission.term) {
             self.storage.log.save_vote(&Vote::new(admission.term, 0)).await?;
         }
         let store = &*self.storage.log_db;

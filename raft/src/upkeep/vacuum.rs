@@ -82,7 +82,8 @@ async fn run_pending(node: &Arc<RaftNode>) -> Result<(), VacuumError> {
     Ok(())
 }
 
-/// The leader's phase.
+/// Runs the leader's phase: erases the values of dropped columns, expires history, and records that
+/// the nodes can compact.
 async fn rewrite_rows(node: &Arc<RaftNode>, mut record: VacuumRecord) -> Result<(), VacuumError> {
     snapshots::remove_unneeded(node).await;
     let scope = record.find_scope_after(record.rewritten);
@@ -119,7 +120,8 @@ async fn rewrite_rows(node: &Arc<RaftNode>, mut record: VacuumRecord) -> Result<
     propose(node, Op::System(write.message())).await
 }
 
-/// Every node's phase, for the requests after `completed`.
+/// Runs this node's phase for the requests after `completed`: waits for older readers, and rewrites
+/// the files without the deleted data.
 async fn compact_files(
     node: &Arc<RaftNode>,
     record: &VacuumRecord,

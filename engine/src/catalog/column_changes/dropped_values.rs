@@ -1,36 +1,43 @@
-//! Removes the values of dropped columns from stored rows. The other fields keep their stored
-//! names, so the column changes apply to the result as they did to the original.
+//! Removes the values of dropped columns from stored rows, for `VACUUM FULL`.
+//!
+//! `ALTER TABLE` does not rewrite rows. It records a column change, which readers apply to the rows
+//! that were written earlier. This module leaves the other fields under their stored names, so
+//! those changes still apply to the rewritten row.
 
 use aerodb_proto::ColumnChange;
 
 use super::{LaterChanges, copy_members};
 use crate::storage::error::Error;
 
-/// The values in a collection's current rows that nothing can read any more.
+/// Identifies the dropped columns of one collection that no query or snapshot can read any more.
 pub(crate) struct DroppedValues<'a> {
     /// The collection's column changes.
     pub(crate) changes: &'a [ColumnChange],
     /// The revisions of its snapshots, which can be restored with the columns that they had.
     pub(crate) pins: &'a [u64],
-    /// Later changes are ignored.
+    /// Columns that were dropped after this revision are kept.
     pub(crate) up_to_revision: u64,
 }
 
 impl DroppedValues<'_> {
-    /// Returns the row that was written at `revision` without these values, if it has any.
+    /// Returns the JSON row `stored`, which was written at `revision`, without the values of
+    /// dropped columns. Returns `None` if there is nothing to remove.
     pub(crate) fn remove_from(
         &self,
         revision: u64,
         stored: &[u8],
     ) -> Result<Option<Vec<u8>>, Error> {
+        // A snapshot that contains this row needs the columns that were dropped after it was taken.
         let pins = self.pins.iter().copied().filter(|pin| *pin >= revision);
         let oldest_reader = pins.fold(self.up_to_revision, u64::min);
         let count = self.changes.partition_point(|change| change.revision <= oldest_reader);
-        let later = LaterChanges::new(&self.changes[..count], revision);
-        if later.changes.is_empty() {
+        let later_changes = LaterChanges::new(&self.changes[..count], revision);
+        if later_changes.changes.is_empty() {
             return Ok(None);
         }
-        let keep_name = |name: &[u8]| later.map_field_name(name).map(|_renamed| None);
+
+        // `None` removes a field, and `Some(None)` keeps it under its stored name.
+        let keep_name = |name: &[u8]| later_changes.map_field_name(name).map(|_renamed| None);
         let mut body = copy_members(stored, Vec::with_capacity(stored.len()), keep_name)?;
         body.push(b'}');
         Ok((body.len() < stored.len()).then_some(body))

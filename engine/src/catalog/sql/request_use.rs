@@ -1,4 +1,6 @@
 //! Determines whether SQL definitions can read the settings that describe an HTTP request.
+//!
+//! An example is a trigger that calls `current_setting('request.headers')`.
 
 use aerodb_proto::{SqlDefinitions, SqlTableSchema};
 use aerodb_sql::{CodeFacts, CodeFeature, STORAGE_OPERATION_SETTING, SqlCatalog};
@@ -9,6 +11,7 @@ pub(crate) const REQUEST_SETTINGS: [&str; 4] =
 /// The functions of the schema `storage` that read one of them.
 const STORAGE_FUNCTIONS: [&str; 3] = ["operation", "allow_only_operation", "allow_any_operation"];
 
+/// Whether any function, trigger, view, domain or table definition may read a request setting.
 pub(super) fn is_request_read<'t>(
     catalog: &SqlCatalog,
     definitions: &SqlDefinitions,
@@ -30,6 +33,8 @@ pub(super) fn is_request_read<'t>(
         })
 }
 
+/// Whether the analyzed code may read a request setting. Computed setting names (`None`), dynamic
+/// SQL and code that cannot be parsed all count as reads.
 fn reads_request(facts: &CodeFacts) -> bool {
     let is_called = |name: &&str| facts.calls.iter().any(|call| call.can_mean("storage", name));
     let mut settings = facts.read_settings.iter().map(Option::as_deref);

@@ -3,6 +3,9 @@
 //! The table's rows are [loaded](Overlay::load_rows) and validated by the step that adds the index.
 //! Its entries are computed only after the last step: rows that the transaction has written carry
 //! their own, and one build step adds those of all other rows.
+//!
+//! For example, `BEGIN; CREATE UNIQUE INDEX ...; INSERT ...; COMMIT` must reject duplicates before
+//! the index is stored. The *overlay* holds the transaction's uncommitted rows and catalog.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,11 +49,12 @@ pub(super) fn complete_builds(
         for _ in 0..2 {
             complete_table(writer, id, validation)?;
         }
-        use_new_indexes(writer, id)?;
+        expose_new_indexes(writer, id)?;
     }
     Ok(())
 }
 
+/// Lists the indexes of `table` that this transaction has created and that are in `state`.
 fn list_new_indexes(overlay: &Overlay, table: u32, state: IndexState) -> Vec<Arc<CompiledIndex>> {
     let all = overlay.catalog().indexes(table).iter();
     all.filter(|index| index.definition.state() == state && overlay.is_new_index(table, index))
@@ -58,6 +62,7 @@ fn list_new_indexes(overlay: &Overlay, table: u32, state: IndexState) -> Vec<Arc
         .collect()
 }
 
+/// Validates the rows of the table `id` against its new indexes and schema, and activates those.
 fn complete_table(
     writer: &mut OverlayWriter<'_>,
     id: u32,
@@ -67,25 +72,28 @@ fn complete_table(
     let revision = writer.stamp.revision;
     let Some(table) = overlay.catalog().by_id(id).cloned() else { return Ok(()) };
     let building = list_new_indexes(overlay, id, IndexState::Building);
-    let has_schema = table.next_schema.as_ref().is_some_and(|it| it.created_revision == revision);
-    if building.is_empty() && !has_schema {
+    let has_new_schema =
+        table.next_schema.as_ref().is_some_and(|it| it.created_revision == revision);
+    if building.is_empty() && !has_new_schema {
         return Ok(());
     }
+
     if validation == RowValidation::Performed {
-        let has_constraint = has_schema
+        let has_constraint = has_new_schema
             || building.iter().any(|index| index.definition.unique || index.reference().is_some());
         let is_loaded = overlay.detached.as_ref().is_some_and(|it| it.loaded_tables.contains(&id));
         if !has_constraint && !is_loaded && overlay.count_applied(id)? > PLAIN_BUILD_ROWS_MAX {
             return Ok(());
         }
         overlay.load_rows(&table)?;
-        if has_schema {
+        if has_new_schema {
             validate_schema(overlay, &table)?;
         }
         building.iter().try_for_each(|index| validate_index(overlay, &table, index))?;
     }
+
     let mut table = Collection::clone(&table);
-    if has_schema {
+    if has_new_schema {
         table.schema = table.next_schema.take();
     }
     for index in &mut table.indexes {
@@ -99,7 +107,7 @@ fn complete_table(
 
 /// Lets later steps scan the new indexes, by dating them to the run's snapshot until the commit.
 /// Search indexes are left out, because their readers use caches of stored entries.
-fn use_new_indexes(writer: &mut OverlayWriter<'_>, id: u32) -> Result<(), DecideError> {
+fn expose_new_indexes(writer: &mut OverlayWriter<'_>, id: u32) -> Result<(), DecideError> {
     let snapshot_revision = writer.stamp.revision - 1;
     let mut unused = list_new_indexes(writer.overlay, id, IndexState::Ready);
     unused.retain(|index| index.search.is_none() && !index.serves(snapshot_revision));
@@ -116,6 +124,7 @@ fn use_new_indexes(writer: &mut OverlayWriter<'_>, id: u32) -> Result<(), Decide
     Ok(writer.overlay.catalog_mut().insert(table)?)
 }
 
+/// Fails if a row of `table` violates its pending JSON schema.
 fn validate_schema(overlay: &Overlay, table: &Collection) -> Result<(), DecideError> {
     let schemas = overlay.catalog().schemas(table.id);
     let Some(schema) = schemas.and_then(|schemas| schemas.next.as_ref()) else { return Ok(()) };
@@ -132,6 +141,7 @@ fn validate_schema(overlay: &Overlay, table: &Collection) -> Result<(), DecideEr
     Ok(())
 }
 
+/// Fails if a row of `table` violates the foreign key or the uniqueness of `index`.
 fn validate_index(
     overlay: &Overlay,
     table: &Collection,
@@ -144,18 +154,19 @@ fn validate_index(
         let message = format!("could not create {kind} \"{name}\" of {:?}: {reason}", table.name);
         Err(to_refusal(&SqlError::new(code, message).with_constraint(name)).into())
     };
-    let mut owners = BTreeMap::new();
+    let mut row_by_key = BTreeMap::new();
+    let mut lookup_count = 0;
     for (id, row) in overlay.list_rows(table.id) {
         check_cancelled(overlay)?;
         if let Some(reason) =
-            references::reference_violation(overlay, (table.id, index), id, &mut 0)?
+            references::reference_violation(overlay, (table.id, index), id, &mut lookup_count)?
         {
             return refuse(sqlstate::FOREIGN_KEY_VIOLATION, "foreign key", reason);
         }
         for values in compute_entries(index, id, row)?.keys() {
             if index.definition.unique
                 && index.claims(values)
-                && let Some(owner) = owners.insert(values.clone(), id)
+                && let Some(owner) = row_by_key.insert(values.clone(), id)
             {
                 let reason = format!("rows {owner:?} and {id:?} have duplicate values");
                 return refuse(sqlstate::UNIQUE_VIOLATION, "unique index", reason);
@@ -178,7 +189,8 @@ fn compute_entries(
     })
 }
 
-/// Loaded rows are not read from the snapshot, which would notice the cancellation.
+/// Fails if the transaction was cancelled. Storage reads check this themselves, but loops over
+/// loaded rows make none.
 fn check_cancelled(overlay: &Overlay) -> Result<(), DecideError> {
     if overlay.detached.as_ref().is_some_and(|state| state.snapshot.is_cancelled()) {
         return Err(refusal("conflict", "the transaction was cancelled").into());
@@ -220,6 +232,7 @@ pub(super) fn stage_entries(overlay: &mut Overlay) -> Result<Vec<Effect>, Decide
     Ok(effects)
 }
 
+/// Stages the unique values and references of one row, and returns its encoded entries in `index`.
 fn stage_row_entries(
     overlay: &mut Overlay,
     table: u32,

@@ -1,4 +1,4 @@
-//! Runs a transaction's steps that change definitions.
+//! Runs the DDL steps of a transaction, such as `ALTER TABLE`, against its uncommitted catalog.
 
 use std::collections::BTreeSet;
 
@@ -11,17 +11,18 @@ use crate::decide::catalog_change;
 use crate::decide::error::DecideError;
 use crate::decide::writer::OverlayWriter;
 
-/// What the definitions of a run leave besides its catalog.
+/// The work that a transaction's DDL steps leave for its commit, besides the new catalog.
 #[derive(Clone, Default)]
 pub(super) struct DefinitionSteps {
-    /// The collections that the automatic snapshot must cover.
+    /// The collections that may lose data, and so need an automatic snapshot before the commit.
     pub(super) at_risk: BTreeSet<u32>,
     /// The effects that add unchanged rows to new indexes. They are set after the last step.
     pub(super) entries: Vec<Effect>,
 }
 
 impl DefinitionSteps {
-    /// Makes `change`. Its constraints are validated and in force when this returns.
+    /// Applies `change` to the transaction's catalog, and validates the rows against new
+    /// constraints.
     pub(super) fn run(
         &mut self,
         writer: &mut OverlayWriter<'_>,
@@ -38,7 +39,7 @@ impl DefinitionSteps {
     }
 }
 
-/// Makes `change` on the assumption that the rows allow it.
+/// Applies `change` without validating any rows, so that later statements can be planned.
 pub(super) fn preview(
     writer: &mut OverlayWriter<'_>,
     change: &ChangeCatalog,

@@ -45,7 +45,7 @@ pub struct TransactionOptions {
     pub secret: [u8; 32],
 }
 
-/// How far a step has come.
+/// The result of one attempt at a step.
 pub enum StepProgress<T> {
     /// It has succeeded or failed.
     Done(T),
@@ -89,7 +89,8 @@ fn refuse_aborted() -> Refusal {
     refuse_with_sqlstate(sqlstate::IN_FAILED_SQL_TRANSACTION, message)
 }
 
-/// A cancelled snapshot fails its reads, which must not be taken for a failure of the storage.
+/// Converts `error` to the client's refusal, or returns it as a storage failure. Cancellation is
+/// checked first, because it also makes reads fail.
 fn to_refusal(error: DecideError, is_cancelled: &AtomicBool) -> Result<Refusal, Error> {
     match error {
         _ if is_cancelled.load(Ordering::Relaxed) => {
@@ -220,6 +221,7 @@ impl OpenTransaction {
 }
 
 impl ActiveTransaction {
+    /// Applies the client's savepoint commands, and creates the step's own savepoint.
     fn begin_step(&mut self, work: StepWork<'_>) -> Result<(), Refusal> {
         if let StepWork::Client(step) = work {
             step.savepoints.iter().try_for_each(|change| self.change_savepoints(change))?;
@@ -230,6 +232,7 @@ impl ActiveTransaction {
         Ok(())
     }
 
+    /// Runs `SAVEPOINT`, `RELEASE` or `ROLLBACK TO`.
     fn change_savepoints(&mut self, change: &SavepointChange) -> Result<(), Refusal> {
         let count = self.savepoints.depth();
         match change.change {
@@ -274,11 +277,13 @@ impl ActiveTransaction {
         if !self.locks.pin_snapshot() {
             return Ok(None);
         }
+
         self.take_snapshot(work, now_ms, is_cancelled)?;
         let result = self.run_work(work);
         if let Err(failed @ DecideError::Failed(_)) = result {
             return Err(failed);
         }
+
         let overlay = self.run.overlay();
         // Any statement can create a system collection.
         overlay.request_definition_locks();
@@ -289,6 +294,7 @@ impl ActiveTransaction {
         if has_conflict { Ok(None) } else { result.map(Some) }
     }
 
+    /// Chooses the snapshot of an attempt: the fixed one if there is one, or else the latest state.
     fn take_snapshot(
         &mut self,
         work: StepWork<'_>,
@@ -312,6 +318,7 @@ impl ActiveTransaction {
         Ok(())
     }
 
+    /// Makes all later statements read the current snapshot, except under `READ COMMITTED`.
     fn fix_snapshot(&mut self) {
         self.is_snapshot_fixed = self.isolation != IsolationLevel::ReadCommitted;
     }
@@ -345,6 +352,7 @@ impl ActiveTransaction {
         }
     }
 
+    /// Releases the step's own savepoint, and the locks that it needed only temporarily.
     fn end_step(&mut self) {
         let Some(step) = self.current_step.take() else { return };
         let locks = &mut self.run.overlay().locks;
@@ -356,7 +364,7 @@ impl ActiveTransaction {
         self.release_snapshot();
     }
 
-    /// Gives up what the isolation level does not need after an attempt.
+    /// Unpins the snapshot and discards the recorded reads, unless the isolation level needs them.
     fn release_snapshot(&mut self) {
         if !self.is_snapshot_fixed {
             self.locks.unpin_snapshot();

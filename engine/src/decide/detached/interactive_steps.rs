@@ -1,4 +1,7 @@
-//! One attempt at a step of an interactive transaction: its snapshot and its action.
+//! Runs one step of an interactive transaction (`BEGIN` ... `COMMIT` on a connection): moves the
+//! transaction to the step's snapshot, and executes its statement or DDL.
+//!
+//! The commit revision is not known yet, so uncommitted changes carry a *provisional* one.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -45,6 +48,8 @@ impl OpenRun {
         Ok(())
     }
 
+    /// Authorizes the caller of `step`, and runs its statement, DDL or request for the catalog
+    /// lock.
     pub(super) fn run_action(&mut self, step: &TransactionStep) -> Result<SqlResults, DecideError> {
         let op = match &step.action {
             Some(Action::Define(definitions)) => Op::SqlTransaction(definitions.clone()),
@@ -73,6 +78,8 @@ impl OpenRun {
         }
     }
 
+    /// Runs planned DDL steps until one meets a lock conflict. Fails with `40001` if the catalog
+    /// has changed since they were planned.
     fn run_definitions(&mut self, definitions: &SqlTransaction) -> Result<(), DecideError> {
         if definitions.catalog_revision != self.context.view.catalog_revision() {
             return Err(refuse_concurrent("change of definitions").into());
@@ -82,7 +89,11 @@ impl OpenRun {
                 self.overlay().request_catalog_lock();
                 self.raise_provisional_revision()?;
             }
-            self.overlay().locks.locks_scanned_tables = matches!(&step.action, Some(sql_transaction_step::Action::Run(run)) if run.is_internal);
+            // SQL that DDL generates, such as the delete of `TRUNCATE`, must not miss any row.
+            self.overlay().locks.locks_scanned_tables = match &step.action {
+                Some(sql_transaction_step::Action::Run(run)) => run.is_internal,
+                _ => false,
+            };
             self.step(step)?;
             let overlay = self.overlay();
             overlay.request_definition_locks();
@@ -95,8 +106,8 @@ impl OpenRun {
         Ok(())
     }
 
-    /// A column change applies only to rows with a lower revision than its own. Tables that were
-    /// not locked yet can have newer rows than the earlier definitions of the transaction.
+    /// Raises the provisional revision above the current snapshot. A column change applies only to
+    /// rows with a lower revision, and others may have written rows since the previous DDL step.
     fn raise_provisional_revision(&mut self) -> Result<(), DecideError> {
         let context = &mut self.context;
         let former = context.stamp;

@@ -1,4 +1,5 @@
-//! A detached run between its steps: a private overlay on a snapshot.
+//! The state of a *detached run*: a write that executes on a worker thread instead of the leader's
+//! decide task. It reads a snapshot, and stages its changes in a private overlay.
 //!
 //! An ordinary large write is a single step. A SQL transaction has any number, each with data
 //! statements or definitions. After a step has failed, the run can only be finished with that
@@ -47,7 +48,7 @@ pub(super) struct OpenRun {
     pub(super) first_collection_id: u32,
 }
 
-/// Where, when and as whom the steps run.
+/// The snapshot, overlay, clock and caller that the steps of a run share.
 pub(super) struct StepContext {
     pub(super) decider: Decider,
     pub(super) view: Arc<StateView>,
@@ -76,6 +77,7 @@ impl StepContext {
         run(&mut writer)
     }
 
+    /// Whether the caller gets the higher limits of large writes.
     fn may_be_large(&self) -> bool {
         may_write_large(self.principal.as_ref(), self.decider.feature_level())
     }
@@ -210,7 +212,7 @@ impl OpenRun {
         let Some(state) = overlay.detached.take() else {
             return Err(Error::Inconsistent("a detached run has lost its snapshot".into()));
         };
-        let read = |result| {
+        let read_only_result = |result| {
             RunResult::Read(Outcome {
                 revision: stamp.revision - 1,
                 time_ms: stamp.time_ms,
@@ -218,6 +220,8 @@ impl OpenRun {
                 ..Outcome::default()
             })
         };
+
+        // A run that has failed, or is too large for a log entry, commits nothing.
         let built_bytes = self.definitions.as_ref().map_or(0, |it| measure_effects(&it.entries));
         let effect_bytes = state.effect_bytes + built_bytes;
         let checked = result.and_then(|result| {
@@ -231,15 +235,18 @@ impl OpenRun {
                 if recommends_batches && refused.code == "too_large" {
                     refused.detail = format!("{}. {BATCH_ADVICE}", refused.detail);
                 }
-                return Ok(read(outcome::Result::Refusal(refused)));
+                return Ok(read_only_result(outcome::Result::Refusal(refused)));
             }
         };
+
         let catalog = StagedCatalog::take(overlay, self.first_collection_id, self.definitions);
-        let count = overlay.staged_count();
-        let has_writes = count > 0 || !overlay.locks.sequences.used.is_empty();
+        let staged_count = overlay.staged_count();
+        let has_writes = staged_count > 0 || !overlay.locks.sequences.used.is_empty();
         if !has_writes && catalog.is_none() && overlay.sql.audited_reads.is_empty() {
-            return Ok(read(result));
+            return Ok(read_only_result(result));
         }
+
+        // Collect the reads that a concurrent write would invalidate.
         let mut reads = state.snapshot.take_reads();
         for table in catalog.iter().flat_map(StagedCatalog::list_tables) {
             reads.add_collection(table);
@@ -249,7 +256,7 @@ impl OpenRun {
         for (collection, id, ..) in overlay.staged_documents() {
             reads.add_document(collection, id);
         }
-        let ordinary = decider.engine.limits();
+        let ordinary_limits = decider.engine.limits();
         Ok(RunResult::Staged(Box::new(StagedRun {
             reads,
             stamp,
@@ -257,8 +264,8 @@ impl OpenRun {
             sql: std::mem::take(&mut overlay.sql),
             locks: decider.overlay.locks,
             catalog,
-            is_large: count > ordinary.bulk_documents_max
-                || effect_bytes > ordinary.transaction_bytes_max
+            is_large: staged_count > ordinary_limits.bulk_documents_max
+                || effect_bytes > ordinary_limits.transaction_bytes_max
                 || is_large_result(&result),
             result,
         })))

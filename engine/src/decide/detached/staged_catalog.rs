@@ -1,4 +1,4 @@
-//! Commits the catalog of a detached run.
+//! Commits the DDL of a detached run, which is a transaction that has executed on a worker thread.
 //!
 //! Any other catalog change conflicts with a run, so the decide task still has the catalog that the
 //! run began with. The log gets the difference between the two, whatever steps led to it.
@@ -70,55 +70,67 @@ impl StagedCatalog {
         writer: &mut OverlayWriter<'_>,
         provisional: CommitStamp,
     ) -> Result<Vec<Effect>, DecideError> {
-        let mut net = CatalogEffects::default();
+        let mut net_effects = CatalogEffects::default();
         writer.overlay.set_next_collection_id(self.created.end);
         if let Some(definitions) = &self.definitions {
             let has_drops = !self.dropped.is_empty();
-            net.extend(snapshots::before_catalog_change(writer, has_drops, &definitions.at_risk)?);
+            net_effects.extend(snapshots::before_catalog_change(
+                writer,
+                has_drops,
+                &definitions.at_risk,
+            )?);
             // A later snapshot would combine the former rows with the new definitions.
             writer.snapshot_first = false;
         }
+
         if !self.dropped.is_empty() {
             let needed = snapshots::needed_collections(writer.overlay)?;
             for table in &self.dropped {
-                net.extend(snapshots::drop_unless_needed(writer, table, &needed)?);
+                net_effects.extend(snapshots::drop_unless_needed(writer, table, &needed)?);
             }
             // A drop also purges hidden collections.
             self.changed.retain(|before| writer.overlay.catalog().by_id(before.id).is_some());
         }
+
+        // Replace the records of the changed collections.
         let stamp = writer.stamp;
         let overlay = &mut *writer.overlay;
-        let find = |id: u32| self.catalog.by_id(id).map(|it| restamp(it, provisional, stamp));
+        let find_new_record =
+            |id: u32| self.catalog.by_id(id).map(|it| restamp(it, provisional, stamp));
         // All names are released first, so that two tables can exchange them.
         for before in &self.changed {
             overlay.catalog_mut().remove(&before.name);
         }
         for before in &self.changed {
-            if let Some(after) = find(before.id) {
-                net.extend(replace_record(overlay, before, after, stamp)?);
+            if let Some(after) = find_new_record(before.id) {
+                net_effects.extend(replace_record(overlay, before, after, stamp)?);
             }
         }
-        let mut transient = Vec::new();
+
+        // Create the new collections, including those that the run has dropped again.
+        let mut transient_drops = Vec::new();
         for id in self.created.clone() {
-            let record = if let Some(record) = find(id) {
+            let record = if let Some(record) = find_new_record(id) {
                 overlay.catalog_mut().insert(record.clone())?;
                 record
             } else {
                 // Use up the ID, because system documents such as a counter can be named after it.
                 let dropped = DropCollectionEffect { collection_id: id, name: hidden_name(id) };
-                transient.push(Effect { kind: Some(Kind::DropCollection(dropped)) });
+                transient_drops.push(Effect { kind: Some(Kind::DropCollection(dropped)) });
                 Collection { id, name: hidden_name(id), ..Collection::default() }
             };
-            net.extend([Effect { kind: Some(Kind::CreateCollection(record)) }]);
+            net_effects.extend([Effect { kind: Some(Kind::CreateCollection(record)) }]);
         }
-        let mut effects = net.into_effects();
-        effects.extend(transient);
+
+        let mut effects = net_effects.into_effects();
+        effects.extend(transient_drops);
         effects.extend(self.definitions.into_iter().flat_map(|steps| steps.entries));
         Ok(effects)
     }
 }
 
-/// Stages the record `after`, and ends what belongs to the indexes and schemas that it lacks.
+/// Replaces the catalog record `before` with `after`, and returns the effects. They also clear the
+/// entries of dropped indexes, and the validation progress of a replaced schema.
 fn replace_record(
     overlay: &mut Overlay,
     before: &Collection,

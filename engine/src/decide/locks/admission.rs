@@ -1,6 +1,6 @@
-//! Admits the commands of the decide task: checks their locks and records their releases, in one
-//! critical section. A command waits only for the holders of a lock, because it is too short to
-//! starve the waiters.
+//! Checks the writes that run outside a transaction (*commands*), such as HTTP requests, against
+//! the locks of open transactions. A command takes and releases its locks in one critical section.
+//! It waits only for the holders of a lock, because it is too short to starve the waiters.
 //!
 //! A command is evaluated between [`Decider::begin_locking`] and [`Decider::end_locking`]. If
 //! [`Decider::admit`] finds one of its locks held, its writes are discarded. An autocommit
@@ -91,6 +91,8 @@ impl Decider {
     pub(in crate::decide) fn begin_locking(&mut self, command: &Command) {
         let locks = &mut self.overlay.locks;
         let mut state = locks.table.state();
+
+        // Connections sort before commands, so the first owner shows whether there is a connection.
         let is_tracked = state.owners.keys().next().is_some_and(|owner| !is_command(*owner));
         state.has_untracked_command = !is_tracked;
         locks.role = if is_tracked { LockRole::Inline } else { LockRole::Untracked };
@@ -133,8 +135,8 @@ impl Decider {
         }
     }
 
-    /// Returns `None` if `decision` may be accepted, which the caller must then do. Otherwise it is
-    /// discarded, and this is the result of the command.
+    /// Checks the locks of a decided command. Returns `None` if all are free, and the caller must
+    /// then accept `decision`. Otherwise discards its writes, and returns a refusal or a wait.
     pub(in crate::decide) fn admit(
         &mut self,
         command: &Command,
@@ -153,7 +155,8 @@ impl Decider {
         let table = self.locks().clone();
         let requests = self.overlay.locks.requests.take();
         let mut state = table.state();
-        // The planted bug needs a gap in locking, which only the check at the commit would cover.
+
+        // `planted!` is false except in builds that inject a bug to test the Jepsen checkers.
         let is_held = |request: &&LockRequest| {
             state.is_held_against(FIRST_COMMAND_OWNER, request)
                 && !crate::planted!("commit-unchecked")
@@ -164,10 +167,12 @@ impl Decider {
             }
             return None;
         };
+
         if is_autocommit(command) {
             drop(state);
             return Some(Ok(self.refuse(require_transaction())));
         }
+
         // A large command that is blocked again waits for the whole table. Otherwise it would run
         // once for each contended row, and could lose those rows to deadlocks indefinitely.
         let is_starving = self.lock_wait.is_some() && requests.len() > CHEAP_RERUN_LOCKS_MAX;
@@ -200,6 +205,7 @@ impl Decider {
         state.owner_mut(held.owner).held = locks;
     }
 
+    /// Requests the catalog and table locks, if `effects` create, change or drop a collection.
     fn request_definition_locks(&self, command: &Command, effects: &[Effect]) {
         let changes_catalog = |effect: &Effect| {
             matches!(

@@ -135,6 +135,7 @@ impl CommandLocks {
         self.role == LockRole::Transaction
     }
 
+    /// Records that the attempt needs a lock, without acquiring it yet.
     pub(in crate::decide) fn request(&self, request: LockRequest, purpose: LockPurpose) {
         if self.is_tracked() {
             let mut requests = self.requests.borrow_mut();
@@ -170,6 +171,7 @@ impl CommandLocks {
         is_blocked
     }
 
+    /// Whether the attempt has a conflict that must end it at once.
     pub(in crate::decide) fn must_stop(&self) -> bool {
         self.conflict.is_some_and(|conflict| conflict != LockConflict::Stale)
     }
@@ -309,6 +311,7 @@ impl CommandLocks {
         true
     }
 
+    /// Releases all session locks when the statement ends, as `pg_advisory_unlock_all` does.
     pub(in crate::decide) fn unlock_all(&mut self) {
         let mut state = self.table.state();
         let held = state.owner_mut(self.owner).session.keys();
@@ -332,6 +335,7 @@ impl CommandLocks {
         }
     }
 
+    /// Forgets the requests and conflicts of the previous attempt. Its locks stay held.
     pub(in crate::decide) fn begin_attempt(&mut self, snapshot: StatementSnapshot) {
         self.requests.get_mut().clear();
         self.acquired_count = 0;
@@ -354,11 +358,12 @@ impl CommandLocks {
         self.requests.take();
     }
 
-    /// Releases the statement's locks, except those that its attempt needs for at least `kept`.
-    fn release_surplus(&self, state: &mut LockState, kept: LockPurpose) {
+    /// Releases the locks that the statement has acquired, except those that the current attempt
+    /// has requested with a purpose of at least `purpose_min`.
+    fn release_surplus(&self, state: &mut LockState, purpose_min: LockPurpose) {
         let requests = self.requests.borrow();
         let is_surplus = |request: &mut LockRequest| {
-            requests.get(&*request).is_none_or(|purpose| *purpose < kept)
+            requests.get(&*request).is_none_or(|purpose| *purpose < purpose_min)
         };
         let held = &mut state.owner_mut(self.owner).held;
         let surplus: Vec<_> = held.extract_if(self.earlier_count.., is_surplus).collect();

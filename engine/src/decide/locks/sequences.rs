@@ -1,4 +1,5 @@
-//! The epoch's allocator for SQL sequences and the counters of integer IDs.
+//! The leader's in-memory allocator for SQL sequences and the counters of integer IDs. To *draw* a
+//! value is to take the next one, as `nextval` does.
 //!
 //! Each is stored in a document, and locking that would serialize all inserts. While transactions
 //! are open, values therefore come from memory, under a shared lock on the document, and a commit
@@ -22,12 +23,14 @@ use crate::decide::writer::OverlayWriter;
 use crate::document::json::Value;
 
 /// The field of a sequence's document that has its last value.
-const LAST: &str = "last";
+const LAST_VALUE_FIELD: &str = "last";
 
-/// The sequences that a commit must store. A counter has the largest ID that the command has used.
+/// The documents of the sequences that a commit must store. For an ID counter, the value is the
+/// largest ID that the command has used.
 pub(in crate::decide) type UsedSequences = BTreeMap<DocKey, Option<i64>>;
 
-/// A value of the current attempt. Restoring `previous` returns it to the allocator.
+/// A value that the current attempt of a statement has drawn. Resetting the sequence to `previous`
+/// undoes the draw.
 struct DrawnValue {
     sequence: LockTarget,
     previous: Option<i64>,
@@ -46,6 +49,7 @@ pub(in crate::decide) struct SequenceDraws {
 }
 
 impl SequenceDraws {
+    /// Reserves the values of the discarded attempt for the next one.
     pub(super) fn begin_attempt(&mut self) {
         for drawn in self.drawn.drain(..).rev() {
             self.reserved.entry(drawn.sequence).or_default().push_front(drawn.value);
@@ -58,14 +62,14 @@ impl SequenceDraws {
     }
 }
 
-fn name_row((collection, id): &DocKey) -> LockTarget {
+fn to_lock_target((collection, id): &DocKey) -> LockTarget {
     LockTarget::Row(*collection, id.as_str().into())
 }
 
 impl CommandLocks {
     /// Makes the commit store the sequence `key`, with at least the value `floor`.
     pub(in crate::decide) fn use_sequence(&mut self, key: &DocKey, floor: Option<i64>) {
-        self.request(name_row(key).in_mode(LockMode::RowShare), LockPurpose::Guard);
+        self.request(to_lock_target(key).in_mode(LockMode::RowShare), LockPurpose::Guard);
         let known = self.sequences.used.entry(key.clone()).or_default();
         *known = floor.max(*known);
     }
@@ -84,13 +88,16 @@ impl CommandLocks {
         if self.conflict.is_some() {
             return Err(self.stop().into());
         }
-        let sequence = name_row(key);
+
+        // Reuse a value from an earlier attempt of this statement, if there is one.
+        let sequence = to_lock_target(key);
         if let Some(value) =
             self.sequences.reserved.get_mut(&sequence).and_then(VecDeque::pop_front)
         {
             self.sequences.drawn.push(DrawnValue { sequence, previous: None, value });
             return Ok(Some(value));
         }
+
         let mut state = self.table.state();
         if self.is_transaction() && !state.unstored_sequences.contains(key) {
             state.unstored_sequences.insert(key.clone());
@@ -111,7 +118,7 @@ impl CommandLocks {
         let mut state = table.state();
         let owner = transaction.map_or(FIRST_COMMAND_OWNER, |held| held.owner);
         for key in state.unstored_sequences.clone() {
-            let request = name_row(&key).in_mode(LockMode::RowShare);
+            let request = to_lock_target(&key).in_mode(LockMode::RowShare);
             if !state.sequences.contains_key(&request.target) {
                 state.unstored_sequences.remove(&key);
             } else if !state.is_held_against(owner, &request) {
@@ -167,19 +174,21 @@ impl OverlayWriter<'_> {
         }
         let existing = self.overlay.document(target.id, &key.1)?;
         let fields = existing.as_ref().map(parse_stored).transpose()?;
-        let stored = match fields.as_ref().and_then(|fields| fields.get(LAST)) {
+        let stored = match fields.as_ref().and_then(|fields| fields.get(LAST_VALUE_FIELD)) {
             Some(Value::Int(last)) => Some(*last),
             _ => None,
         };
+
         let last = self.overlay.locks.draw(&key, stored, |last| last.max(floor))?;
         let Some(last) = last.filter(|last| Some(*last) != stored) else {
             let mut state = self.overlay.locks.table.state();
-            if state.sequences.get(&name_row(&key)) == Some(&stored) {
+            if state.sequences.get(&to_lock_target(&key)) == Some(&stored) {
                 state.unstored_sequences.remove(&key);
             }
             return Ok(());
         };
-        let fields = Value::Object(vec![(LAST.to_owned(), Value::Int(last))]).to_bytes().into();
+        let fields =
+            Value::Object(vec![(LAST_VALUE_FIELD.to_owned(), Value::Int(last))]).to_bytes().into();
         self.write(&target, &NewDocument { id: key.1, fields }, existing).map(drop)
     }
 }

@@ -1,4 +1,7 @@
 //! The shared lock table of an epoch, and a transaction's registration in it.
+//!
+//! An *epoch* is an uninterrupted period in which one leader decides writes. Locks exist only in
+//! that leader's memory, and end with the epoch.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -142,6 +145,8 @@ impl Drop for TransactionLocks {
 }
 
 impl TransactionLocks {
+    /// Registers a new transaction of the connection `owner`. The first serializable transaction
+    /// starts the journal of writes, against which its commit is validated.
     pub(in crate::decide) fn register(
         table: &LockTable,
         owner: u64,

@@ -1,5 +1,7 @@
-//! What an interactive transaction needs from its overlay: moving it to a newer snapshot, and
-//! undoing definitions, which rewrite staged rows and discard the undo log.
+//! Saves and restores the overlay (the uncommitted rows and catalog) of an interactive transaction.
+//!
+//! `ROLLBACK TO SAVEPOINT` normally uses the undo log. DDL rewrites staged rows and discards that
+//! log, so a *checkpoint* copies both beforehand.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -42,7 +44,7 @@ impl Overlay {
         self.staged_bytes + loaded_bytes + records * RECORD_BYTES
     }
 
-    /// The undo log must have started.
+    /// Copies the documents and the undo log. A savepoint must have started the log already.
     pub(in crate::decide) fn create_checkpoint(&self) -> OverlayCheckpoint {
         let state = self.detached.as_ref();
         OverlayCheckpoint {
@@ -74,6 +76,7 @@ impl Overlay {
         self.staged_catalog.is_some()
     }
 
+    /// Copies the uncommitted catalog. Returns `None` if the transaction has not changed it.
     pub(in crate::decide) fn save_catalog(&self) -> Option<CatalogSavepoint> {
         let catalog = self.staged_catalog.clone()?;
         Some(CatalogSavepoint { catalog, next_collection_id: self.next_collection_id })
@@ -85,7 +88,7 @@ impl Overlay {
         self.staged_catalog = saved.map(|it| it.catalog);
     }
 
-    /// Continues with the catalog of a newer snapshot. None may be staged.
+    /// Adopts the catalog of a newer snapshot. The transaction must have no catalog changes.
     pub(in crate::decide) fn replace_catalog(
         &mut self,
         catalog: Arc<Catalog>,

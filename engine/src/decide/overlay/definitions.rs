@@ -1,4 +1,5 @@
-//! What a transaction needs from its overlay in order to change definitions between writes.
+//! The overlay's support for DDL inside a transaction: loads a table's rows to validate new
+//! constraints, and discards the state that a catalog change invalidates.
 
 use std::collections::BTreeMap;
 
@@ -51,6 +52,7 @@ impl Overlay {
         if !state.loaded_tables.insert(table.id) {
             return Ok(());
         }
+
         let rows_max = state.limits.large_documents_max;
         let bytes_max = state.limits.large_bytes_max;
         let refuse = || {
@@ -64,6 +66,7 @@ impl Overlay {
         if self.documents.len() as u64 + count > rows_max as u64 {
             return refuse();
         }
+
         let from = keys::collection_prefix(table.id);
         let to = keys::collection_end(table.id);
         let mut scan = snapshot.scan(DOC, &from, &to, false);

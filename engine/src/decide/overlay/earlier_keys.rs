@@ -2,6 +2,8 @@
 //!
 //! The overlay tracks only the keys of the latest versions. For the documents that the statement
 //! has written, this module computes the earlier keys from the undo log, once for each write.
+//!
+//! For example, `INSERT INTO t SELECT * FROM t` must not read the rows that it inserts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -17,6 +19,9 @@ use crate::storage::state::keys;
 /// Steps that it costs to find the earlier version of a document.
 const VERSION_STEPS: usize = 50;
 
+/// The factor by which a listing grows when it has too few keys of unwritten documents.
+const LISTING_GROWTH: usize = 4;
+
 /// Identifies the keys of a collection or index, as one statement sees them.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct KeySpace {
@@ -30,7 +35,9 @@ pub(super) struct KeySpace {
 pub(super) struct EarlierKeys {
     /// The number of the statement's writes that are included.
     write_count: usize,
+    /// The IDs of the written documents.
     ids: BTreeSet<Vec<u8>>,
+    /// The keys that those documents had before the statement.
     keys: BTreeSet<Vec<u8>>,
 }
 
@@ -47,6 +54,7 @@ pub(in crate::decide) struct KeyListing<'a> {
 }
 
 impl KeyListing<'_> {
+    /// Extracts the document ID from a document key or an index key.
     fn find_id<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
         let Some(index) = self.index else { return Some(keys::doc_id(key)) };
         let entry = keys::index_parts(key);
@@ -77,27 +85,29 @@ impl Overlay {
         self.add_earlier_keys(earlier, listing, meter)?;
 
         // Read more of the latest keys until enough belong to documents that were not written.
-        let mut wanted = limit;
-        let mut found = loop {
-            let mut latest = list_latest(wanted)?;
+        let mut batch_size = limit;
+        let mut visible_keys = loop {
+            let mut latest = list_latest(batch_size)?;
             let count = latest.len();
             latest.retain(|key| listing.find_id(key).is_some_and(|id| !earlier.ids.contains(id)));
             let is_exceeded = meter.spend((count - latest.len()) * VERSION_STEPS).is_err();
-            if count < wanted || latest.len() >= limit || is_exceeded {
+            if count < batch_size || latest.len() >= limit || is_exceeded {
                 break latest;
             }
-            wanted = wanted.saturating_mul(4);
+            batch_size = batch_size.saturating_mul(LISTING_GROWTH);
         };
+
+        // Merge in the former keys of the written documents.
         let former = earlier.keys.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
         if is_reversed {
-            found.extend(former.rev().take(limit).cloned());
-            found.sort_by(|a, b| b.cmp(a));
+            visible_keys.extend(former.rev().take(limit).cloned());
+            visible_keys.sort_by(|a, b| b.cmp(a));
         } else {
-            found.extend(former.take(limit).cloned());
-            found.sort();
+            visible_keys.extend(former.take(limit).cloned());
+            visible_keys.sort();
         }
-        found.truncate(limit);
-        Ok(found)
+        visible_keys.truncate(limit);
+        Ok(visible_keys)
     }
 
     /// Adds the documents that the statement has written since `earlier` was last used.

@@ -1,4 +1,4 @@
-//! The writes of a statement, as its unique and foreign keys see them.
+//! Records the rows that a statement writes, so that unique and foreign keys can be checked later.
 
 use aerodb_sql::RowOperation;
 
@@ -16,7 +16,8 @@ impl DocumentVersion {
     }
 }
 
-/// What has made a change. Native requests have their own error codes for violated keys.
+/// The source of a change. Native (document API) requests have their own error codes for violated
+/// keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ChangeOrigin {
     /// A SQL statement, or one of its foreign key actions.
@@ -44,7 +45,7 @@ impl DocumentChange {
         RowOperation::classify(self.old.as_ref(), self.new.as_ref())
     }
 
-    /// Whether the document's former ID is no longer its own.
+    /// Whether the write frees the old ID, by deleting the row or changing its primary key.
     pub(super) fn vacates_id(&self) -> bool {
         self.old.as_ref().is_some_and(|old| self.new.as_ref().is_none_or(|new| new.id != old.id))
     }

@@ -10,8 +10,8 @@ use crate::decide::locks::LockTarget;
 use crate::query::sql;
 
 impl OverlayHost<'_, '_> {
-    /// The ID of a row with the `numeric` key of `values`, other than the row `own_id`. It is
-    /// `None` for a table with any other key.
+    /// Returns the ID of a row, other than `own_id`, whose `numeric` primary key equals that of the
+    /// row `values`. Returns `None` if there is none, or if the key has another type.
     pub(super) fn find_equal_decimal_key(
         &self,
         table: &MappedTable,
@@ -22,10 +22,14 @@ impl OverlayHost<'_, '_> {
         let Some(column) = table.decimal_id_column().filter(|at| !values[*at].is_null()) else {
             return Ok(None);
         };
+
+        // Lock the key without trailing zeros, so that concurrent inserts of equal keys conflict.
         let digits = values[column].to_string();
         let digits = if digits.contains('.') { digits.trim_end_matches('0') } else { &digits };
-        let value = LockTarget::of_value(table.id(), digits.trim_end_matches('.'));
-        self.writer.overlay.request_lock(value, LockMode::Exclusive);
+        let lock_target = LockTarget::of_value(table.id(), digits.trim_end_matches('.'));
+        self.writer.overlay.request_lock(lock_target, LockMode::Exclusive);
+
+        // Scan for an equal key, bypassing row-level security.
         let field = TableField::Column(column);
         let conditions = [ScanCondition::equal(&field, values[column].clone())];
         let mut cursor = None;

@@ -51,6 +51,8 @@ impl OverlayHost<'_, '_> {
     ) -> Result<Option<String>, HostError> {
         meter.spend(LOOKUP_STEPS)?;
         let key = keys::index_entry(collection, index.definition.id, values, &[]);
+
+        // Two IDs are enough, because at most one of them is `except`.
         let changed = self.list_unapplied_ids((collection, index), &key, 2)?;
         if let Some(conflicting_id) = changed.into_iter().find(|id| id != except) {
             return Ok(Some(conflicting_id));

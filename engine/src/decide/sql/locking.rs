@@ -1,4 +1,5 @@
-//! The locks that SQL asks for, and those of constraints that have no unique index.
+//! Takes the locks that SQL asks for: `FOR UPDATE`, `LOCK TABLE` and advisory locks. Also locks the
+//! values that a constraint without a unique index, such as `EXCLUDE`, searches for.
 
 use aerodb_sql::{
     LockCall, LockMode, LockPolicy, LockScope, ScanCondition, ScanOperator, ScanRequest, SqlTable,
@@ -22,6 +23,8 @@ fn describe_equality(condition: &ScanCondition<'_>) -> Option<String> {
 }
 
 impl OverlayHost<'_, '_> {
+    /// Takes, probes or releases a lock. Returns false if the lock is unavailable and the call does
+    /// not wait, or if a lock to release is not held.
     pub(super) fn run_lock_call(&mut self, call: LockCall<'_>) -> Result<bool, HostError> {
         let locks = &mut self.writer.overlay.locks;
         let is_transaction = locks.is_transaction();
@@ -71,6 +74,8 @@ impl OverlayHost<'_, '_> {
         taken.map_err(HostError::Request)
     }
 
+    /// Runs `LOCK TABLE`. In a transaction, the caller needs the `UPDATE` privilege, or another one
+    /// that suffices for `mode`.
     fn lock_table(
         &mut self,
         table: &SqlTable,
@@ -80,13 +85,13 @@ impl OverlayHost<'_, '_> {
         use AccessOperation::{Delete, Insert, Select, Update};
         let table = self.schema.mapped(table)?;
         if self.writer.overlay.locks.is_transaction() {
-            let alternatives: &[AccessOperation] = match mode {
+            let sufficient_privileges: &[AccessOperation] = match mode {
                 LockMode::AccessShare => &[Select, Insert, Delete],
                 LockMode::RowShare | LockMode::RowExclusive => &[Insert, Delete],
                 _ => &[Delete],
             };
             let find_access = |operation| self.find_access(table, operation, PolicySide::Before);
-            if alternatives.iter().all(|operation| find_access(*operation).is_err()) {
+            if sufficient_privileges.iter().all(|operation| find_access(*operation).is_err()) {
                 find_access(Update)?;
             }
         }

@@ -1,6 +1,10 @@
 //! Stores the rows that the interpreter writes, whether they come from a SQL statement, a native
 //! request or a foreign key action. They pass through the same schema validation and size limits as
 //! other documents.
+//!
+//! `propose_row` converts a row to a document and checks row-level security. `stage_row` then adds
+//! it to the *overlay* of uncommitted changes. For a *native* request, which comes from the
+//! document API, `statement.requested` is set.
 
 use aerodb_proto::NewDocument;
 use aerodb_sql::{
@@ -79,6 +83,8 @@ impl OverlayHost<'_, '_> {
         Ok(row)
     }
 
+    /// Returns the row's document ID. It is derived from the primary key if possible, or else is
+    /// the old row's ID, the request's ID or a generated one.
     fn choose_id(
         &mut self,
         table: &MappedTable,
@@ -103,6 +109,7 @@ impl OverlayHost<'_, '_> {
         Ok(id)
     }
 
+    /// Encodes the row `values` as the document `id`, within the limits of documents.
     fn build_document(
         &mut self,
         table: &MappedTable,
@@ -115,6 +122,7 @@ impl OverlayHost<'_, '_> {
                 self.report_notice("warning", &message);
             }
         }
+
         let is_schemaless = table.table.definition.is_schemaless;
         let sent = self.statement.requested.as_ref().map(|request| &request.sent);
         // Typed columns are stored in their canonical form, and other fields as they were sent.
@@ -134,6 +142,7 @@ impl OverlayHost<'_, '_> {
             // A migration rewrites rows to remove the values of dropped columns.
             members.retain(|(name, _)| table.find_column(name).is_some());
         }
+
         // User metadata can have field names that collections refuse.
         if table.kind != TableKind::Collection
             && fields.depth() <= self.writer.limits.json_depth_max
@@ -170,7 +179,7 @@ impl OverlayHost<'_, '_> {
                 None => self.propose_row(table, old, values)?,
             };
             self.admit_write(table, row.old.as_ref(), Some(&row.record), meter)?;
-            self.vacate_id(table, &target, &row, meter)?;
+            self.claim_primary_key(table, &target, &row, meter)?;
             values.swap_with_slice(&mut row.values);
             self.stage_proposed(&target, row)?;
             if old.is_none()
@@ -211,7 +220,7 @@ impl OverlayHost<'_, '_> {
 
     /// Fails if another row has the primary key of `row`. If the key has changed, deletes the
     /// document under the former ID.
-    fn vacate_id(
+    fn claim_primary_key(
         &mut self,
         table: &MappedTable,
         target: &TargetCollection,
@@ -239,6 +248,7 @@ impl OverlayHost<'_, '_> {
         Ok(())
     }
 
+    /// Validates the ID and the schema of `row`, stages it, and records it for the key checks.
     fn stage_proposed(
         &mut self,
         target: &TargetCollection,
@@ -260,6 +270,7 @@ impl OverlayHost<'_, '_> {
         let ProposedRow { document, record, old, is_unchanged: false, .. } = row else {
             return Ok(());
         };
+
         let replaced = old.as_ref().filter(|old| old.id == document.id).map(|it| it.record.clone());
         if replaced.is_none() && !has_callers_id {
             // A default or a `SECURITY DEFINER` function can choose integer IDs as an operator can.
@@ -270,14 +281,16 @@ impl OverlayHost<'_, '_> {
         } else if replaced.is_none() {
             self.writer.check_new_id(target, &document.id)?;
         }
+
+        // A schema error can quote values, which a `SECURITY DEFINER` function must not reveal.
         let may_quote_row = is_invoker || self.writer.principal.is_some_and(|it| it.is_developer());
         let body = record.body.clone();
         match self.writer.stage_version(target, &document, body, record.created_ms, replaced) {
-            Err(DecideError::Refused(found))
-                if found.code == "schema_violation" && !may_quote_row =>
+            Err(DecideError::Refused(refused))
+                if refused.code == "schema_violation" && !may_quote_row =>
             {
                 let detail = format!("a row does not match the schema of {:?}", target.name);
-                return Err(refusal(&found.code, detail).into());
+                return Err(refusal(&refused.code, detail).into());
             }
             staged => staged?,
         };
@@ -292,6 +305,7 @@ impl OverlayHost<'_, '_> {
         self.statement.constraints.add(overlay.catalog(), collection, Some(old), None);
     }
 
+    /// Fails if the transaction has written too many rows or bytes.
     pub(super) fn check_staged_size(&self) -> Result<(), HostError> {
         if let Err(refused) = self.writer.overlay.check_large_count() {
             let mut error = SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, refused.detail)

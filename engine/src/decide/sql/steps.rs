@@ -11,7 +11,7 @@ use crate::decide::refusal;
 use crate::decide::writer::OverlayWriter;
 use crate::query::sql::{NoticeLog, SqlOrigin};
 
-/// What the steps of one transaction share.
+/// The session state, notices and results that the steps of one transaction accumulate.
 #[derive(Default)]
 pub(in crate::decide) struct StatementSteps {
     session: SessionState,
@@ -31,6 +31,8 @@ impl StatementSteps {
         self.results.push(SqlResultSet::default());
     }
 
+    /// Runs the statements of `step`, and appends their results. A step with a `violation_sqlstate`
+    /// validates a constraint: it fails if its query returns any row.
     pub(in crate::decide) fn run(
         &mut self,
         writer: &mut OverlayWriter<'_>,
@@ -77,7 +79,8 @@ impl StatementSteps {
     }
 }
 
-/// Runs a statement of an interactive transaction. Its results are not stored, so none is sealed.
+/// Runs a statement of an interactive transaction. Its results are not stored in the log, so they
+/// need no encryption.
 pub(in crate::decide) fn run_step(
     writer: &mut OverlayWriter<'_>,
     request: &RunSql,
@@ -86,10 +89,13 @@ pub(in crate::decide) fn run_step(
     let Some(principal) = writer.principal else {
         return Err(refusal("forbidden", "SQL cannot run without a caller").into());
     };
+
+    // Large parameters arrive in several requests, and only the last one runs the statement.
     if let Some(call) = request.connection.as_ref().filter(|call| call.is_partial) {
         session.parameter_parts.push(call.parameters.to_vec().into());
         return Ok(SqlResults::default());
     }
+
     writer.overlay.sql.request_settings = Some(request.settings.clone());
     let mut notices = NoticeLog::default();
     let bytes_max = writer.overlay.result_bytes_max();
@@ -112,7 +118,8 @@ pub(in crate::decide) fn run_step(
     })
 }
 
-/// Does the work before the commit of an interactive transaction that may need locks.
+/// Checks the deferred constraints and stages `audit`. Both can wait for locks, so an interactive
+/// transaction does this in a step before its commit.
 pub(in crate::decide) fn run_last_step(
     writer: &mut OverlayWriter<'_>,
     audit: Option<&SystemWrite>,
@@ -121,6 +128,7 @@ pub(in crate::decide) fn run_last_step(
     audit.map_or(Ok(()), |write| stage_system_write(writer, write).map(drop))
 }
 
+/// Builds the error of a validation query, whose first value is the key of a violating row.
 fn report_violation(step: &SqlStatementStep, result: &SqlResultSet) -> DecideError {
     let rows: serde_json::Value = serde_json::from_slice(&result.json).unwrap_or_default();
     let key = rows[0][0].as_str().unwrap_or("unknown");

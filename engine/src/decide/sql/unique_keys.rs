@@ -1,6 +1,9 @@
 //! Enforces unique indexes for the rows of a statement, and finds the conflicts of upserts.
 //!
 //! As in PostgreSQL with row-level security, an error names the constraint but no other row.
+//!
+//! An index *claims* the keys that must be unique, which normally excludes keys with a null. JSON
+//! `null` is indexed like `NULL` but is an ordinary value to SQL, so it needs a separate check.
 
 use std::sync::Arc;
 
@@ -44,7 +47,8 @@ fn has_json_null_key(index: &CompiledIndex, members: &Value) -> bool {
 }
 
 impl OverlayHost<'_, '_> {
-    /// The document other than `except` that conflicts with the entry `values` of `members`.
+    /// Returns the ID of a document, other than `except`, that has the same unique key. `members`
+    /// are the indexed fields of the new row, and `values` is their encoded key.
     fn find_equal_key(
         &self,
         (collection, index): (u32, &Arc<CompiledIndex>),
@@ -143,6 +147,7 @@ impl OverlayHost<'_, '_> {
                 }
             }
         }
+
         let Some(id) = conflicting_id else { return Ok(None) };
         let row = meter.convert(table.table.definition.columns.len(), |charge| {
             self.fetch_row(table, &id, charge)
@@ -186,6 +191,7 @@ impl OverlayHost<'_, '_> {
         Ok(())
     }
 
+    /// Fails if `change` has given its row a key in `index` that another row has.
     fn check_unique(
         &self,
         change: &DocumentChange,
@@ -194,14 +200,17 @@ impl OverlayHost<'_, '_> {
     ) -> Result<(), HostError> {
         let collection = change.collection;
         let Some(id) = change.new.as_ref().map(|new| new.id.as_str()) else { return Ok(()) };
-        let Some(now) = self.writer.overlay.document(collection, id)? else { return Ok(()) };
-        meter.spend(now.body.len() / READ_BYTES_PER_STEP)?;
-        let members = parse_members(&now, &index.members)?;
+        let Some(current_row) = self.writer.overlay.document(collection, id)? else {
+            return Ok(());
+        };
+        meter.spend(current_row.body.len() / READ_BYTES_PER_STEP)?;
+        let members = parse_members(&current_row, &index.members)?;
         let old = change.old.as_ref().filter(|old| old.id == id);
         let before = old.map(|old| parse_members(&old.record, &index.members)).transpose()?;
         if before.as_ref() == Some(&members) {
             return Ok(());
         }
+
         let entries = match index.entries(&members) {
             Ok(entries) => entries,
             // The document is refused with its native code when its entries are stored.
@@ -231,7 +240,8 @@ impl OverlayHost<'_, '_> {
             }
             let mut error = violate_unique(self.name_constraint(collection, index));
             if self.is_privileged() {
-                error.detail = Some(format!("{} already exists.", describe_key(index, &now)?));
+                error.detail =
+                    Some(format!("{} already exists.", describe_key(index, &current_row)?));
             }
             return Err(self.attach_table(error, collection).into());
         }

@@ -47,11 +47,12 @@ fn is_refused(outcome: &Outcome) -> bool {
     matches!(outcome.result, Some(proto::outcome::Result::Refusal(_)))
 }
 
-fn draw_write(dice: &mut SeededRandom) -> Command {
-    let field = *dice.one_of(&["a", "b"]);
-    let id = dice.below(6);
-    let value = dice.below(6);
-    let statement = match dice.below(6) {
+/// Generates a random write to the table `c`, or to the table `d` that it references.
+fn draw_write(random: &mut SeededRandom) -> Command {
+    let field = *random.one_of(&["a", "b"]);
+    let id = random.below(6);
+    let value = random.below(6);
+    let statement = match random.below(6) {
         0 | 1 => format!("insert into c (id, {field}, r) values ('{id}', {value}, '1')"),
         2 => format!("update c set {field} = {value} where id = '{id}'"),
         3 => format!("delete from c where {field} = {value}"),
@@ -61,18 +62,20 @@ fn draw_write(dice: &mut SeededRandom) -> Command {
     script(&[statement.as_str()])
 }
 
-pub(super) fn draw_step(dice: &mut SeededRandom) -> Vec<Command> {
-    vec![match dice.below(16) {
+/// Generates a random change of an index, foreign key, column or table, or a random write.
+pub(super) fn draw_step(random: &mut SeededRandom) -> Vec<Command> {
+    vec![match random.below(16) {
         0 => create_index("c", UNIQUE),
         1 => create_index("c", r#"{"name":"i","fields":["b","a"]}"#),
         2 => create_index("c", r#"{"name":"s","fields":["_revision"]}"#),
-        3 => drop_index("c", dice.one_of::<&str>(&["u", "i", "s"])),
-        4 => relate("c", if dice.once_in(3) { "[]" } else { REFERENCE }),
+        3 => drop_index("c", random.one_of::<&str>(&["u", "i", "s"])),
+        4 => relate("c", if random.once_in(3) { "[]" } else { REFERENCE }),
+        // Each change is (old name, new name, default): swap two columns, drop one, or add one.
         5 => alter(&[("a", "t", ""), ("b", "a", ""), ("t", "b", "")]),
         6 => alter(&[("b", "", "")]),
         7 => alter(&[("", "b", "3")]),
-        8 if dice.once_in(2) => return vec![testing::drop("c"), create("c")],
-        _ => draw_write(dice),
+        8 if random.once_in(2) => return vec![testing::drop("c"), create("c")],
+        _ => draw_write(random),
     }]
 }
 
@@ -91,31 +94,35 @@ pub(super) fn check_indexes(leader: &TestLeader) {
 fn random_transactions_equal_their_steps_and_keep_indexes_exact() {
     let mut commits = 0;
     for seed in 0..6 {
-        let mut dice = SeededRandom::new(seed);
+        let mut random = SeededRandom::new(seed);
         let mut leader = open_tables(Limits::default());
-        let mut stepwise = open_tables(Limits::default());
+
+        // The reference runs each step of a committed transaction as a command of its own.
+        let mut reference = open_tables(Limits::default());
         for round in 0..60 {
-            let steps: Vec<_> = (0..2 + dice.below(4)).flat_map(|_| draw_step(&mut dice)).collect();
-            let transaction = Command { snapshot_first: dice.once_in(2), ..join(&leader, &steps) };
+            let steps: Vec<_> =
+                (0..2 + random.below(4)).flat_map(|_| draw_step(&mut random)).collect();
+            let transaction =
+                Command { snapshot_first: random.once_in(2), ..join(&leader, &steps) };
             // This write gives the commit another revision than the run had.
             let others = [put("other", &round.to_string(), "{}")];
             if !is_refused(&outcome(race(&mut leader, &transaction, &others).unwrap())) {
                 commits += 1;
                 for step in &steps {
-                    assert!(!is_refused(&stepwise.submit(step)), "seed {seed}: {steps:?}");
-                    stepwise.build(usize::MAX);
-                    check_indexes(&stepwise);
+                    assert!(!is_refused(&reference.submit(step)), "seed {seed}: {steps:?}");
+                    reference.build(usize::MAX);
+                    check_indexes(&reference);
                 }
             }
             // The first of these is decided before the transaction is applied.
             let read = script(&["select id, a, b, r from c order by id"]);
-            for next in [draw_write(&mut dice), read] {
-                let expected = describe(&stepwise.submit(&next));
+            for next in [draw_write(&mut random), read] {
+                let expected = describe(&reference.submit(&next));
                 assert_eq!(describe(&leader.submit(&next)), expected, "seed {seed}: {steps:?}");
             }
             check_indexes(&leader);
         }
-        assert_eq!(replay(&leader.log, &mut dice).digest(), leader.node.digest());
+        assert_eq!(replay(&leader.log, &mut random).digest(), leader.node.digest());
     }
     assert!(commits > 50, "only {commits} transactions have committed");
 }

@@ -27,6 +27,7 @@ impl VerbatimJson {
         Self(format!("{MARKER}null").into())
     }
 
+    /// Encodes the exact text of `json`, hiding control characters and overridden members.
     pub(crate) fn encode(json: &JsonText) -> SqlResult<Self> {
         let mut stored = String::from(MARKER);
         let mut overridden = json.list_overridden()?.into_iter().peekable();
@@ -67,7 +68,8 @@ impl VerbatimJson {
             .is_ok_and(|encoded| encoded == *self)
     }
 
-    /// The start of the form, if the value after `before` has it.
+    /// Returns the offset of the marker, if the white space at the end of `before` starts with one.
+    /// `before` is the part of a document that precedes a value's first token.
     #[inline]
     pub(super) fn find_start(before: &[u8]) -> Option<usize> {
         if !matches!(before.last(), Some(b' ' | b'\t')) {
@@ -77,7 +79,8 @@ impl VerbatimJson {
         before[start..].starts_with(MARKER.as_bytes()).then_some(start)
     }
 
-    /// The end of the form whose last token ends at `at`.
+    /// Returns the offset after the white space that follows a value's last token, which ends at
+    /// `at`.
     pub(super) fn find_end(bytes: &[u8], at: usize) -> usize {
         bytes.len() - bytes[at..].trim_ascii_start().len()
     }

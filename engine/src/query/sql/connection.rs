@@ -1,5 +1,8 @@
 //! Runs one statement of a PostgreSQL connection on any host. Its parameters and rows are typed,
 //! and the connection's state travels with the request and the result.
+//!
+//! A *host* gives the interpreter its data: a read-only snapshot, or the leader's uncommitted
+//! state.
 
 use std::sync::Arc;
 
@@ -122,6 +125,8 @@ impl ConnectionStatement<'_> {
         SqlOutput { result: result.map(|set| vec![set]), steps, failed_statement: None }
     }
 
+    /// Restores the connection's state, runs the statement, and returns its result with the changes
+    /// to that state. A request without a statement fires the transaction's deferred triggers.
     fn run_in_session(
         &self,
         session: &mut SqlSession<'_>,
@@ -140,6 +145,7 @@ impl ConnectionStatement<'_> {
         if let StatementMode::Step(transaction) = &mut mode {
             session.postpone_triggers(transaction)?;
         }
+
         let (state, context) = session.suspend_connection();
         let is_too_large = result.rows.len() > self.result_bytes_max;
         match mode {
@@ -178,7 +184,8 @@ impl ConnectionStatement<'_> {
         session.resume_connection(state, context).map(|()| settings)
     }
 
-    /// Returns the number of rows. Without a sink, they go into `result`.
+    /// Prepares and executes the SQL `source`, and returns its row count. A read streams its rows
+    /// to its sink; other statements store them in `result`.
     fn run_source(
         &self,
         session: &mut SqlSession<'_>,
@@ -196,6 +203,7 @@ impl ConnectionStatement<'_> {
             }
             _ => unpack_values(&self.call.parameters)?,
         };
+
         let path = settings.search_path();
         let prepared = self.schema.catalog().prepare(source, &types, path.as_deref())?;
         let columns = prepared.describe()?;
@@ -208,6 +216,7 @@ impl ConnectionStatement<'_> {
             error.object_names.push(("routine", "RevalidateCachedQuery".to_owned()));
             return Err(error);
         }
+
         session.resolve_parameters(&mut values, &types)?;
         if let StatementMode::Read(sink) = mode {
             let streamed = session.execute_prepared_into(&prepared, &values, Some(&mut **sink))?;
@@ -223,7 +232,8 @@ impl ConnectionStatement<'_> {
         Ok(returned.row_count)
     }
 
-    /// Omits what is unchanged, because the result of an autocommit write is stored in the log.
+    /// Returns the parts of `state` that the statement has changed. The rest is omitted, because
+    /// the result of an autocommit write is stored in the log.
     fn list_changes(&self, state: &ConnectionState) -> SqlConnectionState {
         let mut changes = encode_connection_state(state);
         if let Some(sent) = &self.call.state {

@@ -1,4 +1,8 @@
 //! Turns `CASCADE`, `SET NULL` and `SET DEFAULT` into writes, which the interpreter performs.
+//!
+//! A [`KeyTask`] here pairs a foreign key with a referenced value that was deleted or updated.
+//! `begin_action` finds the rows that reference the value, and each call of `continue_action`
+//! returns the write for one of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,22 +28,35 @@ type FieldValues = Vec<(TableField, Option<SqlValue>)>;
 pub(in crate::decide::sql) struct ActionState {
     running: Option<RunningAction>,
     /// The referencing rows that were found in advance, by [`KeyTask::identify`].
-    captured: BTreeMap<(usize, u32, String), Vec<String>>,
+    captured: BTreeMap<TaskId, Vec<String>>,
     /// The actions that have written rows. A trigger or a default may have kept the reference.
     completed: Vec<KeyTask>,
 }
 
+/// Identifies a [`KeyTask`] within its statement.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct TaskId {
+    write_position: usize,
+    referencing_collection: u32,
+    key_name: String,
+}
+
+/// The action whose writes are being passed to the interpreter.
 struct RunningAction {
     task: KeyTask,
     /// The referencing rows that remain.
     ids: std::vec::IntoIter<String>,
-    /// Whether the interpreter has received one.
+    /// Whether the interpreter has received at least one write.
     has_written: bool,
 }
 
 impl KeyTask {
-    fn identify(&self) -> (usize, u32, String) {
-        (self.change.position, self.key.referencing.collection(), self.key.name.clone())
+    fn identify(&self) -> TaskId {
+        TaskId {
+            write_position: self.change.position,
+            referencing_collection: self.key.referencing.collection(),
+            key_name: self.key.name.clone(),
+        }
     }
 
     fn deletes_rows(&self) -> bool {
@@ -71,6 +88,8 @@ impl KeyTask {
         Ok(Some(values.into_iter().map(|(field, it)| (field, has_values.then_some(it))).collect()))
     }
 
+    /// Returns the assignments that set the referencing `columns` to the key `new`, or else to
+    /// `NULL`.
     fn assign_columns(
         &self,
         table: &MappedTable,
@@ -94,6 +113,8 @@ impl KeyTask {
         columns.iter().zip(values).map(convert).collect()
     }
 
+    /// Returns the assignments for a field that holds document IDs. They store the ID `new`, or
+    /// else remove the ID that no longer exists.
     fn assign_reference(
         &self,
         table: &MappedTable,
@@ -105,9 +126,9 @@ impl KeyTask {
         let value = match (new, &self.value, version) {
             (Some(KeyValue::Id(id)), ..) => Value::String(id),
             // An array keeps its other IDs.
-            (_, KeyValue::Id(lost), Some(version)) => {
+            (_, KeyValue::Id(removed_id), Some(version)) => {
                 let mut fields = parse_members(&version.record, &index.members)?;
-                index.remove_ids(&mut fields, &BTreeSet::from([lost.clone()]));
+                index.remove_ids(&mut fields, &BTreeSet::from([removed_id.clone()]));
                 fields.get(member).cloned().unwrap_or(Value::Null)
             }
             _ => Value::Null,
@@ -137,6 +158,7 @@ impl<'h> OverlayHost<'h, '_> {
         Ok(())
     }
 
+    /// Finds the referencing rows of `task`, and makes it the running action.
     pub(super) fn begin_action(
         &mut self,
         task: KeyTask,

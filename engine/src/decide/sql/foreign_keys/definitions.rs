@@ -129,6 +129,7 @@ impl<'h> OverlayHost<'h, '_> {
             let names = table.into_iter().flat_map(|table| table.referenced_by());
             referrers.extend(names.filter_map(|name| Some(catalog.get(name)?.id)));
         }
+
         let mut keys = Vec::new();
         for referrer in referrers {
             for index in catalog.indexes(referrer) {
@@ -151,11 +152,13 @@ impl<'h> OverlayHost<'h, '_> {
         Ok(keys.into_iter().map(Arc::new).collect())
     }
 
-    /// Migrations and restores load rows in any order, so only native references apply to them.
+    /// Lists the stored SQL foreign keys of `table` that are enforced. Migrations and restores load
+    /// rows in any order, so only native references apply to them.
     fn list_records<'t>(&self, table: &'t MappedTable) -> &'t [SqlForeignKey] {
         if self.writer.overlay.sql.skips_triggers { &[] } else { table.foreign_keys() }
     }
 
+    /// Builds a key from a stored SQL foreign key of the table `referrer`.
     fn resolve_record(
         &self,
         referrer: &Arc<MappedTable>,
@@ -177,6 +180,7 @@ impl<'h> OverlayHost<'h, '_> {
         })
     }
 
+    /// Builds a key from a native reference of `collection`.
     fn resolve_reference(
         &self,
         collection: u32,
@@ -195,6 +199,8 @@ impl<'h> OverlayHost<'h, '_> {
             },
             ..ForeignKey::new(self.name_constraint(collection, index), referencing, referenced)
         };
+
+        // If SQL has declared the reference, its record supplies the actions.
         let Some(referrer) = self.schema.table(collection) else { return key };
         let Some(target) = self.schema.table(reference.collection_id) else { return key };
         let Some(TableField::Column(at)) = referrer.find_column(index.path()) else { return key };

@@ -30,7 +30,7 @@ pub(super) enum KeyValue {
 }
 
 impl KeyValue {
-    /// Such a value references nothing.
+    /// Whether a column of the key is `NULL`, in which case the row references nothing.
     pub(super) fn has_null(&self) -> bool {
         matches!(self, Self::Columns(values) if values.iter().any(SqlValue::is_null))
     }
@@ -70,7 +70,7 @@ impl KeySide {
         }
     }
 
-    /// The values that `version` has.
+    /// Reads the key values of the row `version`. An array of references can have several.
     pub(super) fn read_values(
         &self,
         version: Option<&DocumentVersion>,
@@ -150,6 +150,7 @@ impl OverlayHost<'_, '_> {
         Ok(if side.read_values(version.as_ref(), meter)?.contains(value) { version } else { None })
     }
 
+    /// Returns the IDs of the rows whose `columns` equal `values`, bypassing row-level security.
     fn scan_columns(
         &self,
         table: &MappedTable,

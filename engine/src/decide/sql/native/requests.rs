@@ -1,5 +1,8 @@
-//! What the document API adds to the write of a row: its own refusals, the document for the
-//! response, and an unchanged revision after a patch that changes nothing.
+//! Tracks a document API (*native*) request while the SQL interpreter writes its row.
+//!
+//! The interpreter runs the table's triggers and constraints. This module keeps the behavior of the
+//! document API: its error codes, the document in the response, and an unchanged revision after a
+//! patch that changes nothing.
 
 use aerodb_proto::{DocumentRef, NewDocument};
 use aerodb_sql::{RowConflict, RowWrite};
@@ -18,6 +21,7 @@ use crate::storage::state::record::DocumentRecord;
 /// The request behind the row that the interpreter is writing.
 pub(in crate::decide::sql) struct RequestedRow {
     pub(in crate::decide::sql) target: TargetCollection,
+    /// The document that the request wants to store, before triggers have changed it.
     pub(in crate::decide::sql) sent: NewDocument,
     pub(in crate::decide::sql) is_id_generated: bool,
     pub(in crate::decide::sql) has_only_inserts: bool,
@@ -25,8 +29,11 @@ pub(in crate::decide::sql) struct RequestedRow {
     pub(in crate::decide::sql) written: WrittenDocument,
     /// The version that the request replaces.
     existing: Option<DocumentRecord>,
+    /// Whether the writer has already checked that no document has the ID.
     is_id_free: bool,
+    /// Whether row-level security applies. It does not for internal writes.
     has_policies: bool,
+    /// Whether a write that changes nothing keeps the stored revision.
     keeps_unchanged_version: bool,
 }
 
@@ -71,7 +78,8 @@ impl RequestedRow {
         self.is_id_free && self.sent.id == id && !writer.overlay.is_staged(self.target.id, id)
     }
 
-    /// Settles which version `row` leaves, and checks the caller's policies on it.
+    /// Checks the caller's policies on the new `row`. If a patch changes nothing, first resets
+    /// `row` to the stored version.
     pub(in crate::decide::sql) fn authorize(
         &self,
         writer: &OverlayWriter<'_>,
@@ -96,6 +104,7 @@ impl RequestedRow {
         Ok(())
     }
 
+    /// Saves the stored form of `row` for the response.
     pub(in crate::decide::sql) fn record_result(&mut self, row: &ProposedRow) {
         let DocumentRecord { revision, body, .. } = row.record.clone();
         self.written.reference = DocumentRef { id: row.document.id.clone(), revision, body };
@@ -144,7 +153,7 @@ impl OverlayWriter<'_> {
         matches!(origin, WriteOrigin::Patch(patch) if !self.writes_hidden_field(target, patch))
     }
 
-    /// Has the interpreter write the row of `request`.
+    /// Writes the row of `request` through the SQL interpreter, and returns the stored document.
     pub(super) fn write_requested_row(
         &mut self,
         request: RequestedRow,

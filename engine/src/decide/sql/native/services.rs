@@ -1,5 +1,5 @@
-//! The adapter for the tables that show the documents of a service: `auth.users`, `storage.objects`
-//! and `storage.buckets`.
+//! Fires SQL triggers when the auth or storage service writes a document that SQL sees as a row of
+//! `auth.users`, `storage.objects` or `storage.buckets`.
 //!
 //! The interpreter writes their rows too, but the host only hands each one back, because a document
 //! holds more than its row. A user's document also holds the rows of `auth.identities` and
@@ -29,13 +29,16 @@ pub(in crate::decide::sql) struct ServiceRow {
     pub(in crate::decide::sql) old: Option<StoredRow>,
     /// The row as the BEFORE triggers have left it.
     new: Option<Vec<SqlValue>>,
+    /// False if a BEFORE trigger has skipped the row.
     is_accepted: bool,
+    /// Whether [`split_confirmation`] applies to this write.
     splits_confirmation: bool,
     /// The update that confirms a new user.
     confirmation: Option<RowWrite>,
 }
 
 impl ServiceRow {
+    /// Receives the row from the interpreter, once the BEFORE triggers have run.
     pub(in crate::decide::sql) fn accept(
         &mut self,
         table: &MappedTable,
@@ -90,11 +93,14 @@ impl OverlayWriter<'_> {
         } else {
             self.write_service_row(table, write)?
         };
+
+        // Copy the changes of BEFORE triggers back into the document.
         if let Some(mut values) = row.new.filter(|new| Some(new) != proposed.as_ref()) {
             let fields = table.write_fields(&mut values, Some(&body)).map_err(refuse_sql)?;
             document.fields = fields.to_bytes().into();
             body = body::render(&document, created_ms, stamp.time_ms, stamp.revision);
         }
+
         if !matches!(origin, WriteOrigin::Internal) {
             let operation =
                 if existing.is_some() { AccessOperation::Update } else { AccessOperation::Insert };
@@ -104,6 +110,8 @@ impl OverlayWriter<'_> {
         if let Some(update) = row.confirmation {
             self.resume_statement(|session, statement| session.report_row(statement, update))?;
         }
+
+        // Stage the document, unless the write changes nothing.
         self.check_not_rewritten(target, id, existing.as_ref())?;
         if let Some(existing) = &existing
             && self.keeps_unchanged_version(target, origin)
@@ -133,7 +141,8 @@ impl OverlayWriter<'_> {
         Ok(())
     }
 
-    /// `body` is the stored form of `sent`.
+    /// Converts the write of the document `sent` over `former` to a row write. `body` is the stored
+    /// form of `sent`.
     fn describe_service_write(
         &self,
         table: &MappedTable,
@@ -153,6 +162,7 @@ impl OverlayWriter<'_> {
         Ok(RowWrite { table: table.table.clone(), old, new: Some(new), assigned })
     }
 
+    /// Passes `write` through the interpreter to fire its triggers. Fails if one skips the row.
     fn write_service_row(
         &mut self,
         table: &MappedTable,
@@ -251,7 +261,8 @@ fn read_with_old_times(
     sent: &NewDocument,
     existing: &DocumentRecord,
 ) -> Result<Vec<SqlValue>, DecideError> {
-    let (mut fields, stored) = (parse_fields(sent)?, parse_stored(existing)?);
+    let mut fields = parse_fields(sent)?;
+    let stored = parse_stored(existing)?;
     if let Value::Object(members) = &mut fields {
         let header = stored.as_object().unwrap_or_default().iter();
         members.extend(header.filter(|(name, _)| name.starts_with('_')).cloned());

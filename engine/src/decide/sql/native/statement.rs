@@ -1,4 +1,5 @@
-//! The statement that the rows of a native request belong to.
+//! Groups the rows of a document API (*native*) request into a SQL statement, so that triggers fire
+//! and keys are checked as they would be for SQL.
 //!
 //! The writer checks preconditions and builds its response between two rows, so the statement is
 //! suspended there. A request is one statement, except that each operation of a transaction is one.
@@ -19,8 +20,9 @@ use crate::decide::writer::OverlayWriter;
 use crate::query::sql::trace_session;
 use crate::storage::state::record::DocumentRecord;
 
-/// What each further row of a request adds to the rows that its triggers can read and write.
+/// How many more rows triggers may read for each additional row of a request.
 const READ_ROWS_PER_ROW: u64 = 320;
+/// How many more rows triggers may write for each additional row of a request.
 const WRITTEN_ROWS_PER_ROW: u64 = 64;
 
 /// A suspended statement.
@@ -37,6 +39,7 @@ impl NativeStatement {
         statement
     }
 
+    /// Whether triggers or key checks remain for the end of the statement.
     fn has_work(&self) -> bool {
         self.interpreter.has_triggers() || self.host.constraints.has_unchecked_writes()
     }
@@ -47,8 +50,8 @@ fn raise_row_limits(meter: &mut SqlMeter, rows: u64) {
 }
 
 impl OverlayHost<'_, '_> {
-    /// Counts the row of a foreign key action as a row of the request, with its limit and
-    /// allowance.
+    /// Counts a row that a foreign key action writes against the request's row limit, and raises
+    /// the work budget as for a row of the request itself.
     pub(in crate::decide::sql) fn admit_action_row(
         &mut self,
         collection: u32,
@@ -75,6 +78,7 @@ impl OverlayHost<'_, '_> {
 }
 
 impl OverlayWriter<'_> {
+    /// Returns the request's statement, which is created on first use.
     pub(super) fn open_statement(&mut self) -> &mut NativeStatement {
         self.overlay.sql.native.statement.get_or_insert_with(NativeStatement::create)
     }
@@ -103,7 +107,8 @@ impl OverlayWriter<'_> {
         })
     }
 
-    /// Adds a deletion that no SQL has to see to the statement, for its foreign keys.
+    /// Records a deletion that has bypassed the interpreter, so that foreign keys are still
+    /// enforced.
     pub(in crate::decide) fn record_deletion(
         &mut self,
         collection: u32,
@@ -128,7 +133,7 @@ impl OverlayWriter<'_> {
         }
     }
 
-    /// Ends the statement of a transaction's operation that others follow.
+    /// Ends the statement of one operation in a transaction request, other than the last.
     pub(in crate::decide) fn end_operation(&mut self) -> Result<(), DecideError> {
         match &mut self.overlay.sql.native.statement {
             Some(statement) if statement.has_work() => {
@@ -168,6 +173,7 @@ impl OverlayWriter<'_> {
             writer.principal = None;
             writer.guard = None;
         }
+
         let mut steps = 0;
         let result = with_host(&mut writer, None, |schema, host, limits| {
             std::mem::swap(&mut host.statement, &mut statement.host);
@@ -182,6 +188,7 @@ impl OverlayWriter<'_> {
             std::mem::swap(&mut host.statement, &mut statement.host);
             (result, steps)
         });
+
         let native = &mut self.overlay.sql.native;
         native.statement = Some(statement);
         native.has_run = true;

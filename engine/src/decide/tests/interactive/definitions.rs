@@ -1,4 +1,6 @@
-//! Definitions inside transactions, and concurrent with them.
+//! Tests DDL inside interactive transactions, and concurrent with them.
+//!
+//! A script line is `client action => expected`; the parent module describes the format.
 
 use super::*;
 use crate::decide::tests::sql_transactions::{check_indexes, draw_step, join, open_tables};
@@ -7,6 +9,7 @@ use crate::testing::{create, create_index, relate};
 const UNIQUE: &str = r#"{"name":"u","fields":["n"],"unique":true}"#;
 
 impl TestClients {
+    /// Runs `commands` as one DDL step of the connection whose letter is `owner`.
     fn define(&mut self, owner: u8, commands: &[Command]) -> String {
         let Some(Op::SqlTransaction(steps)) = join(&self.leader, commands).op else { panic!() };
         self.run(owner.into(), Action::Define(steps))
@@ -70,10 +73,12 @@ fn commits_are_checked_against_indexes_that_were_built_meanwhile() {
 
 #[test]
 fn random_transactions_with_savepoints_equal_their_surviving_steps() {
-    let mut dice = SeededRandom::new(7);
+    let mut random = SeededRandom::new(7);
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     clients.leader = open_tables(Limits::default());
-    let mut stepwise = open_tables(Limits::default());
+
+    // The reference runs each step that is not rolled back as a command of its own.
+    let mut reference = open_tables(Limits::default());
     let read = "select id, a, b, r from c order by id";
     for round in 0..60 {
         let mut kept = Vec::new();
@@ -81,20 +86,20 @@ fn random_transactions_with_savepoints_equal_their_surviving_steps() {
             // Every step gets a newer snapshot.
             clients.leader.submit(&put("other", &format!("{round}-{position}"), "{}"));
             clients.play("a savepoint");
-            let steps = draw_step(&mut dice);
+            let steps = draw_step(&mut random);
             if clients.define(b'a', &steps) == "ok" {
                 kept.extend(steps);
             }
-            if dice.once_in(8) {
+            if random.once_in(8) {
                 clients.play("a undo");
                 kept.clear();
             }
         }
         for step in &kept {
-            assert_eq!(summarize(&stepwise.submit(step)), "ok", "round {round}: {kept:?}");
-            stepwise.build(usize::MAX);
+            assert_eq!(summarize(&reference.submit(step)), "ok", "round {round}: {kept:?}");
+            reference.build(usize::MAX);
         }
-        let rows = summarize(&stepwise.submit(&script(&[read])));
+        let rows = summarize(&reference.submit(&script(&[read])));
         clients.play(&format!("a {read} => {rows} \n a commit \n http {read} => {rows}"));
         check_indexes(&clients.leader);
     }

@@ -1,4 +1,8 @@
-//! What relied on writes running one at a time.
+//! Tests that constraints, the outbox and expiry stay correct when transactions overlap.
+//!
+//! A script line is `client action => expected`. `a`, `b` and `c` are connections, and `http`
+//! writes outside a transaction. `log lags` delays applying commits. The main table is also named
+//! `c`.
 
 use super::*;
 use crate::testing::{create_index, delete};

@@ -1,5 +1,8 @@
 //! The anomalies of Martin Kleppmann's Hermitage, at read committed, repeatable read and
 //! serializable.
+//!
+//! A script line is `client action => expected`. Results that are separated by `|` belong to the
+//! three isolation levels, in that order; the last one also applies to the remaining levels.
 
 use super::*;
 

@@ -1,4 +1,8 @@
-//! Queues, deadlocks, explicit locks, savepoints and sequences.
+//! Tests lock queues, deadlocks, explicit locks, savepoints and sequences.
+//!
+//! A script line is `client action => expected`. `a`, `b` and `c` are connections, and `http`
+//! writes outside a transaction. `resume` retries a statement that `waits`. The table `c` starts
+//! with the rows `'1'` and `'2'`, whose `n` is 10 and 20.
 
 use super::*;
 

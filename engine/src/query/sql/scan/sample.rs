@@ -21,6 +21,10 @@ const EDGE_IDS: usize = 16;
 /// The leading characters of IDs, after their common prefix, that are interpolated.
 const INTERPOLATED_BYTES: usize = 12;
 
+/// The parameters of a quadratic sequence that shifts each position by a fraction of the stride.
+const JITTER_MULTIPLIER: u128 = 158;
+const JITTER_MODULUS: u128 = 257;
+
 /// Returns `count` ascending positions between two IDs, which are read as numbers whose digits are
 /// the bytes in `alphabet`.
 fn interpolate_ids(first: &[u8], last: &[u8], alphabet: &[u8], count: usize) -> Vec<Vec<u8>> {
@@ -37,7 +41,8 @@ fn interpolate_ids(first: &[u8], last: &[u8], alphabet: &[u8], count: usize) -> 
     let stride = to_number(last).saturating_sub(start) / count as u128;
     let to_id = |index: u128| {
         // A fixed stride could coincide with a period in the data, so add a scrambled offset.
-        let mut number = start + stride * index + stride * (index * index * 158 % 257) / 257;
+        let jitter = index * index * JITTER_MULTIPLIER % JITTER_MODULUS;
+        let mut number = start + stride * index + stride * jitter / JITTER_MODULUS;
         let mut id = first[..prefix_bytes].to_vec();
         id.resize(digits.end, 0);
         for position in digits.clone().rev() {
@@ -91,6 +96,7 @@ impl ScannedTable<'_> {
         KeyWalk::over_ids(self.collection.id, vec![(position.unwrap_or(start), end)], false)
     }
 
+    /// Reads up to `count` IDs from `walk`.
     fn read_ids(
         self,
         mut walk: KeyWalk,

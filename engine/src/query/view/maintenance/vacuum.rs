@@ -17,8 +17,8 @@ use crate::storage::state::{DOC, keys};
 /// The rows that one step examines, and their approximate size.
 const STEP_ROWS_MAX: usize = 1_000;
 const STEP_BYTES_MAX: usize = 1 << 20;
-/// From this history retention on, which is the default, a vacuum keeps automatic snapshots. A
-/// shorter one shows that the owner prefers erasure to undo.
+/// A vacuum keeps the automatic snapshots of collections that retain history for at least this
+/// long, which is the default. A shorter retention shows that the owner prefers erasure to undo.
 const UNDO_RETENTION_SECONDS_MIN: u64 = 3_600;
 
 /// The snapshots and the history that hold earlier data of a vacuum's collections.
@@ -53,7 +53,7 @@ impl StateView {
         self.catalog.iter().filter(|it| read_last_name(it) == name).map(|it| it.id).collect()
     }
 
-    /// Lists what holds earlier data of `scope` at `now_ms`.
+    /// Lists the snapshots and histories that still contain old rows of `scope` at `now_ms`.
     ///
     /// # Errors
     /// When the storage fails.
@@ -73,6 +73,7 @@ impl StateView {
                 scope.covers(it.id) && is_shortened && age_ms / 1_000 >= retention_seconds
             })
         };
+
         let mut snapshots = self.snapshot_summaries()?.to_vec();
         snapshots.retain(|snapshot| {
             snapshot.collections.iter().any(|it| it.id != 0 && scope.covers(it.id))
@@ -86,6 +87,8 @@ impl StateView {
                 retention.kept_snapshots.push(snapshot.name);
             }
         }
+
+        // A watermark is the revision up to which history expires. Later changes are kept.
         let due = self.watermarks_due(now_ms)?;
         for collection in self.catalog.iter().filter(|it| scope.covers(it.id)) {
             if is_system(&collection.name) && collection.name != USERS.name {

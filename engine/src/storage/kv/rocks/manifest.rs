@@ -12,6 +12,7 @@ use crate::storage::kv::Result;
 
 /// The options that decide when RocksDB starts a new MANIFEST.
 const OPTION_NAMES: [&CStr; 2] = [c"max_manifest_file_size", c"max_manifest_space_amp_pct"];
+/// The values of those options that start a new MANIFEST at the next write to it.
 const AT_NEXT_CHANGE: [&CStr; 2] = [c"1", c"0"];
 const ROCKSDB_DEFAULTS: [&CStr; 2] = [c"1073741824", c"500"];
 const ACTION: &str = "replacing the MANIFEST";
@@ -27,7 +28,8 @@ pub(super) fn replace_manifest(db: &DB) -> Result<()> {
     flushed.map_err(|failure| error(ACTION, &failure))
 }
 
-/// The `rocksdb` crate can change only the options of column families.
+/// Sets [`OPTION_NAMES`] to `values` through the C API, because the `rocksdb` crate can change only
+/// the options of column families.
 #[allow(unsafe_code)]
 fn set_options(db: &DB, values: [&CStr; 2]) -> Result<()> {
     let names = OPTION_NAMES.map(CStr::as_ptr);

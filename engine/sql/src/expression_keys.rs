@@ -1,6 +1,7 @@
-//! Unique and exclusion constraints as SQL expressions, for `ON CONFLICT`. A target list is
-//! compared with the expressions. If the host has no index for a constraint, a query finds the
-//! conflict.
+//! Describes unique and exclusion constraints by their SQL expressions, for `ON CONFLICT`.
+//!
+//! The target in `ON CONFLICT (lower(email))` is matched against each [`ExpressionKey`]. If a
+//! constraint has no index, a [`KeySearch`] finds the conflicting row with a query.
 
 use crate::names::quote_always;
 use crate::syntax::definitions::parse_standalone;
@@ -28,15 +29,16 @@ pub struct ExpressionKey {
 pub(crate) struct KeySearch {
     pub(crate) name: String,
     pub(crate) is_exclusion: bool,
-    /// This and `keys` have the columns of the proposed row as their variables.
+    /// The condition of a partial constraint, over the columns of the proposed row.
     pub(crate) predicate: Option<ProgramSyntax>,
+    /// The key expressions, over the columns of the proposed row.
     pub(crate) keys: Vec<ProgramSyntax>,
     /// Returns the storage key of a conflicting row. Its variables are the values of `keys`.
     pub(crate) query: ProgramSyntax,
 }
 
 impl KeySearch {
-    /// `parse` parses an expression over a row of `table`.
+    /// Builds the search for `key`. `parse` must parse an expression over a row of `table`.
     pub(crate) fn new(
         table: &TableDefinition,
         key: &ExpressionKey,

@@ -1,7 +1,8 @@
-//! Bound conditions and function bodies before optimization, for translation into other forms.
+//! A simplified form of bound SQL, from which row-level security policies are translated into
+//! document filters.
 //!
-//! Names and overloads are resolved, and casts are explicit. Whatever these types cannot describe
-//! exactly is opaque.
+//! Names and overloads are resolved, casts are explicit, and nothing is optimized. A query or
+//! expression that these types cannot describe exactly is marked as *opaque*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,11 +26,11 @@ pub enum TypeRules {
 /// A bound condition, or the body of a function that is one query.
 #[derive(Debug)]
 pub struct LogicalSource {
-    /// Its value. A condition is a query without tables.
+    /// The query that computes the result. A condition is a query without tables.
     pub query: Result<LogicalQuery, OpaqueQuery>,
-    /// What it uses, including in opaque parts.
+    /// The objects that the source uses, including those in opaque parts.
     pub uses: SourceUses,
-    /// The search path that the functions which it calls inherit.
+    /// The search path that called functions inherit.
     pub search_path: Option<Vec<String>>,
 }
 
@@ -61,7 +62,7 @@ pub struct LogicalQuery {
     pub is_limited: bool,
 }
 
-/// Why a query is no [`LogicalQuery`].
+/// The reason why a query cannot be represented as a [`LogicalQuery`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpaqueQuery {
     /// It does not parse, or has an unknown name or a type error.

@@ -69,7 +69,8 @@ fn redact_lexeme(lexeme: SqlLexeme<'_>, values: RedactedValues) -> &str {
 
 /// Whether `sql` contains `name` as a whole word, in any letter case.
 pub fn contains_word(sql: &str, name: &str) -> bool {
-    let (sql, name) = (sql.to_lowercase(), name.to_lowercase());
+    let sql = sql.to_lowercase();
+    let name = name.to_lowercase();
     sql.match_indices(&name).any(|(start, _)| {
         !sql[..start].ends_with(is_word_character)
             && !sql[start + name.len()..].starts_with(is_word_character)

@@ -1,5 +1,5 @@
-//! Carries a transaction's settings from one [`SqlSession`] to the next. A session borrows its
-//! catalog, so a transaction needs a new one after each definition.
+//! Carries a transaction's settings and deferred triggers from one [`SqlSession`] to the next. A
+//! session borrows its catalog, so a transaction needs a new session after each schema change.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ impl SessionState {
         !self.deferred_triggers.is_empty()
     }
 
-    /// A copy with the role and the claims of the original caller.
+    /// Returns a copy without any role or JWT claims that SQL has set, so the caller's own apply.
     #[must_use]
     pub fn without_identity(&self) -> Self {
         let mut state = self.clone();
@@ -48,8 +48,8 @@ impl SqlSession<'_> {
         }
     }
 
-    /// Moves the deferred triggers of the last statement into `state`. If it has made constraints
-    /// immediate, first fires those of earlier statements.
+    /// Moves the deferred triggers of the last statement into `state`. If that statement made
+    /// constraints immediate, first fires their triggers from earlier statements.
     pub fn postpone_triggers(&mut self, state: &mut SessionState) -> SqlResult<()> {
         if !self.replaced_triggers.is_empty() && state.has_deferred_triggers() {
             self.deferred_triggers.splice(0..0, state.deferred_triggers.concat());

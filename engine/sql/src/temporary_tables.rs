@@ -52,7 +52,7 @@ enum TableChange {
 pub(crate) struct TemporaryTables {
     tables: Vec<TableRows>,
     log: Vec<TableChange>,
-    /// The time at which the running statement began.
+    /// The log position at which the running statement began.
     pub(crate) snapshot: Option<usize>,
     /// The plans that were bound with these tables, by the memory address of their program's cache.
     pub(crate) plans: BTreeMap<(usize, QueryId), Arc<BoundQuery>>,
@@ -69,6 +69,7 @@ fn find_equal_value(conditions: &[ScanCondition<'_>], field: &TableField) -> Opt
 }
 
 impl TableRows {
+    /// Extracts the key of `index` from a row's `values`.
     fn read_indexed(&self, index: usize, values: &[SqlValue]) -> Vec<SqlValue> {
         let read = |field: &TableField| match field {
             TableField::Column(at) => values[*at].clone(),
@@ -83,11 +84,13 @@ impl TableRows {
         entries.take_while(|(values, _)| values.starts_with(prefix)).map(|it| it.1).collect()
     }
 
+    /// Returns a row version if it is visible at `time`.
     fn read(&self, version: usize, time: usize) -> Option<StoredRow> {
         let row = self.versions.get(version).filter(|row| row.lifetime.contains(&time))?;
         Some(StoredRow { key: format!("{version:010}").into(), values: row.values.clone() })
     }
 
+    /// Finds a row that is visible at `time` and has the same key in `index` as `values`.
     fn find_duplicate(
         &self,
         index: usize,
@@ -150,6 +153,7 @@ impl TableRows {
 }
 
 impl TemporaryTables {
+    /// Returns the logical time, which is the length of the undo log.
     pub(crate) fn now(&self) -> usize {
         self.log.len()
     }

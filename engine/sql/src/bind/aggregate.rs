@@ -117,7 +117,7 @@ impl QueryBinder<'_> {
         }
         let needs_window =
             matches!(function.body, FunctionBody::Window(_)) && !call.has_within_group;
-        let (partition, sorted) = match &call.window {
+        let (partition, sort_keys) = match &call.window {
             None if needs_window => {
                 bail!(WRONG_OBJECT_TYPE, "window function {} requires an OVER clause", call.name)
             }
@@ -136,10 +136,11 @@ impl QueryBinder<'_> {
             }
             Some(window) => (&window.partition[..], &window.order),
         };
+
         let directions = partition
             .iter()
             .map(|_| SortDirection::default())
-            .chain(sorted.iter().map(|(_, direction)| *direction));
+            .chain(sort_keys.iter().map(|(_, direction)| *direction));
         let mut aggregate = AggregateCall {
             function,
             direct_arguments: if call.has_within_group {
@@ -151,11 +152,12 @@ impl QueryBinder<'_> {
             result: bound.result,
             is_distinct: call.is_distinct,
             filter: self.bind_condition(call.filter.as_ref(), "argument of FILTER")?.pop(),
-            order: self.bind_all(partition.iter().chain(sorted.iter().map(|(key, _)| key)))?,
+            order: self.bind_all(partition.iter().chain(sort_keys.iter().map(|(key, _)| key)))?,
             directions: directions.enumerate().collect(),
             window: None,
             slot: 0,
         };
+
         if let Some(window) = &call.window {
             self.bind_frame(window, &mut aggregate)?;
         } else if call.is_hypothetical_set() {
@@ -165,7 +167,9 @@ impl QueryBinder<'_> {
                 *key = convert(key.clone(), &common)?;
             }
         }
-        // The direct arguments do not decide to which query an ordered-set aggregate belongs.
+
+        // An aggregate whose sort keys and filter read only outer columns belongs to the outer
+        // query. Its direct arguments, such as the fraction of a percentile, do not count.
         let first_slot = self.pending.first_slot;
         let inputs = || aggregate.order.iter().chain(&aggregate.filter);
         if call.has_within_group
@@ -177,6 +181,8 @@ impl QueryBinder<'_> {
         if self.catalog.has_postgres_rules {
             check_postgres_rules(call, &aggregate)?;
         }
+
+        // Sort keys of the type `name` are compared by their bytes.
         if !call.has_within_group {
             for key in &mut aggregate.order {
                 if let Some(bytes) = self.bind_name_order(key)? {

@@ -5,7 +5,8 @@ use super::QueryBinder;
 use crate::plan::{ModifyPlan, PlanNode};
 
 impl QueryBinder<'_> {
-    /// Marks the scan of the target, if the statement is such a write.
+    /// Sets `is_blind_write` on the scan of the target table, unless the statement needs its rows
+    /// to be readable. `DELETE FROM logs` is an example of a blind write.
     pub(super) fn mark_blind_write(&self, plan: &mut ModifyPlan) {
         if plan.is_returned
             || !self.catalog.has_postgres_rules
@@ -13,6 +14,8 @@ impl QueryBinder<'_> {
         {
             return;
         }
+
+        // The scan of the target is the leftmost leaf of the plan.
         let mut node = &mut plan.input;
         loop {
             node = match node {

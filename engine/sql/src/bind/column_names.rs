@@ -13,7 +13,9 @@ const UNNAMED_COLUMN: &str = "?column?";
 
 #[derive(Clone, Copy, PartialEq)]
 enum NamingRules {
+    /// PostgreSQL's names, in which `1::int` is called `int4`.
     Postgres,
+    /// The names in stored definitions, in which `1::int` is called `?column?`.
     Stored,
 }
 
@@ -46,7 +48,7 @@ fn name_type(syntax: &TypeSyntax) -> Option<String> {
     }
 }
 
-/// The name of `expr` that an enclosing cast keeps.
+/// Returns the name that `expr` has even inside a cast: `price::text` is still called `price`.
 fn find_own_name(expr: &SyntaxExpr, rules: NamingRules) -> Option<String> {
     let is_stored = rules == NamingRules::Stored;
     match expr {
@@ -69,6 +71,7 @@ fn find_own_name(expr: &SyntaxExpr, rules: NamingRules) -> Option<String> {
     }
 }
 
+/// Returns the name of the single column of a scalar subquery.
 fn name_only_column(query: &QuerySyntax, rules: NamingRules) -> Option<String> {
     match &query.body {
         QueryBody::Select(select) if let [SelectItem::Expr(only, alias)] = &select.items[..] => {
@@ -82,6 +85,7 @@ fn name_only_column(query: &QuerySyntax, rules: NamingRules) -> Option<String> {
     }
 }
 
+/// Names `expr` by its own name, or else by a fallback such as the type of a cast.
 fn derive_name(expr: &SyntaxExpr, rules: NamingRules) -> String {
     let name = find_own_name(expr, rules).or_else(|| match expr {
         _ if rules == NamingRules::Stored => None,

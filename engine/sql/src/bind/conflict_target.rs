@@ -1,4 +1,7 @@
-//! Finds the unique and exclusion constraints that the target of `ON CONFLICT` means.
+//! Resolves the target of `ON CONFLICT` to unique and exclusion constraints.
+//!
+//! The target is a constraint name, or a key list with an optional condition, as in `ON CONFLICT
+//! (lower(email)) WHERE is_active`. Without a target, all constraints apply.
 
 use super::implication::{ProofOutcome, prove_implication};
 use super::{NameScope, QueryBinder};
@@ -15,9 +18,9 @@ use crate::{IndexKind, SqlResult, SqlTable, TableField, sqlstate};
 pub(super) struct ConflictTarget {
     /// Positions in the table's index list.
     pub(super) indexes: Vec<usize>,
-    /// Positions in its list of key searches.
+    /// Positions in the table's `key_searches`: the constraints that a query checks.
     pub(super) searches: Vec<usize>,
-    /// What both rows of a conflict in a partial constraint must meet.
+    /// The conditions that both the new and the existing row must meet in a partial constraint.
     pub(super) predicate: Vec<BoundExpr>,
 }
 
@@ -26,13 +29,15 @@ fn has_same_items<T: PartialEq>(left: &[T], right: &[T]) -> bool {
 }
 
 impl QueryBinder<'_> {
-    /// `scope` has the table's row.
+    /// Finds the constraints that `conflict` selects, and fails if its target matches none. `scope`
+    /// contains the columns of `table`.
     pub(super) fn bind_conflict_target(
         &mut self,
         table: &SqlTable,
         conflict: &ConflictSyntax,
         scope: &NameScope,
     ) -> SqlResult<ConflictTarget> {
+        // `None` selects every constraint.
         let mut names = match &conflict.constraint {
             Some(name) => Some(vec![name.as_str()]),
             None if conflict.columns.is_empty() => None,
@@ -42,10 +47,13 @@ impl QueryBinder<'_> {
             Some(names) => self.choose_partial_keys(table, conflict, scope, names)?,
             None => Vec::new(),
         };
-        let is_meant = |name: &str| names.as_ref().is_none_or(|names| names.contains(&name));
+
+        let is_selected = |name: &str| names.as_ref().is_none_or(|names| names.contains(&name));
         let indexes = table.definition.indexes.iter().enumerate();
-        let indexes = indexes.filter(|(_, it)| it.kind != IndexKind::Plain && is_meant(&it.name));
-        let searches = table.key_searches.iter().enumerate().filter(|(_, it)| is_meant(&it.name));
+        let indexes =
+            indexes.filter(|(_, it)| it.kind != IndexKind::Plain && is_selected(&it.name));
+        let searches =
+            table.key_searches.iter().enumerate().filter(|(_, it)| is_selected(&it.name));
         // PostgreSQL refuses this too, because several rows can conflict with the new one.
         if conflict.update.is_some() && searches.clone().any(|(_, it)| it.is_exclusion) {
             bail!(
@@ -88,6 +96,7 @@ impl QueryBinder<'_> {
         let clause = self.bind_condition(conflict.predicate.as_ref(), "argument of WHERE")?;
         self.scopes.pop();
         let Some(given) = clause.first() else { return Ok(clause) };
+
         let definition = &table.definition;
         let mut outcomes = Vec::new();
         for &name in names.iter() {
@@ -101,13 +110,19 @@ impl QueryBinder<'_> {
                 _ => ProofOutcome::Proven,
             });
         }
-        let mut weakest = ProofOutcome::Unknown;
+
+        // Keep the undecided constraints too, unless one is proven and conditions are recorded.
+        let mut required_outcome = ProofOutcome::Unknown;
         if outcomes.contains(&ProofOutcome::Proven) && !definition.expression_keys.is_empty() {
-            weakest = ProofOutcome::Proven;
+            required_outcome = ProofOutcome::Proven;
         }
         let mut outcomes = outcomes.into_iter();
-        names.retain(|_| outcomes.next() >= Some(weakest));
-        Ok(if weakest == ProofOutcome::Unknown && names.len() > 1 { clause } else { Vec::new() })
+        names.retain(|_| outcomes.next() >= Some(required_outcome));
+        Ok(if required_outcome == ProofOutcome::Unknown && names.len() > 1 {
+            clause
+        } else {
+            Vec::new()
+        })
     }
 
     /// The names of the unique constraints whose keys are those of the target list.
@@ -129,6 +144,8 @@ impl QueryBinder<'_> {
         if !names.is_empty() && (!allows_partial || table.key_searches.is_empty()) {
             return Ok(names);
         }
+
+        // Expression keys are compared in bound form, so that their spelling does not matter.
         let to_source = |name: &String| {
             name.strip_prefix(KEY_EXPRESSION).map_or_else(|| quote_always(name), str::to_owned)
         };
@@ -151,6 +168,8 @@ impl QueryBinder<'_> {
     fn bind_keys(&mut self, sources: &[String], scope: &NameScope) -> SqlResult<Vec<BoundExpr>> {
         let program = parse_standalone(&tokenize(&sources.join(", "))?, &[])?;
         let QueryBody::Select(select) = &program.queries[0].0.body else { return Ok(Vec::new()) };
+
+        // The keys must see only the table's columns, and their names must not be recorded.
         let variable_scope = self.variable_scope.take();
         let recorder = self.recorder.take();
         let scopes = std::mem::replace(&mut self.scopes, vec![scope.clone()]);

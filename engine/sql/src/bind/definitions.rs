@@ -1,4 +1,7 @@
-//! Binds a definition only to learn what its names refer to.
+//! Resolves the names in views, expressions, functions and triggers without running them.
+//!
+//! The result, [`BoundNames`], lists the catalog objects that a definition uses. It serves to track
+//! dependencies, and to rewrite the definition when an object is renamed.
 
 use super::expr::convert;
 use super::from::BoundFrom;
@@ -55,7 +58,9 @@ impl SqlCatalog {
         path: &[String],
     ) -> SqlResult<String> {
         let names = self.record_expression(source, context, Some(path))?;
-        // Such a call would later resolve to a function in `public`.
+
+        // Refuse an unresolved call that may mean a function in another schema of `path`. It would
+        // stay unqualified, and later resolve to a function in `public`.
         let mut functions = self.functions().map(|function| function.name());
         let is_on_path = |schema: &str| schema != "public" && path.iter().any(|it| it == schema);
         if let Some((_, name)) =
@@ -160,6 +165,7 @@ impl SqlCatalog {
             binder.note_object(CatalogObject::column(&key, column), NameForm::Word, *position);
         }
         if let TriggerAction::SetTextVector(columns) = &trigger.action {
+            // The arguments name columns, except that the second can name a configuration.
             for (at, name) in syntax.arguments.iter().enumerate() {
                 if at != 1 || columns.configuration.is_some() {
                     let column = CatalogObject::column(&key, name);
@@ -202,7 +208,7 @@ impl<'a> QueryBinder<'a> {
         Ok(())
     }
 
-    /// A relation that has any column.
+    /// Binds a placeholder relation in which every column name resolves as an undeclared field.
     pub(super) fn bind_unknown_relation(&mut self, name: &str) -> SqlResult<BoundFrom> {
         let row_type = RowType::new(vec![(UNDECLARED_FIELDS.to_owned(), SqlType::Jsonb)])?;
         let base = self.allocate_slots(1)?;
@@ -230,6 +236,7 @@ impl<'a> QueryBinder<'a> {
         Ok(())
     }
 
+    /// Binds the statements of a `BEGIN ATOMIC` or `RETURN` body.
     fn bind_standard_body(&mut self, function: &'a SqlFunction) -> SqlResult<()> {
         self.program = &function.syntax.program;
         self.path = function.syntax.options.search_path.as_deref();

@@ -15,6 +15,9 @@ use crate::plan::*;
 use crate::syntax::tree::{GroupingSyntax, SyntaxExpr};
 use crate::{IndexKind, SqlResult, SqlType, TableField, sqlstate};
 
+/// How many comparisons of expressions count as one node toward the size limit of a query.
+const COMPARISONS_PER_NODE: usize = 64;
+
 /// The maximum number of arguments of `GROUPING`, whose result has one bit for each.
 const GROUPING_ARGUMENTS_MAX: usize = 31;
 
@@ -119,7 +122,7 @@ impl QueryBinder<'_> {
         let mut positions = Vec::new();
         for key in &syntax.keys {
             let (key, output) = self.bind_group_key(key, outputs)?;
-            self.count_nodes((keys.len() + outputs.len()) / 64)?;
+            self.count_nodes((keys.len() + outputs.len()) / COMPARISONS_PER_NODE)?;
             let known = (0..keys.len()).find(|at| key_outputs[*at] == output && keys[*at] == key);
             positions.push(known.unwrap_or(keys.len()));
             if known.is_none() {
@@ -127,6 +130,7 @@ impl QueryBinder<'_> {
                 key_outputs.push(output);
             }
         }
+
         self.count_nodes(syntax.sets.len().saturating_sub(1) * (1 + keys.len()))?;
         let mut sets = Vec::new();
         let mut seen = BTreeSet::new();
@@ -152,7 +156,8 @@ impl QueryBinder<'_> {
         // Unlike in `ORDER BY`, a column of the input wins over one of the output.
         let mut inputs = self.scopes.last().into_iter().flat_map(|scope| &scope.columns);
         let is_input = matches!(key, SyntaxExpr::Name(path, _) if inputs.any(|it| it.0 == path[0]));
-        match if is_input { None } else { find_output(key, outputs)? } {
+        let output_position = if is_input { None } else { find_output(key, outputs)? };
+        match output_position {
             Some(at) => {
                 self.note_target(NameTarget::Output(at));
                 if let SyntaxExpr::Name(_, position) = key {

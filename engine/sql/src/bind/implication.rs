@@ -15,6 +15,11 @@ use crate::plan::*;
 /// The maximum number of pairs of conditions that one proof compares.
 const COMPARISONS_MAX: usize = 4_096;
 
+// The indexes into the results of `ValueTest::Compare`.
+const BELOW: usize = 0;
+const EQUAL: usize = 1;
+const ABOVE: usize = 2;
+
 /// The outcome of a proof, from the weakest to the strongest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ProofOutcome {
@@ -54,16 +59,29 @@ fn split_test(condition: &BoundExpr) -> (&BoundExpr, ValueTest) {
 }
 
 impl ValueTest {
+    /// Whether every value that passes this test also passes `other`.
     fn implies(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Compare(given, first), Self::Compare(wanted, second)) => {
-                // How a value can compare with the two constants, as positions in their results.
+                // Each case is one way in which a value can compare with `first` and `second`.
                 let cases: &[(usize, usize)] = match (first, first.collate(second)) {
-                    (SqlValue::Bool(_), Ordering::Less) => &[(1, 0), (2, 1)],
-                    (SqlValue::Bool(_), Ordering::Greater) => &[(0, 1), (1, 2)],
-                    (_, Ordering::Less) => &[(0, 0), (1, 0), (2, 0), (2, 1), (2, 2)],
-                    (_, Ordering::Equal) => &[(0, 0), (1, 1), (2, 2)],
-                    (_, Ordering::Greater) => &[(0, 0), (0, 1), (0, 2), (1, 2), (2, 2)],
+                    (SqlValue::Bool(_), Ordering::Less) => &[(EQUAL, BELOW), (ABOVE, EQUAL)],
+                    (SqlValue::Bool(_), Ordering::Greater) => &[(BELOW, EQUAL), (EQUAL, ABOVE)],
+                    (_, Ordering::Less) => &[
+                        (BELOW, BELOW),
+                        (EQUAL, BELOW),
+                        (ABOVE, BELOW),
+                        (ABOVE, EQUAL),
+                        (ABOVE, ABOVE),
+                    ],
+                    (_, Ordering::Equal) => &[(BELOW, BELOW), (EQUAL, EQUAL), (ABOVE, ABOVE)],
+                    (_, Ordering::Greater) => &[
+                        (BELOW, BELOW),
+                        (BELOW, EQUAL),
+                        (BELOW, ABOVE),
+                        (EQUAL, ABOVE),
+                        (ABOVE, ABOVE),
+                    ],
                 };
                 cases.iter().all(|(a, b)| !given[*a] || wanted[*b])
             }
@@ -74,6 +92,7 @@ impl ValueTest {
     }
 }
 
+/// Compares two conditions that are neither `AND` nor `OR`.
 fn prove_test(given: &BoundExpr, wanted: &BoundExpr) -> ProofOutcome {
     let (given_value, given_test) = split_test(given);
     let (wanted_value, wanted_test) = split_test(wanted);
@@ -84,6 +103,8 @@ fn prove_test(given: &BoundExpr, wanted: &BoundExpr) -> ProofOutcome {
             ProofOutcome::Failed
         };
     }
+
+    // Tests of different expressions may still be related if they share a column.
     let mut slots = std::collections::BTreeSet::new();
     wanted.reads(|slot| {
         slots.insert(slot);
@@ -96,6 +117,7 @@ fn prove_test(given: &BoundExpr, wanted: &BoundExpr) -> ProofOutcome {
     }
 }
 
+/// Proves the implication in at most `budget` comparisons.
 fn prove_within(given: &BoundExpr, wanted: &BoundExpr, budget: &mut usize) -> ProofOutcome {
     let Some(left) = budget.checked_sub(1) else { return ProofOutcome::Unknown };
     *budget = left;
@@ -104,6 +126,8 @@ fn prove_within(given: &BoundExpr, wanted: &BoundExpr, budget: &mut usize) -> Pr
     }
     let mut prove =
         |given: &BoundExpr, wanted: &BoundExpr| with_stack(|| prove_within(given, wanted, budget));
+
+    // `min` requires the proofs for all operands, and `max` the proof for any one.
     let outcome = match (&given.kind, &wanted.kind) {
         (_, ExprKind::And) => wanted.operands.iter().map(|it| prove(given, it)).min(),
         (ExprKind::Or, _) => given.operands.iter().map(|it| prove(it, wanted)).min(),

@@ -37,6 +37,8 @@ impl QueryBinder<'_> {
         if !is_name(value) || value.is_volatile() {
             return Ok(None);
         }
+
+        // The key is a copy of `value`, so its nodes count toward the size limit of the query.
         let mut nodes = 0;
         value.any(&mut |_| {
             nodes += 1;
@@ -75,6 +77,8 @@ impl QueryBinder<'_> {
             }
         }
         let width = output.columns.len() + encoded.len();
+
+        // The encoded keys become hidden columns after the output columns.
         let mut base = output.columns.first().and_then(|(_, column)| column.as_slot()).unwrap_or(0);
         if !encoded.is_empty() {
             base = self.allocate_slots(width)?;

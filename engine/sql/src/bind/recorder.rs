@@ -1,5 +1,8 @@
 //! Records what each name resolves to while a definition is bound. Statements that run have no
 //! recorder, and the `note_` methods then do nothing.
+//!
+//! An *item* is a relation in a `FROM` clause. Items are numbered in the order of binding, and a
+//! column is traced back to its item by its slot (its position in the executor's row).
 
 use std::sync::{Arc, OnceLock};
 
@@ -10,7 +13,7 @@ use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::tree::{ModifyAction, ModifySyntax, QualifiedName, SyntaxExpr, TypeSyntax};
 use crate::{RowType, SourcePosition, SqlError, SqlResult, SqlTable, SqlType, SqlValue};
 
-/// What is being bound.
+/// The kind of definition that is being bound.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum RecordedSource {
     /// The query of `CREATE VIEW`, in which everything must resolve.
@@ -23,21 +26,26 @@ pub(super) enum RecordedSource {
 
 /// An item of a `FROM` clause, or the table of a policy.
 struct RecordedItem {
+    /// The slot of the first column.
     base: usize,
+    /// The slot that is null if an outer join found no row of this item.
     marker: usize,
     /// Its columns before an alias renames them.
     row_type: Arc<RowType>,
     /// The table, view or composite type that declares those columns.
     key: Option<ObjectKey>,
+    /// Whether this is the table to which the policy or expression belongs.
     is_own_table: bool,
 }
 
+/// A string literal that may turn out to name a relation or an enum label.
 struct RecordedLiteral {
     text: String,
     position: SourcePosition,
     inferred_type: Arc<OnceLock<SqlType>>,
 }
 
+/// Collects the [`BoundNames`] of one definition.
 pub(super) struct NameRecorder {
     pub(super) source: RecordedSource,
     pub(super) names: BoundNames,
@@ -96,6 +104,7 @@ impl QueryBinder<'_> {
         self.recorder.as_ref().is_some_and(|recorder| recorder.source == source)
     }
 
+    /// Records that the name at `position` refers to a catalog object.
     pub(super) fn note_object(
         &mut self,
         object: CatalogObject,
@@ -107,6 +116,7 @@ impl QueryBinder<'_> {
         recorder.names.uses.push(NameUse { object: Some(object), target, form, position });
     }
 
+    /// Records a name that refers to no catalog object, such as a variable.
     pub(super) fn note_target(&mut self, target: NameTarget) {
         let Some(recorder) = &mut self.recorder else { return };
         let position = SourcePosition::default();
@@ -118,8 +128,8 @@ impl QueryBinder<'_> {
         });
     }
 
-    /// Returns `error`, unless a stored definition is being bound. That can name what the catalog
-    /// lacks, as an index that is not built does, and its other names must still be found.
+    /// Handles an unresolved name. A stored definition can name a missing object, so the name is
+    /// recorded and bound as null, and binding continues. Any other statement fails with `error`.
     pub(super) fn skip_unresolved(&mut self, name: &str, error: SqlError) -> SqlResult<BoundExpr> {
         if self.recorder.is_none() || self.is_recording(RecordedSource::NewView) {
             return Err(error);
@@ -159,6 +169,7 @@ impl QueryBinder<'_> {
         }
     }
 
+    /// Marks the latest item as the table `key`, to which the expression belongs.
     pub(super) fn note_own_table(&mut self, key: &ObjectKey) {
         if let Some(item) = self.recorder.as_mut().and_then(|recorder| recorder.items.last_mut()) {
             item.key = Some(key.clone());
@@ -241,6 +252,8 @@ impl QueryBinder<'_> {
         self.note_read(column, 0, SourcePosition::default());
     }
 
+    /// Records the variable, field or column that `bound` reads. `parts_after` counts the parts of
+    /// the dotted name that follow it: 1 for `address` in `address.city`.
     fn note_read(&mut self, bound: &BoundExpr, parts_after: usize, position: SourcePosition) {
         let Some(recorder) = &mut self.recorder else { return };
         let form = NameForm::PathPart { parts_after };
@@ -301,7 +314,7 @@ impl QueryBinder<'_> {
         }
     }
 
-    /// Records the name from which an item of a select list without an alias takes its own.
+    /// Records the name that labels an output column without an alias, as in `SELECT price::text`.
     pub(super) fn note_implicit_alias(&mut self, item: &SyntaxExpr) {
         let Some(recorder) = &mut self.recorder else { return };
         let position = match item {
@@ -356,6 +369,7 @@ impl QueryBinder<'_> {
         Some(())
     }
 
+    /// Resolves the recorded literals, removes the recorder and returns its names.
     pub(super) fn finish_recording(&mut self) -> BoundNames {
         let literals = self.recorder.as_mut().map(|it| std::mem::take(&mut it.literals));
         for literal in literals.iter().flatten() {

@@ -10,17 +10,19 @@ use crate::SqlFunction;
 use crate::limits::with_stack;
 use crate::plan::*;
 
+/// Collects the calls that would survive PostgreSQL's constant folding.
 #[derive(Default)]
 struct CallSearch {
     functions: Vec<Arc<SqlFunction>>,
     /// The buffers of the subqueries that have been visited.
     subqueries: BTreeSet<usize>,
-    /// Whether PostgreSQL plans with the values of variables. It does not for a simple expression.
+    /// Whether variables count as constants. They do, except in an expression without a query.
     knows_variables: bool,
     /// Whether a constant condition can remove a part of the plan.
     has_constant_filter: bool,
 }
 
+/// Lists the user-defined functions whose privileges are checked before the statement runs.
 pub(super) fn list_required_calls(plan: &PlanNode, outputs: &[BoundExpr]) -> Vec<Arc<SqlFunction>> {
     let has_subquery = |it: &BoundExpr| it.any(&mut |kind| matches!(kind, ExprKind::Subquery(_)));
     let knows_variables = !matches!(plan, PlanNode::Unit) || outputs.iter().any(has_subquery);
@@ -45,6 +47,7 @@ impl CallSearch {
         })
     }
 
+    /// Adds the calls in `expr`, except those that folding could remove, as in `false AND f()`.
     fn add_expr(&mut self, expr: &BoundExpr) {
         match &expr.kind {
             ExprKind::And | ExprKind::Or | ExprKind::Coalesce if self.can_fold(expr) => return,
@@ -85,6 +88,7 @@ impl CallSearch {
         }
     }
 
+    /// Adds the calls in the filters and writes of `plan`.
     fn add_plan(&mut self, plan: &PlanNode) {
         if let PlanNode::Filter(_, conditions) = plan {
             self.has_constant_filter |= conditions.iter().any(|it| self.can_fold(it));

@@ -1,8 +1,10 @@
-//! Binds locking clauses, such as `FOR UPDATE`, as volatile calls.
+//! Binds locking clauses, such as `FOR UPDATE`, as calls of volatile built-in functions.
 //!
-//! Only the rows that a query returns may be locked. Without a sort, the calls are its last filter.
-//! With one, they are hidden outputs, which the sort computes for the rows that a limit keeps.
-//! `SKIP LOCKED` also filters by a probe, so that the sort can still drop other rows early.
+//! Only the rows that a query returns may be locked. In an unsorted query, the lock calls are the
+//! last filter. In a sorted query, they are hidden output columns, which are computed only for the
+//! rows within the `LIMIT`.
+//!
+//! `SKIP LOCKED` adds a *probe*: a filter that drops locked rows before the sort, and locks none.
 
 use super::{NameScope, QueryBinder};
 use crate::builtins::find_overloads;
@@ -14,7 +16,9 @@ use crate::{LockPolicy, SqlResult, SqlType, SqlValue};
 /// The calls for the tables of one `SELECT`.
 #[derive(Default)]
 pub(super) struct RowLockCalls {
+    /// The calls that test whether a row can be locked.
     pub(super) probes: Vec<BoundExpr>,
+    /// The calls that lock a row.
     pub(super) locks: Vec<BoundExpr>,
 }
 
@@ -37,6 +41,7 @@ impl QueryBinder<'_> {
         Some(LockingClause { table: None, mode, policy: policy.unwrap_or(LockPolicy::Wait) })
     }
 
+    /// Builds the calls for each table in `scope` that a locking clause covers.
     pub(super) fn bind_row_locks(&mut self, scope: &NameScope) -> SqlResult<RowLockCalls> {
         let text = |value: &str| BoundExpr::constant(SqlValue::text(value), SqlType::Text);
         let number = |value: i64| BoundExpr::constant(SqlValue::Int(value), SqlType::Int4);

@@ -1,4 +1,7 @@
 //! Derives the [`DeclaredType`] of expressions, and binds `pg_typeof`.
+//!
+//! The declared type has the details that [`SqlType`] omits: the domain, and whether a string is
+//! `varchar`, `name` or `"char"`. Such values are all computed in their base type.
 
 use super::QueryBinder;
 use crate::builtins::{AggregateKind, BuiltInFunction, FunctionBody, TypePattern};
@@ -25,7 +28,8 @@ const NAME_FUNCTIONS: [&str; 11] = [
     "user",
 ];
 
-/// A domain is kept if all inputs have it, and the first typed input decides the string type.
+/// Returns the common declared type of `inputs`. A domain is kept only if all inputs have it, and
+/// the first typed input decides the string type.
 fn unify_inputs(inputs: &[(&SqlType, DeclaredType)]) -> DeclaredType {
     let Some((_, first)) = inputs.iter().find(|(resolved, _)| !resolved.is_untyped()) else {
         return DeclaredType::default();
@@ -37,13 +41,15 @@ fn unify_inputs(inputs: &[(&SqlType, DeclaredType)]) -> DeclaredType {
     }
 }
 
-/// The declared type of a choice among `exprs`, which are not converted yet.
+/// Returns the declared type of a construct such as `CASE` or `COALESCE`, given its unconverted
+/// branches.
 pub(super) fn unify_declared<'e>(exprs: impl IntoIterator<Item = &'e BoundExpr>) -> DeclaredType {
     let inputs: Vec<_> = exprs.into_iter().map(|it| (&it.result, it.declared.clone())).collect();
     unify_inputs(&inputs)
 }
 
-/// What the result of `function` inherits from its polymorphic arguments.
+/// Returns the declared type that a polymorphic result inherits from the arguments: `unnest` of a
+/// `varchar[]` returns `varchar`.
 pub(super) fn find_polymorphic_result(
     function: &BuiltInFunction,
     arguments: &[BoundExpr],
@@ -87,6 +93,7 @@ pub(super) fn check_populated_domain(name: &str, call: BoundExpr) -> BoundExpr {
 }
 
 impl QueryBinder<'_> {
+    /// Binds `pg_typeof(argument)` as a constant. A volatile argument is still evaluated.
     pub(super) fn bind_type_of(&self, argument: BoundExpr) -> BoundExpr {
         let name = self.print_declared(&argument.result, &argument.declared);
         let name = BoundExpr::constant(SqlValue::text(name), SqlType::Text);

@@ -8,9 +8,9 @@ use crate::SqlValue::{self, Int, Null};
 use crate::value::dimensions::{check_dimension_count, count_elements};
 use crate::{SortDirection, SqlResult, SqlState, SqlType, sqlstate};
 
-/// The subscripts of dimension `a[1]` of the array `a[0]`, if it has that dimension.
-fn find_bounds(a: &[SqlValue]) -> Option<RangeInclusive<i64>> {
-    a[0].list_bounds().into_iter().nth(usize::try_from(a[1].int() - 1).ok()?)
+/// Returns the bounds for the arguments `(array, dimension)`, if the array has that dimension.
+fn find_bounds(arguments: &[SqlValue]) -> Option<RangeInclusive<i64>> {
+    arguments[0].list_bounds().into_iter().nth(usize::try_from(arguments[1].int() - 1).ok()?)
 }
 
 /// Slices `array` by pairs of lower and upper `bounds`. All subscripts of the result start at 1.
@@ -32,16 +32,27 @@ fn take_slice(array: &SqlValue, bounds: &[SqlValue]) -> SqlResult<SqlValue> {
 }
 
 /// `array_cat`. An array with one dimension fewer becomes an element of the other.
-fn concatenate(_: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
-    let (outer, parts) = match (&a[0].list_bounds()[..], &a[1].list_bounds()[..]) {
-        ([], _) if !a[1].is_null() => return Ok(a[1].clone()),
-        (_, []) => return Ok(a[0].clone()),
-        ([_, left @ ..], [_, right @ ..]) if left == right => (&a[0], [a[0].items(), a[1].items()]),
-        ([_, left @ ..], right) if left == right => (&a[0], [a[0].items(), &a[1..]]),
-        (left, [_, right @ ..]) if left == right => (&a[1], [&a[..1], a[1].items()]),
+fn concatenate(_: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+    let left = &arguments[0];
+    let right = &arguments[1];
+    // The result has the dimensions and the lower bound of `outer`.
+    let (outer, parts) = match (&left.list_bounds()[..], &right.list_bounds()[..]) {
+        ([], _) if !right.is_null() => return Ok(right.clone()),
+        (_, []) => return Ok(left.clone()),
+        ([_, left_inner @ ..], [_, right_inner @ ..]) if left_inner == right_inner => {
+            (left, [left.items(), right.items()])
+        }
+        ([_, left_inner @ ..], right_bounds) if left_inner == right_bounds => {
+            (left, [left.items(), std::slice::from_ref(right)])
+        }
+        (left_bounds, [_, right_inner @ ..]) if left_bounds == right_inner => {
+            (right, [std::slice::from_ref(left), right.items()])
+        }
         _ => bail!(sqlstate::ARRAY_SUBSCRIPT_ERROR, "cannot concatenate incompatible arrays"),
     };
     let joined = outer.with_items(parts.concat());
+
+    // Counting fails if the result is too large.
     count_elements(&joined.list_bounds())?;
     Ok(joined)
 }
@@ -55,21 +66,24 @@ fn add_element(array: &SqlValue, parts: [&[SqlValue]; 2]) -> SqlResult<SqlValue>
 }
 
 /// `array_fill(value, lengths, lower bounds)`.
-fn fill_array(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
-    for list in &a[1..] {
+fn fill_array(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+    let lengths = arguments[1].items();
+    let lower_bounds = arguments.get(2);
+    for list in &arguments[1..] {
         if list.is_null() || list.items().iter().any(SqlValue::is_null) {
             bail!(
                 sqlstate::NULL_VALUE_NOT_ALLOWED,
                 "the dimensions and lower bounds must not be null"
             );
         }
-        if list.is_multidimensional() || list.items().len() != a[1].items().len() {
+        if list.is_multidimensional() || list.items().len() != lengths.len() {
             bail!(sqlstate::ARRAY_SUBSCRIPT_ERROR, "wrong number of array subscripts");
         }
     }
-    check_dimension_count(a[1].items().len())?;
-    let ranges = a[1].items().iter().enumerate().map(|(at, length)| {
-        let first = a.get(2).map_or(1, |bounds| bounds.items()[at].int());
+    check_dimension_count(lengths.len())?;
+
+    let ranges = lengths.iter().enumerate().map(|(at, length)| {
+        let first = lower_bounds.map_or(1, |bounds| bounds.items()[at].int());
         RangeInclusive::new(first, first + length.int() - 1)
     });
     let ranges: Vec<_> = ranges.collect();
@@ -77,22 +91,24 @@ fn fill_array(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<Sq
     if ranges.is_empty() || count == 0 {
         return Ok(SqlValue::array(Vec::new()));
     }
-    context.meter().reserve(count.saturating_mul(ranges.len() * SqlValue::count_bytes(&a[..1])))?;
-    Null.fill_ranges(&ranges, &mut std::iter::repeat(&a[0]), context.meter())
+    context
+        .meter()
+        .reserve(count.saturating_mul(ranges.len() * SqlValue::count_bytes(&arguments[..1])))?;
+    Null.fill_ranges(&ranges, &mut std::iter::repeat(&arguments[0]), context.meter())
 }
 
 /// `array_sort(array, descending, nulls first)`.
-fn sort_array(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
-    if context.result.holds(&SqlType::Json) && a[0].items().len() > 1 {
+fn sort_array(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+    if context.result.holds(&SqlType::Json) && arguments[0].items().len() > 1 {
         bail!(
             sqlstate::UNDEFINED_FUNCTION,
             "could not identify a comparison function for type json"
         );
     }
-    let is_descending = a[1].is_true();
-    let nulls_first = a.get(2).map_or(is_descending, SqlValue::is_true);
+    let is_descending = arguments[1].is_true();
+    let nulls_first = arguments.get(2).map_or(is_descending, SqlValue::is_true);
     let direction = SortDirection { is_descending, nulls_first };
-    Ok(a[0].with_items(context.session.sort_values(a[0].items(), direction)?))
+    Ok(arguments[0].with_items(context.session.sort_values(arguments[0].items(), direction)?))
 }
 
 /// Draws `count` items of the first dimension, in random order.
@@ -113,14 +129,15 @@ fn draw_items(
     Ok(items)
 }
 
-/// Checks that `a[1]` counts items of the array `a[0]`, and fails with `code` otherwise.
-fn read_item_count(a: &[SqlValue], code: SqlState) -> SqlResult<usize> {
-    let length = a[0].items().len();
-    let count = usize::try_from(a[1].int()).ok().filter(|count| *count <= length);
+/// Returns the count in the arguments `(array, count)`. Fails with `code` if it is out of range.
+fn read_item_count(arguments: &[SqlValue], code: SqlState) -> SqlResult<usize> {
+    let length = arguments[0].items().len();
+    let count = usize::try_from(arguments[1].int()).ok().filter(|count| *count <= length);
     count.ok_or_else(|| error!(code, "the number of elements must be between 0 and {length}"))
 }
 
-/// Apps defined these names before PostgreSQL did, so their own functions take precedence.
+/// Registers functions of recent PostgreSQL versions. A user-defined function with the same name
+/// takes precedence over them.
 fn register_reordering(r: &mut FunctionRegistry) {
     r.add_recent(
         "array_sort",

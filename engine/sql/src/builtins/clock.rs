@@ -7,8 +7,11 @@ use crate::value::relative_times::replace_relative_words;
 use crate::value::time::DAY;
 use crate::{SqlResult, SqlSession, SqlType, sqlstate};
 
-/// The steps that an optimized build runs in a microsecond.
+/// The work steps that an optimized build runs in a microsecond. If the host has no clock, the
+/// elapsed time is estimated from the steps.
 const STEPS_PER_MICROSECOND: u64 = 20;
+/// The version field of a version 7 UUID, within its first 64 bits.
+const UUID_VERSION_7_BITS: i64 = 0x7000;
 
 impl SqlSession<'_> {
     /// The value of `clock_timestamp()`. Each reading is later than the previous one.
@@ -58,13 +61,18 @@ fn generate_ordered_uuid(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> S
     let now = context.session.read_advancing_clock()?;
     let shift = a.first().map(SqlValue::interval).unwrap_or_default();
     let micros = context.zone().add_interval(now, shift)?;
+
+    // The UUID has 48 bits for the milliseconds since 1970.
     if !(0..1_000 << 48).contains(&micros) {
         bail!(sqlstate::DATETIME_FIELD_OVERFLOW, "timestamp out of range for UUID version 7");
     }
-    let time = ((micros / 1_000) << 16) | 0x7000 | (micros % 1_000 * 4_096 / 1_000);
+    let fraction = micros % 1_000 * 4_096 / 1_000;
+    let time = ((micros / 1_000) << 16) | UUID_VERSION_7_BITS | fraction;
     let mut bytes = [0; 16];
     bytes[..8].copy_from_slice(&time.to_be_bytes());
     context.session.host.fill_random(&mut bytes[8..]);
+
+    // Set the two variant bits to `10`.
     bytes[8] = (bytes[8] & 0x3f) | 0x80;
     Ok(Uuid(bytes))
 }
@@ -75,11 +83,15 @@ fn read_standard_uuid(value: &SqlValue) -> Option<uuid::Uuid> {
     Some(uuid::Uuid::from_bytes(*bytes)).filter(|it| it.get_variant() == uuid::Variant::RFC4122)
 }
 
+/// Returns the timestamp of a version 1 or 7 UUID, in microseconds since 1970.
 fn extract_uuid_time(id: uuid::Uuid) -> Option<i64> {
     /// Version 1 counts units of 100 ns from 1582-10-15.
     const GREGORIAN_START_MICROS: i64 = -12_219_292_800_000_000;
     let (first, second, third, _) = id.as_fields();
-    let [first, second, third] = [i64::from(first), i64::from(second), i64::from(third & 0xfff)];
+    let first = i64::from(first);
+    let second = i64::from(second);
+    // The top four bits of the third field are the version.
+    let third = i64::from(third & 0xfff);
     match id.get_version_num() {
         1 => Some(((third << 48) | (second << 32) | first) / 10 + GREGORIAN_START_MICROS),
         7 => Some(((first << 16) | second) * 1_000),

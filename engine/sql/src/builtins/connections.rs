@@ -8,8 +8,8 @@ use crate::{SqlError, SqlResult, sqlstate};
 /// The limits of a notification, as in PostgreSQL.
 const CHANNEL_BYTES_MAX: usize = 63;
 const PAYLOAD_BYTES_MAX: usize = 7_999;
-/// The total of one statement's `pg_sleep` calls. It ends a loop that polls its unchanging
-/// snapshot.
+/// The maximum total of one statement's `pg_sleep` calls. Its snapshot never changes, so a loop
+/// that sleeps until a row appears would otherwise never end.
 const SLEEP_SECONDS_MAX: i64 = 86_400;
 
 fn notify(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {

@@ -54,9 +54,10 @@ fn compute_factorial(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlRe
     Ok(Numeric(product))
 }
 
-/// The bucket, from 0, of an operand that is between the bounds.
-fn locate_bucket(a: &[SqlValue], count: i64) -> i64 {
-    if let [Numeric(operand), Numeric(first), Numeric(last), _] = a {
+/// Returns the zero-based bucket for the arguments of [`find_bucket`], whose operand must lie
+/// between the bounds.
+fn locate_bucket(arguments: &[SqlValue], count: i64) -> i64 {
+    if let [Numeric(operand), Numeric(first), Numeric(last), _] = arguments {
         let scale = operand.scale().max(first.scale()).max(last.scale());
         let start = first.widen(scale);
         let width = last.widen(scale) - &start;
@@ -64,30 +65,37 @@ fn locate_bucket(a: &[SqlValue], count: i64) -> i64 {
         return ((operand.widen(scale) - start) * count / width).to_i64().unwrap_or(0);
     }
     // Halve the numbers if their difference would overflow.
-    let factor = if (a[2].float() - a[1].float()).is_finite() { 1.0 } else { 0.5 };
-    let [operand, first, last] = [0, 1, 2].map(|at| a[at].float() * factor);
+    let factor = if (arguments[2].float() - arguments[1].float()).is_finite() { 1.0 } else { 0.5 };
+    let [operand, first, last] = [0, 1, 2].map(|at| arguments[at].float() * factor);
     ((count as f64 * ((operand - first) / (last - first))) as i64).min(count - 1)
 }
 
 /// `width_bucket(operand, first bound, last bound, count)`.
-fn find_bucket(a: &[SqlValue]) -> SqlResult<SqlValue> {
+fn find_bucket(arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+    let operand = &arguments[0];
+    let first_bound = &arguments[1];
+    let last_bound = &arguments[2];
     let is_finite = |value: &SqlValue| match value {
         Numeric(number) => number.is_finite(),
         other => other.float().is_finite(),
     };
-    let is_nan = if let Numeric(number) = &a[0] { number.is_nan() } else { a[0].float().is_nan() };
-    let count = a[3].int();
-    let direction = a[1].cmp(&a[2]);
-    if count <= 0 || is_nan || direction.is_eq() || !a[1..3].iter().all(is_finite) {
+    let is_nan =
+        if let Numeric(number) = operand { number.is_nan() } else { operand.float().is_nan() };
+    let count = arguments[3].int();
+    // The bounds can be in descending order.
+    let direction = first_bound.cmp(last_bound);
+    if count <= 0 || is_nan || direction.is_eq() || !arguments[1..3].iter().all(is_finite) {
         bail!(
             sqlstate::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION,
             "width_bucket needs a number, two different finite bounds and a positive count"
         );
     }
-    Ok(Int(if a[0].cmp(&a[1]) == direction {
+
+    // Bucket 0 lies before the first bound, and bucket `count + 1` starts at the last.
+    Ok(Int(if operand.cmp(first_bound) == direction {
         0
-    } else if a[0].cmp(&a[2]) == direction {
-        locate_bucket(a, count) + 1
+    } else if operand.cmp(last_bound) == direction {
+        locate_bucket(arguments, count) + 1
     } else {
         count + 1
     }))

@@ -1,4 +1,6 @@
 //! The functions and operators that read the parts of `json` and `jsonb`, or convert them to rows.
+//!
+//! A name with `json*` registers both the `json` and the `jsonb` function.
 
 use super::json::resolve_index;
 use super::{CallContext, FunctionRegistry};
@@ -34,7 +36,7 @@ fn find_child(
     context.meter().convert(0, |charge| SqlValue::parse_within(text, &SqlType::Json, charge))
 }
 
-/// Converts `found` to text if the call returns that.
+/// Returns an extracted value: as text for an operator such as `->>`, and otherwise as JSON.
 fn return_part(context: &mut CallContext<'_, '_>, found: SqlValue) -> SqlResult<SqlValue> {
     if *context.result != SqlType::Text {
         return Ok(found);
@@ -82,6 +84,7 @@ fn extract_path(
     return_part(context, found)
 }
 
+/// Implements `json_array_elements` and its variants.
 fn list_elements(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     a[0].require_json_type("array")?;
     let is_text = *context.result == SqlType::Text;
@@ -89,6 +92,7 @@ fn list_elements(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult
     context.collect(entries.map(|(_, item)| if is_text { item.unquote_json() } else { Ok(item) }))
 }
 
+/// Implements `json_each` and its variants.
 fn list_members(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     a[0].require_json_type("object")?;
     let SqlType::Row(entry) = context.result else { return Ok(Null) };

@@ -1,5 +1,7 @@
-//! The functions of advisory locks, and the internal ones behind `FOR UPDATE` and `LOCK`. Those
-//! receive a mode and a policy as their discriminants.
+//! The advisory lock functions, and the internal functions that implement `FOR UPDATE` and `LOCK`.
+//!
+//! The internal functions receive their [`LockMode`] and [`LockPolicy`] as integer arguments. The
+//! host, which is the storage layer that runs the SQL, keeps the locks.
 
 use super::{CallContext, FunctionBody, FunctionRegistry};
 use crate::LockMode::{Exclusive, Share};
@@ -9,7 +11,8 @@ use crate::{
     AdvisoryKey, LockCall, LockMode, LockPolicy, LockScope, SqlResult, SqlValue, sqlstate,
 };
 
-/// SQL cannot name these two, so it can lock only the rows that its policies let it update.
+/// User SQL cannot call this function or [`PROBE_ROW`] by name. It can therefore lock only the rows
+/// that its policies let it update.
 pub(crate) const LOCK_ROW: &str = "pg_catalog.lock_row";
 pub(crate) const PROBE_ROW: &str = "pg_catalog.probe_row";
 pub(crate) const LOCK_TABLE: &str = "aerodb_guards.lock_table";
@@ -27,11 +30,13 @@ fn call_host(context: &mut CallContext<'_, '_>, call: LockCall<'_>) -> SqlResult
     context.session.host.lock(call)
 }
 
+/// Decodes an enum argument, which is passed as its index in `options`.
 fn read_option<T: Copy>(options: &[T], position: &SqlValue) -> SqlResult<T> {
     let found = usize::try_from(position.int()).ok().and_then(|at| options.get(at));
     found.copied().ok_or_else(|| error!(sqlstate::INVALID_PARAMETER_VALUE, "invalid lock option"))
 }
 
+/// Reads the key of an advisory lock: one `bigint`, or two `integer`s packed into 64 bits.
 fn read_key(arguments: &[SqlValue]) -> AdvisoryKey {
     let first = arguments[0].int();
     match arguments.get(1) {
@@ -75,7 +80,8 @@ fn unlock_key(
     Ok(SqlValue::Bool(was_held))
 }
 
-/// Takes the schema, the table, the row's key, the mode and, unless it only probes, the policy.
+/// Implements `lock_row(schema, table, key, mode, policy)`. Without the policy it is `probe_row`,
+/// which only tests whether the row can be locked.
 fn lock_row(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
     // The key is null if an outer join has found no row.
     if arguments.iter().any(SqlValue::is_null) {
@@ -99,7 +105,7 @@ fn lock_row(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlRes
     Ok(SqlValue::Bool(true))
 }
 
-/// Takes the schema or an empty string, the table, the mode and the policy.
+/// Implements `lock_table(schema, table, mode, policy)`. An empty schema uses the search path.
 fn lock_table(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
     let schema = Some(arguments[0].str().to_owned()).filter(|schema| !schema.is_empty());
     let name = QualifiedName { schema, name: arguments[1].str().to_owned() };

@@ -9,6 +9,14 @@ use crate::regex::{ActiveRegex, CompiledRegex, MatchGroups, RegexBudget, RegexOp
 use crate::sqlstate::{INVALID_PARAMETER_VALUE, PROGRAM_LIMIT_EXCEEDED};
 use crate::{SqlError, SqlMeter, SqlResult, SqlValue};
 
+// The work that is charged for each stage of a call, in steps.
+const CALL_STEPS: usize = 16;
+const COMPILE_STEPS: usize = 256;
+const COMPILE_STEPS_PER_BYTE: usize = 16;
+const SEARCH_STEPS: usize = 8;
+/// The memory that is charged for a match, and for each of its groups.
+const GROUP_BYTES: usize = 32;
+
 /// The compiled regular expressions of a catalog.
 #[derive(Debug, Default)]
 pub(crate) struct RegexCache(Mutex<BTreeMap<String, Arc<CompiledRegex>>>);
@@ -100,13 +108,13 @@ impl<'a> RegexCall<'a> {
             ));
         }
         let key = format!("{}:{}{}", self.flags.len(), self.flags, self.pattern);
-        context.spend(16)?;
+        context.spend(CALL_STEPS)?;
         // Charge for compiling at a session's first use of the pattern, even if the catalog has
         // cached it. The cost of a call then does not depend on the state of that cache.
         let mut active = match context.session.regexes.remove(&key) {
             Some(active) => active,
             None => {
-                context.spend(256 + 16 * self.pattern.len())?;
+                context.spend(COMPILE_STEPS + COMPILE_STEPS_PER_BYTE * self.pattern.len())?;
                 let regex = self.compile(context, &key)?;
                 context.meter().hold_for_session(regex.bytes + key.len())?;
                 ActiveRegex::new(regex)
@@ -133,7 +141,7 @@ impl<'a> RegexCall<'a> {
             while matches.len() < self.matches_max
                 && let Some(from) = next
             {
-                context.spend(8)?;
+                context.spend(SEARCH_STEPS)?;
                 let mut search = regex.search(self.text, &mut *context);
                 let found = if self.needs_groups {
                     search.find_groups(from)
@@ -142,7 +150,7 @@ impl<'a> RegexCall<'a> {
                 };
                 let Some(groups) = found? else { break };
                 let whole = groups[0].clone().unwrap_or_default();
-                let bytes = 32 * (1 + groups.len());
+                let bytes = GROUP_BYTES * (1 + groups.len());
                 matches.push(groups);
                 context.meter().reserve(bytes)?;
                 context.meter().check_memory(bytes * matches.len())?;

@@ -37,60 +37,75 @@ fn list_groups(context: &mut CallContext<'_, '_>, mut call: RegexCall<'_>) -> Sq
     Ok(SqlValue::array(arrays))
 }
 
-fn extract_first_group(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
-    let matches = list_groups(context, RegexCall::new(a, ""))?;
+fn extract_first_group(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+) -> SqlResult<SqlValue> {
+    let matches = list_groups(context, RegexCall::new(arguments, ""))?;
     Ok(matches.items().first().map_or(Null, |groups| groups.items()[0].clone()))
 }
 
-/// Finds the range that `(string, pattern, start, N, .., flags, subexpr)` select.
+/// Finds the byte range of the `N`th match, or of its group `subexpr`. The arguments start with
+/// `(string, pattern, start, N)` and end with `(flags, subexpr)`.
 fn find_occurrence(
     context: &mut CallContext<'_, '_>,
-    a: &[SqlValue],
+    arguments: &[SqlValue],
 ) -> SqlResult<Option<Range<usize>>> {
-    let group = read_parameter("subexpr", &a[a.len() - 1], 0)?;
+    let group = read_parameter("subexpr", &arguments[arguments.len() - 1], 0)?;
     let call = RegexCall {
-        skipped_chars: read_parameter("start", &a[2], 1)? - 1,
-        matches_max: read_parameter("n", &a[3], 1)?,
+        skipped_chars: read_parameter("start", &arguments[2], 1)? - 1,
+        matches_max: read_parameter("n", &arguments[3], 1)?,
         needs_groups: group > 0,
-        ..RegexCall::new(a, a[a.len() - 2].str())
+        ..RegexCall::new(arguments, arguments[arguments.len() - 2].str())
     };
     let matches = call.find_all(context)?;
     Ok(matches.get(call.matches_max - 1).and_then(|groups| match &groups[..] {
+        // Without groups, the whole match counts as group 1.
         [whole] if group == 1 => whole.clone(),
         _ => groups.get(group)?.clone(),
     }))
 }
 
-fn locate_occurrence(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
-    let end_option = a[4].int();
+/// Implements `regexp_instr`, which returns a one-based position, or 0 without a match.
+fn locate_occurrence(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+) -> SqlResult<SqlValue> {
+    let end_option = arguments[4].int();
     if !matches!(end_option, 0 | 1) {
         bail!(INVALID_PARAMETER_VALUE, "invalid value for parameter \"endoption\": {end_option}");
     }
-    let Some(range) = find_occurrence(context, a)? else { return Ok(Int(0)) };
+    let Some(range) = find_occurrence(context, arguments)? else { return Ok(Int(0)) };
     let offset = if end_option == 0 { range.start } else { range.end };
-    Ok(Int(a[0].str()[..offset].chars().count() as i64 + 1))
+    Ok(Int(arguments[0].str()[..offset].chars().count() as i64 + 1))
 }
 
 /// `regexp_replace(string, pattern, replacement, flags)`, or with `start, N` before the flags.
-fn replace_matches(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
-    let flags = a[a.len() - 1].str();
+fn replace_matches(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+) -> SqlResult<SqlValue> {
+    let flags = arguments[arguments.len() - 1].str();
     let other_flags = flags.replace('g', "");
-    let mut call = RegexCall::new(a, &other_flags);
+    let mut call = RegexCall::new(arguments, &other_flags);
     // The number of the match to replace, or zero for all.
-    let mut chosen = usize::from(!flags.contains('g'));
-    if let [start, number, _] = &a[3..] {
+    let mut match_number = usize::from(!flags.contains('g'));
+    if let [start, number, _] = &arguments[3..] {
         call.skipped_chars = read_parameter("start", start, 1)? - 1;
-        chosen = read_parameter("n", number, 0)?;
+        match_number = read_parameter("n", number, 0)?;
     }
-    call.matches_max = if chosen == 0 { usize::MAX } else { chosen };
-    call.needs_groups = a[2].str().contains('\\');
+    call.matches_max = if match_number == 0 { usize::MAX } else { match_number };
+    call.needs_groups = arguments[2].str().contains('\\');
+
     let mut output = String::new();
     let mut copied = 0;
-    for groups in call.find_all(context)?.into_iter().skip(chosen.saturating_sub(1)) {
+    for groups in call.find_all(context)?.into_iter().skip(match_number.saturating_sub(1)) {
         let whole = groups[0].clone().unwrap_or_default();
         output += &call.text[copied..whole.start];
         copied = whole.end;
-        let mut replacement = a[2].str().chars().peekable();
+
+        // Expand the replacement, in which `\1` to `\9` are groups and `\&` is the whole match.
+        let mut replacement = arguments[2].str().chars().peekable();
         while let Some(character) = replacement.next() {
             let before = output.len();
             let is_escaped = |it: &char| character == '\\' && matches!(it, '1'..='9' | '&' | '\\');
@@ -108,8 +123,12 @@ fn replace_matches(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResu
     Ok(SqlValue::text(output + &call.text[copied..]))
 }
 
-fn split_at_matches(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
-    let call = RegexCall { matches_max: usize::MAX, ..RegexCall::new(a, a[2].str()) };
+fn split_at_matches(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+) -> SqlResult<SqlValue> {
+    let call =
+        RegexCall { matches_max: usize::MAX, ..RegexCall::new(arguments, arguments[2].str()) };
     let mut parts = Vec::new();
     let mut start = 0;
     for groups in call.find_all(context)? {
@@ -125,15 +144,20 @@ fn split_at_matches(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlRes
 
 /// The regular expression for the arguments `(pattern, escape)` of `SIMILAR TO`. Escaped double
 /// quotes enclose its only group.
-fn translate_similar(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
-    context.spend(a[0].str().len())?;
-    let escape = a[1].str();
+fn translate_similar(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+) -> SqlResult<SqlValue> {
+    context.spend(arguments[0].str().len())?;
+    let escape = arguments[1].str();
     if escape.chars().count() > 1 {
         bail!(INVALID_ESCAPE_SEQUENCE, "invalid escape string: it must be empty or one character");
     }
+
+    // These replace the two escaped double quotes, which open and close the captured group.
     let mut separators = ["){1,1}?(", "){1,1}(?:"].into_iter();
     let mut regex = "^(?:".to_owned();
-    let mut characters = a[0].str().chars();
+    let mut characters = arguments[0].str().chars();
     let mut bracket_depth = 0;
     // Where the members of the outermost bracket expression start in `regex`.
     let mut members_start = 0;

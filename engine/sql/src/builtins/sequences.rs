@@ -7,6 +7,7 @@ use super::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
 use crate::SqlValue::{self, Int};
 use crate::{SqlResult, SqlSession, SqlTable, sqlstate};
 
+/// The sequence values that one session has seen.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SequenceValues {
     /// The last value of each sequence, by `schema.name`.
@@ -33,11 +34,12 @@ impl SqlSession<'_> {
         row: &mut [SqlValue],
     ) -> SqlResult<()> {
         let definition = &table.definition;
-        let is_open =
+        let is_null_integer =
             |at: &usize| row[*at].is_null() && definition.columns[*at].column_type.is_integer();
-        let open: Vec<usize> = (0..definition.columns.len()).filter(is_open).collect();
+        let unassigned_columns: Vec<usize> =
+            (0..definition.columns.len()).filter(is_null_integer).collect();
         self.host.prepare_insert(table, row, &mut self.meter)?;
-        for at in open {
+        for at in unassigned_columns {
             if let Int(id) = row[at]
                 && let Some(name) = &definition.id_sequence
             {

@@ -1,4 +1,4 @@
-//! `generate_series`.
+//! Implements `generate_series` for integers, decimals and timestamps.
 
 use super::datetime::read_zone;
 use super::{CallContext, FunctionRegistry, add_values};
@@ -7,28 +7,35 @@ use crate::value::time::add_interval;
 use crate::{SqlResult, TimeInterval, sqlstate};
 
 /// `generate_series(start, end, step[, zone])`.
-fn generate_series(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
-    let step = &a[2];
-    let direction = step.cmp(&match step {
+fn generate_series(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+) -> SqlResult<SqlValue> {
+    let start = &arguments[0];
+    let end = &arguments[1];
+    let step = &arguments[2];
+    let zero = match step {
         Int(_) => Int(0),
         Numeric(_) => Numeric(0.into()),
         _ => Interval(TimeInterval::default()),
-    });
+    };
+    let direction = step.cmp(&zero);
     if direction.is_eq() {
         bail!(sqlstate::INVALID_PARAMETER_VALUE, "step size cannot equal zero");
     }
-    if step.is_infinite() || a.iter().any(|it| matches!(it, Numeric(it) if !it.is_finite())) {
+    if step.is_infinite() || arguments.iter().any(|it| matches!(it, Numeric(it) if !it.is_finite()))
+    {
         bail!(sqlstate::INVALID_PARAMETER_VALUE, "the bounds and the step must be finite");
     }
-    let zone = read_zone(context, a.get(3))?;
+    let zone = read_zone(context, arguments.get(3))?;
     let advance = |current: &SqlValue| match current {
         Timestamp(at) => add_interval(*at, step.interval()).map(Timestamp).ok(),
         TimestampTz(at) => zone.add_interval(*at, step.interval()).map(TimestampTz).ok(),
         _ => add_values(current, step).ok(),
     };
-    let values = std::iter::successors(Some(a[0].clone()), advance);
+    let values = std::iter::successors(Some(start.clone()), advance);
     // Stop after passing the end in the direction of the step.
-    context.collect(values.take_while(|it| it.cmp(&a[1]) != direction).map(Ok))
+    context.collect(values.take_while(|it| it.cmp(end) != direction).map(Ok))
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {

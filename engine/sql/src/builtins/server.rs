@@ -10,6 +10,11 @@ use crate::{ErrorKind, ExactDecimal, SqlError, SqlResult, SqlType, sqlstate};
 const SIZE_UNITS: [&str; 6] = ["bytes", "kB", "MB", "GB", "TB", "PB"];
 /// A size is shown in the first unit in which it is below this.
 const SHOWN_SIZE_END: i64 = 10 * 1_024;
+/// The number of process IDs on Linux.
+const PROCESS_ID_COUNT: i64 = 1 << 22;
+// The format versions that PostgreSQL 15 reports.
+const CONTROL_VERSION: i64 = 1_300;
+const CATALOG_VERSION: i64 = 202_209_061;
 
 fn format_size(bytes: &ExactDecimal) -> SqlResult<SqlValue> {
     let mut amount = bytes.clone();
@@ -35,7 +40,7 @@ fn parse_size(text: &str) -> SqlResult<SqlValue> {
     check_integer(amount.multiply(&(1_i64 << (10 * unit)).into())?.to_integer(), &SqlType::Int8)
 }
 
-/// The error of reading the first argument as the type that the second one names.
+/// Tries the cast that `pg_input_is_valid(string, type_name)` tests, and returns its error.
 fn find_input_error(
     context: &mut CallContext<'_, '_>,
     a: &[SqlValue],
@@ -71,21 +76,26 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("txid_current pg_current_xact_id", "-> int8", |c, _| {
         Ok(Int(c.session.host.identify_transaction()?))
     });
-    // Each request has a session of its own. The result has the range of Linux's process IDs.
+
+    // A request without a PostgreSQL connection gets an ID derived from its transaction.
     r.add("pg_backend_pid", "-> int4", |c, _| {
         if let Some(connection) = c.session.connection {
             return Ok(Int(connection.process_id.into()));
         }
-        Ok(Int(c.session.host.identify_transaction()?.rem_euclid(1 << 22) + 1))
+        Ok(Int(c.session.host.identify_transaction()?.rem_euclid(PROCESS_ID_COUNT) + 1))
     });
-    // The versions are those of PostgreSQL 15. The identifier is the same in every cluster.
+
+    // The identifier is the same in every cluster.
     r.add(
         "pg_control_system",
         "-> row pg_control_version:int4 catalog_version_no:int4 system_identifier:int8 \
          pg_control_last_modified:timestamptz",
         |c, _| {
             let identifier = Int(i64::from_be_bytes(*b"aerodb\0\0"));
-            return_row(c, vec![Int(1_300), Int(202_209_061), identifier, TimestampTz(0)])
+            return_row(
+                c,
+                vec![Int(CONTROL_VERSION), Int(CATALOG_VERSION), identifier, TimestampTz(0)],
+            )
         },
     );
 }

@@ -1,5 +1,8 @@
 //! The fields of dates, times and intervals: extracting, truncating and rounding them, and building
 //! values from them.
+//!
+//! Dates are days since 1970, and timestamps are microseconds since 1970. The `extract_from_`
+//! functions that return an `Option` give `None` for a unit that their type lacks.
 
 use super::datetime::{find_named_zone, read_zone};
 use super::{CallContext, FunctionRegistry};
@@ -193,17 +196,18 @@ pub(super) fn round_seconds(value: SqlValue, digits: Option<&SqlValue>) -> SqlRe
     })
 }
 
-/// A negative year is BC.
-fn make_date(a: &[SqlValue]) -> SqlResult<i64> {
-    match a[0].int() {
+/// Builds a date from the arguments `(year, month, day)`. A negative year is BC.
+fn make_date(arguments: &[SqlValue]) -> SqlResult<i64> {
+    match arguments[0].int() {
         0 => Err(out_of_range()),
-        year => join_date(year + i64::from(year < 0), a[1].int(), a[2].int()),
+        year => join_date(year + i64::from(year < 0), arguments[1].int(), arguments[2].int()),
     }
 }
 
-fn make_time(a: &[SqlValue]) -> SqlResult<i64> {
+/// Builds a time of day from the arguments `(hour, minute, second)`.
+fn make_time(arguments: &[SqlValue]) -> SqlResult<i64> {
     let (hour @ 0..=24, minute @ 0..60, second @ 0.0..=60.0) =
-        (a[0].int(), a[1].int(), a[2].float())
+        (arguments[0].int(), arguments[1].int(), arguments[2].float())
     else {
         return Err(out_of_range());
     };
@@ -211,19 +215,20 @@ fn make_time(a: &[SqlValue]) -> SqlResult<i64> {
     if micros <= DAY { Ok(micros) } else { Err(out_of_range()) }
 }
 
-fn make_timestamp(a: &[SqlValue]) -> SqlResult<i64> {
-    join_timestamp(make_date(a)?, make_time(&a[3..])?)
+fn make_timestamp(arguments: &[SqlValue]) -> SqlResult<i64> {
+    join_timestamp(make_date(arguments)?, make_time(&arguments[3..])?)
 }
 
-fn make_interval(a: &[SqlValue]) -> SqlResult<TimeInterval> {
-    if !a[6].float().is_finite() {
+fn make_interval(arguments: &[SqlValue]) -> SqlResult<TimeInterval> {
+    let seconds = arguments[6].float();
+    if !seconds.is_finite() {
         return Err(out_of_range());
     }
-    let seconds = TimeInterval::from_micros(SECOND).scale(|part| part * a[6].float())?;
-    let micros = i128::from(a[4].int() * HOUR + a[5].int() * MINUTE);
-    let whole =
-        TimeInterval::new(a[0].int() * 12 + a[1].int(), a[2].int() * 7 + a[3].int(), micros);
-    whole?.add(seconds, 1)
+    let seconds = TimeInterval::from_micros(SECOND).scale(|part| part * seconds)?;
+    let [years, months, weeks, days, hours, minutes]: [i64; 6] =
+        std::array::from_fn(|at| arguments[at].int());
+    let micros = i128::from(hours * HOUR + minutes * MINUTE);
+    TimeInterval::new(years * 12 + months, weeks * 7 + days, micros)?.add(seconds, 1)
 }
 
 fn convert_epoch(seconds: f64) -> SqlResult<i64> {

@@ -13,15 +13,17 @@ use crate::SqlTable;
 use crate::syntax::tree::{QualifiedName, SyntaxSummary};
 use crate::view::find_program;
 
-/// What code can use, directly or through functions and views.
+/// The functions and relations that code can use, directly or through functions and views.
 #[derive(Default)]
 pub(super) struct CodeReach<'c> {
     functions: Vec<&'c SqlFunction>,
     pub(super) calls: BTreeSet<&'c QualifiedName>,
     pub(super) relations: BTreeSet<&'c QualifiedName>,
+    /// Whether any of the code runs dynamic SQL, whose names are unknown.
     pub(super) is_dynamic: bool,
 }
 
+/// Whether `name` can refer to the object `key` under some search path.
 pub(super) fn can_mean(name: &QualifiedName, key: &ObjectKey) -> bool {
     name.name == key.1 && name.schema.as_ref().is_none_or(|schema| *schema == key.0)
 }
@@ -40,6 +42,8 @@ impl SqlCatalog {
         if read.relations.is_empty() {
             return false;
         }
+
+        // The function can also see the rows that a `BEFORE` trigger has written to another table.
         let triggers = self.triggers(table).iter().filter(|trigger| trigger.syntax.is_before);
         let triggered = triggers.filter_map(|trigger| match &trigger.action {
             TriggerAction::Function(key) => self.find_trigger_function(key).map(|it| &**it),
@@ -53,6 +57,7 @@ impl SqlCatalog {
         })
     }
 
+    /// Collects everything that `functions` can use, including themselves.
     fn follow_calls<'c>(&'c self, functions: Vec<&'c SqlFunction>) -> CodeReach<'c> {
         let summaries = functions.iter().copied().flat_map(|function| summarize(&function.syntax));
         let mut reach = self.follow_names(summaries.collect());
@@ -60,6 +65,7 @@ impl SqlCatalog {
         reach
     }
 
+    /// Collects the names in `pending`, and recursively those in the functions and views they name.
     pub(super) fn follow_names<'c>(&'c self, mut pending: Vec<&'c SyntaxSummary>) -> CodeReach<'c> {
         let mut reach = CodeReach::default();
         while let Some(summary) = pending.pop() {

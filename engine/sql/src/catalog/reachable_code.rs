@@ -1,4 +1,8 @@
-//! Extends the facts of code by those of the functions, views and triggers that it can run.
+//! Computes the transitive closure of [`CodeFacts`], which list the tables that SQL code reads and
+//! writes and the functions that it calls.
+//!
+//! If a statement inserts into `orders`, whose trigger writes `audit_log`, the closure includes
+//! that write. Each loop repeats until it finds no new name.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +10,7 @@ use super::{SqlCatalog, SqlFunction};
 use crate::{CodeFacts, QualifiedName};
 
 impl SqlFunction {
-    /// What its body and its defaults do themselves.
+    /// Returns the facts of the body and the parameter defaults, without those of called functions.
     pub fn facts(&self) -> &CodeFacts {
         &self.syntax.facts
     }

@@ -41,7 +41,8 @@ impl SqlCatalog {
         self.find_view(name, path).is_some() || self.find_readable_table(name, path).is_ok()
     }
 
-    /// The one of `tables` that `name` means. They come first, unless `path` lists their schema.
+    /// Finds the temporary table `name` in `tables`. It hides a permanent relation of that name,
+    /// unless `path` lists that relation's schema before `pg_temp`.
     pub(crate) fn find_temporary<'t>(
         &self,
         tables: &'t [Arc<SqlTable>],
@@ -64,7 +65,8 @@ impl SqlCatalog {
         functions.any(|it| it.syntax.program.summary.temporary_tables.contains(&name.name))
     }
 
-    /// Defines a temporary table beside the `existing` ones. `selected` describes its query.
+    /// Builds the definition for `CREATE TEMPORARY TABLE`. `selected` is the row type of its `AS`
+    /// query, and `existing` lists the temporary tables that `LIKE` can copy.
     pub(crate) fn define_temporary(
         &self,
         syntax: &TemporaryTableSyntax,

@@ -44,7 +44,7 @@ impl DefinitionPrinter<'_> {
         self.convert(printed, &ResolvedType::named(type_name))
     }
 
-    /// Like [`Self::print_as`], for a clause that implies the type.
+    /// Like [`Self::print_as`], but hides the cast, as PostgreSQL does in a clause such as `WHERE`.
     pub(super) fn print_implied(&mut self, expr: &Expr, type_name: &str) -> SqlResult<TextLayout> {
         Ok(self.print_as(expr, type_name)?.uncast().clone())
     }
@@ -69,6 +69,7 @@ impl DefinitionPrinter<'_> {
         })
     }
 
+    /// Prints a literal, name, cast, call or constructor. Other nodes go to `print_predicate`.
     fn print_operand(&mut self, expr: &Expr) -> SqlResult<PrintedExpr> {
         match expr {
             Expr::Value(literal) => self.print_value(&literal.value),
@@ -130,6 +131,7 @@ impl DefinitionPrinter<'_> {
         }
     }
 
+    /// Prints `IS`, `IN`, `EXISTS` or `BETWEEN`. Other nodes go to `print_operator`.
     fn print_predicate(&mut self, expr: &Expr) -> SqlResult<PrintedExpr> {
         match expr {
             Expr::IsNull(operand) => self.print_is(operand, "NULL"),
@@ -182,6 +184,7 @@ impl DefinitionPrinter<'_> {
         }
     }
 
+    /// Prints an operator or a pattern match. Other nodes go to `print_keyword_call`.
     fn print_operator(&mut self, whole: &Expr) -> SqlResult<PrintedExpr> {
         match whole {
             Expr::BinaryOp { op: op @ (BinaryOperator::And | BinaryOperator::Or), .. } => {
@@ -323,6 +326,7 @@ impl DefinitionPrinter<'_> {
         Ok(PrintedExpr::new(text, ExprForm::Field, field.field_type))
     }
 
+    /// Prints consecutive subscripts. If one is a slice, all are: `a[2][1:3]` gives `a[1:2][1:3]`.
     fn print_subscripts(
         &mut self,
         container: &PrintedExpr,

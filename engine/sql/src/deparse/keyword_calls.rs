@@ -77,7 +77,8 @@ impl DefinitionPrinter<'_> {
         ))
     }
 
-    /// Prints what the parser takes for a call, if it is other syntax.
+    /// Prints syntax that only looks like a function call, such as `COALESCE(a, b)` or
+    /// `LOCALTIME(0)`. Returns `None` for a real call.
     pub(super) fn print_construct(
         &mut self,
         function: &ast::Function,
@@ -124,7 +125,7 @@ impl DefinitionPrinter<'_> {
         Ok(Some(PrintedExpr::new(text, ExprForm::Construct, result)))
     }
 
-    /// `values` are the zone, if there is one, and the time.
+    /// Prints `AT TIME ZONE` for the values `[zone, time]`, or `AT LOCAL` for `[time]`.
     fn print_time_zone(&mut self, values: Vec<PrintedExpr>) -> SqlResult<PrintedExpr> {
         let call = self.resolve_built_in("timezone", values)?;
         let operands: Vec<_> = call
@@ -162,6 +163,8 @@ impl DefinitionPrinter<'_> {
         length: Option<&Expr>,
     ) -> SqlResult<PrintedExpr> {
         let mut values = self.print_all([text].into_iter().chain(start))?;
+
+        // `SUBSTRING(text FOR length)` starts at position 1.
         if let (None, Some(length)) = (start, length) {
             values.push(self.print_number("1")?);
             values.push(self.print_cast(length, &ResolvedType::named("int4"))?);
@@ -169,6 +172,8 @@ impl DefinitionPrinter<'_> {
             values.extend(self.print_all(length)?);
         }
         let call = self.resolve_built_in("substring", values)?;
+
+        // `SUBSTRING(text FROM pattern)` is printed as an ordinary call.
         if matches!(&call.arguments.values[..], [_, pattern] if pattern.result.is("text")) {
             return Ok(PrintedExpr::new(call.print(), ExprForm::Call, call.result));
         }

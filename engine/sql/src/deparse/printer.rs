@@ -1,4 +1,7 @@
 //! The state of the printer, and its limits.
+//!
+//! A *deviation* is output that may differ from PostgreSQL's, such as a definition that is returned
+//! as it was written because it cannot be printed.
 
 use std::collections::BTreeMap;
 
@@ -112,14 +115,15 @@ impl<'p> DefinitionPrinter<'p> {
         self.deviation.get_or_insert_with(|| report_unprintable(what));
     }
 
-    /// The result of `print`. If that fails, records a deviation.
+    /// Runs `print`. If it fails, records a deviation and returns `None`.
     pub(super) fn attempt<T>(
         &mut self,
         print: impl FnOnce(&mut Self) -> SqlResult<T>,
     ) -> Option<T> {
         match print(self) {
             Ok(printed) => return Some(printed),
-            // Such an error could quote a literal, and a handler could catch it.
+            // Replace an ordinary error: it could reveal a literal, and `WHEN OTHERS` could catch
+            // it.
             Err(error) if error.kind == ErrorKind::Ordinary => self.record_deviation("this syntax"),
             Err(error) => {
                 self.deviation.get_or_insert(error);

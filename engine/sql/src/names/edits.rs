@@ -2,6 +2,9 @@
 //!
 //! A name that cannot be edited stays as it is. Callers bind the result again and compare it with
 //! [`BoundNames::has_same_meaning`], so a missed or wrong edit is refused instead of stored.
+//!
+//! To *pin* a name is to write it more explicitly, as `t.id` for `id`, so that a column or function
+//! that is added later cannot change its meaning.
 
 use std::collections::BTreeSet;
 
@@ -84,6 +87,7 @@ impl<'n> SourceEditor<'n> {
         apply_edits(source, self.edits)
     }
 
+    /// Whether any part of the dotted name at `position` is in `names`.
     fn is_named(&self, position: SourcePosition, names: &[String]) -> bool {
         let Some(index) = self.tokens.find(position) else { return false };
         let path = self.tokens.find_path(index);
@@ -102,7 +106,7 @@ impl<'n> SourceEditor<'n> {
         }
     }
 
-    /// `None` if the use cannot be edited.
+    /// Adds the edit that gives one use its new name. Returns `None` if it cannot be edited.
     fn rename_use(&mut self, used: &NameUse, rename: &ObjectRename) -> Option<()> {
         let index = self.tokens.find(used.position)?;
         let token = TokenSpan::single(index);
@@ -140,7 +144,7 @@ impl<'n> SourceEditor<'n> {
         Some(())
     }
 
-    /// `None` if the use needs a schema, but cannot be edited.
+    /// Adds the schema to one use. Returns `None` if the use needs one but cannot be edited.
     fn qualify_use(&mut self, used: &NameUse, object: &CatalogObject) -> Option<()> {
         let key = quote_key(object.key());
         match used.form {
@@ -160,7 +164,7 @@ impl<'n> SourceEditor<'n> {
         Some(())
     }
 
-    /// `None` if the name cannot be edited.
+    /// Adds the edits for `pin`. Returns `None` if the name cannot be edited.
     fn apply_pin(&mut self, position: SourcePosition, pin: &NamePin) -> Option<()> {
         let index = self.tokens.find(position)?;
         let path = self.tokens.find_path(index);

@@ -3,6 +3,9 @@
 //! Definitions are stored as SQL, but must keep the meaning that they had when they were created.
 //! The binder records each name that it resolves in [`BoundNames`]. From that follow a definition's
 //! dependencies, its source after a rename, and whether a change of the catalog has altered it.
+//!
+//! A new column or overload *captures* a name if the name would now resolve to it. A *pin* is a
+//! more explicit spelling that prevents this, such as `t.id` for `id`.
 
 mod edits;
 mod objects;
@@ -154,7 +157,8 @@ impl BoundNames {
         self.outputs == later.outputs && self.list_meanings(rename).eq(later.list_meanings(None))
     }
 
-    /// Qualifiers and types are left out: pinning adds them, and they cannot be captured unnoticed.
+    /// Lists what each name refers to after `rename`. Qualifiers and type names are omitted,
+    /// because pinning adds them without changing the meaning.
     fn list_meanings<'n>(
         &'n self,
         rename: Option<&'n ObjectRename>,

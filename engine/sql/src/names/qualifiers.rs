@@ -1,4 +1,5 @@
-//! Shortens `schema.table.column`, for conditions in which a subquery takes the table's place.
+//! Shortens `schema.table.column` to `table.column` in a condition. This is needed where a subquery
+//! replaces the table, because the alias of a subquery has no schema.
 
 use super::apply_edits;
 use super::source_tokens::{SourceTokens, TokenSpan};
@@ -17,6 +18,7 @@ pub fn remove_column_schemas(condition: &str, tables: &[(&str, &str)]) -> String
         if tables.iter().any(|(schema, name)| table.can_mean(schema, name))
             && let Some(first) = tokens.find(*position)
         {
+            // Remove the schema and its period. Token offsets refer to `query`, not to `condition`.
             let bytes = tokens.bytes(TokenSpan { first, last: first + 1 });
             let start = bytes.start - QUERY_START.len();
             edits.push((start..start + bytes.len(), String::new()));

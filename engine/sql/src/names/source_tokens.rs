@@ -67,12 +67,15 @@ impl TokenSpan {
     }
 }
 
+/// The tokens of a source, each with its line, column and byte range.
 pub(crate) struct SourceTokens(Vec<SourceToken>);
 
 impl SourceTokens {
     pub(crate) fn read(source: &str) -> SqlResult<Self> {
         let mut characters = source.chars();
         let mut location = Location::new(1, 1);
+
+        // Tokens come in order, so one pass converts all lines and columns to byte offsets.
         let mut find_offset = |target: Location| {
             while location < target
                 && let Some(character) = characters.next()
@@ -177,6 +180,7 @@ impl SourceTokens {
 
     /// The last token of the select list's item that contains the token at `start`.
     pub(super) fn find_select_item_end(&self, start: usize) -> Option<usize> {
+        // Walk back to the `SELECT` or `RETURNING`, and count the brackets that enclose `start`.
         let mut depth = 0;
         let mut enclosing = 0;
         for index in (0..start).rev() {
@@ -209,6 +213,8 @@ impl SourceTokens {
                 return Some(index - 1);
             }
             depth += self.depth_change(index);
+
+            // `CASE` and `END` nest like brackets, unless they are aliases.
             if !self.is_keyword(index - 1, &["as"]) {
                 depth += isize::from(self.is_keyword(index, &["case"]));
                 depth -= isize::from(self.is_keyword(index, &["end"]));
@@ -228,6 +234,8 @@ impl SourceTokens {
             if self.is_keyword(first, &["distinct", "all", "variadic"]) {
                 first += 1;
             }
+
+            // Skip the `name =>` of a named argument.
             if matches!(self.token(first + 1), Token::RArrow | Token::Assignment) {
                 first += 2;
             }

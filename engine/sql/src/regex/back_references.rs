@@ -61,8 +61,8 @@ impl RegexSearch<'_> {
         Ok(ends)
     }
 
-    /// Lists at least all the ways in which `plan` can continue `before`, or returns `None` if
-    /// there are too many. The caller releases their memory.
+    /// Lists the ways in which `plan` can continue the partial match `before`. The list can have
+    /// false positives. Returns `None` if it gets too long. The caller releases its memory.
     pub(super) fn extend_match(
         &mut self,
         plan: &CapturePlan,
@@ -104,6 +104,7 @@ impl RegexSearch<'_> {
         ))
     }
 
+    /// Continues each of the `earlier` matches with each of `branches`.
     fn extend_matches(
         &mut self,
         branches: &[CapturePlan],

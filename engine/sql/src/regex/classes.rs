@@ -4,7 +4,8 @@ use std::sync::OnceLock;
 
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 
-/// Each class with its members, in the bracket syntax of the `regex` crate.
+/// The name and the members of each class, in the bracket syntax of the `regex` crate. The first
+/// three must stay in this order, because `\d`, `\s` and `\w` are found by position.
 const CLASSES: [(&str, &str); 14] = [
     ("digit", "0-9"),
     ("space", r"\s"),
@@ -61,17 +62,16 @@ impl NamedClass {
         format!("[{}{}]", if self.is_negated { "^" } else { "" }, CLASSES[self.index].1)
     }
 
+    /// Returns the character ranges of the class, which are parsed on first use.
     fn load(self) -> &'static ClassUnicode {
         static LOADED: [[OnceLock<ClassUnicode>; 2]; CLASSES.len()] =
             [const { [const { OnceLock::new() }; 2] }; CLASSES.len()];
-        LOADED[self.index][usize::from(self.is_negated)].get_or_init(|| match regex_syntax::parse(
-            &self.translate(),
-        )
-        .expect("a valid class")
-        .into_kind()
-        {
-            HirKind::Class(Class::Unicode(class)) => class,
-            _ => unreachable!("each class has several characters"),
+        LOADED[self.index][usize::from(self.is_negated)].get_or_init(|| {
+            let parsed = regex_syntax::parse(&self.translate()).expect("a valid class");
+            match parsed.into_kind() {
+                HirKind::Class(Class::Unicode(class)) => class,
+                _ => unreachable!("each class has several characters"),
+            }
         })
     }
 
@@ -95,6 +95,7 @@ pub(super) struct SetMembers {
     pub(super) is_negated: bool,
 }
 
+/// A set of characters that is prepared for matching, with a bitmap for ASCII.
 #[derive(Debug)]
 pub(super) struct CharacterSet {
     pub(super) ranges: ClassUnicode,
@@ -115,6 +116,7 @@ impl CharacterSet {
         let mut ascii =
             classes.iter().fold(mask_ascii(&ranges), |all, it| all | mask_ascii(it.load()));
         if ignores_case {
+            // Fold the lowercase bits onto the capitals, and then set both cases of each letter.
             let letters = (ascii | (ascii >> (b'a' - b'A'))) & CAPITALS;
             ascii |= letters | (letters << (b'a' - b'A'));
         }

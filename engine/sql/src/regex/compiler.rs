@@ -1,7 +1,8 @@
-//! Compiles a pattern to a nondeterministic automaton, and to a plan for finding its groups.
+//! Compiles a pattern to a nondeterministic finite automaton (NFA), and to a plan for finding its
+//! capture groups.
 //!
-//! The automaton takes a back reference for another match of its group's pattern. It therefore
-//! accepts too much, and the plan checks the rest.
+//! An NFA cannot compare text, so a back reference is compiled as a copy of its group's pattern:
+//! `(a|b)\1` becomes `(a|b)(a|b)`. The [`CapturePlan`] later rejects false matches such as `ab`.
 
 use std::sync::Arc;
 
@@ -112,13 +113,14 @@ impl CompiledRegex {
     }
 }
 
-/// Its methods return `None` if the automaton becomes too large.
+/// Builds the automaton. Its methods return `None` if the automaton becomes too large.
 #[derive(Default)]
 struct RegexCompiler {
     first_edges: Vec<[Option<u32>; 2]>,
     edges: Vec<RegexEdge>,
     bytes: usize,
-    /// Set inside a back reference, which repeats the text of its group but not its surroundings.
+    /// Whether anchors and lookarounds are ignored. They are inside a back reference, which repeats
+    /// only the text of its group.
     skips_constraints: bool,
 }
 
@@ -146,6 +148,7 @@ impl RegexCompiler {
         StateSpan { entry: std::mem::replace(&mut rest.entry, exit), exit }
     }
 
+    /// Adds an edge to the forward list of `from`, and to the backward list of `to`.
     fn add_edge(&mut self, from: usize, label: EdgeLabel, to: usize) {
         let id = self.edges.len() as u32;
         let siblings = [self.first_edges[from][0].replace(id), self.first_edges[to][1].replace(id)];
@@ -197,6 +200,8 @@ impl RegexCompiler {
         Some(())
     }
 
+    /// Unrolls a repetition into copies of `body`. Copies beyond the minimum can be skipped, and
+    /// the last copy loops if there is no maximum.
     fn connect_repeat(
         &mut self,
         body: &RegexNode,
@@ -252,7 +257,8 @@ impl RegexCompiler {
         Some(CapturePlan { states, preference, step })
     }
 
-    /// Adjacent items that have no groups and agree in their preference choose a length together.
+    /// Plans a sequence. Adjacent items that have no groups and agree in greediness form one *run*,
+    /// which chooses its length as a unit.
     fn plan_sequence(&mut self, items: &[RegexNode], mut rest: StateSpan) -> Option<CaptureStep> {
         let mut runs = Vec::new();
         let mut run_start = 0;
@@ -267,6 +273,7 @@ impl RegexCompiler {
         }
         runs.push(&items[run_start..]);
         runs.retain(|run| !run.is_empty());
+
         let mut plans = Vec::new();
         for (at, &run) in runs.iter().enumerate() {
             let states = self.split_span(&mut rest, runs.len() - at);

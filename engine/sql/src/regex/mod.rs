@@ -1,4 +1,4 @@
-//! PostgreSQL's regular expressions. No crate has their matching rules, and can also be metered.
+//! PostgreSQL's regular expressions. No crate has both their matching rules and work limits.
 //!
 //! `parser` builds a `tree`, which `compiler` turns into an automaton. `simulation` runs that
 //! without backtracking to find the whole match, and `captures` then divides the match among the

@@ -103,6 +103,7 @@ pub(super) struct NodeTraits {
 }
 
 impl NodeTraits {
+    /// Returns the traits of this node concatenated with `next`.
     pub(super) fn followed_by(self, next: Self) -> Self {
         let differs = self.preference.zip(next.preference).is_some_and(|(a, b)| a != b);
         Self {
@@ -119,7 +120,7 @@ impl NodeTraits {
         nodes.iter().fold(self, |all, node| all.followed_by(node.traits))
     }
 
-    /// Whether it makes no difference how its parts share what it matches.
+    /// Whether only the node's whole match matters, because it has no groups or back references.
     pub(super) fn is_opaque(self) -> bool {
         !self.has_groups && !self.has_back_references
     }

@@ -72,7 +72,8 @@ pub struct CodeFacts {
     /// The table of each `schema.table.column`, by its position in the statement.
     pub(crate) column_qualifiers: BTreeMap<SourcePosition, QualifiedName>,
     pub(super) features: BTreeSet<CodeFeature>,
-    /// The strings that it builds, until [`Self::add_executed_strings`] has parsed them.
+    /// The strings that the code builds, with a placeholder for each computed part. They are kept
+    /// until [`Self::add_executed_strings`] has parsed them.
     templates: Vec<String>,
     /// The template of the first query's value, if that is a string.
     first_value: Option<String>,

@@ -55,7 +55,8 @@ impl LockingClause {
     }
 }
 
-/// Reads a locking clause, and returns one that `sqlparser` reads for each of its tables.
+/// Reads a locking clause, and returns tokens that `sqlparser` accepts, with one clause for each
+/// table: `FOR UPDATE OF a, b` becomes `FOR UPDATE OF a FOR UPDATE OF b`.
 pub(super) fn read_locking_clause(cursor: &mut TokenCursor<'_>) -> Option<Vec<Token>> {
     let marker = || Some(Token::make_word(WEAKER_STRENGTH, Some('"')));
     let strengths = ["for update", "for share", "for no key update", "for key share"];
@@ -77,6 +78,8 @@ pub(super) fn read_locking_clause(cursor: &mut TokenCursor<'_>) -> Option<Vec<To
     let mut tokens = Vec::new();
     for table in tables {
         tokens.extend(["FOR", strength].map(Token::make_keyword));
+
+        // Write `OF marker.table`, `OF marker`, `OF table` or nothing.
         let separators = [Token::make_keyword("OF"), Token::Period];
         for (separator, part) in separators.into_iter().zip(marker.iter().chain(&table)) {
             tokens.extend([separator, part.clone()]);

@@ -10,7 +10,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use super::tokens::{TokenCursor, is_token};
 use super::window_frame::FrameExclusion;
 
-/// Each clause is also the name that stands for it.
+/// The `EXCLUDE` clauses. Each is replaced by a quoted name with the same text.
 pub(super) const EXCLUSIONS: [(&str, FrameExclusion); 4] = [
     ("exclude current row", FrameExclusion::CurrentRow),
     ("exclude group", FrameExclusion::Group),
@@ -20,6 +20,14 @@ pub(super) const EXCLUSIONS: [(&str, FrameExclusion); 4] = [
 /// The offsets that stand for `CURRENT ROW` and `UNBOUNDED` before `EXCLUDE`.
 pub(super) const CURRENT_ROW: &str = "current row";
 pub(super) const UNBOUNDED_OFFSET: &str = "unbounded offset";
+
+/// The `FOR length` clause of an unfinished `SUBSTRING` call.
+struct LengthClause {
+    /// The number of open parentheses around the clause.
+    depth: usize,
+    /// Its positions in the output. The range stays empty unless `FROM` follows the clause.
+    tokens: std::ops::Range<usize>,
+}
 
 fn quote(name: &str) -> Token {
     Token::make_word(name, Some('"'))
@@ -59,8 +67,7 @@ pub(super) fn rewrite_calls(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
     let mut output: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     // The keyword before each open parenthesis. `SUBSTRING` changes to `SIMILAR` at that word.
     let mut groups = Vec::new();
-    // The `FOR` clauses of `SUBSTRING`: the depth of each, and the positions of its start and end.
-    let mut lengths: Vec<(usize, std::ops::Range<usize>)> = Vec::new();
+    let mut lengths: Vec<LengthClause> = Vec::new();
     while let Some(next) = cursor.rest.first() {
         let keyword = find_keyword(Some(next));
         if matches!(keyword, CURRENT | UNBOUNDED | PRECEDING | FOLLOWING)
@@ -78,17 +85,19 @@ pub(super) fn rewrite_calls(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
         match (&next.token, keyword) {
             (Token::LParen, _) => groups.push(previous),
             (Token::RParen, _) => {
-                while let Some((_, clause)) = lengths.pop_if(|(depth, _)| *depth == groups.len()) {
-                    output[clause.start..].rotate_left(clause.len());
+                // Move a `FOR` clause behind the `FROM` clause that follows it.
+                while let Some(clause) = lengths.pop_if(|it| it.depth == groups.len()) {
+                    output[clause.tokens.start..].rotate_left(clause.tokens.len());
                 }
                 groups.pop();
             }
             (_, FOR) if group == Some(SUBSTRING) => {
-                lengths.push((groups.len(), output.len()..output.len()))
+                let tokens = output.len()..output.len();
+                lengths.push(LengthClause { depth: groups.len(), tokens });
             }
             (_, FROM) if previous != DISTINCT => {
-                if let Some((_, clause)) = lengths.last_mut().filter(|it| it.0 == groups.len()) {
-                    clause.end = output.len();
+                if let Some(clause) = lengths.last_mut().filter(|it| it.depth == groups.len()) {
+                    clause.tokens.end = output.len();
                 }
             }
             // `sqlparser` would take a plain string for an interval, and allow no cast after it.

@@ -59,6 +59,8 @@ pub(super) fn decode_integer(bytes: &[u8], target: &SqlType) -> SqlResult<SqlVal
         bail!(NUMERIC_VALUE_OUT_OF_RANGE, "{target} out of range");
     }
     let bits = bytes.iter().fold(0_i64, |all, byte| (all << 8) | i64::from(*byte));
+
+    // Sign-extend from the width of the target type.
     let unused = 64 - 8 * width;
     Ok(SqlValue::Int((bits << unused) >> unused))
 }

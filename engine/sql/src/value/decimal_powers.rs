@@ -2,6 +2,8 @@
 //!
 //! The scale follows from an estimate of the result's magnitude. The digits come from series in
 //! binary fixed-point arithmetic.
+//!
+//! A `magnitude` is the base-10 logarithm of a result, so about its number of whole digits.
 
 use std::f64::consts::{LN_2, LOG10_E};
 
@@ -43,10 +45,12 @@ struct FixedPoint {
 }
 
 impl FixedPoint {
-    /// Charges for a computation with `digits` decimal digits.
+    /// Chooses the precision for `digits` decimal digits, and charges for a computation at it.
     fn with_digits(digits: i64, meter: &mut SqlMeter) -> SqlResult<Self> {
         let digits = digits.max(0) as usize;
         meter.spend(64 + 2 * digits + digits * digits / 32)?;
+
+        // A decimal digit takes slightly less than 10/3 bits.
         Ok(Self { bits: digits as u64 * 10 / 3 + GUARD_BITS })
     }
 
@@ -56,6 +60,7 @@ impl FixedPoint {
 
     /// `e^power`, as `(e^(power / 2^n))^(2^n)`, because the series converges fast near zero.
     fn exp(&self, power: &BigInt) -> BigRatio {
+        // Halve the power until it is below 2^-8, and then sum the Taylor series.
         let halvings = (power.bits() + 8).saturating_sub(self.bits);
         let reduced = power.abs() >> halvings;
         let mut sum = self.one();
@@ -81,6 +86,8 @@ impl FixedPoint {
         let guessed = self.exp(&sum);
         let quotient = ((&*number.units() * guessed.denominator) << self.bits)
             / (guessed.numerator * power_of_ten(number.scale() as u32));
+
+        // The quotient is near 1, where `ln(1 - x) = -(x + x²/2 + x³/3 + ...)` converges fast.
         let shortfall = self.one() - quotient;
         let mut term = shortfall.clone();
         let mut index = 1_u32;
@@ -126,8 +133,9 @@ fn choose_scale(exponent: i64, operand_scale: i64) -> i64 {
     (SIGNIFICANT_DIGITS_MIN - exponent).max(operand_scale).min(NUMERIC_DIGITS_MAX.into())
 }
 
-/// The outcome for a result near `10^exponent`, if that overflows or rounds to zero.
-fn settle_extreme(exponent: f64) -> Option<SqlResult<ExactDecimal>> {
+/// For a result near `10^exponent`, returns an error if it overflows, zero if it underflows, and
+/// `None` if it must be computed.
+fn check_magnitude(exponent: f64) -> Option<SqlResult<ExactDecimal>> {
     let bound = f64::from(NUMERIC_DIGITS_MAX + 2);
     if exponent > bound {
         return Some(Err(overflow()));
@@ -155,7 +163,7 @@ impl ExactDecimal {
             return Ok(Self::from_limit(self.to_limit().exp()));
         }
         let magnitude = self.to_float() * LOG10_E;
-        settle_extreme(magnitude).unwrap_or_else(|| {
+        check_magnitude(magnitude).unwrap_or_else(|| {
             let scale = choose_scale(magnitude as i64, self.scale());
             let fixed = FixedPoint::with_digits(scale + magnitude.max(0.0) as i64, meter)?;
             fixed.exp(&multiply_fixed(fixed.one(), self)).round(scale)
@@ -227,7 +235,7 @@ impl ExactDecimal {
             Some(times) => f64::from(times) * estimate_ln(self) * LOG10_E * (1.0 + 1e-13),
             None => self.estimate_power(exponent, meter)?,
         };
-        if let Some(outcome) = settle_extreme(magnitude) {
+        if let Some(outcome) = check_magnitude(magnitude) {
             return outcome;
         }
         let scale = choose_scale(magnitude as i64, self.scale().max(exponent.scale()));

@@ -35,10 +35,12 @@ impl StringType {
     }
 }
 
-/// Completes the [`SqlType`] of a column or an expression. The default adds nothing.
+/// The details that the [`SqlType`] of a column or expression omits. For example, a `name` column
+/// has the type `Text` and the string type [`StringType::Name`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeclaredType {
-    /// What stands for `text` in the type, or in its elements. For a domain, that of its base type.
+    /// The declared string type of a value, or of array elements, represented as `text`. For a
+    /// domain, this describes the base type.
     pub string_type: Option<StringType>,
     /// The schema and name of the domain.
     pub domain: Option<Arc<(String, String)>>,

@@ -110,7 +110,7 @@ impl SqlValue {
         Self::from_json_within(&json, target, charge)
     }
 
-    /// If the first element is an array too, the elements are another dimension.
+    /// Converts a JSON array to a SQL array. Nested arrays become further dimensions.
     fn populate_array(&self, element: &SqlType, charge: ConversionCharge<'_>) -> SqlResult<Self> {
         if self.json_type_name() != "array" {
             bail!(sqlstate::INVALID_TEXT_REPRESENTATION, "expected JSON array");
@@ -129,7 +129,8 @@ impl SqlValue {
         Self::build_rectangular(items.collect::<SqlResult<_>>()?)
     }
 
-    /// Like [`Self::from_json_within`] for JSON text, which the `json` values in `target` keep.
+    /// Parses JSON text as a value of `target`. Unlike with [`Self::from_json_within`], elements
+    /// and fields of the type `json` keep their original text.
     pub fn parse_rendered(
         text: &str,
         target: &SqlType,
@@ -185,7 +186,7 @@ impl SqlValue {
         Ok(Self::row(row_type, values))
     }
 
-    /// The work of splitting the value into its entries, which `jsonb` shares instead of copying.
+    /// Returns the bytes to charge for listing the entries. `jsonb` shares them, and costs nothing.
     pub(crate) fn count_scanned_bytes(&self) -> usize {
         if let Self::JsonText(text) = self { text.measure().0 } else { 0 }
     }

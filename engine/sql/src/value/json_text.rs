@@ -51,6 +51,7 @@ impl JsonText {
         &self.0.text
     }
 
+    /// Returns the size in bytes and the nesting depth.
     pub(crate) fn measure(&self) -> (usize, usize) {
         (self.0.bytes, self.0.depth)
     }
@@ -182,6 +183,7 @@ impl<'a> TextScanner<'a> {
         Ok(start..self.offset())
     }
 
+    /// Skips a number. An exponent is charged for the digits that it expands to in `jsonb`.
     fn scan_number(&mut self) -> SqlResult<()> {
         let Some((_, exponent)) = self.reader.read_number()?.split_once(['e', 'E']) else {
             return Ok(());

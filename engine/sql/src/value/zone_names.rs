@@ -18,6 +18,7 @@ static ABBREVIATIONS: LazyLock<BTreeMap<&str, &str>> = LazyLock::new(|| {
     entries.flat_map(|(meaning, names)| names.split(' ').map(move |it| (it, meaning))).collect()
 });
 
+/// A time zone that a literal or a function argument names.
 #[derive(Clone)]
 pub(crate) enum WrittenZone {
     /// Microseconds east of UTC.
@@ -65,6 +66,8 @@ fn parse_posix_zone(text: &str) -> Option<WrittenZone> {
         return SessionZone::from_posix(&(text.to_ascii_uppercase() + rules))
             .map(WrittenZone::Rules);
     }
+
+    // A POSIX offset must be less than a week.
     let [hours @ 0..168, minutes, seconds] = split_offset(digits).ok()? else { return None };
     let west = hours * HOUR + build_offset([0, minutes, seconds]).ok()?;
     Some(WrittenZone::Fixed(if signed.starts_with('-') { west } else { -west }))
@@ -119,6 +122,8 @@ impl WrittenZone {
         if !matches!(self, Self::Fixed(_)) || !name.starts_with(char::is_alphabetic) {
             return self;
         }
+
+        // Also look four months back and ahead, to find both standard and daylight saving time.
         let seasons = [0_i64, -120, 120].map(|days| micros.saturating_add(days * DAY));
         let used = seasons
             .into_iter()

@@ -176,8 +176,8 @@ impl<'b> BinaryInput<'b, '_> {
         if flags & RANGE_IS_EMPTY != 0 {
             return Ok(ValueRange(None));
         }
-        let mut read_bound = |is_absent: u8| {
-            if flags & is_absent == 0 { self.read_field(element) } else { Ok(SqlValue::Null) }
+        let mut read_bound = |absent_flag: u8| {
+            if flags & absent_flag == 0 { self.read_field(element) } else { Ok(SqlValue::Null) }
         };
         let lower = read_bound(RANGE_LACKS_LOWER)?;
         let upper = read_bound(RANGE_LACKS_UPPER)?;

@@ -14,7 +14,7 @@ use crate::value::structured::NetworkAddress;
 use crate::value::time::{DAY, SECOND, find_infinity};
 use crate::{SqlResult, SqlType, SqlValue, StringType, StructuredType, StructuredValue};
 
-/// Counts from `epoch`. The extreme values stand for the infinities.
+/// Converts a date or timestamp to count from `epoch`. The infinities become the extreme integers.
 fn shift_epoch(value: i64, epoch: i64) -> i64 {
     match find_infinity(value) {
         0 => value - epoch,
@@ -153,16 +153,16 @@ impl ValueEncoder<'_> {
         };
         let flags_position = output.len();
         output.push(0);
-        for (bound, is_included, is_absent) in [
+        for (bound, included_flag, absent_flag) in [
             (lower, RANGE_INCLUDES_LOWER, RANGE_LACKS_LOWER),
             (upper, RANGE_INCLUDES_UPPER, RANGE_LACKS_UPPER),
         ] {
             if bound.infinity != 0 {
-                output[flags_position] |= is_absent;
+                output[flags_position] |= absent_flag;
                 continue;
             }
             if bound.side == 0 {
-                output[flags_position] |= is_included;
+                output[flags_position] |= included_flag;
             }
             self.encode_field(&bound.value, output)?;
         }

@@ -1,4 +1,4 @@
-//! Compares the formats with PostgreSQL's.
+//! Tests the binary formats against bytes recorded from PostgreSQL, and the format between nodes.
 
 use super::*;
 use crate::value::text::{decode_hex, encode_hex};
@@ -10,6 +10,7 @@ const INT4_OID: u32 = 23;
 fn formats_equal_those_of_postgres() {
     let decoder = ValueDecoder { zone: SessionZone::default(), now_micros: 0 };
     for line in include_str!("formats.txt").lines().skip(1) {
+        // Each line has a type, the text form of a value, and its binary form in hex.
         let parts: Vec<_> = line.split(" ; ").collect();
         let value_type = &ScalarExpression::parse_type(parts[0]).unwrap();
         let binary = decode_hex(parts[2]).unwrap();

@@ -13,8 +13,12 @@ use crate::limits::check_value_depth;
 const WEIGHTS: [char; 4] = ['D', 'C', 'B', 'A'];
 /// The low bits of an entry, below its weight.
 const POSITION_BITS: u32 = 14;
+
+// The first byte of a `tsquery` item.
 const OPERAND: u8 = 1;
 const OPERATOR: u8 = 2;
+
+// The second byte of an operator.
 const NOT: u8 = 1;
 const AND: u8 = 2;
 const OR: u8 = 3;
@@ -40,6 +44,7 @@ pub(super) fn write_text_query(query: &TextQuery, output: &mut Vec<u8>) {
     for item in items {
         match item {
             QueryItem::Lexeme { text, is_prefix, weights } => {
+                // The format numbers the four weight bits from D, and `weights` from A.
                 output.extend([OPERAND, weights.reverse_bits() >> 4, u8::from(is_prefix)]);
                 output.extend(text.bytes().chain([0]));
             }

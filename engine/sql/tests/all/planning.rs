@@ -1,4 +1,5 @@
-//! Plans from data: rewritten plans give the results of plain ones, and read few rows.
+//! Tests cost-based planning: optimized queries return the same rows as unoptimized (*plain*) ones,
+//! and read few rows.
 
 use aerodb_sql::testing::MemoryDatabase;
 use aerodb_sql::{SqlLimits, SqlValue};
@@ -16,6 +17,7 @@ struct QueryGenerator {
 }
 
 impl QueryGenerator {
+    /// Returns a pseudo-random number below `bound`, from a linear congruential generator.
     fn draw(&mut self, bound: usize) -> usize {
         self.state = self
             .state
@@ -24,6 +26,7 @@ impl QueryGenerator {
         (self.state >> 33) as usize % bound
     }
 
+    /// Hides `condition` from the optimizer if the query is plain.
     fn guard(&self, condition: String) -> String {
         if self.is_plain {
             format!("case when random() < 2 then {condition} end")
@@ -212,7 +215,8 @@ fn rows_that_a_query_does_not_need_cannot_fail_it() {
         from generate_series(0, 1) n";
     assert_eq!(run_sorted(&mut database, guarded), ["(0)", "(1)"]);
 
-    // Exceeding a limit is the one error that planning would not ignore.
+    // Planning must not call `spy` on rows that the policy hides. It would recurse up to a limit,
+    // which is the one error that planning does not ignore.
     let function = "create function spy(id int) returns boolean language plpgsql stable as $$
         begin if id > 5 then return spy(id); end if; return true; end $$";
     database.run(function).unwrap();

@@ -105,7 +105,7 @@ impl TextQuery {
         self.list_nodes().len()
     }
 
-    /// Lists each operator before its right operand, and that before its left one.
+    /// Lists the nodes in prefix order: operator, right operand, left operand.
     pub(super) fn list_nodes(&self) -> Vec<&QueryNode> {
         let mut nodes = Vec::new();
         let mut pending = Vec::from_iter(self.0.as_deref());
@@ -169,12 +169,22 @@ impl Connective {
     }
 }
 
+// The first byte of each kind of node in a sort key.
+const PHRASE_RANK: u8 = 0;
+const OR_RANK: u8 = 1;
+const AND_RANK: u8 = 2;
+const NOT_RANK: u8 = 3;
+const LEXEME_RANK: u8 = 4;
+
+const CRC32_POLYNOMIAL: u32 = 0xedb8_8320;
+
 const NOT_PRECEDENCE: u8 = 4;
 
 /// The checksum by which PostgreSQL orders lexemes. It takes the table of the reflected CRC-32, but
 /// shifts to the left.
 pub(super) fn compute_checksum(lexeme: &str) -> u32 {
-    let look_up = |index: u32| (0..8).fold(index, |it, _| (it >> 1) ^ ((it & 1) * 0xedb8_8320));
+    let look_up =
+        |index: u32| (0..8).fold(index, |it, _| (it >> 1) ^ ((it & 1) * CRC32_POLYNOMIAL));
     !lexeme.bytes().fold(u32::MAX, |sum, byte| look_up((sum >> 24) ^ u32::from(byte)) ^ (sum << 8))
 }
 
@@ -186,6 +196,7 @@ impl QueryNode {
         }
     }
 
+    /// Removes the negated parts, and each `|` that has a fully removed operand.
     fn without_negations(&self) -> Option<Self> {
         match self {
             Self::Lexeme(_) => Some(self.clone()),
@@ -205,9 +216,9 @@ impl QueryNode {
         match self {
             Self::Pair(connective, sides) => {
                 let (rank, distance) = match connective {
-                    Connective::FollowedBy(distance) => (0, *distance),
-                    Connective::Or => (1, 0),
-                    Connective::And => (2, 0),
+                    Connective::FollowedBy(distance) => (PHRASE_RANK, *distance),
+                    Connective::Or => (OR_RANK, 0),
+                    Connective::And => (AND_RANK, 0),
                 };
                 key.push(rank);
                 sides[1].write_sort_key(key);
@@ -215,11 +226,11 @@ impl QueryNode {
                 key.extend((!distance).to_be_bytes());
             }
             Self::Not(operand) => {
-                key.push(3);
+                key.push(NOT_RANK);
                 operand.write_sort_key(key);
             }
             Self::Lexeme(lexeme) => {
-                key.push(4);
+                key.push(LEXEME_RANK);
                 // Checksums sort as signed numbers, in descending order.
                 key.extend((compute_checksum(&lexeme.text) ^ (u32::MAX >> 1)).to_be_bytes());
                 key.extend(lexeme.text.bytes().chain([0]));
@@ -240,6 +251,7 @@ impl QueryNode {
         }
     }
 
+    /// Prints the node, in parentheses if its operator binds more weakly than `precedence_min`.
     fn write(&self, f: &mut fmt::Formatter<'_>, precedence_min: u8) -> fmt::Result {
         match self {
             Self::Lexeme(lexeme) => write!(f, "{lexeme}"),

@@ -1,5 +1,8 @@
 //! `ts_rank` and `ts_rank_cd`. The mix of single and double precision is deliberate: it reproduces
 //! PostgreSQL's results to the last digit, and so its order of rows.
+//!
+//! Positions are pairs of a word position and an index into [`RankOptions::weights`]. The `charge`
+//! callbacks count estimated work against the statement's limit.
 
 use super::WorkCharge;
 use super::lexemes::{DEFAULT_WEIGHT, POSITION_MAX};
@@ -14,7 +17,7 @@ const OCCURRENCE_SCALE: f64 = 1.644_934_066_85;
 const RELATED_DISTANCE_MAX: i32 = 100;
 /// The rank of a vector that has fewer than two lexemes of a conjunction.
 const UNPAIRED_RANK: f32 = 1e-20;
-/// What stands in for the positions of a lexeme that has none.
+/// The positions that are assumed for a lexeme without any, as after `strip`.
 const UNKNOWN_POSITIONS: &[(i32, usize)] = &[(POSITION_MAX, DEFAULT_WEIGHT)];
 
 // The bits of `RankOptions::normalization`, each of which divides the rank.
@@ -48,10 +51,12 @@ struct LexemeOccurrence<'v> {
     weight: usize,
 }
 
-fn or_unknown(positions: &[(i32, usize)]) -> &[(i32, usize)] {
+fn positions_or_default(positions: &[(i32, usize)]) -> &[(i32, usize)] {
     if positions.is_empty() { UNKNOWN_POSITIONS } else { positions }
 }
 
+/// Returns a factor that falls from almost 1 to almost 0 as two lexemes get further apart. The
+/// coefficients are those of PostgreSQL's curve.
 fn weigh_distance(distance: i32) -> f32 {
     if distance == 0 || distance > RELATED_DISTANCE_MAX {
         return 1e-30;
@@ -86,6 +91,8 @@ impl RankOptions {
         Ok(if self.normalization & BY_ITSELF == 0 { rank } else { rank / (rank + 1.0) })
     }
 
+    /// Lists the divisors that `normalization` selects. The two ranking functions use different
+    /// logarithms of the length. `distance` is the mean distance between covers.
     fn list_divisors(&self, vector: &TextVector, log: fn(f64) -> f64, distance: f64) -> Vec<f64> {
         let length = vector.0.values().map(|it| it.len().max(1)).sum::<usize>() as f64;
         let lexemes = vector.0.len() as f64;
@@ -96,9 +103,11 @@ impl RankOptions {
             (BY_LEXEMES, lexemes),
             (BY_LOG_LEXEMES, (lexemes + 1.0).log2()),
         ];
-        divisors.into_iter().filter(|it| self.normalization & it.0 != 0).map(|it| it.1).collect()
+        let selected = divisors.into_iter().filter(|(bit, _)| self.normalization & *bit != 0);
+        selected.map(|(_, divisor)| divisor).collect()
     }
 
+    /// Scores each lexeme by its weighted occurrences, and returns the mean score.
     fn rank_frequencies<E>(
         &self,
         vector: &TextVector,
@@ -112,7 +121,7 @@ impl RankOptions {
             let mut sum = 0.0_f32;
             let mut heaviest = 0.0_f32;
             let mut counted_of_heaviest = 0.0;
-            for (at, (_, weight)) in or_unknown(positions).iter().enumerate() {
+            for (at, (_, weight)) in positions_or_default(positions).iter().enumerate() {
                 let weight = self.weights[*weight];
                 let counted = weight / ((at + 1) * (at + 1)) as f32;
                 sum += counted;
@@ -127,6 +136,7 @@ impl RankOptions {
         Ok(total / lexemes.len() as f32)
     }
 
+    /// Scores how close the occurrences of each pair of `lexemes` are to each other.
     fn rank_distances<E>(
         &self,
         vector: &TextVector,
@@ -152,8 +162,8 @@ impl RankOptions {
 
     /// Combines the score of each pair of positions with `rank`, like independent probabilities.
     fn add_pairs(&self, rank: &mut Option<f32>, own: &[(i32, usize)], others: &[(i32, usize)]) {
-        for (position, weight) in or_unknown(own) {
-            for (other_position, other_weight) in or_unknown(others) {
+        for (position, weight) in positions_or_default(own) {
+            for (other_position, other_weight) in positions_or_default(others) {
                 let distance = (position - other_position).abs();
                 if distance == 0 && !own.is_empty() && !others.is_empty() {
                     continue;
@@ -181,6 +191,8 @@ impl RankOptions {
         let mut rest = &occurrences[..];
         let mut rank = 0.0;
         let mut centers = Vec::new();
+
+        // Scan forward to the end of the next cover, and then backward to its start.
         while let Some(end) = count_until_match(query, rest.iter(), charge)? {
             let length = count_until_match(query, rest[..end].iter().rev(), charge)?;
             let start = end - length.unwrap_or(end);
@@ -188,6 +200,7 @@ impl RankOptions {
             centers.push(f64::from(rest[start].position + rest[end - 1].position) / 2.0);
             rest = &rest[start + 1..];
         }
+
         let gaps = centers.windows(2).map(|pair| pair[1] - pair[0]).filter(|gap| *gap > 0.0);
         let closeness: f64 = gaps.map(f64::recip).sum();
         let distance = if closeness > 0.0 { centers.len() as f64 / closeness } else { 1.0 };
@@ -212,6 +225,7 @@ impl RankOptions {
     }
 }
 
+/// Lists the occurrences of the query's lexemes in `vector`, ordered by position.
 fn list_occurrences<'v, E>(
     vector: &'v TextVector,
     query: &TextQuery,

@@ -1,5 +1,8 @@
-//! `ts_rewrite`. A target matches regardless of the order of the operands of `&` and `|`, so both
-//! queries are first flattened and sorted. As in PostgreSQL, the result keeps that order.
+//! Implements `ts_rewrite(query, target, substitute)`: with the target `a` and the substitute `c`,
+//! the query `a & b` becomes `b & c`.
+//!
+//! A target matches regardless of the order of the operands of `&` and `|`, so the query and the
+//! target are first flattened and sorted. As in PostgreSQL, the result keeps that order.
 
 use std::cmp::Reverse;
 
@@ -21,10 +24,11 @@ enum TermKind {
 struct QueryTerm<'q> {
     source: &'q QueryNode,
     operands: Vec<QueryTerm<'q>>,
+    /// Whether the rewrite inserted this term, which must not be rewritten again.
     is_substitute: bool,
 }
 
-/// What decides the order and the equality of terms.
+/// The key by which terms are sorted and compared.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct TermKey<'q> {
     kind: TermKind,
@@ -76,6 +80,7 @@ impl<'q> QueryTerm<'q> {
         }
     }
 
+    /// Merges nested `&` or `|` operators: `a & (b & c)` becomes one term with three operands.
     fn flatten(mut self) -> Self {
         for operand in std::mem::take(&mut self.operands) {
             let operand = operand.flatten();
@@ -115,7 +120,7 @@ impl<'q> QueryTerm<'q> {
 struct QueryRewriter<'q> {
     target: TermKey<'q>,
     substitute: Option<QueryTerm<'q>>,
-    /// How many more substitutes the result has room for.
+    /// How many more substitutes fit within `QUERY_NODES_MAX`.
     substitutes_left: usize,
 }
 
@@ -126,6 +131,7 @@ impl<'q> QueryRewriter<'q> {
         Ok(self.substitute.clone())
     }
 
+    /// Replaces the target within `term`. Returns `None` if an empty substitute replaces all of it.
     fn rewrite(&mut self, mut term: QueryTerm<'q>) -> Result<Option<QueryTerm<'q>>, SearchError> {
         if term.is_substitute {
             return Ok(Some(term));
@@ -133,6 +139,8 @@ impl<'q> QueryRewriter<'q> {
         if term.build_key() == self.target {
             return self.copy_substitute();
         }
+
+        // The target can also match a subset of the operands, as `a & b` does in `a & b & c`.
         if term.is_commutative() && term.kind() == self.target.kind {
             let mut wanted = self.target.operands.iter().peekable();
             let mut others = term.operands.clone();

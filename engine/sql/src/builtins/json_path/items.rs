@@ -4,7 +4,7 @@ use super::times::{PathTime, PathZone};
 use crate::value::decimal::RoundingMode;
 use crate::{ExactDecimal, JsonValue, SqlResult, SqlType, SqlValue, sqlstate};
 
-/// A JSON value, or a date or time, whose `json` is then its string.
+/// A value that a path produces. For a date or time, `time` is set and `json` is its ISO string.
 #[derive(Clone)]
 pub(in crate::builtins) struct PathItem {
     pub(in crate::builtins) json: JsonValue,
@@ -53,6 +53,9 @@ impl PathItem {
             (None, None) if self.json.kind() == other.json.kind() => {
                 self.json.is_scalar().then(|| self.json.cmp(&other.json))
             }
+
+            // Items of different types are not comparable, except that null differs from
+            // everything.
             _ => {
                 let has_null = self.json == JsonValue::Null || other.json == JsonValue::Null;
                 return Ok(has_null.then_some(matches!(operator, "!=" | "<>")));
@@ -68,6 +71,7 @@ impl PathItem {
         }))
     }
 
+    /// Applies an item method, such as `.floor()` in `$.price.floor()`.
     pub(super) fn call_method(
         &self,
         method: &str,
@@ -98,6 +102,7 @@ impl PathItem {
         })
     }
 
+    /// Applies a date or time method, whose optional argument is a template or a precision.
     fn read_time(
         &self,
         method: &str,
@@ -148,6 +153,7 @@ impl PathItem {
         Ok(end.is_none_or(|end| rounded < end && rounded.negate() < end).then_some(rounded))
     }
 
+    /// Applies a numeric method. Returns `None` if the item cannot be converted.
     fn read_number(&self, method: &str) -> Option<ExactDecimal> {
         let integer_type = if method == "integer" { SqlType::Int4 } else { SqlType::Int8 };
         let parse_integer =

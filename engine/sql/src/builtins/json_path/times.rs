@@ -100,6 +100,7 @@ impl PathTime {
         self.days.unwrap_or(0) * DAY + self.micros.unwrap_or(0) - self.offset.unwrap_or(0)
     }
 
+    /// Parses an ISO 8601 date, time or timestamp, with a template that its punctuation suggests.
     pub(super) fn parse_iso(text: &str) -> SqlResult<Self> {
         let time = if text.contains('.') { "HH24:MI:SS.US" } else { "HH24:MI:SS" };
         let date = match text.split_once(':') {
@@ -120,6 +121,7 @@ impl PathTime {
         })
     }
 
+    /// Parses `text` with a template such as `YYYY-MM-DD`.
     pub(super) fn parse(text: &str, mut template: &str) -> SqlResult<Self> {
         let mut reader =
             TimeReader { rest: text, date: None, time: Self::default(), is_west: false };
@@ -138,6 +140,7 @@ impl PathTime {
         Ok(Self { days, offset: time.offset.map(|it| if is_west { -it } else { it }), ..time })
     }
 
+    /// Gives a value without an offset the offset of the session's zone.
     fn with_offset(self, zone: &PathZone) -> SqlResult<Self> {
         let offset = match (self.offset, self.days) {
             (Some(offset), _) => offset,
@@ -156,6 +159,7 @@ impl PathTime {
         Self::from_timestamp(self.instant() + offset, Some(offset))
     }
 
+    /// Drops the offset, after converting a `timestamptz` to the session's zone.
     fn without_offset(self, zone: &PathZone) -> SqlResult<Self> {
         let local = if self.offset.is_some() { self.in_zone(zone.require()?) } else { self };
         Ok(Self { micros: local.micros.or(Some(0)), offset: None, ..local })
@@ -218,11 +222,13 @@ fn report_mismatch() -> SqlError {
     error!(sqlstate::INVALID_DATETIME_FORMAT, "the string does not match the datetime format")
 }
 
+/// Collects the fields of a string while following a template.
 struct TimeReader<'a> {
     rest: &'a str,
     /// The year, month and day.
     date: Option<[i64; 3]>,
     time: PathTime,
+    /// Whether the offset from UTC is negative.
     is_west: bool,
 }
 
@@ -250,6 +256,7 @@ impl TimeReader<'_> {
         Ok(after)
     }
 
+    /// Reads a number of at most `digits_max` digits, which must be less than `end`.
     fn read_number(&mut self, digits_max: usize, end: i64) -> SqlResult<i64> {
         let length = self.rest.bytes().take(digits_max).take_while(u8::is_ascii_digit).count();
         let (digits, rest) = self.rest.split_at(length);
@@ -277,9 +284,11 @@ impl TimeReader<'_> {
             "MI" => self.read_number(digits_max, 60)? * MINUTE,
             "SS" => self.read_number(digits_max, 60)? * SECOND,
             _ => {
+                // The remaining fields are fractions of a second.
                 let before = self.rest.len();
                 let fraction = self.read_number(digits_max.min(6), SECOND)?;
-                let micros = fraction * 10_i64.pow((6 + self.rest.len() - before) as u32);
+                let digit_count = before - self.rest.len();
+                let micros = fraction * 10_i64.pow((6 - digit_count) as u32);
                 let digits = field.strip_prefix("FF").and_then(|it| it.parse().ok()).unwrap_or(6);
                 PathTime { micros: Some(micros), ..PathTime::default() }.round(digits).instant()
             }
@@ -295,6 +304,8 @@ impl TimeReader<'_> {
         } else if field == "TZ" && letters > 0 {
             let (name, rest) = self.rest.split_at(letters);
             self.rest = rest;
+
+            // Find the abbreviation's offset by reading one arbitrary time in it and in UTC.
             let read = |zone: &str| {
                 SqlValue::parse(&format!("2020-01-01 12:00 {zone}"), &SqlType::TimestampTz)
             };

@@ -1,4 +1,7 @@
 //! `to_char` for timestamps and intervals.
+//!
+//! [`TimeFields`] splits the value into calendar fields. Each pattern of the template, such as
+//! `YYYY` or `Mon`, then formats one of them.
 
 use super::date_patterns::DatePattern::{self, *};
 use super::date_patterns::{TemplateField, TemplateItem, list_indicators, parse_template};
@@ -9,6 +12,11 @@ use crate::value::calendar::{
 };
 use crate::value::time::{DAY, HOUR, MINUTE, SECOND};
 use crate::{SessionZone, SqlResult, SqlValue, sqlstate};
+
+/// The padded width of a month or weekday: the length of `September` and `Wednesday`.
+const NAME_WIDTH: usize = 9;
+/// The padded width of a Roman month: the length of `VIII`.
+const ROMAN_MONTH_WIDTH: usize = 4;
 
 /// The fields of a local timestamp or of an interval.
 struct TimeFields<'z> {
@@ -46,11 +54,13 @@ impl<'z> TimeFields<'z> {
         self.instant.map_or(0, |at| self.zone.find_offset(at))
     }
 
+    /// Returns the year as it is displayed. With fewer than four `digits`, only the last are kept.
     fn shorten_year(&self, year: i64, digits: u32) -> i64 {
         let year = if self.is_interval { year } else { number_period(year, 1).abs() };
         if digits < 4 { year % 10_i64.pow(digits) } else { year }
     }
 
+    /// Returns the value of a numeric pattern.
     fn compute_number(&self, pattern: DatePattern) -> i64 {
         match pattern {
             Year(digits) => self.shorten_year(self.year, digits),
@@ -111,7 +121,7 @@ impl<'z> TimeFields<'z> {
             format!("{:1$}", field.case.apply(word), if field.is_padded { width } else { 0 })
         };
         let write_name = |name: &str, is_short: bool| {
-            if is_short { pad(&name[..3], 0) } else { pad(name, 9) }
+            if is_short { pad(&name[..3], 0) } else { pad(name, NAME_WIDTH) }
         };
         let indicators = list_indicators(field.pattern);
         Ok(match field.pattern {
@@ -141,9 +151,9 @@ impl<'z> TimeFields<'z> {
             RomanMonth => match self.year * 12 + self.month {
                 0 if self.is_interval => String::new(),
                 months @ ..0 if self.is_interval => {
-                    pad(&format_roman(months.rem_euclid(12) + 1), 4)
+                    pad(&format_roman(months.rem_euclid(12) + 1), ROMAN_MONTH_WIDTH)
                 }
-                months => pad(&format_roman((months - 1).rem_euclid(12) + 1), 4),
+                months => pad(&format_roman((months - 1).rem_euclid(12) + 1), ROMAN_MONTH_WIDTH),
             },
             YearWithComma => {
                 let year = self.compute_number(Year(4));

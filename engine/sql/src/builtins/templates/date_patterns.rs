@@ -1,9 +1,10 @@
-//! Parses the templates of dates and times.
+//! Parses a date template of `to_char`, `to_date` or `to_timestamp`, such as `FMDDth Mon YYYY`,
+//! into fields, separators and literal characters.
 
 use self::DatePattern::*;
 use super::words::{LetterCase, eat_keyword, eat_literal};
 
-/// A pattern. A number in it is a count of digits.
+/// The meaning of a template keyword. A `u32` counts digits: `YY` is `Year(2)`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum DatePattern {
     Year(u32),
@@ -161,6 +162,8 @@ pub(super) fn list_indicators(pattern: DatePattern) -> [&'static str; 2] {
     }
 }
 
+/// Consumes a keyword with its modifiers: the prefixes `FM` (no padding) and `TM` (translated
+/// names), and the suffixes `TH` (ordinal) and `SP` (ignored).
 fn eat_field(rest: &mut &str) -> Option<TemplateField> {
     if rest.starts_with(is_separator) {
         return None;

@@ -5,9 +5,13 @@ use super::number_patterns::NumberTemplate;
 use super::words::{ROMAN_NUMBER_MAX, ROMAN_NUMERALS, eat_character, eat_word, format_roman};
 use crate::{ExactDecimal, SqlMeter, SqlResult, sqlstate};
 
+/// The length of the longest Roman numeral.
+const ROMAN_LETTERS_MAX: usize = 15;
+
 fn read_roman(input: &str) -> SqlResult<i64> {
     let letters = input.trim_ascii_start().chars().map(|it| it.to_ascii_uppercase());
-    let numeral: String = letters.take_while(|it| "IVXLCDM".contains(*it)).take(15).collect();
+    let numeral: String =
+        letters.take_while(|it| "IVXLCDM".contains(*it)).take(ROMAN_LETTERS_MAX).collect();
     let mut rest = numeral.as_str();
     let mut number = 0;
     for (symbol, value) in ROMAN_NUMERALS {
@@ -21,6 +25,7 @@ fn read_roman(input: &str) -> SqlResult<i64> {
     Ok(number)
 }
 
+/// Collects the sign and the digits of the input, of which `rest` is still unread.
 struct NumberReader<'t> {
     template: &'t NumberTemplate,
     rest: &'t str,
@@ -112,6 +117,8 @@ pub(super) fn read_number(
     let number = ExactDecimal::parse(&format!("{sign}{}.{fraction}", reader.whole))?;
     let scale = fraction.len() as u32;
     let number = number.constrain(template.whole_digits as u32 + scale, scale)?;
+
+    // Undo `V`, which multiplies by ten for each digit after it.
     if !template.has(Shift) {
         return Ok(number);
     }

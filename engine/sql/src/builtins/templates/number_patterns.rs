@@ -1,4 +1,4 @@
-//! Parses and validates the templates of numbers.
+//! Parses and validates a number template of `to_char` or `to_number`, such as `FM9,990.00`.
 
 use self::NumberPattern::*;
 use super::words::{LetterCase, eat_keyword, eat_literal};
@@ -12,18 +12,22 @@ pub(super) enum NumberPattern {
     /// A digit that is shown even if it is insignificant.
     Zero,
     Point,
+    /// A thousands separator.
     Group,
     Currency,
     /// A sign next to the digits.
     AnchoredSign,
+    /// Angle brackets around a negative number.
     Brackets,
     Minus,
     Plus,
     Sign,
     Roman,
     Ordinal,
+    /// Multiplies the number by ten for each digit that follows.
     Shift,
     Exponent,
+    /// Suppresses padding and trailing zeros.
     FillMode,
     /// Reserved, and without an effect.
     Ignored,
@@ -99,6 +103,7 @@ impl NumberTemplate {
         self.used.contains(&pattern)
     }
 
+    /// Appends a pattern, and updates the digit counts and the position of the sign.
     fn add(&mut self, pattern: NumberPattern, case: LetterCase) {
         if matches!(pattern, Digit | Zero) && self.has(Point) {
             self.fraction_digits += 1;
@@ -122,6 +127,7 @@ impl NumberTemplate {
     }
 }
 
+/// Whether a template is invalid if `later` comes anywhere after `earlier`.
 fn is_conflict(earlier: NumberPattern, later: NumberPattern) -> bool {
     let is_sign = |pattern| matches!(pattern, AnchoredSign | Brackets | Minus | Plus | Sign);
     match (earlier, later) {

@@ -34,7 +34,8 @@ pub(super) fn split_arguments(arguments: &[SqlValue]) -> SqlResult<(TextLanguage
     }
 }
 
-/// The stored form of a `tsvector`, in either of its representations.
+/// Returns a `tsvector` as a string: either quoted lexemes, or the lines of source text that
+/// represent it when `aerodb.postgres_rules` is off.
 pub(super) fn read_stored_form(vector: &SqlValue) -> Cow<'_, str> {
     match vector {
         SqlValue::Structured(value) => Cow::Borrowed(&value.text),

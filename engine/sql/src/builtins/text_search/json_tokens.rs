@@ -32,6 +32,7 @@ impl JsonToken<'_> {
 
 /// The length of the quoted string at the start of `text`.
 fn measure_string(text: &str) -> usize {
+    // Starting in the escaped state skips the opening quote.
     let mut is_escaped = true;
     let end = text.bytes().position(|byte| {
         let is_end = byte == b'"' && !is_escaped;

@@ -1,4 +1,7 @@
 //! The functions and operators of `tsquery`, including `@@`.
+//!
+//! With `aerodb.postgres_rules` off, a query also carries a *native* search: the same input parsed
+//! for AeroDB's own text indexes. `@@` then uses that search on text values.
 
 use aerodb_search::text::{
     Connective, SearchError, SearchSyntax, TextAnalysis, TextQuery, TextSearch, check_stemmer,
@@ -15,6 +18,7 @@ use crate::value::text_query::{DEFAULT_LANGUAGE, TextQueryValue, report_query_er
 /// The memory that the words of a query take for each of its bytes.
 const QUERY_EXPANSION: usize = 100;
 
+/// Implements `to_tsquery([configuration,] text)` and its variants, which differ in `syntax`.
 fn build_query(
     context: &mut CallContext<'_, '_>,
     arguments: &[SqlValue],

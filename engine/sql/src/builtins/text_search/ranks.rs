@@ -1,4 +1,7 @@
-//! `ts_rank` and `ts_rank_cd`.
+//! Reads the arguments of `ts_rank` and `ts_rank_cd`. [`RankOptions`] computes the ranks.
+//!
+//! A *native* search is the form of a query that AeroDB's own text indexes use. A query has one
+//! only with `aerodb.postgres_rules` off.
 
 use aerodb_search::text::{RankOptions, TextAnalysis, TextQuery, TextVector};
 

@@ -1,4 +1,7 @@
 //! The functions and operators that build, change and take apart a `tsvector`.
+//!
+//! Overloads *with rules* apply when `aerodb.postgres_rules` is on. Those *without rules* represent
+//! a `tsvector` as text, with one line for each source string.
 
 use std::collections::BTreeSet;
 
@@ -101,6 +104,7 @@ fn convert_filtered(context: &mut CallContext<'_, '_>, all: &[SqlValue]) -> SqlR
     convert_document(context, arguments, &kinds)
 }
 
+/// Implements `array_to_tsvector`, by quoting the lexemes and parsing them as a literal.
 fn collect_lexemes(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     charge_lexemes(context, SqlValue::count_bytes(a))?;
     let quote = |lexeme: &SqlValue| match lexeme {
@@ -135,6 +139,7 @@ fn edit_vector(
     Ok(build_text_vector(&vector))
 }
 
+/// Implements `setweight` on the text representation, by replacing each line's weight mark.
 fn set_source_weight(_: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
     let mark = WEIGHT_MARKS[find_weight(&arguments[1])?];
     let mut weighted = String::new();
@@ -150,11 +155,12 @@ fn set_source_weight(_: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sql
 fn list_entries(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
     let vector = read_vector(context, &arguments[0])?;
     let SqlType::Row(row_type) = context.result else { return Ok(SqlValue::Null) };
-    context.collect(vector.entries().map(|(lexeme, found)| {
+    context.collect(vector.entries().map(|(lexeme, occurrences)| {
         let mut fields = vec![SqlValue::text(lexeme), SqlValue::Null, SqlValue::Null];
-        if !found.is_empty() {
-            let positions = found.iter().map(|it| SqlValue::Int(it.0.into()));
-            let weights = found.iter().map(|it| SqlValue::text(WEIGHT_LABELS[it.1]));
+        if !occurrences.is_empty() {
+            let positions = occurrences.iter().map(|&(position, _)| SqlValue::Int(position.into()));
+            let weights =
+                occurrences.iter().map(|&(_, weight)| SqlValue::text(WEIGHT_LABELS[weight]));
             fields[1] = SqlValue::array(positions.collect());
             fields[2] = SqlValue::array(weights.collect());
         }

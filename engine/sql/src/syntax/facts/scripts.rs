@@ -1,4 +1,7 @@
-//! Collects the facts of scripts, blocks and the strings that `EXECUTE` can run.
+//! Collects the [`CodeFacts`] (reads, writes, calls and features) of scripts and `DO` blocks.
+//!
+//! Dynamic SQL is analyzed through *templates*: the strings that the code builds, with a
+//! placeholder name for each part that is computed at run time.
 
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
@@ -33,7 +36,7 @@ impl CodeFacts {
         facts
     }
 
-    /// Only the targets that the start of a write names. The cost does not depend on its size.
+    /// Collects only the target tables of a write, from the first kilobyte of `statement`.
     pub fn of_head(statement: &str) -> Self {
         let head = tokenize_start(&statement[..statement.floor_char_boundary(HEAD_BYTES)]);
         let mut facts = Self::default();
@@ -100,6 +103,7 @@ impl CodeFacts {
             return;
         }
         if starts_query(&cursor) {
+            // Lend the facts to the parser, which adds those of the query.
             let facts = Some(Box::new(std::mem::take(self)));
             let mut summary = SyntaxSummary { facts, ..SyntaxSummary::default() };
             let parsed = parse_query(tokens.to_vec(), &mut summary);
@@ -125,8 +129,8 @@ impl CodeFacts {
         self.writes.extend(targets.unwrap_or_default());
     }
 
-    /// If the code has `EXECUTE`, adds each of its strings that is a statement. Any of them can get
-    /// there through a variable.
+    /// If the code uses `EXECUTE`, analyzes all of its strings as possible statements, because any
+    /// of them could reach `EXECUTE` through a variable.
     pub(in crate::syntax) fn add_executed_strings(&mut self) {
         let templates = std::mem::take(&mut self.templates);
         if !self.has(CodeFeature::DynamicSql) {

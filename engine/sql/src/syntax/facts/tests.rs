@@ -1,4 +1,5 @@
-//! Facts follow the syntax, and not the words that happen to occur.
+//! Tests that [`CodeFacts`] come from parsed syntax, so keywords in comments, ordinary strings and
+//! column names do not count.
 
 use super::{CodeFacts, CodeFeature};
 

@@ -1,5 +1,8 @@
 //! Collects the facts of one query. It visits the tree of `sqlparser`, which also exists for a
 //! query that the interpreter refuses, such as one in a branch that is never taken.
+//!
+//! A *template* is the value of a string expression, with a placeholder for each computed part.
+//! Templates are collected because `EXECUTE` may run them.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;

@@ -1,5 +1,8 @@
-//! Records the structure of a `DO` block while it is parsed: where each statement is, and what it
-//! reads, assigns and jumps to. The planner of migrations divides a block along these lines.
+//! Builds the *outline* of a PL/pgSQL body while it is parsed: a tree of statements, each with its
+//! byte range, the names that it reads and assigns, and its control flow.
+//!
+//! The migration planner uses the outline to split a `DO` block into steps. A *definition* is a DDL
+//! statement, such as `CREATE TABLE`.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -36,13 +39,13 @@ pub enum OutlineKind {
 /// A statement of a block.
 #[derive(Debug, Default)]
 pub struct StatementOutline {
-    /// What it is.
+    /// The role of the statement.
     pub kind: OutlineKind,
     /// Its bytes in the body, with the semicolon.
     pub bytes: Range<usize>,
     /// The bytes of its `EXCEPTION` clause.
     pub handlers: Option<Range<usize>>,
-    /// The lists of statements inside it.
+    /// The nested statement lists, such as a loop's body or the branches of an `IF`.
     pub lists: Vec<Vec<StatementOutline>>,
     /// The facts of its own queries and expressions. `ROW_COUNT` counts as the identifier `found`.
     pub facts: CodeFacts,
@@ -52,8 +55,8 @@ pub struct StatementOutline {
     pub target_paths: Vec<Vec<String>>,
     /// The source of its own queries. An expression has the form `SELECT expression`.
     pub queries: Vec<String>,
-    /// Whether it runs the list of the first query that is true, as `IF` does. A further list is
-    /// that of `ELSE`.
+    /// Whether it branches like `IF`: `lists[n]` runs if `queries[n]` is the first true condition.
+    /// An extra list is the `ELSE` branch.
     pub is_conditional: bool,
 }
 
@@ -104,7 +107,7 @@ impl StatementOutline {
         let mut pending = vec![self];
         while let Some(statement) = pending.pop() {
             if statement.kind == OutlineKind::Notice {
-                // The arguments of a message are never executed.
+                // Discard the strings of a message, so that they are not analyzed as dynamic SQL.
                 let mut own = statement.facts.clone();
                 own.add_executed_strings();
                 facts.merge(&own);
@@ -162,6 +165,7 @@ impl ProgramParser<'_> {
         }
     }
 
+    /// Starts a nested statement list in the current statement.
     pub(super) fn record_list(&mut self) {
         if let Some(recorder) = &mut self.outline {
             recorder.current.lists.push(Vec::new());
@@ -198,6 +202,7 @@ impl ProgramParser<'_> {
         }
     }
 
+    /// Starts a new statement at the cursor, inside the current one.
     pub(super) fn record_start(&mut self) {
         let Some(recorder) = &mut self.outline else { return };
         recorder.enclosing.push(std::mem::take(&mut recorder.current));

@@ -1,4 +1,8 @@
-//! The tokens of a document for `ts_headline`, and the runs of them that satisfy a query.
+//! Splits a document into tokens for `ts_headline`, and finds its covers.
+//!
+//! A *cover* is a minimal run of tokens that satisfies the query: in `a fat grey cat sat`, the
+//! query `fat & cat` has the cover `fat grey cat`. The `charge` callbacks count estimated work
+//! against the statement's limit.
 
 use std::ops::Range;
 
@@ -39,6 +43,7 @@ impl<'t> HeadlineToken<'t> {
         Self { text, role, is_match: false, is_copy: false }
     }
 
+    /// Returns 1 if the token counts toward `MinWords` and `MaxWords`, and 0 otherwise.
     pub(super) fn count_words(&self) -> i64 {
         matches!(self.role, TokenRole::Word | TokenRole::Symbol).into()
     }
@@ -48,16 +53,18 @@ impl<'t> HeadlineToken<'t> {
 struct MatchedWord {
     lexeme: String,
     position: i32,
-    /// Its token, and the copies of that.
+    /// The indexes of the word's token and its copies.
     tokens: Range<usize>,
 }
 
+/// A tokenized document, with the words that match the query in order of position.
 pub(super) struct HeadlineDocument<'t> {
     pub(super) tokens: Vec<HeadlineToken<'t>>,
     matches: Vec<MatchedWord>,
 }
 
 impl<'t> HeadlineDocument<'t> {
+    /// Tokenizes `text`, and marks the words that match a lexeme of `query`.
     pub(super) fn read<E>(
         language: TextLanguage,
         text: &'t str,
@@ -73,6 +80,8 @@ impl<'t> HeadlineDocument<'t> {
         for (at, (range, kind)) in spans.iter().enumerate() {
             charge(1 + wanted.len() / 4)?;
             document.push_blank(&text[end..range.start]);
+
+            // The parts of a compound follow it, and overlap its range.
             let is_compound = spans.get(at + 1).is_some_and(|next| next.0.start < range.end);
             end = if is_compound { range.start } else { range.end };
             if range.len() > TOKEN_BYTES_MAX {
@@ -89,18 +98,22 @@ impl<'t> HeadlineDocument<'t> {
             if !kind.has_position() {
                 continue;
             }
+
+            // A stop word takes a position, but has no lexeme.
             position = POSITION_MAX.min(position + 1);
             let Some(lexeme) = find_lexeme(language, token.text, *kind) else { continue };
-            let count = wanted.iter().filter(|it| it.accepts(&lexeme)).count();
-            if count > 0 {
-                charge((count - 1) * COPY_WORK)?;
+            let match_count = wanted.iter().filter(|it| it.accepts(&lexeme)).count();
+            if match_count > 0 {
+                charge((match_count - 1) * COPY_WORK)?;
                 let first = document.tokens.len() - 1;
                 document.tokens[first].is_match = true;
-                document.tokens.resize(first + count, HeadlineToken { is_copy: true, ..token });
+                document
+                    .tokens
+                    .resize(first + match_count, HeadlineToken { is_copy: true, ..token });
                 document.matches.push(MatchedWord {
                     lexeme,
                     position,
-                    tokens: first..first + count,
+                    tokens: first..first + match_count,
                 });
             }
         }
@@ -180,6 +193,7 @@ fn list_requirements<E>(
     let is_or = connective == Connective::Or;
     Ok(match (left, right) {
         (Some(left), Some(right)) if is_or && !left.is_empty() && !right.is_empty() => {
+            // Distribute OR over AND: `(a & b) | c` becomes `(a | c) & (b | c)`.
             let mut united = Vec::new();
             for (a, b) in left.iter().flat_map(|a| right.iter().map(move |b| (a, b))) {
                 charge(4 * (COPY_WORK + a.ends.len() + b.ends.len()))?;

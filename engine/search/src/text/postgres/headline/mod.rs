@@ -1,5 +1,7 @@
 //! `ts_headline`: chooses excerpts around the covers of a query, and highlights its words. A cover
 //! is a minimal run of tokens that satisfies the query.
+//!
+//! The `charge` callbacks count estimated work against the statement's limit.
 
 mod document;
 
@@ -10,12 +12,15 @@ use self::document::{HeadlineDocument, HeadlineToken, TokenRole};
 use super::{TextQuery, WorkCharge};
 use crate::text::TextLanguage;
 
+/// The work that is charged for cutting and storing one candidate fragment.
+const FRAGMENT_WORK: usize = 32;
+
 /// The options of `ts_headline`.
 #[derive(Debug)]
 pub struct HeadlineOptions {
-    /// `MaxWords`.
+    /// `MaxWords`: the maximum length of an excerpt.
     pub words_max: i64,
-    /// `MinWords`.
+    /// `MinWords`: the minimum length of an excerpt.
     pub words_min: i64,
     /// `ShortWord`: an excerpt avoids ending with a word of at most this size.
     pub short_word_bytes: i64,
@@ -23,11 +28,11 @@ pub struct HeadlineOptions {
     pub fragments_max: i64,
     /// `HighlightAll`: keeps the whole document, with its tags.
     pub highlights_all: bool,
-    /// `StartSel`.
+    /// `StartSel`: the string before each matching word.
     pub start_mark: String,
-    /// `StopSel`.
+    /// `StopSel`: the string after each matching word.
     pub stop_mark: String,
-    /// `FragmentDelimiter`.
+    /// `FragmentDelimiter`: the string between two fragments.
     pub delimiter: String,
 }
 
@@ -65,6 +70,8 @@ impl HeadlineOptions {
         } else {
             selection.show_best_excerpt(&document.list_covers(query, charge)?, charge)?;
         }
+
+        // Without a match, the headline is the beginning of the document.
         if !selection.is_shown.contains(&true) {
             let end = selection.skip_words(0, self.words_min);
             selection.is_shown[..end].fill(true);
@@ -72,6 +79,7 @@ impl HeadlineOptions {
         Ok(self.list_pieces(&document.tokens, &selection.is_shown))
     }
 
+    /// Lists the shown tokens, with marks around matches and a delimiter at each gap.
     fn list_pieces<'t>(&'t self, tokens: &[HeadlineToken<'t>], is_shown: &[bool]) -> Vec<&'t str> {
         let mut pieces = Vec::new();
         let mut has_gap = false;
@@ -122,7 +130,7 @@ impl<'s> ExcerptSelection<'s> {
         self.tokens[range].iter().filter(|it| it.is_match).count()
     }
 
-    /// The end of the first `count` words from `start` on, or of the document.
+    /// Returns the token index after `count` words from `start`, or the end of the document.
     fn skip_words(&self, start: usize, count: i64) -> usize {
         let target = self.words_before[start] + count;
         self.words_before.partition_point(|it| *it < target).clamp(start, self.tokens.len())
@@ -135,7 +143,8 @@ impl<'s> ExcerptSelection<'s> {
         token.is_match || (token.role == TokenRole::Word && is_long)
     }
 
-    /// Prefers a complete cover, then more matches, then a good last word, then the earliest.
+    /// Shows the best excerpt. The criteria, in order, are a complete cover, more matches, a good
+    /// last word and an earlier position.
     fn show_best_excerpt<E>(
         &mut self,
         covers: &[Range<usize>],
@@ -175,6 +184,9 @@ impl<'s> ExcerptSelection<'s> {
             }
             return start..end;
         }
+
+        // The cover is short enough. Extend it forward, and then backward if words are still
+        // missing.
         let is_complete = |range: Range<usize>, edge: usize| {
             let words = self.count_words(range);
             words >= words_max || (words >= words_min && self.is_good_edge(edge))
@@ -201,7 +213,7 @@ impl<'s> ExcerptSelection<'s> {
             charge(cover.len())?;
             let mut rest = cover.clone();
             while !rest.is_empty() {
-                charge(32)?;
+                charge(FRAGMENT_WORK)?;
                 let fragment = self.cut_fragment(rest.clone());
                 rest.start = fragment.tokens.end;
                 candidates.push(fragment);
@@ -241,6 +253,8 @@ impl<'s> ExcerptSelection<'s> {
     ) -> Result<Range<usize>, E> {
         let core = &fragment.tokens;
         let spare = self.options.words_max - fragment.words;
+
+        // Up to half of the spare words go before the fragment.
         let mut first = core.start;
         while first > 0
             && !self.is_shown[first - 1]
@@ -249,6 +263,8 @@ impl<'s> ExcerptSelection<'s> {
             first -= 1;
         }
         let start = (first..core.start).find(|at| self.is_good_edge(*at)).unwrap_or(core.start);
+
+        // The remaining words go after it.
         let limit = self.skip_words(core.end, spare - self.count_words(start..core.start));
         let limit = (core.end..limit).find(|at| self.is_shown[*at]).unwrap_or(limit);
         charge((limit - first) / 4)?;

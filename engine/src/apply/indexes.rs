@@ -5,7 +5,9 @@
 //! index also counts its entries by [`EntryRole`], which tells whether an entry is, for example, a
 //! document's sort key or one of its array elements.
 
-use std::collections::{BTreeMap, btree_map};
+use std::collections::BTreeMap;
+
+use hashbrown::hash_map::Entry;
 
 use super::effects::put_counters;
 use crate::base::hash_maps::HashMap;
@@ -26,7 +28,7 @@ const PREFETCH_BATCH_ENTRIES: usize = 256;
 #[derive(Default)]
 pub(super) struct IndexWrites {
     /// The current entry for each key in [`INDEX`] (`None`: removed).
-    entries: BTreeMap<Vec<u8>, Option<IndexEntry>>,
+    entries: HashMap<Vec<u8>, Option<IndexEntry>>,
     /// The stored values of the entries that the current command removes.
     prefetched: HashMap<Vec<u8>, IndexEntry>,
     /// Entries of documents that had none before. Most entries are of this kind, so they are
@@ -34,7 +36,7 @@ pub(super) struct IndexWrites {
     /// into `entries`.
     fresh: Vec<(Vec<u8>, IndexEntry)>,
     /// Historical entries, by key in [`INDEX_HISTORY`].
-    historical: BTreeMap<Vec<u8>, IndexEntry>,
+    historical: HashMap<Vec<u8>, IndexEntry>,
     /// The changes to the counters, by collection ID and index ID.
     counts: BTreeMap<(u32, u32), IndexDelta>,
     /// Whether the current log entry's feature level counts entries by role.
@@ -154,6 +156,8 @@ impl IndexWrites {
         }
         removed.sort_unstable();
         self.prefetched.reserve(count);
+        self.entries.reserve(count);
+        self.historical.reserve(count);
         let snapshot = store.snapshot();
         for batch in removed.chunks_mut(PREFETCH_BATCH_ENTRIES) {
             let batch_keys: Vec<&[u8]> = batch.iter().map(Vec::as_slice).collect();
@@ -247,14 +251,14 @@ impl IndexWrites {
         stored: Option<IndexEntry>,
     ) -> Result<(), Error> {
         match self.entries.entry(key) {
-            btree_map::Entry::Vacant(vacant) if stored.is_none() => {
+            Entry::Vacant(vacant) if stored.is_none() => {
                 vacant.insert(Some(entry));
             }
-            btree_map::Entry::Occupied(mut known) if known.get().is_none() => {
+            Entry::Occupied(mut known) if known.get().is_none() => {
                 known.insert(Some(entry));
             }
-            btree_map::Entry::Vacant(vacant) => return Err(duplicate_entry_error(vacant.key())),
-            btree_map::Entry::Occupied(known) => return Err(duplicate_entry_error(known.key())),
+            Entry::Vacant(vacant) => return Err(duplicate_entry_error(vacant.key())),
+            Entry::Occupied(known) => return Err(duplicate_entry_error(known.key())),
         }
         Ok(())
     }
@@ -297,13 +301,13 @@ impl IndexWrites {
             }
         }
         self.merge_fresh()?;
-        for (key, entry) in std::mem::take(&mut self.entries) {
+        for (key, entry) in take_sorted(&mut self.entries) {
             match entry {
                 Some(entry) => batch.put(INDEX, key, entry.encode()),
                 None => batch.delete(INDEX, key),
             }
         }
-        for (key, entry) in std::mem::take(&mut self.historical) {
+        for (key, entry) in take_sorted(&mut self.historical) {
             batch.put(INDEX_HISTORY, key, entry.encode());
         }
         for ((collection, index), delta) in std::mem::take(&mut self.counts) {
@@ -326,6 +330,13 @@ impl IndexWrites {
         }
         Ok(store.get(INDEX, key)?.map(|bytes| IndexEntry::decode(&bytes)).transpose()?)
     }
+}
+
+/// Empties `map` in key order, which is deterministic and the fastest to insert into the store.
+fn take_sorted<V>(map: &mut HashMap<Vec<u8>, V>) -> Vec<(Vec<u8>, V)> {
+    let mut pairs: Vec<_> = std::mem::take(map).into_iter().collect();
+    pairs.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
+    pairs
 }
 
 fn duplicate_entry_error(key: &[u8]) -> Error {

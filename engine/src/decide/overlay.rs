@@ -139,7 +139,6 @@ impl StagedDocument {
 enum OverlayKey {
     Document(DocKey),
     Owner(Vec<u8>),
-    Referrer(Vec<u8>, String),
     Outcome((u64, u64)),
     Idempotency(Vec<u8>),
 }
@@ -316,9 +315,7 @@ impl Overlay {
         self.staged_bytes = 0;
         self.staged_collections.clear();
         self.log = WriteLog::default();
-        for (key, id) in self.referrers.commit(seq) {
-            self.prune_queue.push_back((seq, OverlayKey::Referrer(key, id)));
-        }
+        self.referrers.commit(seq);
         self.sizes.commit(self.staged.iter().map(StagedDocument::versions));
         for (key, staged) in self.staged.drain(..) {
             self.prune_queue.push_back((seq, OverlayKey::Document(key.clone())));
@@ -409,6 +406,7 @@ impl Overlay {
 
     /// Removes the changes of the entries up to `seq`, which are applied.
     pub(super) fn prune(&mut self, seq: u64) {
+        self.referrers.prune(seq);
         while self.prune_queue.front().is_some_and(|(entry_seq, _)| *entry_seq <= seq) {
             let Some((_, item)) = self.prune_queue.pop_front() else { break };
             // Keep a key that a later entry has written again.
@@ -424,7 +422,6 @@ impl Overlay {
                         self.owners.remove(&key);
                     }
                 }
-                OverlayKey::Referrer(key, id) => self.referrers.prune(&key, &id, seq),
                 OverlayKey::Outcome(number) => {
                     self.outcomes.remove(&number);
                 }

@@ -16,7 +16,7 @@ mod declare;
 mod deletions;
 mod pending;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use aerodb_proto as proto;
@@ -34,10 +34,13 @@ use super::refusal;
 use super::snapshots::refuse_during_restore;
 use super::stored::parse_members;
 use super::writer::OverlayWriter;
+use crate::base::hash_maps::{DocKey, DocRef};
 use crate::base::limits::Limits;
 use crate::catalog::Catalog;
+use crate::document::body::BodyReader;
 use crate::document::index::reference::ReferencedIds;
 use crate::document::index::{CompiledIndex, INDEX_ENTRIES_MAX};
+use crate::document::json::MemberNames;
 use crate::prepare::{ID_BYTES_MAX, ROW_KEY_BYTES_MAX};
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
@@ -71,7 +74,7 @@ pub(super) struct ReferenceChecks {
     /// is (collection ID, index ID, document ID).
     retained: HashMap<(u32, u32, String), ReferencedIds>,
     /// The documents that are known to exist.
-    existing_targets: HashSet<(u32, String)>,
+    existing_targets: hashbrown::HashSet<DocKey>,
 }
 
 impl ReferenceChecks {
@@ -101,13 +104,18 @@ impl ReferenceChecks {
         writer: &OverlayWriter<'_>,
         is_selected: impl Fn(u32) -> bool,
     ) -> Result<(), DecideError> {
+        let mut readers = BTreeMap::new();
         for ((collection, id), base, now) in writer.overlay.staged_writes() {
-            for index in writer.overlay.catalog().indexes(*collection) {
+            let indexes = writer.overlay.catalog().indexes(*collection);
+            if indexes.iter().all(|index| index.reference().is_none()) || !is_selected(*collection)
+            {
+                continue;
+            }
+            let reader = readers.entry(*collection).or_insert_with(|| create_reader(indexes));
+            let fields = reader.read(&now.body).map_err(|e| Error::malformed("a document", e))?;
+            for index in indexes {
                 let Some(reference) = index.reference() else { continue };
-                if !is_selected(*collection) {
-                    break;
-                }
-                let found = index.ids(&parse_members(now, &index.members)?);
+                let found = index.ids(fields);
                 if let Some(kind) = found.invalid_type {
                     let message = describe_invalid_type(kind.name());
                     return Err(refuse_reference(writer, *collection, id, index, message).into());
@@ -147,8 +155,7 @@ impl ReferenceChecks {
         collection: u32,
         id: &str,
     ) -> Result<bool, DecideError> {
-        let key = (collection, id.to_owned());
-        if self.existing_targets.contains(&key) {
+        if self.existing_targets.contains(&DocRef(collection, id)) {
             return Ok(true);
         }
         self.count_lookup(writer.limits)?;
@@ -156,7 +163,7 @@ impl ReferenceChecks {
         let is_found = exists(writer.overlay, collection, id)?;
         if is_found {
             writer.overlay.request_key_share(collection, id);
-            self.existing_targets.insert(key);
+            self.existing_targets.insert((collection, id.to_owned()));
         }
         Ok(is_found)
     }
@@ -186,6 +193,15 @@ impl ReferenceChecks {
         self.retained.insert(key, retained);
         Ok(refers)
     }
+}
+
+/// A reader of the fields of all references among `indexes`.
+fn create_reader(indexes: &[Arc<CompiledIndex>]) -> BodyReader {
+    let mut members = MemberNames::default();
+    for index in indexes.iter().filter(|index| index.reference().is_some()) {
+        members.extend(&index.members);
+    }
+    BodyReader::new(members)
 }
 
 /// Whether the documents that a version refers to are known to exist. While a reference is being

@@ -158,11 +158,13 @@ fn run_operation(
     let written = match &operation.action {
         Some(Action::Insert(fields)) => {
             writer.check_operation_allowed(target, AccessOperation::Insert)?;
-            let found = find(writer)?;
             // A hidden document blocks the insert, but its preconditions are skipped so that they
             // reveal nothing more.
-            if !is_hidden_from_caller(writer, target, found.as_ref())? {
-                writer.check_preconditions(target, id, preconditions, found.as_ref())?;
+            if !preconditions.is_empty() {
+                let found = find(writer)?;
+                if !is_hidden_from_caller(writer, target, found.as_ref())? {
+                    writer.check_preconditions(target, id, preconditions, found.as_ref())?;
+                }
             }
             let document = NewDocument { id: id.clone(), fields: fields.clone() };
             let document = writer.with_next_id(target, &document)?.unwrap_or(document);

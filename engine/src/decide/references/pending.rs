@@ -1,7 +1,8 @@
 //! Tracks the references that are decided but not yet applied. The stored index lacks them, so a
 //! search for referring documents merges both sources.
 
-use std::collections::{BTreeMap, HashMap};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use aerodb_proto::IndexChange;
 use bytes::Bytes;
@@ -55,8 +56,48 @@ pub(in crate::decide) fn list_added_references(
 pub(in crate::decide) struct PendingReferrers {
     /// The entries of the current command.
     staged: Vec<ReferenceEntry>,
-    /// The decided entries, each with the `seq` of the last log entry that adds it.
-    decided: HashMap<Vec<u8>, BTreeMap<String, u64>>,
+    /// The entries of decided commands, oldest first.
+    decided: VecDeque<DecidedReferences>,
+    /// Only searches extend it, so bulk inserts do not pay for it.
+    lookup: RefCell<ReferrerLookup>,
+}
+
+/// The entries that one command adds.
+struct DecidedReferences {
+    /// Identifies the command's log entry.
+    seq: u64,
+    entries: Vec<ReferenceEntry>,
+}
+
+/// The entries of the oldest decided commands, by key prefix.
+#[derive(Default)]
+struct ReferrerLookup {
+    command_count: usize,
+    /// The referring IDs, each with the `seq` of the last log entry that adds it.
+    ids: HashMap<Vec<u8>, BTreeMap<String, u64>>,
+}
+
+impl ReferrerLookup {
+    fn add_newest(&mut self, command: &DecidedReferences) {
+        for (key, id) in &command.entries {
+            self.ids.entry(key.clone()).or_default().insert(id.clone(), command.seq);
+        }
+        self.command_count += 1;
+    }
+
+    /// Keeps the entries that a later log entry adds again.
+    fn remove_oldest(&mut self, command: &DecidedReferences) {
+        for (key, id) in &command.entries {
+            let Some(ids) = self.ids.get_mut(key) else { continue };
+            if ids.get(id).is_some_and(|added_seq| *added_seq <= command.seq) {
+                ids.remove(id);
+            }
+            if ids.is_empty() {
+                self.ids.remove(key);
+            }
+        }
+        self.command_count -= 1;
+    }
 }
 
 impl PendingReferrers {
@@ -65,14 +106,12 @@ impl PendingReferrers {
         self.staged.extend(entries);
     }
 
-    /// Assigns the staged index entries to the log entry `seq`. Returns them, so that the caller
-    /// can prune them once that log entry is applied.
-    pub(in crate::decide) fn commit(&mut self, seq: u64) -> Vec<ReferenceEntry> {
-        let staged = std::mem::take(&mut self.staged);
-        for (key, id) in &staged {
-            self.decided.entry(key.clone()).or_default().insert(id.clone(), seq);
+    /// Assigns the staged index entries to the log entry `seq`.
+    pub(in crate::decide) fn commit(&mut self, seq: u64) {
+        let entries = self.take_staged();
+        if !entries.is_empty() {
+            self.decided.push_back(DecidedReferences { seq, entries });
         }
-        staged
     }
 
     pub(in crate::decide) fn take_staged(&mut self) -> Vec<ReferenceEntry> {
@@ -81,21 +120,31 @@ impl PendingReferrers {
 
     pub(in crate::decide) fn shrink(&mut self) {
         self.decided.shrink_to_fit();
+        self.lookup.get_mut().ids.shrink_to_fit();
     }
 
     pub(in crate::decide) fn discard(&mut self) {
         self.staged.clear();
     }
 
-    /// Removes an entry that is applied as of `seq`, unless a later log entry adds it again.
-    pub(in crate::decide) fn prune(&mut self, key: &[u8], id: &str, seq: u64) {
-        let Some(ids) = self.decided.get_mut(key) else { return };
-        if ids.get(id).is_some_and(|added_seq| *added_seq <= seq) {
-            ids.remove(id);
+    /// Removes what the log entries up to `seq` have added, which are applied.
+    pub(in crate::decide) fn prune(&mut self, seq: u64) {
+        let lookup = self.lookup.get_mut();
+        let applied_count = self.decided.partition_point(|command| command.seq <= seq);
+        for command in self.decided.drain(..applied_count) {
+            if lookup.command_count > 0 {
+                lookup.remove_oldest(&command);
+            }
         }
-        if ids.is_empty() {
-            self.decided.remove(key);
+    }
+
+    /// The IDs of the decided entries with the prefix `key`, in descending order.
+    fn list_decided(&self, key: &[u8]) -> Vec<String> {
+        let mut lookup = self.lookup.borrow_mut();
+        while let Some(command) = self.decided.get(lookup.command_count) {
+            lookup.add_newest(command);
         }
+        lookup.ids.get(key).into_iter().flat_map(BTreeMap::keys).rev().cloned().collect()
     }
 
     /// The documents whose pending or applied entries start with `key`, in ID order.
@@ -104,8 +153,7 @@ impl PendingReferrers {
         snapshot: &'s dyn KvSnapshot,
         key: &[u8],
     ) -> ReferrerScan<'s> {
-        let pending: Vec<String> =
-            self.decided.get(key).into_iter().flat_map(BTreeMap::keys).rev().cloned().collect();
+        let pending = self.list_decided(key);
         // No ID contains 0xff, and no encoded value is a prefix of another.
         let scan = snapshot.scan(INDEX, key, &[key, &[u8::MAX]].concat(), false);
         ReferrerScan { pending, scan, key_length: key.len(), peeked: None, ended: false }
@@ -151,5 +199,28 @@ impl ReferrerScan<'_> {
             Some(std::cmp::Ordering::Greater) => self.pending.pop(),
             None => self.peeked.take().or_else(|| self.pending.pop()),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entries_stay_until_applied_whenever_the_first_search_runs() {
+        for searched_seq in 0..=3 {
+            let mut referrers = PendingReferrers::default();
+            for (seq, id) in [(1, "a"), (1, "b"), (2, "c"), (3, "a")] {
+                referrers.stage(vec![(b"key".to_vec(), id.to_owned())]);
+                referrers.commit(seq);
+                if seq == searched_seq {
+                    assert!(referrers.list_decided(b"other").is_empty());
+                }
+            }
+            referrers.prune(1);
+            assert_eq!(referrers.list_decided(b"key"), ["c", "a"]);
+            referrers.prune(3);
+            assert!(referrers.list_decided(b"key").is_empty());
+        }
     }
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::catalog::index_replacements;
-use crate::document::body;
+use crate::document::body::BodyReader;
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
@@ -53,6 +53,8 @@ impl StateView {
         let mut found = self.documents_at(step.collection_id, self.revision(), &ids, false);
         (step.read_revision, step.last) = (self.revision(), true);
         let (mut visited, mut bytes) = (0, 0);
+        let mut reader = BodyReader::new(index.members.clone());
+        let mut entry = Vec::new();
         while let Some(document) = found.next()? {
             // A step cannot end at the empty ID, which also stands for the start.
             if (visited >= limit || bytes > STEP_BYTES_MAX) && !step.up_to.is_empty() {
@@ -66,17 +68,16 @@ impl StateView {
             // Skip documents written since the index was created: those writes added their own
             // entries.
             if document.revision < index.definition.created_revision {
-                let read = body::read(document.body, &index.members);
+                let read = reader.read(document.body);
                 let read = read.map_err(|e| Error::malformed("a document", e))?;
                 // `unfit` says why the document cannot be indexed, and is empty if it can.
-                let (entries, unfit) =
-                    match index.check_comparable(&read).and_then(|()| index.entries(&read)) {
-                        Ok(entries) => (
-                            entries.iter().map(|(values, role)| role.entry(values)).collect(),
-                            String::new(),
-                        ),
-                        Err(unfit) => (Vec::new(), unfit.to_string()),
-                    };
+                let (entries, unfit) = match index
+                    .check_comparable(read)
+                    .and_then(|()| index.new_entries(read, &mut entry))
+                {
+                    Ok(entries) => (entries, String::new()),
+                    Err(unfit) => (Vec::new(), unfit.to_string()),
+                };
                 bytes += id.len() + entries.iter().map(Bytes::len).sum::<usize>();
                 step.documents.push(IndexableDocument { id, entries, unfit });
             }

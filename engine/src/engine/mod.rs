@@ -171,6 +171,7 @@ impl Engine {
         }
         // Update the in-memory structures before writing the batch, so that they are never behind a
         // view that already sees the batch.
+        current.document_cache.set_catalog_revision(plan.meta.catalog_revision);
         current.document_cache.update(plan.batch.single_writes(DOC), plan.meta.revision);
         current.derived_cache.record(&plan.batch, plan.meta.revision)?;
         current.event_revisions.note(plan.changed.into_iter(), plan.meta.revision);

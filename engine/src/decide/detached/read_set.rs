@@ -220,6 +220,13 @@ impl RecordingSnapshot {
         Err(kv::Error::new(StoreErrorKind::Misuse, "read", "the transaction was cancelled"))
     }
 
+    /// Records the read of a document through the document cache, which bypasses this snapshot.
+    pub(in crate::decide) fn record_document(&self, key: &[u8]) -> kv::Result<()> {
+        self.check_cancelled()?;
+        self.record_key(DOC, key);
+        Ok(())
+    }
+
     fn record_key(&self, family: Cf, key: &[u8]) {
         self.reads.lock().add_stored(family, key, &[key, &[0]].concat());
     }

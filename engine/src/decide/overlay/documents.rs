@@ -9,9 +9,8 @@ use crate::decide::locks::LockRole;
 use crate::decide::quota::StagedVersions;
 use crate::planted;
 use crate::storage::error::Error;
-use crate::storage::kv::KvSnapshot;
+use crate::storage::state::keys;
 use crate::storage::state::record::DocumentRecord;
-use crate::storage::state::{DOC, keys};
 
 impl Overlay {
     /// The document as the command sees it, including its own writes.
@@ -115,13 +114,14 @@ impl Overlay {
     #[inline]
     fn read_applied(&self, key: &[u8]) -> Result<Option<DocumentRecord>, Error> {
         let Some(state) = &self.detached else { return self.engine.current().document(key) };
-        Ok(state.snapshot.get(DOC, key)?.map(DocumentRecord::decode).transpose()?)
+        state.snapshot.record_document(key)?;
+        state.view.read_stored_document(key)
     }
 
     fn read_applied_many(&self, keys: &PackedKeys) -> Result<Vec<Option<DocumentRecord>>, Error> {
         let Some(state) = &self.detached else { return self.engine.current().documents(keys) };
-        let found = state.snapshot.get_many(DOC, &keys.iter().collect::<Vec<_>>())?;
-        found.into_iter().map(|it| Ok(it.map(DocumentRecord::decode).transpose()?)).collect()
+        keys.iter().try_for_each(|key| state.snapshot.record_document(key))?;
+        state.view.read_stored(keys)
     }
 
     /// The document after pending commands, if one of them writes it.

@@ -66,6 +66,17 @@ fn check_indexes(leader: &mut TestLeader) {
 }
 
 #[test]
+fn earlier_view_keeps_the_values_that_a_vacuum_erases() {
+    let mut leader = TestLeader::new();
+    leader.submit(&put("c", "1", r#"{"a":1}"#));
+    let view = leader.node.view();
+    leader.submit(&alter(&[("a", "", "")]));
+    leader.submit(&erase(&leader, &["1"]));
+    let found = view.get(&view.collection("c").unwrap(), "1").unwrap().unwrap();
+    assert_eq!(Value::from(read_fields(&found.body)), json!({ "a": 1 }));
+}
+
+#[test]
 fn random_changes_read_as_if_every_version_was_rewritten() {
     // The last name needs an escape.
     const FIELDS: [&str; 4] = ["a", "b", "c", "q\""];

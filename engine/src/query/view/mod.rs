@@ -291,13 +291,17 @@ impl StateView {
     }
 
     fn document(&self, collection: u32, id: &[u8]) -> Result<Option<DocumentRecord>, QueryError> {
-        let key = keys::doc(collection, id);
-        let mut found = self.decode_if_visible(self.document_cache.get(&key))?;
-        if found.is_none() {
-            let stored = self.snapshot.get(DOC, &key)?;
-            found = stored.map(|stored| self.decode_and_cache(&key, stored)).transpose()?;
-        }
+        let found = self.read_stored_document(&keys::doc(collection, id))?;
         Ok(self.catalog.upgrade_record(collection, found)?)
+    }
+
+    /// Reads a document from the cache or the store, without applying later column changes.
+    #[inline]
+    pub(crate) fn read_stored_document(&self, key: &[u8]) -> Result<Option<DocumentRecord>, Error> {
+        if let Some(cached) = self.decode_if_visible(self.document_cache.get(key))? {
+            return Ok(Some(cached));
+        }
+        self.snapshot.get(DOC, key)?.map(|stored| self.decode_and_cache(key, stored)).transpose()
     }
 
     /// Several documents of one collection, in the order of their `keys`.
@@ -313,7 +317,10 @@ impl StateView {
 
     /// Reads documents from the cache or the store in the order of `keys`, without applying later
     /// column changes.
-    fn read_stored(&self, keys: &PackedKeys) -> Result<Vec<Option<DocumentRecord>>, QueryError> {
+    pub(crate) fn read_stored(
+        &self,
+        keys: &PackedKeys,
+    ) -> Result<Vec<Option<DocumentRecord>>, Error> {
         let mut keys: Vec<&[u8]> = keys.iter().collect();
         let found = self
             .document_cache
@@ -336,16 +343,16 @@ impl StateView {
     }
 
     /// A cached version, unless it is newer than this view.
-    fn decode_if_visible(
-        &self,
-        cached: Option<Bytes>,
-    ) -> Result<Option<DocumentRecord>, QueryError> {
+    fn decode_if_visible(&self, cached: Option<Bytes>) -> Result<Option<DocumentRecord>, Error> {
+        if !self.document_cache.serves(self.meta.revision) {
+            return Ok(None);
+        }
         let cached = cached.map(DocumentRecord::decode).transpose()?;
         Ok(cached.filter(|document| document.revision <= self.meta.revision))
     }
 
     /// Decodes the document at `key` and caches it for the next reader.
-    fn decode_and_cache(&self, key: &[u8], stored: Vec<u8>) -> Result<DocumentRecord, QueryError> {
+    fn decode_and_cache(&self, key: &[u8], stored: Vec<u8>) -> Result<DocumentRecord, Error> {
         let stored = Bytes::from(stored);
         // Decoded first: damaged data must not enter the cache.
         let document = DocumentRecord::decode(stored.clone())?;

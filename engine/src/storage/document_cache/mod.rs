@@ -56,6 +56,8 @@ pub(crate) struct DocumentCache {
     /// The number of misses. Hits are not counted, because all readers would contend for the
     /// counter.
     misses: AtomicU64,
+    /// The revision of the last catalog change; see [`DocumentCache::serves`].
+    catalog_revision: AtomicU64,
     /// Random, so that callers cannot choose IDs that collide.
     seed: u64,
 }
@@ -68,6 +70,7 @@ impl DocumentCache {
             shards: (0..shards).map(|_| CacheShard::new(bytes_max / shards)).collect(),
             written: zeroed((bytes_max / BYTES_PER_STAMP).next_power_of_two()),
             misses: AtomicU64::new(0),
+            catalog_revision: AtomicU64::new(0),
             seed: RandomState::new().hash_one(bytes_max),
         }
     }
@@ -129,6 +132,17 @@ impl DocumentCache {
                 None => self.shard(hash).remove(hash, key),
             }
         }
+    }
+
+    /// Records the catalog revision of a batch. This must precede its [`DocumentCache::update`].
+    pub(crate) fn set_catalog_revision(&self, revision: u64) {
+        self.catalog_revision.store(revision, Ordering::SeqCst);
+    }
+
+    /// Whether a reader at `revision` may use what it has just found here. One with an outdated
+    /// catalog may not: a vacuum erases dropped columns without changing a row's revision.
+    pub(crate) fn serves(&self, revision: u64) -> bool {
+        revision >= self.catalog_revision.load(Ordering::SeqCst)
     }
 
     fn count_misses(&self, misses: usize) {

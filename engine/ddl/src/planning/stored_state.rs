@@ -1,6 +1,9 @@
-//! Loads the stored definitions together with their *derivation*: the compiled catalog and the
-//! translation of each table. That is slow for a large schema, so the last result is cached, and
-//! the next load redoes only the tables that differ.
+//! Loads the stored SQL definitions for the planner, together with their *derivation*: the compiled
+//! catalog, and the translation of each table into a collection with indexes and policies.
+//!
+//! Deriving a large schema is slow, so [`PlannerCache`] keeps the last result, and the next load
+//! derives only the tables that a change affects. A table's *record* is the `SqlTableSchema` that
+//! is stored with its collection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,12 +19,12 @@ use crate::derivation::{CatalogDerivation, list_different_keys};
 use crate::model::CopyOnWrite;
 use crate::syntax::names::ObjectKey;
 
-/// The planner's latest derivations, from which the next one starts. Clones share them. They save
-/// work, and never change a result.
+/// Caches the latest derivations, so that the next one can be incremental. Clones share the cache.
+/// It affects only speed, never the result of a plan.
 #[derive(Clone, Default)]
 pub struct PlannerCache(Arc<Mutex<CachedDerivations>>);
 
-/// A catalog, and what was loaded from it.
+/// The cached input and result of one call of [`StoredState::load`].
 pub(super) struct LoadedCatalog {
     /// A copy with an empty cache. Sharing the cache would create a cycle of `Arc`s.
     pub(super) stored: StoredCatalog,
@@ -29,7 +32,8 @@ pub(super) struct LoadedCatalog {
     outdated: BTreeSet<ObjectKey>,
 }
 
-/// How the collections of a catalog differ from `earlier`. A changed one is removed and added.
+/// The collections that differ from the `earlier` catalog. A changed collection has its old version
+/// in `removed` and its new version in `added`.
 pub(super) struct CatalogDifference<'c> {
     pub(super) earlier: &'c LoadedCatalog,
     pub(super) removed: Vec<&'c StoredCollection>,
@@ -67,23 +71,26 @@ impl PlannerCache {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Converts the engine's `collections`, which are sorted by name. Unchanged ones are shared.
+    /// Converts the engine's `collections`, which must be sorted by name, into the planner's form.
+    /// A collection that has not changed since the previous call reuses its conversion.
     pub fn convert_collections(
         &self,
         collections: Vec<Arc<Collection>>,
     ) -> Vec<CopyOnWrite<StoredCollection>> {
         let mut cached = self.lock();
-        let mut known = std::mem::take(&mut cached.converted).into_iter().peekable();
+        let mut previous_entries = std::mem::take(&mut cached.converted).into_iter().peekable();
         for collection in collections {
-            while known.next_if(|(source, _)| source.name < collection.name).is_some() {}
-            let converted = match known.next_if(|(source, _)| Arc::ptr_eq(source, &collection)) {
-                Some((_, converted)) => converted,
-                None => CopyOnWrite::from(StoredCollection {
-                    name: collection.name.clone(),
-                    table: collection.sql_table.as_deref().cloned(),
-                    has_integer_ids: collection.integer_ids,
-                }),
-            };
+            // Both lists are sorted, so entries with smaller names can no longer match.
+            while previous_entries.next_if(|(source, _)| source.name < collection.name).is_some() {}
+            let converted =
+                match previous_entries.next_if(|(source, _)| Arc::ptr_eq(source, &collection)) {
+                    Some((_, converted)) => converted,
+                    None => CopyOnWrite::from(StoredCollection {
+                        name: collection.name.clone(),
+                        table: collection.sql_table.as_deref().cloned(),
+                        has_integer_ids: collection.integer_ids,
+                    }),
+                };
             cached.converted.push((collection, converted));
         }
         cached.converted.iter().map(|(_, converted)| converted.clone()).collect()
@@ -101,7 +108,7 @@ impl fmt::Debug for PlannerCache {
     }
 }
 
-/// The stored definitions in each of their forms.
+/// A stored catalog with its derivation, which is the starting point of a plan.
 pub(crate) struct StoredState<'s> {
     pub(crate) stored: &'s StoredCatalog,
     pub(crate) derivation: Arc<CatalogDerivation>,
@@ -110,8 +117,9 @@ pub(crate) struct StoredState<'s> {
 }
 
 impl<'s> StoredState<'s> {
+    /// Decodes and derives `stored`, reusing as much of the cached result as possible.
     pub(crate) fn load(stored: &'s StoredCatalog) -> Result<Self, DefinitionError> {
-        let share = |loaded: &LoadedCatalog| Self {
+        let from_loaded = |loaded: &LoadedCatalog| Self {
             stored,
             derivation: loaded.derivation.clone(),
             outdated: loaded.outdated.clone(),
@@ -120,8 +128,9 @@ impl<'s> StoredState<'s> {
         if let Some(earlier) = &earlier
             && earlier.stored.has_same_definitions(stored)
         {
-            return Ok(share(earlier));
+            return Ok(from_loaded(earlier));
         }
+
         let difference = earlier.as_ref().map(|earlier| CatalogDifference::find(earlier, stored));
         let mut reader = DefinitionReader::new(match &difference {
             Some(difference) => load_similar(stored, difference)?,
@@ -129,6 +138,7 @@ impl<'s> StoredState<'s> {
         });
         reader.earlier.clone_from(&stored.cache.lock().latest);
         let derivation = Arc::new(reader.into_derivation()?);
+
         let loaded = Arc::new(LoadedCatalog {
             stored: StoredCatalog { cache: PlannerCache::default(), ..stored.clone() },
             outdated: list_outdated(stored, &derivation, difference.as_ref()),
@@ -137,14 +147,14 @@ impl<'s> StoredState<'s> {
         let mut cached = stored.cache.lock();
         cached.latest = Some(derivation);
         cached.loaded = Some(loaded.clone());
-        Ok(share(&loaded))
+        Ok(from_loaded(&loaded))
     }
 
     pub(crate) fn find_record(&self, collection: &str) -> Option<&'s SqlTableSchema> {
         self.stored.find_record(collection)
     }
 
-    /// A reader that changes a copy of these definitions.
+    /// Returns a reader that applies DDL statements to a copy of these definitions.
     pub(crate) fn start_reader(&self) -> DefinitionReader {
         let mut reader = DefinitionReader::new(self.model.clone());
         reader.earlier = Some(self.derivation.clone());
@@ -185,8 +195,8 @@ impl StoredCatalog {
     }
 }
 
-/// The tables whose stored records are not what their definitions yield. A migration adds a
-/// temporary column to a record, and a restore brings back an older one.
+/// Returns the tables whose stored record differs from the one derived from their definition. This
+/// happens when a migration adds a temporary column, or a restore brings back an older record.
 fn list_outdated(
     stored: &StoredCatalog,
     derivation: &CatalogDerivation,
@@ -201,6 +211,7 @@ fn list_outdated(
     } else {
         keys.extend(derivation.tables.keys().cloned());
     }
+
     let is_current = |derived: &Collection| {
         let both = stored.find_record(&derived.name).zip(derived.sql_table.as_ref());
         both.is_some_and(|(stored, derived)| {

@@ -14,16 +14,20 @@ pub(crate) fn split_list(list: &str) -> SqlResult<Vec<String>> {
     StatementCursor::new(list, &tokens).read_list(|it| Ok(it.take_until(&[","]).to_owned()))
 }
 
-/// The condition that `keys` sort before one end of a range.
-fn render_below(keys: &[String], end: &[String]) -> String {
-    keys.iter().zip(end).rev().fold("false".to_owned(), |rest, (key, value)| {
-        match value.to_ascii_lowercase().as_str() {
+/// Renders the condition that `keys` sort lexicographically before a range's `bound`. For the keys
+/// `(a, b)` and the bound `(1, 2)`, it is equivalent to `a < 1 or a = 1 and b < 2`.
+fn render_below(keys: &[String], bound: &[String]) -> String {
+    // Start at the last key, because each key falls back on the later ones to break a tie.
+    let mut condition = "false".to_owned();
+    for (key, value) in keys.iter().zip(bound).rev() {
+        condition = match value.to_ascii_lowercase().as_str() {
             "minvalue" => "false".to_owned(),
             "maxvalue" => "true".to_owned(),
-            _ if rest == "false" => format!("(({key}) < ({value}))"),
-            _ => format!("(({key}) < ({value}) or ({key}) = ({value}) and {rest})"),
-        }
-    })
+            _ if condition == "false" => format!("(({key}) < ({value}))"),
+            _ => format!("(({key}) < ({value}) or ({key}) = ({value}) and {condition})"),
+        };
+    }
+    condition
 }
 
 impl PartitionBound {
@@ -40,8 +44,9 @@ impl PartitionBound {
             }
             Self::Range { from, to } => {
                 let keys = split_list(key).unwrap_or_default();
-                let [from, to] = [from, to].map(|end| render_below(&keys, end));
-                vec![format!("{to} and not {from} and ({key}) is not null")]
+                let below_start = render_below(&keys, from);
+                let below_end = render_below(&keys, to);
+                vec![format!("{below_end} and not {below_start} and ({key}) is not null")]
             }
         }
     }

@@ -1,4 +1,7 @@
-//! Reads the parts of a stored `CREATE TRIGGER` statement.
+//! Parses and edits the `CREATE TRIGGER` statement as which a trigger is stored.
+//!
+//! The stored form has no flag for `DISABLE TRIGGER`. Instead, the statement's condition is
+//! rewritten: `WHEN (c)` becomes `when (false /* disabled */ and (c))`.
 
 use std::ops::Range;
 
@@ -9,7 +12,7 @@ use super::cursor::StatementCursor;
 use super::names::ObjectKey;
 use super::tokens::tokenize;
 
-/// How the names of the triggers start that stand for rules.
+/// A rule (`CREATE RULE`) is stored as a trigger whose name starts with this prefix.
 pub(crate) const RULE_PREFIX: &str = "!rule ";
 
 /// A disabled trigger has a condition that starts with this, and so never fires.
@@ -18,9 +21,10 @@ pub(crate) const DISABLED: &str = "when (false /* disabled */";
 /// The parts of a `CREATE TRIGGER` statement.
 pub(crate) struct TriggerParts {
     pub(crate) name: String,
+    /// The byte range of the name in the statement.
     pub(crate) name_bytes: Range<usize>,
     pub(crate) table: ObjectKey,
-    /// The `WHEN` clause, which can be empty, up to `EXECUTE`.
+    /// The byte range of the `WHEN` clause. Without one, it is an empty range before `EXECUTE`.
     condition_bytes: Range<usize>,
 }
 
@@ -52,20 +56,22 @@ fn is_disabled(source: &str, parts: &TriggerParts) -> bool {
     source[parts.condition_bytes.clone()].starts_with(DISABLED)
 }
 
-/// The statement with its trigger enabled or disabled.
+/// Returns `source` with its `WHEN` clause rewritten to enable or disable the trigger.
 pub(crate) fn switch_trigger(
     source: &str,
     parts: &TriggerParts,
     is_enabled: bool,
 ) -> SqlResult<String> {
-    if is_disabled(source, parts) != is_enabled {
+    let was_enabled = !is_disabled(source, parts);
+    if was_enabled == is_enabled {
         return Ok(source.to_owned());
     }
     let clause = &source[parts.condition_bytes.clone()];
     let tokens = tokenize(clause);
     let mut cursor = StatementCursor::new(clause, &tokens);
     let has_condition = cursor.eat(if is_enabled { "when ( false and" } else { "when" });
-    let clause = match (has_condition.then(|| cursor.take_group()).transpose()?, is_enabled) {
+    let user_condition = if has_condition { Some(cursor.take_group()?) } else { None };
+    let clause = match (user_condition, is_enabled) {
         (Some(condition), true) => format!("when ({condition}) "),
         (Some(condition), false) => format!("{DISABLED} and ({condition})) "),
         (None, true) => String::new(),
@@ -74,7 +80,7 @@ pub(crate) fn switch_trigger(
     Ok(apply_edits(source, vec![(parts.condition_bytes.clone(), clause)]))
 }
 
-/// A trigger as PostgreSQL keeps it.
+/// A trigger as PostgreSQL represents it: the user's statement, and a separate disabled flag.
 pub(crate) struct PlainTrigger {
     pub(crate) name: String,
     pub(crate) table: ObjectKey,
@@ -85,8 +91,8 @@ pub(crate) struct PlainTrigger {
 
 pub(crate) fn read_plain_trigger(stored: &str) -> SqlResult<PlainTrigger> {
     let parts = TriggerParts::read(stored)?;
-    let (source, is_disabled) =
-        (switch_trigger(stored, &parts, true)?, is_disabled(stored, &parts));
+    let source = switch_trigger(stored, &parts, true)?;
+    let is_disabled = is_disabled(stored, &parts);
     Ok(PlainTrigger { name: parts.name, table: parts.table, source, is_disabled })
 }
 

@@ -1,4 +1,8 @@
-//! The names and columns of the system relations, and the constant settings.
+//! Declares the tables and views of `pg_catalog` and `information_schema`, and the server settings
+//! that never change.
+//!
+//! The declarations are parsed from `relations.txt`, whose header describes the format.
+//! `unsupported_relations.txt` names the relations that are known but cannot be queried.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -12,7 +16,7 @@ pub(super) type Oid = u32;
 
 pub(crate) const PG_CATALOG: &str = "pg_catalog";
 pub(super) const INFORMATION_SCHEMA: &str = "information_schema";
-/// Views have no fixed OIDs in PostgreSQL either.
+/// System views are numbered from this OID. They have no fixed OIDs in PostgreSQL either.
 const FIRST_VIEW_OID: Oid = 12_000;
 /// Added to an OID to give a table ID that no collection or view has.
 const TABLE_ID_OFFSET: u32 = 1 << 31;
@@ -39,7 +43,7 @@ pub(crate) struct SystemRelation {
     pub(super) name: &'static str,
     pub(super) is_view: bool,
     pub(super) columns: Vec<SystemColumn>,
-    /// `None` if it cannot be read.
+    /// The table that queries are bound to. `None` for an unsupported relation.
     pub(crate) table: Option<Arc<SqlTable>>,
 }
 
@@ -48,17 +52,18 @@ pub(super) struct SystemColumn {
     pub(super) column_type: SqlType,
     declared: DeclaredType,
     pub(super) default: SqlValue,
-    /// It has the OID or the name of the relation that the row describes.
+    /// Marked `@`: the column holds the OID or the name of the relation that the row describes.
     pub(super) is_subject: bool,
-    /// It has source text or a comment.
+    /// Marked `!` or `*`: the column holds SQL source or a comment, which can contain secrets.
     pub(super) is_source: bool,
-    /// Rows have a reference, which the query replaces by the printed definition.
+    /// Marked `*`: the column holds a `TextReference`, which a query expands into SQL text.
     pub(super) is_printed: bool,
-    /// PostgreSQL's value depends on its installation.
+    /// Marked `?`: PostgreSQL's value depends on the installation, so migrations cannot read it.
     pub(super) is_unrecorded: bool,
 }
 
 static RELATIONS: LazyLock<BTreeMap<&str, SystemRelation>> = LazyLock::new(|| {
+    // Both files start with a comment, which is skipped.
     let supported = include_str!("relations.txt").split("\n\n").skip(1);
     let lines = include_str!("unsupported_relations.txt").lines().skip(1);
     let entries = supported.chain(lines.flat_map(str::split_whitespace));
@@ -79,6 +84,7 @@ pub(super) fn find_class_oid(name: &str) -> Oid {
     find_declaration(name).map_or(0, |relation| relation.oid)
 }
 
+/// Parses an entry such as `pg_am=2601 oid:oid amname:name`. An entry without an OID is a view.
 fn parse_relation(entry: &'static str, view_oid: Oid) -> SystemRelation {
     let mut words = entry.split_whitespace();
     let head = words.next().unwrap_or_default();
@@ -97,6 +103,8 @@ fn parse_relation(entry: &'static str, view_oid: Oid) -> SystemRelation {
     relation
 }
 
+/// Returns the type that stores a column's values, and the type that clients see. For example,
+/// `name` is stored as `text`, and `oidvector` as `oid[]`.
 fn parse_type(name: &str) -> (SqlType, DeclaredType) {
     let element = name.trim_end_matches("[]");
     let mut strings = [StringType::Char, StringType::Name, StringType::Varchar].into_iter();
@@ -111,6 +119,7 @@ fn parse_type(name: &str) -> (SqlType, DeclaredType) {
     (ScalarExpression::parse_type(&stored).expect("a built-in type"), declared)
 }
 
+/// Parses `name:type=default` after an optional marker, as in `@attrelid:oid`.
 fn parse_column(word: &'static str) -> SystemColumn {
     let mut parts = word.trim_start_matches(['@', '!', '*', '?']).split('=');
     let declared = parts.next().unwrap_or_default();

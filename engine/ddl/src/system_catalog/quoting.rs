@@ -1,4 +1,5 @@
-//! Quotes names as PostgreSQL does. Stored definitions quote more words, such as `storage`.
+//! Quotes identifiers in catalog output exactly where PostgreSQL does. The functions of the same
+//! names in `rendering`, which write stored definitions, quote more words, such as `storage`.
 
 pub(super) use aerodb_sql::names::quote_printed as quote_name;
 
@@ -8,6 +9,7 @@ pub(super) fn quote_key((schema, name): &ObjectKey) -> String {
     format!("{}.{}", quote_name(schema), quote_name(name))
 }
 
+/// Quotes `names` where necessary, and joins them with commas.
 pub(super) fn list_names(names: &[String]) -> String {
     names.iter().map(|name| quote_name(name)).collect::<Vec<_>>().join(", ")
 }

@@ -41,7 +41,8 @@ struct KeyTest<'r> {
 }
 
 impl KeyTest<'_> {
-    /// Whether it names the relations that the wanted rows describe. The OID 0 stands for none.
+    /// Whether this test limits the scan to the rows about specific relations. A test for the OID 0
+    /// does not: `conrelid = 0` matches the constraints that belong to no relation.
     fn selects_subjects(&self, relation: &SystemRelation) -> bool {
         relation.columns[self.column].is_subject
             && self.values.iter().all(|value| value.as_oid() != Some(0))
@@ -61,7 +62,8 @@ fn find_scanned(request: &ScanRequest<'_>) -> &'static SystemRelation {
     find_declaration(&request.table.definition.name).expect("a declared relation")
 }
 
-/// Conditions on source text are left out, because their effect could reveal a redacted literal.
+/// Returns the `=` and `IN` conditions that can narrow the scan. Conditions on source text are left
+/// out, because their effect could reveal a redacted literal.
 fn list_key_tests<'r>(request: &'r ScanRequest<'_>) -> Vec<KeyTest<'r>> {
     let relation = find_scanned(request);
     let mut tests = Vec::new();
@@ -145,6 +147,7 @@ pub(super) fn estimate_rows(catalog: &CatalogSnapshot, request: &ScanRequest<'_>
     select_sets(catalog, relation, &tests).into_iter().map(count).sum()
 }
 
+/// Returns the rows of each set that pass its most selective test, or all rows without tests.
 fn list_candidates(sets: Vec<Arc<RowSet>>, tests: &[KeyTest<'_>]) -> Candidates {
     let mut candidates = Vec::new();
     for set in sets {
@@ -166,16 +169,16 @@ fn is_read(request: &ScanRequest<'_>, column: usize) -> bool {
     request.columns.is_none_or(|read| read[column])
 }
 
-pub(super) fn read_page(
+/// Fails if the query reads a relation or a column that is unavailable to this caller.
+fn authorize_scan(
     catalog: &CatalogSnapshot,
     request: &ScanRequest<'_>,
-    context: &mut SystemContext<'_, '_>,
-) -> SqlResult<ScanPage> {
+    access: SourceAccess,
+) -> SqlResult<()> {
     let relation = find_scanned(request);
     if CONNECTION_RELATIONS.contains(&relation.name) {
         return Err(refuse_connection_state());
     }
-    let access = context.source_access();
     for (position, column) in relation.columns.iter().enumerate() {
         if column.is_source && is_read(request, position) {
             authorize_source(access, &format!("{}.{}", relation.name, column.name))?;
@@ -188,6 +191,20 @@ pub(super) fn read_page(
             return Err(refuse(&what, "Its value is not recorded. Remove the test."));
         }
     }
+    Ok(())
+}
+
+/// Returns the next page of matching rows. The first call selects the candidate rows, and later
+/// calls resume from the position in the request's cursor.
+pub(super) fn read_page(
+    catalog: &CatalogSnapshot,
+    request: &ScanRequest<'_>,
+    context: &mut SystemContext<'_, '_>,
+) -> SqlResult<ScanPage> {
+    let relation = find_scanned(request);
+    let access = context.source_access();
+    authorize_scan(catalog, request, access)?;
+
     let tests = list_key_tests(request);
     context.meter().report_path(ScanPath { access: "catalog scan", index: None });
     context.meter().spend(tests.iter().map(|test| test.values.len()).sum())?;
@@ -204,6 +221,7 @@ pub(super) fn read_page(
         context.meter().spend(candidates.len())?;
         ScanPosition { candidates: Rc::new(candidates), next: 0 }
     };
+
     let mut page = ScanPage::default();
     while page.rows.len() < request.rows_wanted.max(1) {
         let Some((set, index)) = position.candidates.get(position.next) else { return Ok(page) };
@@ -212,6 +230,7 @@ pub(super) fn read_page(
         if !tests.iter().all(|test| test.values.contains(&row.values[test.column])) {
             continue;
         }
+        // `information_schema` shows an unprivileged role only the objects that it can use.
         if access == SourceAccess::Denied && relation.schema == INFORMATION_SCHEMA {
             context.meter().spend(VISIBILITY_STEPS)?;
             if !catalog.can_see(context.role(), row.subject) {

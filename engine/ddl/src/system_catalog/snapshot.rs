@@ -1,4 +1,5 @@
-//! One version of the definitions, with the caches of everything that is derived from it.
+//! [`CatalogSnapshot`], which serves `pg_catalog` and `information_schema` to the SQL interpreter
+//! for one version of the database schema.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -19,16 +20,20 @@ use super::row_set::RowSet;
 use crate::model::{CatalogIdentities, DefinitionModel};
 use crate::syntax::names::ObjectKey;
 
-/// The steps for loading one table, function or type.
+/// The work that a query is charged for loading one table, function or type.
 const LOADED_OBJECT_STEPS: usize = 8;
 
-/// A system relation, and the relation that the rows describe unless they are all of its rows.
+/// Identifies cached rows: the OID of a system relation such as `pg_attribute`, and the OID of the
+/// one relation that the rows describe. `None` stands for all rows of the system relation.
 type RowSetKey = (Oid, Option<Oid>);
 
+/// An immutable copy of the SQL definitions. The `OnceLock` fields are filled on first use by the
+/// methods in `objects`, and `row_sets` is filled by `scan`.
 #[derive(Default)]
 pub(crate) struct CatalogSnapshot {
     pub(crate) model: DefinitionModel,
     pub(crate) compiled: SqlCatalog,
+    /// The OIDs, comments and annotations of the model's objects.
     pub(super) identities: CatalogIdentities,
     /// The tables that present system collections, such as `auth.users`.
     pub(super) service_tables: Vec<ObjectKey>,
@@ -38,16 +43,17 @@ pub(crate) struct CatalogSnapshot {
     pub(super) types: OnceLock<ObjectDirectory<TypeEntry>>,
     pub(super) routines: OnceLock<ObjectDirectory<RoutineEntry>>,
     pub(super) constraints: OnceLock<BTreeMap<Oid, ConstraintEntry>>,
+    /// The tables on either side of a foreign key.
     pub(super) linked_tables: OnceLock<BTreeSet<ObjectKey>>,
     pub(super) triggers: OnceLock<BTreeMap<Oid, TriggerEntry>>,
     pub(super) comments: OnceLock<BTreeMap<ObjectAddress, String>>,
     pub(super) row_sets: Mutex<BTreeMap<RowSetKey, Arc<RowSet>>>,
-    /// Whether a migration reads it while it is planned.
+    /// Whether the snapshot serves the queries of a migration that is being planned.
     pub(crate) is_in_planner: bool,
 }
 
 impl CatalogSnapshot {
-    /// `schema` is the compiled form of `model`.
+    /// Creates a snapshot with empty caches. `schema` must be the compiled form of `model`.
     pub(crate) fn new(model: DefinitionModel, schema: &SqlSchema) -> Self {
         let services = schema.tables().filter(|mapped| mapped.kind != TableKind::Collection);
         let definitions = services.map(|mapped| &mapped.table.definition);
@@ -67,6 +73,7 @@ impl CatalogSnapshot {
 
     /// Charges for decoding the definitions and listing their objects.
     pub(super) fn charge_loading(&self, context: &mut SystemContext<'_, '_>) -> SqlResult<()> {
+        // No system relation has the OID 0, so this key differs from those of all row sets.
         context.charge_build((0, 0), self.identities.objects.len() * LOADED_OBJECT_STEPS)
     }
 }

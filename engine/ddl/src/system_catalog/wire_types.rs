@@ -7,34 +7,38 @@ use super::declarations::{Oid, PG_CATALOG};
 use super::snapshot::CatalogSnapshot;
 use crate::rendering::quote_key;
 
-/// The built-in type that `declared` puts in the place of `resolved`.
-fn name_replacement(resolved: &SqlType, declared: &DeclaredType) -> Option<String> {
+/// Returns the `pg_type` name to report if it differs from the interpreter's type `resolved`. For
+/// example, a column that is declared as `name` is evaluated as `text`, but reported as `name`.
+fn find_reported_name(resolved: &SqlType, declared: &DeclaredType) -> Option<String> {
     match resolved {
         SqlType::Unknown => Some("text".to_owned()),
         SqlType::Array(element) if declared.is_catalog_vector => {
             Some(if **element == SqlType::Int2 { "int2vector" } else { "oidvector" }.to_owned())
         }
-        SqlType::Array(element) => Some(format!("_{}", name_replacement(element, declared)?)),
+        SqlType::Array(element) => Some(format!("_{}", find_reported_name(element, declared)?)),
         SqlType::Text => Some(declared.string_type?.catalog_name().to_owned()),
         _ => None,
     }
 }
 
 impl CatalogSnapshot {
+    /// Returns the OID, modifier and length with which a result column is described to clients.
     pub(super) fn find_wire_type(&self, resolved: &SqlType, declared: &DeclaredType) -> WireType {
         let used = self.convert_type(resolved);
         let converted = self.describe_type(used.oid);
-        let replacement = name_replacement(resolved, declared);
+        let replacement = find_reported_name(resolved, declared);
         let entry = replacement.and_then(|name| self.types().find(PG_CATALOG, &name));
         let entry = entry.unwrap_or(converted);
         WireType {
             oid: entry.oid,
+            // `int2vector` and `oidvector` have no element type here, so that of the array is used.
             element_oid: if entry.element == 0 { converted.element } else { entry.element },
             modifier: used.modifier,
             length: entry.length as i16,
         }
     }
 
+    /// Returns the interpreter's type for a type OID.
     pub(super) fn find_compiled_type(&self, oid: Oid) -> SqlResult<SqlType> {
         let Some(entry) = self.types().get(oid) else {
             let message = format!("type with OID {oid} does not exist");

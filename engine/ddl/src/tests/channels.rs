@@ -1,4 +1,5 @@
-//! Privileges on `realtime.messages` and `storage.objects`.
+//! Tests that `GRANT` and `REVOKE` on `realtime.messages` and `storage.objects` control access to
+//! realtime channels and to files. Revoking needs feature level 10.
 
 use super::*;
 use crate::planning::StoredCatalog;
@@ -19,6 +20,7 @@ fn a_revoked_privilege_closes_channels_until_it_is_granted_again() {
         ("grant all on realtime.messages to authenticated", false),
     ] {
         apply(&mut stored, script);
+        // Channel access is compiled into a generated function, which excludes a revoked role.
         let source = &stored.definitions.functions[0].source;
         assert_eq!(source.contains("else current_user <> 'authenticated'"), is_denied, "{script}");
     }

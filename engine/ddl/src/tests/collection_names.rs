@@ -1,4 +1,5 @@
-//! Tables whose names imply the same collection.
+//! Tests name collisions between the collections that store tables. Both `shop.items` and
+//! `public.shop_items` map to the collection `shop_items`, so the later table gets `shop_items_2`.
 
 use aerodb_sql::sqlstate;
 

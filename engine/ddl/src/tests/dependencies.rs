@@ -1,4 +1,8 @@
-//! Stored SQL keeps its meaning, and drops follow what it really uses.
+//! Tests how schema changes affect the views, policies and functions that depend on an object.
+//!
+//! These are stored as SQL text, so a new column or overload could *capture* a name that referred
+//! to something else. The planner must rewrite (*pin*) such SQL to keep its meaning, or refuse the
+//! change. A `DROP` must affect only the objects that really use the dropped one.
 
 use aerodb_sql::SqlState;
 use aerodb_sql::sqlstate::{DEPENDENT_OBJECTS_STILL_EXIST, FEATURE_NOT_SUPPORTED};
@@ -21,12 +25,14 @@ fn define(definition: &str) -> StoredCatalog {
     stored
 }
 
+/// Applies `definition` and then `change`, and asserts that the stored SQL contains `expected`.
 #[track_caller]
 fn expect_source(definition: &str, change: &str, expected: &str) {
     let sources = render_after(&mut define(definition), change);
     assert!(sources.contains(expected), "{sources}");
 }
 
+/// Applies `definition`, and asserts that `change` fails with an error that names `dependent`.
 #[track_caller]
 fn expect_error(definition: &str, change: &str, sqlstate: SqlState, dependent: &str) {
     let error = try_plan(&define(definition), change).unwrap_err().error;

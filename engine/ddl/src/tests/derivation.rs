@@ -1,4 +1,6 @@
-//! An incremental derivation has the same result as a complete one, and leaves other tables alone.
+//! Tests incremental derivation, in which the planner compiles and translates only the tables that
+//! a change affects. The result must equal a derivation from scratch, and unaffected tables must
+//! stay shared with the cached result.
 
 use std::sync::Arc;
 
@@ -50,7 +52,7 @@ const STATEMENTS: &[&str] = &[
     "create trigger $p before update on $t for each row execute function touch()",
 ];
 
-const START: &str = "
+const INITIAL_SCHEMA: &str = "
     create role editor;
     grant editor to authenticator;
     create type mood as enum ('calm');
@@ -63,9 +65,9 @@ const START: &str = "
     create function touch() returns trigger language plpgsql as 'begin return new; end';";
 
 /// A linear congruential generator.
-struct SeededDice(u64);
+struct SeededRandom(u64);
 
-impl SeededDice {
+impl SeededRandom {
     fn choose(&mut self, options: &[&'static str]) -> &'static str {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         options[(self.0 >> 33) as usize % options.len()]
@@ -78,6 +80,8 @@ fn describe_derivation(state: &StoredState<'_>) -> String {
     format!("{collections:?}\n{:?}\n{:?}", state.files, state.notes)
 }
 
+/// Asserts that loading `stored` gives the same result with and without the cache, and that
+/// planning all tables again changes nothing. `history` is printed on failure.
 fn assert_fully_derived(stored: &StoredCatalog, history: &str) {
     let uncached = StoredCatalog { cache: PlannerCache::default(), ..stored.clone() };
     let plan = run_guarded(|| {
@@ -97,22 +101,22 @@ fn assert_fully_derived(stored: &StoredCatalog, history: &str) {
 fn random_changes_leave_what_a_complete_derivation_produces() {
     let mut applied = 0;
     for seed in 0..10 {
-        let mut dice = SeededDice(seed);
+        let mut random = SeededRandom(seed);
         let mut stored = StoredCatalog::default();
         if seed % 2 == 0 {
             apply(&mut stored, POSTGRES_RULES_ON);
         }
-        apply(&mut stored, START);
+        apply(&mut stored, INITIAL_SCHEMA);
         let mut history = format!("\nseed {seed}");
         for _ in 0..40 {
-            let statement = dice
+            let statement = random
                 .choose(STATEMENTS)
-                .replace("$t", dice.choose(&TABLES))
-                .replace("$u", dice.choose(&TABLES))
-                .replace("$f", dice.choose(&FUNCTIONS))
-                .replace("$g", dice.choose(&FUNCTIONS))
-                .replace("$r", dice.choose(&ROLES))
-                .replace("$p", dice.choose(&["one", "two", "three"]));
+                .replace("$t", random.choose(&TABLES))
+                .replace("$u", random.choose(&TABLES))
+                .replace("$f", random.choose(&FUNCTIONS))
+                .replace("$g", random.choose(&FUNCTIONS))
+                .replace("$r", random.choose(&ROLES))
+                .replace("$p", random.choose(&["one", "two", "three"]));
             if let Ok(plan) = try_plan(&stored, &statement) {
                 stored = apply_plan(&stored, &plan);
                 history += &format!("\n{statement};");

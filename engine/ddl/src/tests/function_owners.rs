@@ -1,4 +1,5 @@
-//! Functions that a custom role owns.
+//! Tests `ALTER FUNCTION ... OWNER TO` a custom role. A `SECURITY DEFINER` function then runs under
+//! the grants and policies of that role, which the planner stores in `owner_roles`.
 
 use aerodb_sql::sqlstate;
 
@@ -19,9 +20,11 @@ const TRANSFER: &str = "alter function has_sale owner to reporter;";
 #[test]
 fn a_policy_does_not_inline_the_function_of_a_custom_role() {
     let mut stored = StoredCatalog::default();
+    // An inlined `is_member` appears in the policy's filter as a `$from` lookup.
     assert!(list_policies(&apply(&mut stored, NOTES), "notes").contains("$from"));
     let plan = apply(&mut stored, "create role clerk; alter function is_member owner to clerk");
     assert!(!list_policies(&plan, "notes").contains("$from"));
+    // A cluster at feature level 9 must refuse to store the owner.
     assert!(aerodb_engine::levels::check_definitions(9, plan.definitions.as_ref()).is_err());
 }
 
@@ -31,6 +34,7 @@ fn the_rights_of_an_owner_follow_the_definitions() {
     apply(&mut stored, &format!("{REPORTS}{TRANSFER}"));
     let error = try_plan(&stored, "alter function has_sale set row_security = off").unwrap_err();
     assert_eq!(error.error.code, sqlstate::FEATURE_NOT_SUPPORTED);
+    // Each case has the owner's row condition on `sales` after the script. Empty means all rows.
     for (script, expected) in [
         ("alter table sales rename region to area", "((area = 'north'\n))"),
         ("alter function has_sale rename to is_sold; drop policy north on sales", "false"),

@@ -1,4 +1,5 @@
-//! The filters that bound policies and partial indexes become.
+//! Tests the translation of policy and partial-index conditions into native JSON filters. A policy
+//! condition without an exact filter must become a `$sql` predicate, which the interpreter runs.
 
 use serde_json::Value;
 
@@ -20,11 +21,14 @@ fn plan_docs(script: &str) -> CollectionPlan {
     render_bodies(&plan, "docs")
 }
 
+/// Applies `definitions`, and returns the filter of a `SELECT` policy on `docs` with `condition`.
+/// The result is null if no native policy is created, which denies all reads.
 fn translate(definitions: &str, condition: &str) -> Value {
     let policy = format!("create policy p on docs for select to authenticated using ({condition})");
     json!(plan_docs(&format!("{definitions} {policy}")).policies)[0]["using"].clone()
 }
 
+/// Returns the filter for `team IN (SELECT team FROM collection WHERE who = auth.uid())`.
 fn look_up_team(collection: &str) -> Value {
     let list = json!({ "$from": collection, "field": "team", "where": { "id": "$auth.uid" } });
     json!({ "team": { "$in": list } })

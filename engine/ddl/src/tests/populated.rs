@@ -1,4 +1,8 @@
-//! Migrations of tables that have rows.
+//! Tests the steps that are planned for a migration of tables that already have rows.
+//!
+//! An integer column that references a primary key is stored as a document ID instead of a JSON
+//! number. This *stored form* must not change when a foreign key is added to or dropped from a
+//! populated table.
 
 use aerodb_proto::SqlTableSchema;
 use aerodb_sql::{SqlState, sqlstate};

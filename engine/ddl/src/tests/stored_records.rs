@@ -1,4 +1,6 @@
-//! Typed records, stable IDs and comments.
+//! Tests how definitions are stored. From feature level 10, the catalog has *typed records*
+//! (structured declarations) beside the SQL source, and each object has a stable OID and can have a
+//! comment. Both must survive renames and deploys.
 
 use std::collections::BTreeSet;
 
@@ -120,6 +122,7 @@ fn ids_and_comments_survive_renames_and_deploys() {
 
     apply(&mut stored, "create table notes (a int)");
     let [renamed, created] = ["memos", "notes"].map(|it| find_id(&stored, it, &ObjectPart::WHOLE));
+    // As in PostgreSQL, the OIDs of user objects start at 16,384.
     assert!(renamed != created && renamed.min(created) >= 16_384);
 }
 

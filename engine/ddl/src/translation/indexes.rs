@@ -25,17 +25,18 @@ const KEY_FUNCTIONS_MAX: usize = 4;
 /// The maximum number of indexes on a collection. Each reference counts as one.
 pub(crate) const INDEXES_MAX: usize = 64;
 
-/// What an index becomes.
+/// The result of translating one index.
 enum IndexOutcome {
-    /// This index, without its name.
+    /// The equivalent native index, which has no name yet.
     Built(Box<Index>),
     /// No index is needed, because the document ID or a reference does the same job.
-    Needless,
+    Redundant,
     /// There is no equivalent. The values are the reason and advice for the user.
-    Lost(String, &'static str),
+    Unsupported(String, &'static str),
 }
 
-/// A wanted native index. One SQL index can need several.
+/// An index to create on the collection, still in terms of SQL columns and expressions. One SQL
+/// index can need several requests.
 #[derive(Clone, Default)]
 pub(crate) struct IndexRequest {
     pub(crate) name: String,
@@ -43,12 +44,13 @@ pub(crate) struct IndexRequest {
     pub(crate) is_unique: bool,
     pub(crate) method: String,
     pub(crate) condition: Option<String>,
+    /// Where the index is defined, for notes to the user.
     pub(crate) place: String,
 }
 
 #[derive(Clone, PartialEq)]
 pub(crate) enum RequestedKey {
-    /// `functions` are those of a native path, such as `$lower`.
+    /// A column, with the functions to apply to its value, such as `$lower`.
     Column {
         name: String,
         functions: Vec<&'static str>,
@@ -66,6 +68,7 @@ impl IndexRequest {
                 RequestedKey::Expression(key.source.clone())
             } else if is_text && matches!(index.method.as_str(), "gin" | "gist" | "spgist") {
                 // An ordered index would refuse long strings, and serve none of the same queries.
+                // This expression has no field path, so the index is reported as unsupported.
                 RequestedKey::Expression(format!("show_trgm({})", quote_name(&key.source)))
             } else {
                 RequestedKey::Column {
@@ -129,12 +132,12 @@ pub(crate) fn translate_indexes(
     requests.sort_by_key(|request| !request.is_unique);
     let mut indexes: Vec<Index> = Vec::new();
     for request in &requests {
-        let mut lose = |text: &str, advice: &str| {
+        let mut report_unsupported = |text: &str, advice: &str| {
             notes.push(request.note(NoteKind::Missing, text).advise(advice))
         };
         match translate_index(facts, table, request) {
             IndexOutcome::Built(_) if indexes.len() + table.references.len() >= INDEXES_MAX => {
-                lose(
+                report_unsupported(
                     &format!("a collection can have at most {INDEXES_MAX} indexes and references"),
                     "remove an index that no query uses",
                 )
@@ -146,8 +149,8 @@ pub(crate) fn translate_indexes(
                     add_index(&mut indexes, &request.name, *index);
                 }
             }
-            IndexOutcome::Needless => {}
-            IndexOutcome::Lost(text, advice) => lose(&text, advice),
+            IndexOutcome::Redundant => {}
+            IndexOutcome::Unsupported(text, advice) => report_unsupported(&text, advice),
         }
     }
     indexes
@@ -181,8 +184,9 @@ fn translate_key(
     }
 }
 
-/// Why an ordered index on `fields` would not serve the queries of `index`.
-fn find_unordered(
+/// Returns `Unsupported` if a field has a type for which an ordered index is useless, such as
+/// `jsonb` or `vector`.
+fn reject_unordered_fields(
     table: &TableLayout,
     index: &IndexRequest,
     fields: &[IndexField],
@@ -193,11 +197,11 @@ fn find_unordered(
         && let Some(advice) = suggest_search_index(&index.method)
     {
         let text = format!("`{}` requires a different kind of index", field.name);
-        return Some(IndexOutcome::Lost(text, advice));
+        return Some(IndexOutcome::Unsupported(text, advice));
     }
     let field =
         columns.find(|field| field.kind == ColumnKind::Json || has_unordered_type(field))?;
-    Some(IndexOutcome::Lost(
+    Some(IndexOutcome::Unsupported(
         format!("`{}` is not indexed: {} has no equivalent", field.name, index.method),
         "create an index on the nested fields that queries use, such as `data.city`",
     ))
@@ -211,7 +215,7 @@ fn translate_index(
     let mut fields: Vec<IndexField> = Vec::new();
     for key in &index.keys {
         let Some(field) = translate_key(table, index, key) else {
-            return lost_expression(index, key);
+            return reject_expression(index, key);
         };
         if fields.iter().all(|known| known.path != field.path) {
             fields.push(field);
@@ -220,9 +224,9 @@ fn translate_index(
     let is_id = |field: &IndexField| field.path == "id";
     if fields.first().is_none_or(is_id) || (index.is_unique && fields.iter().any(is_id)) {
         // Documents are stored by their IDs, which are unique.
-        return IndexOutcome::Needless;
+        return IndexOutcome::Redundant;
     }
-    if let Some(lost) = find_unordered(table, index, &fields) {
+    if let Some(lost) = reject_unordered_fields(table, index, &fields) {
         return lost;
     }
     if !index.is_unique
@@ -231,10 +235,10 @@ fn translate_index(
         && table.references.iter().any(|reference| reference.field == fields[0].path)
     {
         // A reference is an index, too.
-        return IndexOutcome::Needless;
+        return IndexOutcome::Redundant;
     }
     if index.is_unique && fields.len() > FIELDS_MAX {
-        return IndexOutcome::Lost(
+        return IndexOutcome::Unsupported(
             format!("the index has {} fields, but the maximum is {FIELDS_MAX}", fields.len()),
             "concatenate the values into one field, and create a unique index on it",
         );
@@ -245,7 +249,7 @@ fn translate_index(
         match translate_index_condition(facts, table, condition) {
             Some(filter) => built.filter = filter.to_string().into(),
             None if index.is_unique => {
-                return IndexOutcome::Lost(
+                return IndexOutcome::Unsupported(
                     format!(
                         "the index condition has no equivalent filter: {}",
                         readable(condition)
@@ -366,7 +370,7 @@ fn has_unordered_type(field: &ColumnField) -> bool {
     ) || name.ends_with("range")
 }
 
-fn lost_expression(index: &IndexRequest, key: &RequestedKey) -> IndexOutcome {
+fn reject_expression(index: &IndexRequest, key: &RequestedKey) -> IndexOutcome {
     let advice = if index.is_unique {
         "store the result of the expression in a separate field, and create a unique index on it"
     } else {
@@ -374,5 +378,5 @@ fn lost_expression(index: &IndexRequest, key: &RequestedKey) -> IndexOutcome {
     };
     let (RequestedKey::Column { name: source, .. } | RequestedKey::Expression(source)) = key;
     let text = format!("expression indexes are not supported: ({})", readable(source));
-    IndexOutcome::Lost(text, advice)
+    IndexOutcome::Unsupported(text, advice)
 }

@@ -18,6 +18,7 @@ const GLOBAL_OBJECTS: [&str; 7] =
     ["schema", "role", "user", "extension", "database", "default privileges", "all"];
 
 impl NameQualifier<'_> {
+    /// Reads the verb and the kind of object, such as `DROP TABLE`, and dispatches on them.
     pub(super) fn read_statement(&mut self) -> SqlResult<()> {
         let verbs = ["create", "alter", "drop", "comment on", "truncate", "grant", "revoke"];
         let Some(verb) = self.cursor.eat_any(&verbs) else { return self.read_unknown() };
@@ -28,14 +29,18 @@ impl NameQualifier<'_> {
             }
         }
         self.cursor.eat("or replace");
-        let has_kind = !matches!(verb, "truncate" | "grant" | "revoke");
+
+        // These three verbs can omit the kind of object, as in `GRANT ALL ON notes TO anon`.
+        let requires_kind = !matches!(verb, "truncate" | "grant" | "revoke");
         // A table can have the name of a kind, as in `GRANT ALL ON role TO anon`.
         let next = self.cursor.tokens.0.get(1);
-        let is_name = next.is_none_or(|next| ["to", "from", ",", "."].iter().any(|it| next.is(it)));
-        if verb == "truncate" || (!has_kind && is_name) {
+        let is_at_table_name =
+            next.is_none_or(|next| ["to", "from", ",", "."].iter().any(|it| next.is(it)));
+        if verb == "truncate" || (!requires_kind && is_at_table_name) {
             self.cursor.eat("table");
             return self.read_objects(Relation);
         }
+
         if self.cursor.eat_any(&GLOBAL_OBJECTS).is_some() {
             return Ok(());
         }
@@ -51,7 +56,7 @@ impl NameQualifier<'_> {
         match self.read_class() {
             Some(class) if verb == "alter" && class != Function => self.read_alteration(class),
             Some(class) => self.read_objects(class),
-            None if has_kind => self.read_unknown(),
+            None if requires_kind => self.read_unknown(),
             None => self.read_objects(Relation),
         }
     }
@@ -63,6 +68,7 @@ impl NameQualifier<'_> {
         if starts_with_public { Ok(()) } else { Err(self.refuse_path()) }
     }
 
+    /// Reads a kind of object, such as `VIEW IF EXISTS`, and returns how its name is resolved.
     fn read_class(&mut self) -> Option<NameClass> {
         let class = if self.cursor.eat_any(&RELATIONS).is_some() {
             Relation
@@ -77,6 +83,7 @@ impl NameQualifier<'_> {
         Some(class)
     }
 
+    /// Reads a list of existing objects, such as `f(int), g` in `DROP FUNCTION f(int), g`.
     fn read_objects(&mut self, class: NameClass) -> SqlResult<()> {
         loop {
             self.cursor.eat("only");
@@ -89,6 +96,7 @@ impl NameQualifier<'_> {
         }
     }
 
+    /// Reads the rest of a `CREATE` statement, starting at the kind of object.
     fn read_creation(&mut self) -> SqlResult<()> {
         self.cursor.eat_any(&["unlogged", "unique"]);
         if self.cursor.is_at("index") {
@@ -130,6 +138,7 @@ impl NameQualifier<'_> {
         }
     }
 
+    /// Reads the object and the comma-separated actions of an `ALTER` statement.
     fn read_alteration(&mut self, class: NameClass) -> SqlResult<()> {
         self.cursor.eat("only");
         self.table = Some(self.read_object(class)?);
@@ -168,6 +177,7 @@ impl NameQualifier<'_> {
         Ok(())
     }
 
+    /// Reads the rest of a statement about a policy, trigger or constraint: `name ON table ...`.
     fn read_table_part(&mut self) -> SqlResult<()> {
         self.read_parent()?;
         self.read_clauses()?;
@@ -232,7 +242,7 @@ impl NameQualifier<'_> {
     /// Reads the options of a column, a constraint, an index, a policy or a trigger.
     fn read_clauses(&mut self) -> SqlResult<()> {
         // These start like a clause that has names, but have none.
-        let plain = [
+        let clauses_without_names = [
             "by default",
             "drop default",
             "delete set default",
@@ -241,7 +251,7 @@ impl NameQualifier<'_> {
             "using index",
         ];
         while !self.is_at_item_end() {
-            if self.cursor.eat_any(&plain).is_some() {
+            if self.cursor.eat_any(&clauses_without_names).is_some() {
                 continue;
             }
             if self.cursor.eat("references") {
@@ -269,7 +279,8 @@ impl NameQualifier<'_> {
         Ok(())
     }
 
-    /// A body in a string is resolved by the path of each call, so it stays as it is.
+    /// Reads the parameters, result and options of `CREATE FUNCTION` or `CREATE PROCEDURE`. A body
+    /// in a string is left unchanged, because its names are resolved at each call.
     fn read_routine(&mut self) -> SqlResult<()> {
         self.read_group(Self::read_parameter)?;
         if self.cursor.eat("returns table") {
@@ -308,6 +319,7 @@ impl NameQualifier<'_> {
         Ok(())
     }
 
+    /// Reads the type of a parameter or result: a type name, or `table.column%TYPE`.
     fn read_signature_type(&mut self) -> SqlResult<()> {
         let mut ahead = self.cursor;
         // The tokenizer keeps `%TYPE` together with an unquoted column.

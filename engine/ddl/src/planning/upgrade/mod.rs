@@ -1,8 +1,11 @@
-//! Plans the upgrade of definitions that an earlier release has stored.
+//! Plans the upgrade of SQL definitions that an earlier release has stored.
 //!
-//! Records from below feature level 10 get their structured declarations and OIDs. Tables with an
-//! older `TRANSLATOR_VERSION` are translated into native policies and indexes again. Nothing is
-//! validated, so a definition that this release would refuse cannot block the upgrade.
+//! Each table has a stored *record* (`SqlTableSchema`). Its *translation* is the set of native
+//! indexes, references and policies with which the document store implements the table.
+//!
+//! Records from below feature level 10 get structured declarations and OIDs. Tables with an older
+//! `TRANSLATOR_VERSION` are translated again. Nothing is validated, so a definition that this
+//! release would refuse cannot block the upgrade.
 
 mod policy_owners;
 
@@ -27,23 +30,24 @@ use crate::model::table_parts::PolicyStatement;
 /// merging each [`NewTranslation`] with the policies that are in force.
 #[derive(Debug)]
 pub struct CatalogUpgrade {
-    /// The outdated tables.
+    /// The upgraded record and the new translation of each outdated table.
     pub tables: Vec<(SqlTableSchema, NewTranslation)>,
-    /// The shared definitions.
+    /// The definitions that belong to no single table, such as functions and types.
     pub definitions: SqlDefinitions,
-    /// The policies of files. `None` if their record is up to date.
+    /// The new translation of the policies on `storage.objects`. `None` if they are up to date.
     pub files: Option<NewTranslation>,
 }
 
 /// This release's translation of a table.
 #[derive(Debug)]
 pub struct NewTranslation {
-    /// Its native form.
+    /// The native indexes, references and policies.
     pub plan: NativeTable,
     /// The names of the SQL policies that this release cannot translate.
     pub untranslated: Vec<String>,
-    /// Describes the calls that mean another function than in the release that stored them.
+    /// Descriptions of the calls that now resolve to a different function than before.
     pub rebound: Vec<String>,
+    /// Whether the table has SQL policies, and none of them can be translated.
     has_only_untranslated: bool,
 }
 
@@ -60,18 +64,19 @@ impl NewTranslation {
         }
     }
 
-    /// The translation to install. For each untranslated SQL policy, it keeps the old translation
-    /// from `in_force`. It avoids the names in `native`, which belong to a user's own policies.
-    pub fn merge(&self, in_force: &[Policy], native: &[String]) -> NativeTable {
-        let is_kept = |policy: &&Policy| {
+    /// Returns the translation to install. A SQL policy that cannot be translated keeps its old
+    /// native policies from `in_force`. The result avoids `reserved_names`, which belong to the
+    /// policies that a user created without SQL.
+    pub fn merge(&self, in_force: &[Policy], reserved_names: &[String]) -> NativeTable {
+        let keeps_old_version = |policy: &&Policy| {
             let name = &policy.name;
             self.has_only_untranslated
                 || self.untranslated.iter().any(|source| policy_owners::depends_on(name, source))
         };
-        let translated = self.plan.policies.iter().filter(|policy| !is_kept(policy));
+        let translated = self.plan.policies.iter().filter(|policy| !keeps_old_version(policy));
         let mut policies: Vec<_> =
-            translated.chain(in_force.iter().filter(is_kept)).cloned().collect();
-        avoid_names(&mut policies, native);
+            translated.chain(in_force.iter().filter(keeps_old_version)).cloned().collect();
+        avoid_names(&mut policies, reserved_names);
         NativeTable { policies, ..self.plan.clone() }
     }
 }
@@ -102,6 +107,7 @@ fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
     let mut definitions = old.stored.definitions.clone();
     let mut tables = Vec::new();
     let mut rebound = list_rebound(old);
+
     for (key, derived) in &old.tables {
         let name = &derived.collection.name;
         let record = old.find_record(name).filter(|it| is_table_outdated(name, it));
@@ -119,6 +125,7 @@ fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
         }
         tables.push((record, new));
     }
+
     let files = are_definitions_outdated(&definitions).then(|| {
         let mut new = NewTranslation::new(&old.files, &model.file_policies);
         if definitions.file_translation.is_none() {
@@ -131,15 +138,15 @@ fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
     Ok(CatalogUpgrade { tables, definitions, files })
 }
 
-/// Keeps the kind of document IDs that is already `built`, and each unique index and reference that
+/// Carries over from `existing` the kind of document IDs, and each unique index and reference that
 /// `new` lacks. Only a statement that changes the table can safely replace those.
-fn keep_constraints(new: &mut NativeTable, mut built: NativeTable) {
-    built.indexes.retain(|old| old.unique && new.indexes.iter().all(|it| it.name != old.name));
-    built.references.retain(|old| new.references.iter().all(|it| it.field != old.field));
-    new.indexes.extend(built.indexes);
-    new.references.extend(built.references);
-    new.integer_ids = built.integer_ids;
-    new.id_name = built.id_name;
+fn keep_constraints(new: &mut NativeTable, mut existing: NativeTable) {
+    existing.indexes.retain(|old| old.unique && new.indexes.iter().all(|it| it.name != old.name));
+    existing.references.retain(|old| new.references.iter().all(|it| it.field != old.field));
+    new.indexes.extend(existing.indexes);
+    new.references.extend(existing.references);
+    new.integer_ids = existing.integer_ids;
+    new.id_name = existing.id_name;
 }
 
 /// The translation in force for each SQL table and for `_objects`, by collection. It is read from
@@ -156,6 +163,7 @@ pub fn read_translations(stored: &StoredCatalog) -> SqlResult<BTreeMap<String, N
     if has_shared_objects(&stored.definitions) {
         records.push((OBJECTS, &stored.definitions.file_translation));
     }
+
     let mut plans = vec![NativeTable { name: OBJECTS.to_owned(), ..NativeTable::default() }];
     if records.iter().any(|(_, recorded)| recorded.is_none()) {
         let imported =
@@ -163,12 +171,14 @@ pub fn read_translations(stored: &StoredCatalog) -> SqlResult<BTreeMap<String, N
         plans.extend(imported.tables.values().map(|table| table.translation.native.clone()));
         plans.push(imported.files.native.clone());
     }
-    let mut owned = BTreeMap::new();
-    owned.extend(plans.into_iter().map(|plan| (plan.name.clone(), plan)));
+
+    // A recorded translation takes precedence over a computed one.
+    let mut by_collection = BTreeMap::new();
+    by_collection.extend(plans.into_iter().map(|plan| (plan.name.clone(), plan)));
     for (name, recorded) in records {
         if let Some(recorded) = recorded {
-            owned.insert(name.to_owned(), decode_translation(name, recorded));
+            by_collection.insert(name.to_owned(), decode_translation(name, recorded));
         }
     }
-    Ok(owned)
+    Ok(by_collection)
 }

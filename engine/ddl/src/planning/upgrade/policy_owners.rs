@@ -22,19 +22,20 @@ const NAME_BYTES_MAX: usize = 64;
 /// The restrictive policies that belong to no single SQL policy.
 const FIXED_NAMES: [&str; 3] = [READABLE_POLICY, UNEXPOSED_POLICY, HIDDEN_KEY_POLICY];
 
-/// The native policies that have generated names, but differ from the current translation.
+/// The names of the native policies that look generated but differ from the current translation,
+/// grouped by their likely origin.
 #[derive(Debug, Default, PartialEq)]
 pub struct InferredOwners {
-    /// Those that an earlier release generated.
+    /// Policies that an earlier release generated from SQL.
     pub former: Vec<String>,
-    /// Those that either an earlier release or a user can have created.
+    /// Policies that could come from either an earlier release or a user.
     pub ambiguous: Vec<String>,
-    /// Those that a user has created under a name that the new translation needs.
+    /// Policies that a user created under a name that the new translation needs.
     pub contested: Vec<String>,
 }
 
-/// Classifies the `live` policies of `collection`, whose current translation is `derived`. `stored`
-/// needs no other collection.
+/// Classifies the `live` policies, which are installed on `collection`. `derived` has the policies
+/// that this release generates for it. `stored` can omit all other collections.
 pub fn infer_policy_owners(
     stored: &StoredCatalog,
     collection: &str,
@@ -82,14 +83,15 @@ fn is_contested(
     derived: &[Policy],
     live: &[Policy],
 ) -> bool {
-    // An entry that has only a name claims the policy, whatever it is.
-    let is_claimed = derived
+    // An entry of `derived` without an operation is a placeholder, which marks its name as
+    // generated. Any other entry must have the same rule as the installed policy.
+    let is_generated = derived
         .iter()
         .filter(|it| it.name == policy.name)
         .any(|it| it.operation() == PolicyOperation::Unknown || is_same_rule(policy, it));
     let number = declared.iter().filter_map(|it| find_part_number(&it.name, &policy.name)).min();
     let mut sources = declared.iter().filter(|source| can_generate(source, policy));
-    !is_claimed
+    !is_generated
         && number > Some(1)
         && !sources.any(|source| is_former_part(source, policy, derived, live))
 }
@@ -98,7 +100,8 @@ fn shorten(name: &str, bytes_max: usize) -> &str {
     name[..name.floor_char_boundary(bytes_max)].trim()
 }
 
-/// The number of the part of `base` that has this `name`, from 1.
+/// Returns which part of the SQL policy `base` is called `name`: 1 for `p`, 2 for `p 2`, and `None`
+/// for an unrelated name. `base` is first sanitized and truncated, as generated names were.
 fn find_part_number(base: &str, name: &str) -> Option<u8> {
     let base = base.replace(|it: char| it.is_control() || "/\\?#%".contains(it), "-");
     let base = match shorten(&base, NAME_BYTES_MAX) {
@@ -138,48 +141,57 @@ fn is_former_part(
     let find_number = |name: &str| find_part_number(&source.name, name);
     let number = find_number(&policy.name);
     let parts = live.iter().filter(|other| can_generate(source, other));
-    let earlier: Vec<_> = parts.filter(|other| find_number(&other.name) < number).collect();
+    let preceding_parts: Vec<_> = parts.filter(|other| find_number(&other.name) < number).collect();
     // Parts are numbered without gaps.
-    if number.map(usize::from) != Some(earlier.len() + 1) {
+    if number.map(usize::from) != Some(preceding_parts.len() + 1) {
         return false;
     }
-    let current: Vec<_> = derived.iter().filter(|it| find_number(&it.name).is_some()).collect();
-    let is_target = |role: &String| {
+
+    let current_parts: Vec<_> =
+        derived.iter().filter(|it| find_number(&it.name).is_some()).collect();
+    let applies_to_role = |role: &String| {
         source.roles.is_empty()
             || source.roles.iter().any(|it| it == role || it == "public")
-            || current.iter().any(|part| part.roles.contains(role))
+            || current_parts.iter().any(|part| part.roles.contains(role))
     };
-    // If the first parts are as today, the translator had no reason to add another one.
-    let is_unchanged = !current.is_empty()
-        && current.iter().all(|part| earlier.iter().any(|known| is_same_rule(known, part)));
-    let is_alternative = earlier.iter().any(|other| {
+
+    // If the preceding parts already cover the current translation, this extra part is unlikely to
+    // be generated.
+    let is_surplus = !current_parts.is_empty()
+        && current_parts
+            .iter()
+            .all(|part| preceding_parts.iter().any(|known| is_same_rule(known, part)));
+
+    let is_alternative = preceding_parts.iter().any(|other| {
         other.operation == policy.operation
             && other.roles.iter().any(|it| policy.roles.contains(it))
     });
     // Only a condition on optional claims was split into alternatives.
-    let has_claims = reads_claims(policy) || earlier.iter().copied().any(reads_claims);
-    let is_open = policy.using[..] == *b"{}" && policy.check.is_empty();
-    let is_plausible = !is_alternative || current.is_empty() || (has_claims && !is_open);
-    policy.roles.iter().all(is_target) && !is_unchanged && is_plausible
+    let has_claims = reads_claims(policy) || preceding_parts.iter().copied().any(reads_claims);
+    let admits_all_rows = policy.using[..] == *b"{}" && policy.check.is_empty();
+    let is_plausible =
+        !is_alternative || current_parts.is_empty() || (has_claims && !admits_all_rows);
+    policy.roles.iter().all(applies_to_role) && !is_surplus && is_plausible
 }
 
+/// Whether a filter of `policy` reads a JWT claim that some users lack, such as `$auth.email`.
 fn reads_claims(policy: &Policy) -> bool {
     let filters = [&policy.using, &policy.check];
-    filters
-        .into_iter()
-        .any(|json| serde_json::from_slice::<Value>(json).is_ok_and(|it| has_variable(&it)))
+    filters.into_iter().any(|json| {
+        serde_json::from_slice::<Value>(json).is_ok_and(|it| contains_optional_claim(&it))
+    })
 }
 
 fn is_optional_claim(variable: &str) -> bool {
     variable.strip_prefix("$auth.").is_some_and(|claim| !matches!(claim, "uid" | "role"))
 }
 
-fn has_variable(filter: &Value) -> bool {
+fn contains_optional_claim(filter: &Value) -> bool {
     match filter {
         Value::String(operand) => is_optional_claim(operand),
-        Value::Array(items) => items.iter().any(has_variable),
+        Value::Array(items) => items.iter().any(contains_optional_claim),
         Value::Object(members) => {
-            members.iter().any(|(name, it)| is_optional_claim(name) || has_variable(it))
+            members.iter().any(|(name, it)| is_optional_claim(name) || contains_optional_claim(it))
         }
         _ => false,
     }
@@ -194,7 +206,8 @@ fn is_same_rule(policy: &Policy, derived: &Policy) -> bool {
         && read_json(&policy.check) == read_json(&derived.check)
 }
 
-/// Whether it has the name and form of a policy that is generated from grants or settings.
+/// Whether `policy` has the name and form of a policy that is generated from a table's grants or
+/// settings, such as `granted select to anon`, rather than from `CREATE POLICY`.
 fn is_table_rule(policy: &Policy) -> bool {
     let operation = name_operation(policy);
     if !policy.restrictive {

@@ -1,11 +1,14 @@
-//! Declares the functions about connections. They and their relations are not replicated state, so
-//! the node that runs a read adds them to this catalog.
+//! Declares the catalog functions that act on client connections, such as `pg_cancel_backend`.
+//!
+//! Connections are not replicated state, so the node that runs a read-only query supplies the real
+//! implementations. The placeholders here provide the signatures, and fail if they are called.
 
 use aerodb_sql::SqlError;
 
 use super::{FunctionBody, FunctionTable};
 use crate::syntax::cursor::refuse;
 
+/// The system views whose rows describe connections, and are also supplied by the node.
 pub(crate) const CONNECTION_RELATIONS: [&str; 4] =
     ["pg_cursors", "pg_locks", "pg_prepared_statements", "pg_stat_activity"];
 
@@ -17,8 +20,12 @@ pub(crate) fn refuse_connection_state() -> SqlError {
 }
 
 pub(super) fn register(table: &mut FunctionTable) {
-    let body: FunctionBody = |_| Err(refuse_connection_state());
-    table.add("pg_blocking_pids", "int4 -> int4[]", body).reads_definitions = false;
-    table.add("pg_cancel_backend", "int4 -> bool", body).reads_definitions = false;
-    table.add("pg_terminate_backend", "int4 -> bool", body).reads_definitions = false;
+    let placeholder: FunctionBody = |_| Err(refuse_connection_state());
+    for (name, signature) in [
+        ("pg_blocking_pids", "int4 -> int4[]"),
+        ("pg_cancel_backend", "int4 -> bool"),
+        ("pg_terminate_backend", "int4 -> bool"),
+    ] {
+        table.add(name, signature, placeholder).reads_definitions = false;
+    }
 }

@@ -1,4 +1,5 @@
-//! The functions that print definitions and comments. They return null for an unknown OID.
+//! Implements the catalog functions that return an object's SQL definition or comment, such as
+//! `pg_get_indexdef` and `obj_description`. They return null for an unknown OID.
 
 use aerodb_sql::system::PRINT_FUNCTION;
 use aerodb_sql::{ObjectClass, SqlResult, SqlValue};
@@ -10,16 +11,20 @@ use crate::system_catalog::quoting::quote_name;
 use crate::system_catalog::row_set::CatalogCell;
 use crate::system_catalog::source_access::{COMMENT_COLUMN, redact_value};
 
+/// The `source_column` of functions whose result is SQL, in which literals may need redaction.
 pub(super) const DEFINITION_COLUMN: &str = "definition";
 const BY_OID: &str = "oid -> text";
+/// The signatures of a function that takes an OID and an optional `pretty` flag.
 const WITH_STYLE: &str = "oid -> text; oid, bool -> text";
 
 fn print_reference(call: &FunctionCall<'_>, reference: &str) -> SqlResult<CatalogCell> {
     call.print(|printer| printer.print_reference(TextReference::parse(reference)?))
 }
 
-/// Computes a column such as `pg_policies.qual`. The scan has checked the reader's rights, which in
-/// a definer view differ from those of this call.
+/// Expands the [`TextReference`] in a column such as `pg_policies.qual` into SQL.
+///
+/// The scan has already authorized the reader, and appended `REDACTED_MARK` if literals must be
+/// hidden. This call cannot decide that, because a view may have scanned with its owner's rights.
 fn print_column(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     match call.text(0).strip_suffix(REDACTED_MARK) {
         Some(reference) => {
@@ -29,12 +34,16 @@ fn print_column(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     }
 }
 
+/// Implements `pg_get_indexdef(oid, column_number, pretty)`. Columns are numbered from 1, with the
+/// keys before the `INCLUDE` columns. The number 0 selects the whole `CREATE INDEX` statement.
 fn print_index(call: &FunctionCall<'_>, printer: &mut CatalogPrinter<'_>) -> Option<String> {
     let entry = call.catalog.relations().get(call.oid(0))?;
     let index = entry.index.as_ref()?;
-    let Some(position) = usize::try_from(call.integer(1).unwrap_or(0)).ok()?.checked_sub(1) else {
+    let column_number = usize::try_from(call.integer(1).unwrap_or(0)).ok()?;
+    if column_number == 0 {
         return Some(printer.print_index(entry, index));
-    };
+    }
+    let position = column_number - 1;
     if let Some(key) = index.keys.get(position) {
         return Some(printer.print_index_key(call.catalog.find_root(entry), key));
     }
@@ -60,6 +69,8 @@ fn print_standard_body(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     })
 }
 
+/// Implements `obj_description(oid, catalog_name)`. Without the second argument, it returns the
+/// comment on an object of any class with that OID.
 fn find_comment(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let comments = call.catalog.comments();
     let oid = call.oid(0);
@@ -71,6 +82,8 @@ fn find_comment(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     Ok(any_class.next().map(|(_, comment)| comment).into())
 }
 
+/// Implements `pg_partition_ancestors`: returns the relation itself and then its parent, or no rows
+/// unless it is a partition or a partitioned table.
 fn list_partition_ancestors(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let relation = call.catalog.relations().get(call.oid(0));
     let member =
@@ -80,6 +93,7 @@ fn list_partition_ancestors(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     Ok(SqlValue::array(names.collect()).into())
 }
 
+/// Registers the functions whose results are authorized and redacted as SQL source.
 fn register_sources(table: &mut FunctionTable) {
     let mut add = |name, signatures, body: FunctionBody| {
         table.add(name, signatures, body).source_column = Some(DEFINITION_COLUMN);

@@ -5,6 +5,8 @@ use aerodb_sql::{SqlResult, SqlValue};
 use super::{FunctionCall, FunctionTable};
 use crate::system_catalog::row_set::CatalogCell;
 
+/// Converts an entry of `keywords.txt` into a result row. In `array:R!`, `R` is the category code,
+/// which defaults to `U`, and `!` means that the word needs `AS` to be a column label.
 fn describe_keyword(entry: &str) -> Vec<SqlValue> {
     let is_bare = !entry.ends_with('!');
     let entry = entry.trim_end_matches('!');

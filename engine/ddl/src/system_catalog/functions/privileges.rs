@@ -1,4 +1,8 @@
-//! The functions that test privileges and read access control lists.
+//! Implements `has_table_privilege` and its relatives, `pg_has_role`, `aclexplode` and
+//! `acldefault`.
+//!
+//! The privilege functions take `([role,] object, [column,] privileges)`. Because the role is
+//! optional, the position of the object is counted from the last argument.
 
 use std::collections::BTreeSet;
 
@@ -10,15 +14,15 @@ use crate::syntax::cursor::refuse;
 use crate::system_catalog::objects::{Grant, OWNER, PRIVILEGE_LETTERS, is_superuser};
 use crate::system_catalog::row_set::CatalogCell;
 
-/// An optional role, an object and the privileges. Roles and objects are names or OIDs.
-const OBJECT_TESTS: &str = "text, text -> bool; oid, text -> bool; text, text, text -> bool; \
+/// The overloads of `([role,] object, privileges)`. Roles and objects are names or OIDs.
+const OBJECT_SIGNATURES: &str = "text, text -> bool; oid, text -> bool; text, text, text -> bool; \
     text, oid, text -> bool; oid, text, text -> bool; oid, oid, text -> bool";
-/// The same with the name or the number of a column.
-const COLUMN_TESTS: &str = "text, text, text -> bool; text, int2, text -> bool; \
+/// The overloads of `([role,] table, column, privileges)`. A column is a name or a number.
+const COLUMN_SIGNATURES: &str = "text, text, text -> bool; text, int2, text -> bool; \
     oid, text, text -> bool; oid, int2, text -> bool; text, text, text, text -> bool; \
     text, text, int2, text -> bool; text, oid, text, text -> bool; text, oid, int2, text -> bool; \
     oid, text, text, text -> bool; oid, oid, text, text -> bool; oid, oid, int2, text -> bool";
-const ACL_ENTRIES: &str =
+const ACLEXPLODE_SIGNATURE: &str =
     "text[] -> setof row grantor:oid grantee:oid privilege_type:text is_grantable:bool";
 
 fn report_unknown_privilege(name: &str) -> SqlError {
@@ -40,13 +44,13 @@ impl FunctionCall<'_> {
         Err(report_missing(ObjectClass::Role, name))
     }
 
-    /// The role that is tested, which precedes the object at `position` unless it is omitted.
+    /// Returns the role argument, or the current role if the object's `position` is the first.
     fn find_tested_role(&self, position: usize) -> SqlResult<&str> {
         if position == 0 { Ok(self.role) } else { self.require_role(0) }
     }
 
-    /// Whether the role has any of the listed privileges on the object at `position`. Without
-    /// `grants`, the object does not exist.
+    /// Returns whether the role has any of the comma-separated privileges in the last argument.
+    /// `grants` is `None` if the object at `position` does not exist, and the result is then null.
     fn test_grants(
         &self,
         position: usize,
@@ -54,15 +58,17 @@ impl FunctionCall<'_> {
     ) -> SqlResult<CatalogCell> {
         let role = self.find_tested_role(position)?;
         let Some(grants) = grants else { return Ok(CatalogCell::default()) };
-        let held = self.catalog.list_held(role, &grants);
+        let role_privileges = self.catalog.list_held(role, &grants);
         let mut is_allowed = is_superuser(role);
-        for listed in self.text(self.arguments.len() - 1).to_lowercase().split(',').map(str::trim) {
-            let privilege = listed.trim_end_matches(" with grant option");
+        for requested in
+            self.text(self.arguments.len() - 1).to_lowercase().split(',').map(str::trim)
+        {
+            let privilege = requested.trim_end_matches(" with grant option");
             // `MAINTAIN` exists from PostgreSQL 17.
             if privilege != "maintain" && PRIVILEGE_LETTERS.iter().all(|it| it.0 != privilege) {
-                return Err(report_unknown_privilege(listed));
+                return Err(report_unknown_privilege(requested));
             }
-            is_allowed |= held.contains(&listed);
+            is_allowed |= role_privileges.contains(&requested);
         }
         Ok(is_allowed.into())
     }
@@ -122,6 +128,8 @@ fn test_schema(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     call.test_grants(position, schema.map(|schema| call.catalog.list_schema_grants(schema)))
 }
 
+/// Implements `pg_has_role`. `USAGE` requires inherited privileges, while `MEMBER` and `SET` accept
+/// any chain of memberships.
 fn test_membership(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let position = call.arguments.len() - 2;
     let member = call.find_tested_role(position)?;
@@ -144,6 +152,7 @@ fn test_membership(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     Ok((is_superuser(member) || groups.contains(role)).into())
 }
 
+/// Implements `aclexplode`: returns a row for each privilege in items such as `anon=rw/postgres`.
 fn explode_acl(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let find_role = |name: &str| {
         let name = if name.is_empty() { "public" } else { name.trim_matches('"') };
@@ -171,6 +180,7 @@ fn explode_acl(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     call.return_rows(rows)
 }
 
+/// Implements `acldefault` for a relation (`r`), sequence (`s`), schema (`n`) or function (`f`).
 fn build_default_acl(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let owner = call.catalog.find_role_name(call.oid(1)).unwrap_or(OWNER);
     let items = match call.text(0) {
@@ -184,13 +194,13 @@ fn build_default_acl(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
 }
 
 pub(super) fn register(table: &mut FunctionTable) {
-    table.add("has_table_privilege", OBJECT_TESTS, test_relation);
-    table.add("has_sequence_privilege", OBJECT_TESTS, test_relation);
-    table.add("has_any_column_privilege", OBJECT_TESTS, test_any_column);
-    table.add("has_column_privilege", COLUMN_TESTS, test_column);
-    table.add("has_function_privilege", OBJECT_TESTS, test_function);
-    table.add("has_schema_privilege", OBJECT_TESTS, test_schema);
-    table.add("pg_has_role", OBJECT_TESTS, test_membership);
-    table.add("aclexplode", ACL_ENTRIES, explode_acl);
+    table.add("has_table_privilege", OBJECT_SIGNATURES, test_relation);
+    table.add("has_sequence_privilege", OBJECT_SIGNATURES, test_relation);
+    table.add("has_any_column_privilege", OBJECT_SIGNATURES, test_any_column);
+    table.add("has_column_privilege", COLUMN_SIGNATURES, test_column);
+    table.add("has_function_privilege", OBJECT_SIGNATURES, test_function);
+    table.add("has_schema_privilege", OBJECT_SIGNATURES, test_schema);
+    table.add("pg_has_role", OBJECT_SIGNATURES, test_membership);
+    table.add("aclexplode", ACLEXPLODE_SIGNATURE, explode_acl);
     table.add("acldefault", "text, oid -> text[]", build_default_acl);
 }

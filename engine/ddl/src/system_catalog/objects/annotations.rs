@@ -9,7 +9,9 @@ use crate::syntax::options::parse_switch;
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
 impl CatalogSnapshot {
-    /// The values of a clause of the relation `key`, or of one of its parts.
+    /// Returns the values that were recorded for the clause `kind`, or `None` if it was not
+    /// written. `part` selects the relation `key` itself, or one of its columns, indexes or other
+    /// parts.
     pub(super) fn find_annotation(
         &self,
         key: &ObjectKey,
@@ -28,7 +30,7 @@ impl CatalogSnapshot {
         self.find_annotation(key, part, kind).is_some()
     }
 
-    /// The value of a clause that has one.
+    /// Returns the value of a single-valued clause, such as `main` for `SET STORAGE MAIN`.
     pub(crate) fn read_annotation(
         &self,
         key: &ObjectKey,
@@ -38,14 +40,15 @@ impl CatalogSnapshot {
         self.find_annotation(key, part, kind)?.first().map(String::as_str)
     }
 
-    /// Whether a constraint, or the one that a partition inherits it from, has a clause.
+    /// Whether `constraint` was declared with a clause such as `NOT VALID`. For a partition, the
+    /// clause is looked up on the partitioned table.
     pub(crate) fn has_clause(&self, constraint: &ConstraintEntry, kind: AnnotationKind) -> bool {
         let part = ObjectPart::new(PartKind::Constraint, &constraint.name);
         self.find_relation(&constraint.parent)
             .is_some_and(|table| self.has_annotation(&self.find_root(table).key, &part, kind))
     }
 
-    /// Indexes and owned sequences have the persistence of their table.
+    /// Whether `relation` is `UNLOGGED`. Indexes and owned sequences follow their table.
     pub(crate) fn is_unlogged(&self, relation: &RelationEntry) -> bool {
         let owner = self.model.sequences.get(&relation.key).and_then(|it| it.owner.as_ref());
         let table = if relation.index.is_some() { self.find_root(relation) } else { relation };
@@ -53,7 +56,7 @@ impl CatalogSnapshot {
         self.has_annotation(key, &ObjectPart::WHOLE, AnnotationKind::Unlogged)
     }
 
-    /// The value of `reloptions`.
+    /// Returns `pg_class.reloptions`: the `WITH (...)` options as `name=value` strings.
     pub(crate) fn list_options(&self, relation: &RelationEntry) -> Vec<&str> {
         let (key, part) = match &relation.index {
             Some(index) => {
@@ -65,7 +68,9 @@ impl CatalogSnapshot {
             self.find_annotation(key, &part, AnnotationKind::Options).unwrap_or_default();
         let mut options: Vec<_> = recorded.iter().map(String::as_str).collect();
         let Some(view) = self.model.views.get(&relation.key) else { return options };
-        // The view has the values that are in force. The record only has their spelling.
+
+        // For a view, the definition is authoritative, and the annotation only preserves the user's
+        // spelling. Drop the options that contradict the definition, then add the missing ones.
         options.retain(|option| match option.split_once('=') {
             Some(("security_invoker", value)) => parse_switch(value) == Some(view.is_invoker),
             Some(("check_option", _)) => view.has_check_option,
@@ -76,7 +81,9 @@ impl CatalogSnapshot {
             (view.is_check_local, "check_option=local"),
             (view.has_check_option, "check_option=cascaded"),
         ] {
-            if is_set && options.iter().all(|it| it.split('=').next() != option.split('=').next()) {
+            let name = option.split('=').next();
+            let is_listed = options.iter().any(|listed| listed.split('=').next() == name);
+            if is_set && !is_listed {
                 options.push(option);
             }
         }

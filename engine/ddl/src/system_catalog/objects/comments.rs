@@ -1,4 +1,5 @@
-//! The addresses of the model's objects, and their comments.
+//! Collects the `COMMENT ON` strings for `pg_description`, and maps object names to the
+//! [`ObjectAddress`] (system table, OID and column number) by which PostgreSQL identifies them.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +9,16 @@ use crate::syntax::triggers::RULE_PREFIX;
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
 impl CatalogSnapshot {
+    /// Returns all comments by the address of their object. The map is built on first use.
     pub(crate) fn comments(&self) -> &BTreeMap<ObjectAddress, String> {
         self.comments.get_or_init(|| {
             let mut comments = BTreeMap::new();
             for (object, identity) in &self.identities.objects {
-                for (part, found) in identity.parts.iter().filter(|it| !it.1.comment.is_empty()) {
+                for (part, part_identity) in
+                    identity.parts.iter().filter(|it| !it.1.comment.is_empty())
+                {
                     if let Some(address) = self.find_address(object, part) {
-                        comments.insert(address, found.comment.clone());
+                        comments.insert(address, part_identity.comment.clone());
                     }
                 }
             }
@@ -22,12 +26,13 @@ impl CatalogSnapshot {
         })
     }
 
+    /// Returns the address of `object`, or of a `part` of it such as a column or an index.
     pub(crate) fn find_address(
         &self,
         object: &ObjectName,
         part: &ObjectPart,
     ) -> Option<ObjectAddress> {
-        let stored =
+        let address_in =
             |class| Some(ObjectAddress::new(class, self.identities.find_id(object, part)?));
         match (object, part.kind) {
             (ObjectName::Relation(key) | ObjectName::Type(key), PartKind::Column) => {
@@ -35,16 +40,18 @@ impl CatalogSnapshot {
                 let column = self.find_column(relation, &part.name)?;
                 Some(ObjectAddress::column(relation.oid, column.number))
             }
-            (_, PartKind::Index) => stored("pg_class"),
-            (_, PartKind::Constraint) => stored("pg_constraint"),
-            (_, PartKind::Policy) => stored("pg_policy"),
-            (_, PartKind::Trigger) if part.name.starts_with(RULE_PREFIX) => stored("pg_rewrite"),
-            (_, PartKind::Trigger) => stored("pg_trigger"),
-            (ObjectName::Type(_), _) => stored("pg_type"),
-            (ObjectName::Function { .. }, _) => stored("pg_proc"),
-            (ObjectName::Role(_), _) => stored("pg_authid"),
-            (ObjectName::ForeignServer(_), _) => stored("pg_foreign_server"),
-            (ObjectName::ForeignWrapper(_), _) => stored("pg_foreign_data_wrapper"),
+            (_, PartKind::Index) => address_in("pg_class"),
+            (_, PartKind::Constraint) => address_in("pg_constraint"),
+            (_, PartKind::Policy) => address_in("pg_policy"),
+            (_, PartKind::Trigger) if part.name.starts_with(RULE_PREFIX) => {
+                address_in("pg_rewrite")
+            }
+            (_, PartKind::Trigger) => address_in("pg_trigger"),
+            (ObjectName::Type(_), _) => address_in("pg_type"),
+            (ObjectName::Function { .. }, _) => address_in("pg_proc"),
+            (ObjectName::Role(_), _) => address_in("pg_authid"),
+            (ObjectName::ForeignServer(_), _) => address_in("pg_foreign_server"),
+            (ObjectName::ForeignWrapper(_), _) => address_in("pg_foreign_data_wrapper"),
             (ObjectName::Extension(name), _) => {
                 Some(ObjectAddress::new("pg_extension", find_extension_oid(name)))
             }

@@ -1,4 +1,5 @@
-//! The indexes of each kind of table, and the options of their keys.
+//! Lists the indexes that the system catalog reports for a table, and determines the collation,
+//! operator class and null ordering of each index key.
 
 use aerodb_sql::{IndexKind, TableField};
 
@@ -24,8 +25,9 @@ const DEFAULT_CLASSES: [&str; 9] = [
     "uuid_ops",
 ];
 
+/// The options of one index key, as in `title COLLATE "C" text_pattern_ops NULLS FIRST`.
 pub(crate) struct KeyOptions<'k> {
-    /// Empty unless it was written.
+    /// The name after `COLLATE`, or an empty string without that clause.
     pub(crate) collation: &'k str,
     pub(crate) class: OperatorClass,
     /// `name=value` pairs, separated by commas.
@@ -51,6 +53,7 @@ impl OperatorClass {
     }
 }
 
+/// Builds the definition of a B-tree index on `columns`.
 fn describe_index(name: &str, columns: &[String], kind: IndexKind) -> ModelIndex {
     let keys = columns.iter().map(|it| IndexKey { source: it.clone(), ..IndexKey::default() });
     ModelIndex {
@@ -64,6 +67,7 @@ fn describe_index(name: &str, columns: &[String], kind: IndexKind) -> ModelIndex
     }
 }
 
+/// Returns the index of the table's primary key, followed by its other indexes.
 fn list_declared(table: &ModelTable) -> Vec<ModelIndex> {
     let mut indexes = table.indexes.clone();
     if !table.primary_key.is_empty() {
@@ -91,6 +95,7 @@ impl CatalogSnapshot {
         let mut indexes = Vec::new();
         let (schema, name) = &relation.key;
         if let Some(table) = self.find_table(relation) {
+            // A table that SQL created. The `INCLUDE` columns of its constraints are annotations.
             indexes = list_declared(table);
             for index in indexes.iter_mut().filter(|index| index.is_constraint) {
                 let part = ObjectPart::new(PartKind::Index, &index.name);
@@ -102,6 +107,7 @@ impl CatalogSnapshot {
             && let Some(table) =
                 self.model.tables.values().find(|it| it.has_partition(&relation.key))
         {
+            // A partition has a renamed copy of each index of its parent.
             for index in list_declared(table) {
                 let name = name_inherited(name, &index, &indexes);
                 indexes.push(ModelIndex { name, ..index });
@@ -111,6 +117,8 @@ impl CatalogSnapshot {
         {
             let columns = &table.definition.columns;
             if !self.model.is_native(&relation.key) {
+                // A built-in table such as `auth.users` or `cron.job` reports only a primary key,
+                // on the first of these columns that it has.
                 let keys = ["id", "runid", "jobid", "version"];
                 let key = keys.into_iter().find(|key| table.row_type.find(key).is_some());
                 let key = key.map(str::to_owned);
@@ -120,6 +128,7 @@ impl CatalogSnapshot {
                     IndexKind::Primary,
                 )];
             }
+            // A collection that was created without SQL reports its native indexes.
             for index in &table.definition.indexes {
                 let fields = index.fields.iter().map(|field| match field {
                     TableField::Column(position) => columns[*position].name.clone(),
@@ -136,7 +145,8 @@ impl CatalogSnapshot {
         entries.filter_map(|entry| Some((entry.oid, entry.index.as_ref()?))).collect()
     }
 
-    /// The values of a clause of an index, or of the one that a partition inherits it from.
+    /// Returns the recorded values of the clause `kind` of `index`. A partition's index takes them
+    /// from the index at the same position in the parent table.
     fn find_index_clause(
         &self,
         table: &RelationEntry,
@@ -144,11 +154,14 @@ impl CatalogSnapshot {
         kind: AnnotationKind,
     ) -> Option<&[String]> {
         let root = self.find_root(table);
-        let mut pairs = self.list_indexes(table).into_iter().zip(self.list_indexes(root));
-        let (_, (_, declared)) = pairs.find(|((_, own), _)| own.name == index.name)?;
+        let position =
+            self.list_indexes(table).iter().position(|(_, own)| own.name == index.name)?;
+        let root_indexes = self.list_indexes(root);
+        let (_, declared) = root_indexes.get(position)?;
         self.find_annotation(&root.key, &ObjectPart::new(PartKind::Index, &declared.name), kind)
     }
 
+    /// Returns the options of the key at `position`, with defaults for those that were not written.
     pub(crate) fn describe_key(
         &self,
         table: &RelationEntry,
@@ -156,11 +169,13 @@ impl CatalogSnapshot {
         position: usize,
     ) -> KeyOptions<'_> {
         let key = &index.keys[position];
+        // The annotation has three strings for each key. An omitted option is an empty string.
         let recorded = self.find_index_clause(table, index, AnnotationKind::KeyOptions);
         let written = recorded.and_then(|values| values.as_chunks::<3>().0.get(position));
         let [collation, class, nulls] =
             written.map_or([""; 3], |it| it.each_ref().map(String::as_str));
         let (class, class_options) = class.split_once(' ').unwrap_or((class, ""));
+
         let default = self.name_default_class(table, index, key);
         let name = match (class, key.operator_class.as_str()) {
             // The planner marks keys with these classes, although nobody wrote them.
@@ -177,6 +192,7 @@ impl CatalogSnapshot {
         }
     }
 
+    /// Returns the operator class that applies to `key` if none is written, such as `int4_ops`.
     fn name_default_class(
         &self,
         table: &RelationEntry,
@@ -187,6 +203,7 @@ impl CatalogSnapshot {
         let family = match column.map(|it| self.describe_base_type(it.column_type)) {
             _ if index.method == "ivfflat" => "vector_l2",
             Some(entry) if entry.element != 0 => "array",
+            // `kind` is the value of `pg_type.typtype`.
             Some(entry) if entry.kind == "e" => "enum",
             Some(entry) if entry.kind == "r" => "range",
             Some(entry) if entry.key.1 == "inet" && index.method == "gist" => "gist_inet",

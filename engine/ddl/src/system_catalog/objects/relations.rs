@@ -49,12 +49,14 @@ impl RelationKind {
     }
 }
 
+/// One row of `pg_class`. A table or view reserves four consecutive OIDs: for itself, its row type,
+/// the array of that type, and a view's rewrite rule.
 #[derive(Default)]
 pub(crate) struct RelationEntry {
     pub(crate) oid: Oid,
     pub(crate) key: ObjectKey,
     pub(crate) kind: RelationKind,
-    /// 0 if it has none. The next OID is that of its array type.
+    /// The OID of the relation's row type, or 0 if it has none. The array type has the next OID.
     pub(crate) row_type: Oid,
     /// The table of an index or a partition.
     pub(crate) parent: Option<Oid>,
@@ -85,7 +87,7 @@ impl RelationEntry {
         self.kind.is_table() && self.parent.is_some()
     }
 
-    /// The OID of the rule that has the query of a view.
+    /// Returns the OID of the `_RETURN` rule, in which PostgreSQL stores the query of a view.
     pub(crate) fn rule_oid(&self) -> Oid {
         self.oid + 3
     }
@@ -147,6 +149,7 @@ impl CatalogSnapshot {
                 });
             }
         }
+
         for name in model.native_collections.keys() {
             let entry = describe(&("public".to_owned(), name.clone()), RelationKind::Table);
             entries.push(RelationEntry { has_row_security: true, ..entry });
@@ -156,12 +159,14 @@ impl CatalogSnapshot {
         entries.extend(model.sequences.keys().map(|key| describe(key, RelationKind::Sequence)));
         for key in model.composite_types.keys() {
             let row_type = self.find_stored_oid(&ObjectName::Type(key.clone()));
+            // The type and its array type come first, so the relation gets the third OID.
             let entry = RelationEntry::new(row_type + 2, key, RelationKind::CompositeType);
             entries.push(RelationEntry { row_type, ..entry });
         }
         entries
     }
 
+    /// Returns the built-in relations of Supabase's services, such as `auth.users`.
     fn list_service_relations(&self) -> Vec<RelationEntry> {
         let mut entries = Vec::new();
         for key in self.service_tables.iter().filter(|key| self.schemas().contains_key(&key.0)) {

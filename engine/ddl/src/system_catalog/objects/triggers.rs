@@ -1,4 +1,5 @@
-//! Triggers, with the clauses that the interpreter does not keep.
+//! Builds the entries of `pg_trigger`. The stored `CREATE TRIGGER` statements are parsed again,
+//! because the interpreter's compiled triggers do not keep all clauses.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +21,10 @@ const GUARD_SCHEMA: &str = "aerodb_guards";
 /// The events in the order in which PostgreSQL prints them, with their bits in `tgtype`.
 const EVENT_BITS: [(&str, i32); 4] =
     [("INSERT", 4), ("DELETE", 8), ("UPDATE", 16), ("TRUNCATE", 32)];
+// The other bits of `tgtype`.
+const PER_ROW_BIT: i32 = 1;
+const BEFORE_BIT: i32 = 2;
+const INSTEAD_OF_BIT: i32 = 64;
 
 #[derive(Default)]
 pub(crate) struct TriggerEntry {
@@ -119,11 +124,12 @@ impl TriggerEntry {
     /// The value of `tgtype`.
     pub(crate) fn type_bits(&self) -> i32 {
         let timing = match self.timing.as_str() {
-            "BEFORE" => 2,
-            "INSTEAD OF" => 64,
+            "BEFORE" => BEFORE_BIT,
+            "INSTEAD OF" => INSTEAD_OF_BIT,
             _ => 0,
         };
-        self.event_bits | timing | i32::from(self.is_per_row)
+        let level = if self.is_per_row { PER_ROW_BIT } else { 0 };
+        self.event_bits | timing | level
     }
 
     /// Whether it is the stored form of a `DO INSTEAD NOTHING` rule.
@@ -141,6 +147,8 @@ impl CatalogSnapshot {
         })
     }
 
+    /// Returns the triggers and rules of `relation`. A partition inherits its parent's row
+    /// triggers.
     fn parse_triggers(&self, relation: &RelationEntry) -> Vec<TriggerEntry> {
         if relation.is_partition() {
             let all = self.list_triggers(self.find_root(relation)).into_iter();
@@ -164,6 +172,8 @@ impl CatalogSnapshot {
         entries.collect()
     }
 
+    /// Returns the triggers of `relation`, except the internal ones for rules and materialized
+    /// views.
     pub(crate) fn list_triggers(&self, relation: &RelationEntry) -> Vec<TriggerEntry> {
         self.parse_triggers(relation)
             .into_iter()

@@ -1,4 +1,5 @@
-//! Parses and prints the names of types.
+//! Converts between type names such as `varchar(20)[]` and their catalog form: an OID and a type
+//! modifier (`atttypmod`). The modifier encodes the numbers in parentheses, and is -1 without any.
 
 use std::sync::Arc;
 
@@ -19,6 +20,8 @@ const UNKNOWN_TYPE: TypeUse = TypeUse { oid: 705, modifier: -1 };
 const HEADER_BYTES: i32 = 4;
 
 impl TypeEntry {
+    /// Packs the numbers after a type name into a modifier, or returns `None` on overflow. For
+    /// `numeric`, the upper 16 bits are the precision and the lower 16 bits the scale.
     fn encode_modifier(&self, numbers: &[i64]) -> Option<i32> {
         let header = i64::from(HEADER_BYTES);
         let modifier = match (self.key.1.as_str(), numbers) {
@@ -33,7 +36,7 @@ impl TypeEntry {
         i32::try_from(modifier).ok()
     }
 
-    /// The numbers in parentheses after the name of the type.
+    /// Unpacks a modifier into the numbers after the type name: `[8, 2]` for `numeric(8,2)`.
     pub(crate) fn decode_modifier(&self, modifier: i32) -> Vec<i32> {
         match self.key.1.as_str() {
             _ if modifier < 0 => Vec::new(),
@@ -54,6 +57,7 @@ impl CatalogSnapshot {
         if cursor.eat(".") {
             schema = Some(std::mem::replace(&mut name, cursor.read_name().ok()?));
         }
+
         let mut numbers = Vec::new();
         let mut is_array = false;
         while !cursor.is_done() {
@@ -66,12 +70,17 @@ impl CatalogSnapshot {
                 name.extend([" ", cursor.eat_any(&suffixes)?]);
             }
         }
+
+        // SQL-standard names such as `integer` are aliases only if unquoted and unqualified.
         let is_keyword = schema.is_none() && tokens[0].kind == TokenKind::Word;
-        let standard = STANDARD_TYPE_NAMES.into_iter().find(|it| is_keyword && it.0 == name);
+        let standard =
+            STANDARD_TYPE_NAMES.into_iter().find(|(alias, _)| is_keyword && *alias == name);
         if is_keyword && numbers.is_empty() && matches!(name.as_str(), "char" | "character" | "bit")
         {
+            // These types have a default length of 1.
             numbers.push(1);
         }
+
         let types = self.types();
         let entry = match (standard, &schema) {
             (Some((_, internal)), _) => types.find(PG_CATALOG, internal),
@@ -83,18 +92,20 @@ impl CatalogSnapshot {
         Some(TypeUse { oid, modifier: entry.encode_modifier(&numbers)? })
     }
 
-    /// The type that a stored definition names, also with `%TYPE`.
+    /// Resolves a type name from a stored definition, which can also be `table.column%TYPE`.
+    /// Returns the type `unknown` if that fails.
     pub(crate) fn resolve_type(&self, written: &str) -> TypeUse {
         self.parse_type(written, None).unwrap_or_else(|| {
             self.compiled.parse_type(written).map_or(UNKNOWN_TYPE, |it| self.convert_type(&it))
         })
     }
 
-    /// The type that stands for one of the interpreter's.
+    /// Returns the catalog type that corresponds to a type of the SQL interpreter.
     pub(crate) fn convert_type(&self, compiled: &SqlType) -> TypeUse {
         self.parse_type(&self.write_compiled_type(compiled), None).unwrap_or(UNKNOWN_TYPE)
     }
 
+    /// Returns the SQL name of an interpreter type, including its length or precision.
     fn write_compiled_type(&self, compiled: &SqlType) -> String {
         match compiled {
             SqlType::Dynamic => "jsonb".to_owned(),
@@ -120,6 +131,8 @@ impl CatalogSnapshot {
         }
     }
 
+    /// Whether the type can be named without its schema. Under the default path, this includes the
+    /// base types (kind `b`) of extensions, such as `vector`.
     pub(crate) fn is_type_visible(&self, entry: &TypeEntry, path: SearchPath<'_>) -> bool {
         (entry.key.0 == EXTENSIONS_SCHEMA && entry.kind == "b" && path.is_none())
             || self.types().search(&entry.key.1, path).is_some_and(|it| it.oid == entry.oid)
@@ -146,6 +159,7 @@ impl CatalogSnapshot {
         let numbers: Vec<_> =
             entry.decode_modifier(used.modifier).iter().map(i32::to_string).collect();
         if !numbers.is_empty() {
+            // The precision precedes the suffix, as in `timestamp(3) with time zone`.
             let end = name.find(" with").unwrap_or(name.len());
             name.insert_str(end, &format!("({})", numbers.join(",")));
         }

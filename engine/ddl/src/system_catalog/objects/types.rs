@@ -1,4 +1,5 @@
-//! The entries of `pg_type`.
+//! Builds the entries of `pg_type`: built-in and extension types, the app's enums and domains, the
+//! row types of relations, and the array types of all these.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -30,14 +31,22 @@ pub(crate) struct TypeUse {
 pub(crate) struct TypeEntry {
     pub(crate) oid: Oid,
     pub(crate) key: ObjectKey,
+    /// `typarray`: the type of arrays of this type.
     pub(crate) array: Oid,
+    /// `typelem`: the element type, if this is an array type.
     pub(crate) element: Oid,
+    /// `typrelid`: the relation that has the fields of a composite type.
     pub(crate) relation: Oid,
+    /// `typlen`: the size in bytes, or -1 if it varies.
     pub(crate) length: i32,
+    /// `typtype`, such as `b` (base), `c` (composite), `d` (domain), `e` (enum) or `r` (range).
     pub(crate) kind: &'static str,
+    /// `typcategory`, such as `A` (array), `C` (composite), `E` (enum), `S` (string) or `U` (user).
     pub(crate) category: &'static str,
+    /// `typstorage`, such as `p` (plain) or `x` (extended).
     pub(crate) storage: &'static str,
     pub(crate) collation: Oid,
+    /// `typinput`: the name of PostgreSQL's input function.
     pub(crate) input: &'static str,
 }
 
@@ -59,6 +68,7 @@ impl TypeEntry {
         }
     }
 
+    /// Parses a line of `built_in_types.txt`. Returns `None` for a comment.
     fn parse(line: &'static str) -> Option<Self> {
         let mut words = line.split(' ');
         Some(Self {
@@ -76,7 +86,8 @@ impl TypeEntry {
         })
     }
 
-    /// Its array type, whose name is added to `taken`. A number makes that name unique.
+    /// Returns the array type of this type, and adds its name to `taken`. The array of `mood` is
+    /// `_mood`, or `_mood_1` and so on if that name is taken.
     fn describe_array(&self, taken: &mut BTreeSet<ObjectKey>) -> Self {
         let (schema, name) = &self.key;
         let mut key = (schema.clone(), format!("_{}", truncate_name(name, 1)));
@@ -126,6 +137,7 @@ impl CatalogSnapshot {
                     TypeEntry::new(oid, key, "vector_in")
                 });
             }
+
             let describe = |key: &ObjectKey, input| {
                 TypeEntry::new(
                     self.find_stored_oid(&ObjectName::Type(key.clone())),
@@ -154,6 +166,7 @@ impl CatalogSnapshot {
                     ..entry
                 });
             }
+
             let elements = entries.iter().filter(|entry| entry.array != 0);
             let mut taken: BTreeSet<_> = entries.iter().map(|entry| entry.key.clone()).collect();
             let mut arrays: Vec<_> =
@@ -163,7 +176,8 @@ impl CatalogSnapshot {
         })
     }
 
-    /// Definitions can use these types without creating their extensions.
+    /// Whether to list the extension type `name`: either its extension was created, or a column or
+    /// function signature uses the type, which AeroDB allows without `CREATE EXTENSION`.
     fn has_extension_type(&self, name: &str) -> bool {
         let mut columns = self.model.tables.values().flat_map(|table| &table.columns);
         let mut inputs = self.compiled.functions().flat_map(|function| function.inputs());
@@ -182,7 +196,7 @@ impl CatalogSnapshot {
         domain.map_or(used, |domain| self.resolve_type(&render_type(&domain.base)))
     }
 
-    /// The type with an OID that comes from this snapshot.
+    /// Returns the type with this OID. Panics unless the OID comes from this snapshot.
     pub(crate) fn describe_type(&self, oid: Oid) -> &TypeEntry {
         self.types().get(oid).expect("a resolved type")
     }

@@ -1,8 +1,8 @@
-//! Rows have references instead of printed definitions. A definition is therefore printed with the
-//! reader's search path, and only for the queries that use its text.
+//! Defers the printing of SQL definitions in catalog rows until a query needs their text.
 //!
-//! A reference is the string `{kind object part}`. It takes the place of PostgreSQL's syntax tree
-//! in columns such as `pg_policy.polqual`, and `pg_get_expr` prints it.
+//! A column such as `pg_policy.polqual`, where PostgreSQL stores a syntax tree, holds a
+//! [`TextReference`] instead: three numbers in the form `{kind object part}`. `pg_get_expr` expands
+//! the reference into SQL. Cached rows are therefore independent of the reader's search path.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ use crate::system_catalog::declarations::Oid;
 use crate::system_catalog::objects::{ConstraintKind, RelationEntry};
 use crate::system_catalog::quoting::quote_name;
 
-/// Follows a reference whose reader must not see literals.
+/// The suffix that a scan appends to a reference if the reader must not see string literals.
 pub(crate) const REDACTED_MARK: &str = " redacted";
 
 /// Which part of a definition a reference stands for.
@@ -35,6 +35,7 @@ pub(crate) enum TextKind {
     ViewQuery,
 }
 
+/// Identifies one piece of SQL, such as the default of a column or the query of a view.
 #[derive(Clone, Copy)]
 pub(crate) struct TextReference {
     kind: TextKind,
@@ -61,10 +62,12 @@ impl TextKind {
         Self::ViewQuery,
     ];
 
+    /// Returns a reference to this kind of text in `object`.
     pub(crate) fn of(self, object: Oid) -> TextReference {
         self.of_part(object, 0)
     }
 
+    /// Returns a reference to this kind of text in a column, parameter or policy of `object`.
     pub(crate) fn of_part(self, object: Oid, part: u32) -> TextReference {
         TextReference { kind: self, object, part }
     }
@@ -87,7 +90,7 @@ impl TextReference {
 }
 
 impl CatalogPrinter<'_> {
-    /// `None` if the object does not exist, or has no such text.
+    /// Returns the SQL that `reference` identifies, or `None` if the object or text does not exist.
     pub(crate) fn print_reference(&mut self, reference: TextReference) -> Option<String> {
         let catalog = self.catalog;
         let TextReference { kind, object, part } = reference;

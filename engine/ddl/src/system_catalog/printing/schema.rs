@@ -1,4 +1,6 @@
-//! Describes the objects of a snapshot to the printer of expressions.
+//! Implements [`DefinitionSchema`] for a catalog snapshot. The expression printer in
+//! `aerodb_sql::deparse` uses it to look up relations, types and functions, and to decide which
+//! names need a schema prefix.
 
 use aerodb_sql::deparse::{
     DeclaredField, DefinitionSchema, FunctionSignature, RelationShape, UserTypeShape,
@@ -26,6 +28,8 @@ pub(super) fn is_on_path(schema: &str, path: SearchPath<'_>) -> bool {
     (path.is_none() && schema == EXTENSIONS_SCHEMA) || list_search_schemas(path).contains(&schema)
 }
 
+/// Returns the inputs and outputs of `routine`. Without output parameters, the return type is the
+/// only output.
 pub(super) fn describe_signature(
     catalog: &CatalogSnapshot,
     routine: &RoutineEntry,
@@ -43,7 +47,8 @@ pub(super) fn describe_signature(
             signature.outputs.push(field);
         }
         signature.is_variadic |= parameter.mode == ParameterMode::Variadic;
-        // The defaults of built-in functions are not listed, but the binder has checked the call.
+        // The defaults of built-in functions are unknown here, so all their parameters count as
+        // optional. This is safe because the binder has already checked the call.
         signature.default_count +=
             usize::from(parameter.default.is_some() || routine.function().is_none());
     }
@@ -73,8 +78,8 @@ impl DefinitionSchema for VisibleSchema<'_> {
 
     fn find_functions(&self, name: &QualifiedName) -> Vec<FunctionSignature> {
         let routines = self.catalog.search_routines(name.schema.as_deref(), &name.name, None);
-        let outside = routines.into_iter().filter(|routine| routine.key.0 != PG_CATALOG);
-        outside.map(|routine| describe_signature(self.catalog, routine)).collect()
+        let non_system = routines.into_iter().filter(|routine| routine.key.0 != PG_CATALOG);
+        non_system.map(|routine| describe_signature(self.catalog, routine)).collect()
     }
 
     fn describe_relation(&self, key: &ObjectKey) -> Option<RelationShape<'_>> {
@@ -94,7 +99,7 @@ impl DefinitionSchema for VisibleSchema<'_> {
     fn is_visible(&self, class: ObjectClass, key: &ObjectKey) -> bool {
         let catalog = self.catalog;
         let (schema, name) = key;
-        let found: Vec<&ObjectKey> = match class {
+        let visible_keys: Vec<&ObjectKey> = match class {
             ObjectClass::Relation => {
                 Vec::from_iter(catalog.relations().search(name, self.path).map(|it| &it.key))
             }
@@ -107,7 +112,8 @@ impl DefinitionSchema for VisibleSchema<'_> {
                 .map(|it| &it.key)
                 .collect(),
         };
-        // The catalog does not list the operators and some of the types of extensions.
-        is_on_path(schema, self.path) && (found.is_empty() || found.contains(&key))
+        // If nothing matches, the schema alone decides, because the catalog does not list the
+        // operators and some of the types of extensions.
+        is_on_path(schema, self.path) && (visible_keys.is_empty() || visible_keys.contains(&key))
     }
 }

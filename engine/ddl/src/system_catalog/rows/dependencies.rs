@@ -1,4 +1,7 @@
-//! The rows of `pg_depend`. Those of expressions come from the binder, as for `DROP`.
+//! Builds `pg_depend`, which records the objects that each object needs.
+//!
+//! Each `add_*` method visits one kind of object, and each `link_*` method adds edges from a
+//! dependent object. The objects that an expression uses are found by binding it, as `DROP` does.
 
 use std::collections::BTreeSet;
 
@@ -61,7 +64,7 @@ impl DependencyGraph<'_> {
         self.link(dependent, "pg_namespace", self.catalog.find_schema_oid(schema), NORMAL);
     }
 
-    /// PostgreSQL records no dependencies on its own types.
+    /// Adds a dependency on a type, unless it is built in: PostgreSQL does not record those.
     fn link_type(&mut self, dependent: ObjectAddress, oid: Oid) {
         if self.catalog.describe_type(oid).key.0 != PG_CATALOG {
             self.link(dependent, "pg_type", oid, NORMAL);
@@ -80,7 +83,7 @@ impl DependencyGraph<'_> {
         }
     }
 
-    /// A definition that no longer binds has no dependencies.
+    /// Adds a dependency on each object that the binder resolved, or none if binding failed.
     fn link_names(&mut self, dependent: ObjectAddress, names: SqlResult<BoundNames>) {
         let mut needed = BTreeSet::new();
         for object in names.iter().flat_map(BoundNames::dependencies) {
@@ -91,9 +94,9 @@ impl DependencyGraph<'_> {
             needed.extend(self.catalog.find_address(&ObjectName::from(object.clone()), &part));
         }
         // A dependency on a column replaces the one on its relation.
-        let narrowed: BTreeSet<_> =
+        let relations_with_columns: BTreeSet<_> =
             needed.iter().filter(|it| it.column != 0).map(|it| it.oid).collect();
-        needed.retain(|it| it.column != 0 || !narrowed.contains(&it.oid));
+        needed.retain(|it| it.column != 0 || !relations_with_columns.contains(&it.oid));
         self.edges.extend(needed.into_iter().map(|object| (dependent, object, NORMAL)));
     }
 
@@ -246,6 +249,7 @@ impl DependencyGraph<'_> {
             Some(relation) => self.link(address, "pg_class", relation.oid, INTERNAL),
             None if entry.element != 0 => self.link(address, "pg_type", entry.element, INTERNAL),
             None if entry.kind == "b" => {
+                // A base type outside `pg_catalog` belongs to the extension of the same name.
                 self.link(address, "pg_extension", find_extension_oid(&entry.key.1), EXTENSION)
             }
             None => {

@@ -25,12 +25,33 @@ pub(super) fn is_updatable(catalog: &CatalogSnapshot, relation: &RelationEntry) 
     if view.is_some_and(|view| view.origins.iter().all(Option::is_none)) {
         return false;
     }
-    // No trigger replaces a write that has no action.
+    // Ask the binder whether the view is writable. The probe is a `MERGE` that does nothing, so an
+    // `INSTEAD OF` trigger cannot make it valid.
     let name = quote_key(&relation.key);
     let write =
         format!("merge into {name} t using (select) s on false when matched then do nothing");
     SqlStatement::parse(&write)
         .is_ok_and(|it| catalog.compiled.list_statement_errors(&it).is_empty())
+}
+
+/// Returns `relreplident`: `f` (full), `i` (index), `d` (default) or `n` (nothing).
+fn encode_replica_identity(catalog: &CatalogSnapshot, relation: &RelationEntry) -> &'static str {
+    let has_clause = |part: ObjectPart| {
+        catalog.has_annotation(&relation.key, &part, AnnotationKind::ReplicaIdentity)
+    };
+    let indexes = catalog.list_indexes(relation);
+    let uses_index =
+        indexes.iter().any(|(_, index)| has_clause(ObjectPart::new(PartKind::Index, &index.name)));
+    let has_rows = relation.kind.is_table() || relation.kind == RelationKind::MaterializedView;
+    if catalog.find_table(relation).is_some_and(|table| table.has_full_identity) {
+        "f"
+    } else if uses_index {
+        "i"
+    } else if has_rows && !has_clause(ObjectPart::WHOLE) {
+        "d"
+    } else {
+        "n"
+    }
 }
 
 /// Fills `pg_class`.
@@ -47,20 +68,6 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
         &ObjectPart::WHOLE,
         AnnotationKind::ForcedRowSecurity,
     );
-    let is_identity = |part: ObjectPart| {
-        catalog.has_annotation(&relation.key, &part, AnnotationKind::ReplicaIdentity)
-    };
-    let indexes = catalog.list_indexes(relation);
-    let identity = if table.is_some_and(|table| table.has_full_identity) {
-        "f"
-    } else if indexes.iter().any(|(_, it)| is_identity(ObjectPart::new(PartKind::Index, &it.name)))
-    {
-        "i"
-    } else if (is_stored || relation.kind.is_table()) && !is_identity(ObjectPart::WHOLE) {
-        "d"
-    } else {
-        "n"
-    };
     let is_partitioned_index = relation.index.is_some()
         && catalog.find_root(relation).kind == RelationKind::PartitionedTable;
     let constraints = catalog.list_constraints(relation);
@@ -81,7 +88,7 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
         relhastriggers: has_triggers(catalog, relation),
         relhassubclass: partitioning.is_some_and(|it| !it.bounds.is_empty()),
         relrowsecurity: relation.has_row_security,
-        relreplident: identity,
+        relreplident: encode_replica_identity(catalog, relation),
         relispartition: relation.is_partition() || catalog.find_root(relation).is_partition(),
         relacl: print_acl(&catalog.list_relation_grants(relation)),
         reloptions: catalog.list_options(relation),

@@ -26,8 +26,8 @@ pub(super) struct PolicyFailure {
     pub(super) sqlstate: SqlState,
     /// PostgreSQL's message.
     pub(super) message: String,
-    /// Whether only functions lack a privilege. PostgreSQL checks those after it has simplified the
-    /// statement, but tables and recursion before.
+    /// Whether the only missing privilege is `EXECUTE` on a function. PostgreSQL checks functions
+    /// after it has simplified the statement, but tables and recursion before.
     pub(super) is_function_denial: bool,
 }
 
@@ -39,58 +39,72 @@ struct MissingPrivilege {
     reason: String,
 }
 
-/// The operations on a table that its policies fail for a role.
+/// Returns the operations on `table` that always fail for `role`, grouped by their cause.
 pub(super) fn list_policy_failures(
     facts: &DatabaseFacts<'_>,
     table: &TableLayout,
     access: &TableAccess,
     role: &str,
 ) -> Vec<PolicyFailure> {
-    let mut found: Vec<PolicyFailure> = Vec::new();
-    let mut search = DenialSearch { facts, role, visited: Vec::new(), skips_calls: false };
+    let mut failures: Vec<PolicyFailure> = Vec::new();
     for operation in ROW_OPERATIONS {
-        let recursion =
-            facts.has_interpreter().then(|| find_recursion(facts, table, role, operation));
-        let mut is_function_denial = false;
-        let (subject, place, reason, sqlstate, message) = if let Some(Some(at)) = recursion {
-            let name = &at.1;
-            let reason = format!("the subqueries of the policies of {name} lead back to it");
-            let message = format!("infinite recursion detected in policy for relation \"{name}\"");
-            (NoteSubject::from("recursive policies"), &table.place, reason, RECURSIVE, message)
-        } else if access.has_privilege(role, operation)
-            && let Some((policy, missing)) = search.find_first(table, operation)
-        {
-            let message = format!("permission denied for {}", missing.object);
-            is_function_denial = missing.is_on_function;
-            (
-                NoteSubject::Policy(policy.name.clone()),
-                &policy.place,
-                missing.reason,
-                DENIED,
-                message,
-            )
-        } else {
-            continue;
-        };
+        let Some(failure) = find_failure(facts, table, access, role, operation) else { continue };
         // Operations that fail for the same reason share one entry.
-        let mut known = found.iter_mut().map(|failure| &mut failure.restriction);
-        if let Some(known) = known.find(|it| it.subject == subject && it.reason == reason) {
-            known.operations.push(operation);
-            continue;
+        let same_cause = failures.iter_mut().find(|known| {
+            known.restriction.subject == failure.restriction.subject
+                && known.restriction.reason == failure.restriction.reason
+        });
+        match same_cause {
+            Some(known) => known.restriction.operations.push(operation),
+            None => failures.push(failure),
         }
-        let advice =
-            "PostgreSQL also rejects these requests; write a policy if these callers need access";
-        let restriction = AccessRestriction {
-            operations: vec![operation],
-            role: Some(role.to_owned()),
-            subject,
-            reason,
-            advice: advice.to_owned(),
-            place: place.clone(),
-        };
-        found.push(PolicyFailure { restriction, sqlstate, message, is_function_denial });
     }
-    found
+    failures
+}
+
+/// Returns the error that the table's policies always raise when `role` attempts `operation`.
+fn find_failure(
+    facts: &DatabaseFacts<'_>,
+    table: &TableLayout,
+    access: &TableAccess,
+    role: &str,
+    operation: &'static str,
+) -> Option<PolicyFailure> {
+    let advice =
+        "PostgreSQL also rejects these requests; write a policy if these callers need access";
+    let restrict = |subject: NoteSubject, reason: String, place: &str| AccessRestriction {
+        operations: vec![operation],
+        role: Some(role.to_owned()),
+        subject,
+        reason,
+        advice: advice.to_owned(),
+        place: place.to_owned(),
+    };
+
+    if facts.has_interpreter()
+        && let Some((_, name)) = find_recursion(facts, table, role, operation)
+    {
+        let reason = format!("the subqueries of the policies of {name} lead back to it");
+        return Some(PolicyFailure {
+            restriction: restrict(NoteSubject::from("recursive policies"), reason, &table.place),
+            sqlstate: RECURSIVE,
+            message: format!("infinite recursion detected in policy for relation \"{name}\""),
+            is_function_denial: false,
+        });
+    }
+
+    if !access.has_privilege(role, operation) {
+        return None;
+    }
+    let mut search = DenialSearch { facts, role, visited: Vec::new(), skips_calls: false };
+    let (policy, missing) = search.find_first(table, operation)?;
+    let subject = NoteSubject::Policy(policy.name.clone());
+    Some(PolicyFailure {
+        restriction: restrict(subject, missing.reason, &policy.place),
+        sqlstate: DENIED,
+        message: format!("permission denied for {}", missing.object),
+        is_function_denial: missing.is_on_function,
+    })
 }
 
 /// Where the SQL that is being searched comes from.
@@ -98,12 +112,13 @@ pub(super) fn list_policy_failures(
 enum SourceKind {
     /// A policy's condition, whose names were resolved when it was created.
     Condition,
-    /// Its names are resolved at each call, which requires `USAGE` on their schemas.
+    /// A function's body, whose names are resolved at each call. That needs `USAGE` on their
+    /// schemas.
     FunctionBody,
 }
 
-/// A depth-first search for a privilege that one role lacks. Each `in_*` method searches one kind
-/// of object and what it uses, and returns the first missing privilege.
+/// A depth-first search for a privilege that one role lacks. Each `search_*` method searches one
+/// kind of object and everything that it uses, and returns the first missing privilege.
 struct DenialSearch<'s> {
     facts: &'s DatabaseFacts<'s>,
     role: &'s str,
@@ -122,17 +137,17 @@ impl DenialSearch<'_> {
     ) -> Option<(&'t PolicyStatement, MissingPrivilege)> {
         self.visited.clear();
         self.skips_calls = false;
-        let found = self.in_policies(table, operation, 0)?;
+        let found = self.search_policies(table, operation, 0)?;
         if !self.facts.has_interpreter() || !found.1.is_on_function {
             return Some(found);
         }
         // Search again without the functions, in case a table lacks a privilege too.
         self.visited.clear();
         self.skips_calls = true;
-        self.in_policies(table, operation, 0).or(Some(found))
+        self.search_policies(table, operation, 0).or(Some(found))
     }
 
-    fn in_policies<'t>(
+    fn search_policies<'t>(
         &mut self,
         table: &'t TableLayout,
         operation: &str,
@@ -151,7 +166,7 @@ impl DenialSearch<'_> {
             let is_open = conditions.iter().any(|(it, sql)| !it.restrictive && is_true(sql));
             for (policy, sql) in conditions.into_iter().filter(|it| it.0.restrictive || !is_open) {
                 let source = facts.bind_condition(table, sql);
-                if let Some(missing) = self.in_source(&source, SourceKind::Condition, depth) {
+                if let Some(missing) = self.search_source(&source, SourceKind::Condition, depth) {
                     return Some((policy, missing));
                 }
             }
@@ -159,7 +174,7 @@ impl DenialSearch<'_> {
         None
     }
 
-    fn in_source(
+    fn search_source(
         &mut self,
         source: &LogicalSource,
         kind: SourceKind,
@@ -169,14 +184,16 @@ impl DenialSearch<'_> {
         // The search ends when the translation's work budget is used up.
         self.facts.spend(1 + uses.functions.len() + uses.relations.len()).ok()?;
         if !self.skips_calls
-            && let Some(missing) = self.in_calls(source, kind, depth)
+            && let Some(missing) = self.search_calls(source, kind, depth)
         {
             return Some(missing);
         }
-        uses.relations.iter().find_map(|(key, columns)| self.in_table(key, columns, kind, depth))
+        uses.relations
+            .iter()
+            .find_map(|(key, columns)| self.search_table(key, columns, kind, depth))
     }
 
-    fn in_calls(
+    fn search_calls(
         &mut self,
         source: &LogicalSource,
         kind: SourceKind,
@@ -198,13 +215,14 @@ impl DenialSearch<'_> {
             if facts.has_interpreter() {
                 continue;
             }
-            if let Some(missing) = self.in_schema(schema, kind) {
+            if let Some(missing) = self.search_schema(schema, kind) {
                 return Some(missing);
             }
             if !function.is_definer()
                 && let Some(body) = facts.bind_body(function, source.search_path.as_deref())
-                && self.visit(&(schema.to_owned(), name.to_owned()), depth).is_some()
-                && let Some(missing) = self.in_source(&body, SourceKind::FunctionBody, depth + 1)
+                && self.visit(&(schema.to_owned(), name.to_owned()), depth)
+                && let Some(missing) =
+                    self.search_source(&body, SourceKind::FunctionBody, depth + 1)
             {
                 return Some(missing);
             }
@@ -215,7 +233,7 @@ impl DenialSearch<'_> {
         Some(lacks_execute(&denied.name))
     }
 
-    fn in_table(
+    fn search_table(
         &mut self,
         key: &(String, String),
         columns: &BTreeSet<String>,
@@ -242,13 +260,15 @@ impl DenialSearch<'_> {
         if !access.has_privilege(role, "select") {
             return Some(lacks_select(&table.key.1));
         }
-        self.in_schema(&table.key.0, kind).or_else(|| {
-            self.visit(key, depth)?;
-            self.in_policies(&table, "select", depth + 1).map(|(_, missing)| missing)
+        self.search_schema(&table.key.0, kind).or_else(|| {
+            if !self.visit(key, depth) {
+                return None;
+            }
+            self.search_policies(&table, "select", depth + 1).map(|(_, missing)| missing)
         })
     }
 
-    fn in_schema(&self, name: &str, kind: SourceKind) -> Option<MissingPrivilege> {
+    fn search_schema(&self, name: &str, kind: SourceKind) -> Option<MissingPrivilege> {
         let role = self.role;
         if kind == SourceKind::Condition || self.facts.may_use_schema(name, role) {
             return None;
@@ -262,8 +282,12 @@ impl DenialSearch<'_> {
         })
     }
 
-    /// Marks an object as searched. Returns `None` if it was searched before or is too deep.
-    fn visit(&mut self, name: &(String, String), depth: usize) -> Option<()> {
-        (depth < DEPTH_MAX && !self.visited.contains(name)).then(|| self.visited.push(name.clone()))
+    /// Marks an object as searched. Returns false if it was searched before or is too deep.
+    fn visit(&mut self, name: &(String, String), depth: usize) -> bool {
+        if depth >= DEPTH_MAX || self.visited.contains(name) {
+            return false;
+        }
+        self.visited.push(name.clone());
+        true
     }
 }

@@ -163,21 +163,18 @@ fn translate_for_each_role(
                     ["all", *operation].contains(&policy.operation.as_str())
                         && access.allows(&role, operation)
                 });
-                // One note for all roles.
+                // Roles that fail for the same reason share one note.
                 match refused.iter_mut().find(|(known, _)| known.text == refusal.text) {
                     // The operation fails before the policy is evaluated.
                     _ if facts.has_interpreter() && !is_reachable => {}
                     Some((_, roles)) => roles.push(role.clone()),
                     None => refused.push((refusal, vec![role.clone()])),
                 }
-                let closed = || Some(Formula::NEVER);
-                let rule = PolicyRule {
-                    operation: policy.operation.clone(),
-                    using: closed(),
-                    check: None,
-                };
+                // Fail closed: a restrictive policy denies all rows, a permissive one adds none.
+                let rule = PolicyRule::new(&policy.operation, Formula::NEVER);
                 if policy.restrictive { vec![rule] } else { Vec::new() }
             });
+
         let translated = if policy.restrictive {
             translated
         } else {
@@ -189,8 +186,9 @@ fn translate_for_each_role(
                 _ => Formula::ALWAYS,
             };
             let bound = translated.into_iter().flat_map(|rule| access.bound(rule, &role));
-            bound.map(|rule| rule.narrowed(&role_condition)).collect()
+            bound.map(|rule| rule.restrict_to(&role_condition)).collect()
         };
+
         match rules.iter_mut().find(|(_, known)| *known == translated) {
             Some((roles, _)) => roles.push(role),
             None => rules.push((vec![role], translated)),
@@ -218,9 +216,9 @@ struct PolicyRule {
 
 impl PolicyRule {
     /// Adds `condition` to both conditions of the rule.
-    fn narrowed(self, condition: &Formula) -> Self {
-        let narrowed = |rule: Option<Formula>| Some(Formula::all([rule?, condition.clone()]));
-        Self { using: narrowed(self.using), check: narrowed(self.check), ..self }
+    fn restrict_to(self, condition: &Formula) -> Self {
+        let add_condition = |rule: Option<Formula>| Some(Formula::all([rule?, condition.clone()]));
+        Self { using: add_condition(self.using), check: add_condition(self.check), ..self }
     }
 
     fn new(operation: &str, using: Formula) -> Self {
@@ -257,7 +255,7 @@ impl PolicyRule {
 /// Whether `role` is valid as the custom role of a user.
 pub(crate) fn is_user_role(role: &str) -> bool {
     role.len() <= NAME_BYTES_MAX
-        && role.starts_with(|one: char| one.is_ascii_lowercase())
+        && role.starts_with(|character: char| character.is_ascii_lowercase())
         && role.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-'))
         && !SERVICE_ROLES.contains(&role)
         && !matches!(role, "public" | "anon" | "authenticated" | "admin" | "service")
@@ -387,42 +385,42 @@ fn build_rules(
             (Some(using.unwrap_or(neutral)), check)
         }
     };
+
     let too_many = || {
         Refusal::of(
             &policy.name,
             "the policy has too many conditions on optional user attributes, such as metadata",
         )
     };
-    let branches = |rule: Option<Formula>| match rule {
-        Some(rule) => rule
-            .branches()
-            .map(|branches| branches.into_iter().map(Some).collect())
-            .ok_or_else(too_many),
+    let list_alternatives = |condition: Option<Formula>| match condition {
+        Some(condition) => condition.branches().ok_or_else(too_many),
         None => Ok(Vec::new()),
     };
-    let (mut using, mut check): (Vec<Option<Formula>>, Vec<Option<Formula>>) =
-        (branches(using)?, branches(check)?);
+    let mut using = list_alternatives(using)?;
+    let mut check = list_alternatives(check)?;
     // Restrictive policies are combined with `AND`, so they cannot express alternatives.
     if policy.restrictive && (using.len() > 1 || check.len() > 1) {
         return Err(too_many());
     }
+
     // The alternatives of `USING` and `WITH CHECK` are paired up. The shorter list is padded with a
     // condition that admits nothing.
     let count = using.len().max(check.len());
     if !using.is_empty() && !check.is_empty() {
-        using.resize(count, Some(Formula::NEVER));
-        check.resize(count, Some(Formula::NEVER));
+        using.resize(count, Formula::NEVER);
+        check.resize(count, Formula::NEVER);
     }
-    let side = |all: &[Option<Formula>], at: usize| all.get(at).cloned().flatten();
-    let rules = (0..count).map(|at| PolicyRule {
+    let rules = (0..count).map(|position| PolicyRule {
         operation: policy.operation.clone(),
-        using: side(&using, at),
-        check: side(&check, at),
+        using: using.get(position).cloned(),
+        check: check.get(position).cloned(),
     });
+
     // Rules without any effect are omitted.
-    let idle = if policy.restrictive { Formula::ALWAYS } else { Formula::NEVER };
-    let is_idle = |side: &Option<Formula>| side.as_ref().is_none_or(|side| *side == idle);
-    Ok(rules.filter(|rule| !(is_idle(&rule.using) && is_idle(&rule.check))).collect())
+    let no_effect = if policy.restrictive { Formula::ALWAYS } else { Formula::NEVER };
+    let has_no_effect =
+        |side: &Option<Formula>| side.as_ref().is_none_or(|side| *side == no_effect);
+    Ok(rules.filter(|rule| !(has_no_effect(&rule.using) && has_no_effect(&rule.check))).collect())
 }
 
 /// Adds `policy` under `name`, or under a similar name if that one is invalid or taken.
@@ -433,28 +431,26 @@ fn add_policy(policies: &mut Vec<Policy>, name: &str, policy: Policy) {
 
 /// Makes `name` valid for a native policy, and appends a number if it is taken.
 pub(crate) fn name_policy(name: &str, is_taken: impl Fn(&str) -> bool) -> String {
-    let allowed = |one: char| if one.is_control() || "/\\?#%".contains(one) { '-' } else { one };
-    let name: String = name.chars().map(allowed).collect();
-    let short = |text: &str, max: usize| {
-        let mut end = text.len().min(max);
-        while !text.is_char_boundary(end) {
-            end -= 1;
-        }
-        text[..end].trim().to_owned()
+    let allowed = |character: char| {
+        if character.is_control() || "/\\?#%".contains(character) { '-' } else { character }
     };
-    let mut free = short(&name, NAME_BYTES_MAX);
-    if free.is_empty() || matches!(&*free, "." | "..") {
-        free = "policy".to_owned();
+    let name: String = name.chars().map(allowed).collect();
+    let truncate = |text: &str, bytes_max: usize| {
+        text[..text.floor_char_boundary(bytes_max)].trim().to_owned()
+    };
+    let mut candidate = truncate(&name, NAME_BYTES_MAX);
+    if candidate.is_empty() || matches!(&*candidate, "." | "..") {
+        candidate = "policy".to_owned();
     }
-    let base = free.clone();
+    let base = candidate.clone();
     for number in 2.. {
-        if !is_taken(&free) {
+        if !is_taken(&candidate) {
             break;
         }
         let end = format!(" {number}");
-        free = format!("{}{end}", short(&base, NAME_BYTES_MAX - end.len()));
+        candidate = format!("{}{end}", truncate(&base, NAME_BYTES_MAX - end.len()));
     }
-    free
+    candidate
 }
 
 /// The note that a policy could not be translated, with the consequences for `roles`.

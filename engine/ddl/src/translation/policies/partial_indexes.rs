@@ -17,7 +17,7 @@ pub(in crate::translation) fn translate_index_condition(
     condition: &str,
 ) -> Option<Value> {
     let syntax = facts.cache.parse(condition).ok()?;
-    if visit_expressions(&*syntax, find_unfiltered_form).is_break() {
+    if visit_expressions(&*syntax, find_excluded_syntax).is_break() {
         return None;
     }
     // An index condition cannot depend on the caller, so any class of callers will do.
@@ -27,11 +27,11 @@ pub(in crate::translation) fn translate_index_condition(
     (!formula.looks_elsewhere()).then(|| formula.to_filter())
 }
 
-/// Breaks at syntax that earlier releases could not translate. It could be translated now, but an
-/// upgrade would then rebuild the index and change which queries it serves. The syntax tree is
-/// needed, because these forms look like supported ones once they are bound.
-fn find_unfiltered_form(expr: &Expr) -> ControlFlow<()> {
-    let is_unfiltered = match expr {
+/// Stops the traversal at syntax that earlier releases could not translate into an index filter,
+/// such as `ILIKE`. Translating it now would make an upgrade rebuild the index and change which
+/// queries it serves. The check uses the syntax tree, because binding erases these differences.
+fn find_excluded_syntax(expr: &Expr) -> ControlFlow<()> {
+    let is_excluded = match expr {
         Expr::IsDistinctFrom(..)
         | Expr::IsNotDistinctFrom(..)
         | Expr::TypedString { .. }
@@ -44,6 +44,7 @@ fn find_unfiltered_form(expr: &Expr) -> ControlFlow<()> {
         | Expr::BinaryOp {
             op: BinaryOperator::AtArrow | BinaryOperator::PGOverlap, right, ..
         } => {
+            // An array that is written as a string, as in `tag = ANY ('{a,b}')`.
             matches!(bare(right), Expr::Value(_))
         }
         // Of all calls, only `coalesce` has a filter, and its fallback had to be a plain literal.
@@ -53,5 +54,5 @@ fn find_unfiltered_form(expr: &Expr) -> ControlFlow<()> {
         }
         _ => false,
     };
-    if is_unfiltered { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    if is_excluded { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
 }

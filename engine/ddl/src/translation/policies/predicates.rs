@@ -16,8 +16,10 @@ use crate::translation::sql::{bare, chain};
 
 /// The key of a predicate in a filter.
 const PREDICATE: &str = "$sql";
-/// The setting of PostgREST that no request has here, because cookies can be credentials.
+/// PostgREST exposes cookies in this setting. AeroDB does not, because they can be credentials.
 const COOKIES_SETTING: &str = "request.cookies";
+/// The length of SQL that costs one step of the translation's work budget.
+const SOURCE_BYTES_PER_STEP: usize = 64;
 
 /// A policy as it applies to one class of callers.
 pub(super) struct PolicyTranslation<'s> {
@@ -51,12 +53,14 @@ impl PolicyTranslation<'_> {
     }
 
     /// The cache key of the condition `text`.
-    fn identify(&self, text: &str) -> (String, String, String) {
+    fn build_cache_key(&self, text: &str) -> (String, String, String) {
         (self.table.key.0.clone(), self.table.key.1.clone(), text.to_owned())
     }
 
     fn translate_to_filter(&self, text: &str) -> Result<Formula, Refusal> {
-        let formula = self.decide(text).map_err(|obstacle| self.explain(text, obstacle))?;
+        let formula = self
+            .translate_cached(text)
+            .map_err(|obstacle| self.explain_obstacle(text, obstacle))?;
         match formula.too_long() {
             Some(reason) => Err(Refusal::of(text, &reason)),
             None => Ok(formula),
@@ -66,8 +70,11 @@ impl PolicyTranslation<'_> {
     /// Uses filters for the operands that have one, and predicates for the rest. If that fails or
     /// is too long, the whole condition becomes one predicate.
     fn translate_with_predicates(&self, text: &str) -> Result<Formula, Refusal> {
-        self.facts.spend(1 + text.len() / 64).map_err(|obstacle| obstacle.locate("policy"))?;
-        let split = self.facts.cache.parse(text).ok().and_then(|it| self.split(&it).ok());
+        self.facts
+            .spend(1 + text.len() / SOURCE_BYTES_PER_STEP)
+            .map_err(|obstacle| obstacle.locate("policy"))?;
+        let split =
+            self.facts.cache.parse(text).ok().and_then(|it| self.translate_operands(&it).ok());
         match split.filter(|formula| formula.too_long().is_none()) {
             Some(formula) => Ok(formula),
             None => self.build_predicate(text),
@@ -75,16 +82,19 @@ impl PolicyTranslation<'_> {
     }
 
     /// Translates `source` into a pure filter, and caches the result.
-    fn decide(&self, source: &str) -> Result<Formula, FilterObstacle> {
+    fn translate_cached(&self, source: &str) -> Result<Formula, FilterObstacle> {
         let facts = self.facts;
-        facts.cache.filters.find_or((self.identify(source), self.caller.role().to_owned()), || {
-            FilterTranslator::new(facts, self.caller, facts.policy_use)
-                .translate(self.table, source)
-        })
+        facts.cache.filters.find_or(
+            (self.build_cache_key(source), self.caller.role().to_owned()),
+            || {
+                FilterTranslator::new(facts, self.caller, facts.policy_use)
+                    .translate(self.table, source)
+            },
+        )
     }
 
     /// Names the first operand of `AND` or `OR` in `source` that has no filter.
-    fn explain(&self, source: &str, obstacle: FilterObstacle) -> Refusal {
+    fn explain_obstacle(&self, source: &str, obstacle: FilterObstacle) -> Refusal {
         // The server then uses predicates, and reports only their problems.
         if self.facts.has_interpreter() {
             return obstacle.locate("policy");
@@ -98,8 +108,8 @@ impl PolicyTranslation<'_> {
             expression
         {
             for part in chain(expression, op).into_iter().map(Expr::to_string) {
-                if let Err(obstacle) = self.decide(&part) {
-                    return self.explain(&part, obstacle);
+                if let Err(obstacle) = self.translate_cached(&part) {
+                    return self.explain_obstacle(&part, obstacle);
                 }
             }
         }
@@ -108,27 +118,30 @@ impl PolicyTranslation<'_> {
 
     /// Translates each operand of `AND` and `OR` separately. This is safe with nulls, because only
     /// whether an operand is true matters for whether the whole is.
-    fn split(&self, expression: &Expr) -> Result<Formula, Refusal> {
+    fn translate_operands(&self, expression: &Expr) -> Result<Formula, Refusal> {
         let expression = bare(expression);
         if let Expr::BinaryOp { op: op @ (BinaryOperator::And | BinaryOperator::Or), .. } =
             expression
         {
-            let parts = chain(expression, op).into_iter().map(|part| self.split(part));
+            let parts = chain(expression, op).into_iter().map(|part| self.translate_operands(part));
             let parts = parts.collect::<Result<Vec<_>, _>>()?;
             let is_conjunction = *op == BinaryOperator::And;
             return Ok(if is_conjunction { Formula::all(parts) } else { Formula::any(parts) });
         }
         let source = expression.to_string();
-        match self.decide(&source) {
+        match self.translate_cached(&source) {
             Ok(formula) if !formula.may_lack() => Ok(formula),
             _ => self.build_predicate(&source),
         }
     }
 
+    /// Returns `{"$sql": source}`, or an error if the interpreter could not evaluate `source`.
     pub(super) fn build_predicate(&self, source: &str) -> Result<Formula, Refusal> {
-        self.facts.spend(1 + source.len() / 64).map_err(|obstacle| obstacle.locate("policy"))?;
+        self.facts
+            .spend(1 + source.len() / SOURCE_BYTES_PER_STEP)
+            .map_err(|obstacle| obstacle.locate("policy"))?;
         let problems = &self.facts.cache.problems;
-        let problem = problems.find_or(self.identify(source), || self.find_problem(source));
+        let problem = problems.find_or(self.build_cache_key(source), || self.find_problem(source));
         match problem {
             Some(problem) => Err(Refusal::of(source, &problem)),
             None => Ok(Formula::test(PREDICATE, source.into())),

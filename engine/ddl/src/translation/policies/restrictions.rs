@@ -3,6 +3,9 @@
 //! trigger that `aerodb move` could not migrate.
 //!
 //! The affected operations get no native policy, and a note tells the user why.
+//!
+//! The rules depend on whether the SQL interpreter is available. It is for SQL tables, but not for
+//! the plain collections that `aerodb move` creates, where more operations must be denied.
 
 use super::denials::{PolicyFailure, list_policy_failures};
 use super::describe_callers;
@@ -40,9 +43,10 @@ pub(crate) fn restrict_access(
 ) -> (TableAccess, Vec<PlanNote>) {
     let mut access = table.access.clone();
     let mut restrictions =
-        if facts.has_interpreter() { Vec::new() } else { hidden_keys(table, &access) };
-    let unexposed = unexposed_schema(facts, table, served_schemas);
+        if facts.has_interpreter() { Vec::new() } else { restrict_hidden_keys(table, &access) };
+    let unexposed = restrict_unexposed_schema(facts, table, served_schemas);
     let mut failures = Vec::<PolicyFailure>::new();
+
     // With the interpreter, functions and policies can still read an unexposed table with their
     // caller's rights, so it keeps its policies. Without it, the table is denied to everyone.
     access.is_unexposed = unexposed.is_some() && facts.has_interpreter();
@@ -62,31 +66,44 @@ pub(crate) fn restrict_access(
             } else {
                 let reason = format!("`{role}` has no `USAGE` on it");
                 let restriction =
-                    of_schema(table, reason, "write policies if these callers need access");
+                    restrict_schema(table, reason, "write policies if these callers need access");
                 restrictions.push(AccessRestriction { role: Some(role.to_owned()), ..restriction });
             }
         }
         restrictions.extend(guards);
     }
     access.restrictions.extend(restrictions);
-    // With SQL, there are only restrictions that PostgreSQL enforces too, so nothing is missing.
-    let kind = if facts.has_interpreter() { NoteKind::Differs } else { NoteKind::Missing };
-    let restricted = access.restrictions.iter().map(|restriction| {
-        // Nobody can name a table in an unexposed schema without `USAGE`, in PostgreSQL either.
-        let is_usage = access.is_unexposed && matches!(restriction.subject, NoteSubject::Schema(_));
-        note(restriction, if is_usage { NoteKind::Differs } else { kind })
-    });
-    // These denials match PostgreSQL's own behavior, but the user may not expect them.
-    let mirrored = failures.iter().map(|failure| &failure.restriction);
-    let hidden_schema = if access.is_unexposed { unexposed.as_ref() } else { None };
-    let mirrored = hidden_schema.into_iter().chain(mirrored);
-    let mirrored = mirrored.map(|restriction| note(restriction, NoteKind::Differs));
-    let notes = restricted.chain(mirrored).collect();
     access.failures = failures;
+    let notes = list_notes(facts, &access, unexposed.as_ref());
     (access, notes)
 }
 
-fn note(restriction: &AccessRestriction, kind: NoteKind) -> PlanNote {
+/// Returns a note for each restriction and each policy failure in `access`.
+fn list_notes(
+    facts: &DatabaseFacts<'_>,
+    access: &TableAccess,
+    unexposed: Option<&AccessRestriction>,
+) -> Vec<PlanNote> {
+    // With the interpreter, PostgreSQL enforces the same restrictions, so no feature is missing.
+    let kind = if facts.has_interpreter() { NoteKind::Differs } else { NoteKind::Missing };
+    let mut notes = Vec::new();
+    for restriction in &access.restrictions {
+        notes.push(describe_restriction(restriction, kind));
+    }
+
+    // These denials match PostgreSQL's own behavior, but the user may not expect them.
+    if access.is_unexposed
+        && let Some(restriction) = unexposed
+    {
+        notes.push(describe_restriction(restriction, NoteKind::Differs));
+    }
+    for failure in &access.failures {
+        notes.push(describe_restriction(&failure.restriction, NoteKind::Differs));
+    }
+    notes
+}
+
+fn describe_restriction(restriction: &AccessRestriction, kind: NoteKind) -> PlanNote {
     let operations = match &restriction.operations[..] {
         all if all.len() == ROW_OPERATIONS.len() => "all operations are".to_owned(),
         [one] => format!("{one} is"),
@@ -104,7 +121,7 @@ fn note(restriction: &AccessRestriction, kind: NoteKind) -> PlanNote {
 }
 
 /// A restriction of all operations for all callers, caused by the table's schema.
-fn of_schema(table: &TableLayout, reason: String, advice: &str) -> AccessRestriction {
+fn restrict_schema(table: &TableLayout, reason: String, advice: &str) -> AccessRestriction {
     AccessRestriction {
         operations: ROW_OPERATIONS.to_vec(),
         role: None,
@@ -117,7 +134,7 @@ fn of_schema(table: &TableLayout, reason: String, advice: &str) -> AccessRestric
 
 /// The restriction for a table whose schema the API does not serve. Grants do not prove that it
 /// should be served: they often exist only so that policies can read the table.
-fn unexposed_schema(
+fn restrict_unexposed_schema(
     facts: &DatabaseFacts<'_>,
     table: &TableLayout,
     served_schemas: Option<&[String]>,
@@ -133,7 +150,7 @@ fn unexposed_schema(
         "`pgrst.db_schemas` does not list this schema"
     };
     let advice = format!("if the app queries it directly, add `--expose-schema {name}`");
-    Some(of_schema(table, reason.to_owned(), &advice))
+    Some(restrict_schema(table, reason.to_owned(), &advice))
 }
 
 /// Whether `role` can select some columns of `table`, but not all of its primary key.
@@ -143,8 +160,9 @@ pub(super) fn is_key_hidden(table: &TableLayout, access: &TableAccess, role: &st
         .is_some_and(|columns| table.primary_key.iter().any(|key| !columns.contains(&key.as_str())))
 }
 
-/// Only SQL can read rows without their IDs, so a native collection cannot hide the primary key.
-fn hidden_keys(table: &TableLayout, access: &TableAccess) -> Vec<AccessRestriction> {
+/// Denies `SELECT` to each role whose column privileges exclude the primary key. A document always
+/// reveals its ID, so a collection without SQL cannot hide that key.
+fn restrict_hidden_keys(table: &TableLayout, access: &TableAccess) -> Vec<AccessRestriction> {
     let hides_key = |role: &&str| is_key_hidden(table, access, role);
     let custom_roles = access.list_roles().into_iter().filter(|role| super::is_user_role(role));
     let roles = CALLERS.into_iter().chain(custom_roles).filter(hides_key);

@@ -4,10 +4,8 @@
 //! read. A native lookup sees all documents, so the read policies of `members` are added to its
 //! conditions. None of this applies inside a `SECURITY DEFINER` function.
 
-use serde_json::Value;
-
 use super::facts::FilterObstacle;
-use super::formula::{Formula, LISTS_DEEP_MAX, membership};
+use super::formula::{FieldCondition, Formula, LISTS_DEEP_MAX, membership};
 use super::translator::{DEPTH_MAX, FilterTranslator};
 use crate::model::table_parts::PolicyStatement;
 use crate::translation::layout::TableLayout;
@@ -56,6 +54,7 @@ impl<'s> FilterTranslator<'s> {
         if self.depth >= DEPTH_MAX || policies.clone().any(|policy| policy.restrictive) {
             return Err(UNKNOWN_ROWS);
         }
+
         let translator = Self { depth: self.depth + 1, ..self.clone() };
         let mut visible = Vec::new();
         let mut are_all_translated = true;
@@ -67,9 +66,9 @@ impl<'s> FilterTranslator<'s> {
                 None => Some(Formula::NEVER),
             };
             match rule {
-                // Such a policy can raise an error, even if another one admits the row.
+                // An untranslated policy could raise an error, even if another admits the row.
                 None if self.is_exact() => return Err(UNKNOWN_ROWS),
-                Some(rule) if follows(&rule, premise, collection) => is_implied = true,
+                Some(rule) if follows_from(&rule, premise, collection) => is_implied = true,
                 Some(rule) if rule.lists_deep() < LISTS_DEEP_MAX => visible.push(rule),
                 _ => are_all_translated = false,
             }
@@ -84,33 +83,34 @@ impl<'s> FilterTranslator<'s> {
     }
 }
 
-/// Whether a policy is for a role.
+/// Whether `policy` applies to `role`, by name or through `PUBLIC`.
 pub(super) fn is_for(policy: &PolicyStatement, role: &str) -> bool {
     policy.roles.is_empty() || policy.roles.iter().any(|known| known == "public" || known == role)
 }
 
 /// Whether every row of `collection` that satisfies `premise` satisfies `rule`. This compares only
 /// their structure, so it can miss an implication.
-fn follows(rule: &Formula, premise: &Formula, collection: &str) -> bool {
+fn follows_from(rule: &Formula, premise: &Formula, collection: &str) -> bool {
     match rule {
-        Formula::All(parts) => parts.iter().all(|part| follows(part, premise, collection)),
-        Formula::Any(parts) => parts.iter().any(|part| follows(part, premise, collection)),
+        Formula::All(parts) => parts.iter().all(|part| follows_from(part, premise, collection)),
+        Formula::Any(parts) => parts.iter().any(|part| follows_from(part, premise, collection)),
         Formula::Test(test) => {
-            // A lookup in the same collection holds if it lists the row itself. For example, the
-            // caller's own membership satisfies "members of the teams that the caller is in".
-            let is_in_list = || {
-                membership(&test.test)?;
-                let list = test.test.get("$in")?;
-                let conditions = list["where"].as_object()?;
-                let premise = premise.to_filter();
-                let is_asked = |(name, value): (&String, &Value)| premise.get(name) == Some(value);
-                Some(
-                    list["$from"] == collection
-                        && list["field"] == test.field.as_str()
-                        && conditions.iter().all(is_asked),
-                )
-            };
-            premise.conjuncts().contains(rule) || is_in_list() == Some(true)
+            premise.conjuncts().contains(rule) || lookup_includes_row(test, premise, collection)
         }
     }
+}
+
+/// Whether `condition` is a lookup in `collection` that finds the tested row itself, given that the
+/// row satisfies `premise`. For example, the caller's own membership always satisfies "members of
+/// the teams that the caller is in".
+fn lookup_includes_row(condition: &FieldCondition, premise: &Formula, collection: &str) -> bool {
+    if membership(&condition.test).is_none() {
+        return false;
+    }
+    let Some(lookup) = condition.test.get("$in") else { return false };
+    let Some(lookup_conditions) = lookup["where"].as_object() else { return false };
+    let premise = premise.to_filter();
+    lookup["$from"] == collection
+        && lookup["field"] == condition.field.as_str()
+        && lookup_conditions.iter().all(|(name, value)| premise.get(name) == Some(value))
 }

@@ -1,5 +1,8 @@
-//! The values of `SUPABASE_ANON_KEY` and `SUPABASE_SERVICE_ROLE_KEY` in one invocation, and what
-//! they mean in its requests to this node.
+//! The temporary `SUPABASE_ANON_KEY` and `SUPABASE_SERVICE_ROLE_KEY` of one function invocation.
+//!
+//! They are not real API keys. When the function sends a request, [`CallKeys::take`] removes them
+//! from its headers, and records which role they stood for. If the request calls another function,
+//! [`restore_taken_keys`] puts short-lived *invocation tokens* in their place.
 
 use std::sync::Arc;
 
@@ -51,12 +54,12 @@ fn generate_key(role: &str) -> String {
 impl CallKeys {
     /// If the caller has sent a service key, its token is also the function's own service key, so
     /// that the function can compare the two.
-    pub(super) fn new(of_caller: Option<&ServiceToken>, by_developer: bool) -> Self {
+    pub(super) fn new(caller_token: Option<&ServiceToken>, by_developer: bool) -> Self {
         Self {
             anonymous: generate_key("anon"),
-            service: of_caller
+            service: caller_token
                 .map_or_else(|| generate_key("service"), |it| it.token.as_str().to_owned()),
-            service_caller: of_caller.map(|it| it.caller.clone()),
+            service_caller: caller_token.map(|it| it.caller.clone()),
             by_developer,
         }
     }
@@ -74,7 +77,7 @@ impl CallKeys {
     pub(super) fn take(self: &Arc<Self>, headers: &mut HeaderMap) -> TakenKeys {
         // As everywhere, `apikey` counts only without `Authorization`.
         let api_key = HeaderName::from_static(API_KEY);
-        let decisive =
+        let authenticating_header =
             if headers.contains_key(AUTHORIZATION) { AUTHORIZATION } else { api_key.clone() };
         let mut taken = Vec::new();
         for name in [AUTHORIZATION, api_key] {
@@ -87,7 +90,7 @@ impl CallKeys {
             headers.remove(&name);
             taken.push((name, role));
         }
-        let is_service = taken.contains(&(decisive, KeyRole::Service));
+        let is_service = taken.contains(&(authenticating_header, KeyRole::Service));
         TakenKeys { keys: self.clone(), headers: taken, is_service }
     }
 }

@@ -9,10 +9,11 @@ use regex::Regex;
 
 use super::source_map::SourceMap;
 
-/// Names that are recorded with a version.
+/// The maximum number of variable names that are recorded for a function version.
 const NAMES_MAX: usize = 100;
-/// Reads that are examined, and the code after each in which its uses are looked for.
+/// The maximum number of variable reads that are examined.
 const READS_MAX: usize = 1_000;
+/// How much code after a read is searched for uses of its value.
 const CONTEXT_BYTES_MAX: usize = 32 << 10;
 /// Without a source map, a longer line is taken for a minified package.
 const OWN_LINE_BYTES_MAX: usize = 2_000;
@@ -31,15 +32,16 @@ static READ: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(pattern).expect("the pattern is valid")
 });
 
-/// The names, sorted. In a bundle, only the project's own files count.
+/// Returns the sorted names of the variables that `code` requires. In a bundle, only the project's
+/// own files count.
 pub(super) fn find_required_variables(code: &str) -> Vec<String> {
     let map = SourceMap::parse(code);
     let mut names = BTreeSet::new();
     let mut reads_left = READS_MAX;
-    let mut next_line = 0;
+    let mut next_line_offset = 0;
     for (number, line) in (1..).zip(code.split_inclusive('\n')) {
-        let rest = &code[next_line..];
-        next_line += line.len();
+        let rest = &code[next_line_offset..];
+        next_line_offset += line.len();
         if line.starts_with("//") || (map.is_none() && line.len() > OWN_LINE_BYTES_MAX) {
             continue;
         }
@@ -94,8 +96,11 @@ fn is_optional(before: &str, after: &str) -> bool {
     let starts_with_any =
         |starts: &[&str]| starts.iter().any(|it| operand.trim_start().starts_with(it));
     match operator {
+        // A condition, as in `env.A ? x : y` or `env.A && x`.
         "" => after.starts_with(['?', '&']),
+        // An assignment.
         "=" => true,
+        // A comparison with a constant.
         "!=" | "!==" => starts_with_any(&["\"", "'", "undefined", "void", "null"]),
         _ => starts_with_any(&["\"", "'"]),
     }

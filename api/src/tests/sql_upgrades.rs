@@ -91,17 +91,20 @@ impl TestApi {
     }
 }
 
+/// Gives the record the format of releases before feature level 10.
 fn remove_typed_records(record: &mut SqlTableSchema) {
     record.declaration = None;
     record.identities.clear();
     record.translation = None;
 }
 
+/// Makes the policy call a missing function, so that it can no longer be translated.
 fn break_policy(record: &mut SqlTableSchema) {
     remove_typed_records(record);
     record.source = record.source.replace("n = 1", "n = removed_function()");
 }
 
+/// Attributes the translation to an older translator, which generated one more policy.
 fn lower_version(record: &mut SqlTableSchema) {
     let translation = record.translation.as_mut().unwrap();
     translation.translator_version = 0;
@@ -158,6 +161,7 @@ fn split_policy(record: &mut SqlTableSchema) {
     record.source = record.source.replace("n = 1", "n = 1 or id = auth.uid()::text");
 }
 
+/// Makes the policy call a user's function that has the name of a built-in one.
 fn call_namesake(record: &mut SqlTableSchema) {
     remove_typed_records(record);
     record.source = record.source.replace("n = 1", "n = public.abs(1)");

@@ -4,6 +4,11 @@
 //! A statement takes a snapshot of the applied state and, in a later step, its lock. It runs again
 //! if the lock was held or its key has changed since the snapshot. Sessions and Raft are left to
 //! [`DecideModel`](crate::DecideModel).
+//!
+//! The leader *decides* a write by assigning its revision, and applies it later. An *ordinary
+//! command* is a write outside a transaction, and an *epoch* is one leader's period of deciding.
+//! Each [`OmittedLockRule`] disables one safeguard, to show that the checker then finds a
+//! violation.
 
 use clap::ValueEnum;
 use stateright::{Model, Property};
@@ -236,7 +241,8 @@ impl LockModel {
         self.omitted == Some(rule)
     }
 
-    /// Records a violation. Without a rule, only its property counts: others may break sooner.
+    /// Records a violation of `property` unless it `holds`. If a rule is omitted, only that rule's
+    /// property is checked, because others may break first.
     fn require(self, state: &mut LockModelState, property: &'static str, holds: bool) {
         if !holds && self.omitted.is_none_or(|rule| rule.property() == property) {
             state.violated = Some(property);
@@ -481,6 +487,7 @@ impl Model for LockModel {
             }),
             sometimes("a statement waits", |_, state| state.find_blocker(0).is_some()),
             sometimes("all writers of one row commit", |_, state| {
+                // Both transactions increment both rows. Two other writes increment the first.
                 state.decided[state.applied].rows == [4, 2]
             }),
             sometimes("the survivor of a deadlock commits", |_, state| {

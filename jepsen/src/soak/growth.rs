@@ -58,6 +58,8 @@ fn average(values: &[f64]) -> f64 {
     values.iter().sum::<f64>() / values.len() as f64
 }
 
+/// Builds a curve for each resource. A `ratio` divides the increases of two counters in each
+/// period, and a `level` averages a gauge over the period.
 pub(super) fn build_curves(samples: &[UsageSample]) -> Vec<UsageCurve> {
     type Reading = fn(&UsageSample) -> f64;
     let length = SAMPLES_PER_PERIOD as usize;

@@ -13,7 +13,7 @@ use crate::shared::secret::Secret;
 /// Returns the fingerprints by setting name. Their encoding must not change between versions.
 pub(super) fn fingerprint_settings(config: &ServerConfig) -> BTreeMap<String, SharedSetting> {
     let limits = &config.limits;
-    let of_leader = [
+    let leader_settings = [
         ("join_token", config.join_token.as_ref().map_or("", Secret::expose).to_owned()),
         ("peer_names", encode_set(&config.peer_names)),
         ("private_networks", encode_set(&config.private_networks)),
@@ -24,7 +24,7 @@ pub(super) fn fingerprint_settings(config: &ServerConfig) -> BTreeMap<String, Sh
         ("trigger_history_seconds", limits.trigger_history_seconds.to_string()),
         ("trigger_history_bytes_max", limits.trigger_history_bytes_max.to_string()),
     ];
-    let of_every_node = [
+    let node_settings = [
         ("cors_origins", encode_set(&config.cors_origins)),
         ("trusted_proxies", encode_set(&config.trusted_proxies)),
         ("path_prefix", config.path_prefix.clone()),
@@ -39,11 +39,11 @@ pub(super) fn fingerprint_settings(config: &ServerConfig) -> BTreeMap<String, Sh
         ("election_max_ms", config.election_max_ms.to_string()),
     ];
     let mut settings = BTreeMap::new();
-    for (name, value) in of_leader {
+    for (name, value) in leader_settings {
         let setting = SharedSetting { fingerprint: hash_value(&value), affects_leader: true };
         settings.insert(name.to_owned(), setting);
     }
-    for (name, value) in of_every_node {
+    for (name, value) in node_settings {
         let setting = SharedSetting { fingerprint: hash_value(&value), affects_leader: false };
         settings.insert(name.to_owned(), setting);
     }

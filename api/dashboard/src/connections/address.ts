@@ -7,7 +7,11 @@ interface Endpoint {
 
 const WILDCARD_HOST = /^(0\.0\.0\.0|\[::\])(?=:\d+$)/;
 
-/** Undefined if every port is closed. Certificates and wildcard addresses need `pageHost`. */
+/**
+ * Returns the connection string of the first node with an open PostgreSQL port, if there is one.
+ * `pageHost`, the dashboard's own host, replaces a wildcard address. With TLS it replaces any host,
+ * because the name must match the certificate.
+ */
 export function formatConnectionString(nodes: Endpoint[], pageHost: string): string | undefined {
   const open = nodes.find(({ address }) => address);
   if (!open?.address) return undefined;

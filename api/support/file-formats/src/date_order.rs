@@ -1,4 +1,5 @@
-//! Settles the order of day and month in a date column, from all of its values.
+//! Determines whether the dates in a CSV column start with the day or the month. For example,
+//! `25/3/2026` proves that the day is first, whereas `4/3/2026` is ambiguous.
 
 use super::FileFormatError;
 use super::dates::{self, DateOrder};
@@ -29,7 +30,7 @@ fn split_date(text: &str) -> Option<(String, &str)> {
     Some((numbers.join("/"), rest))
 }
 
-/// `text` with its date in ISO 8601, if the meaning of that depends on `order`.
+/// Converts a date that starts with the day or the month to ISO 8601. Other strings are unchanged.
 pub(super) fn normalize_date(text: &str, order: DateOrder) -> Result<String, String> {
     let Some((date, rest)) = split_date(text) else { return Ok(text.to_owned()) };
     let rest = rest.trim_start_matches([',', '.']);
@@ -61,15 +62,16 @@ impl DateEvidence {
         self.ambiguous.as_ref().or(self.day_first.as_ref()).or(self.month_first.as_ref())
     }
 
-    /// The order of the column `name`. `common` is that of the file's other date columns.
+    /// Chooses the order of the column `name`: the one `requested` with `--dates`, the one that its
+    /// values prove, or the one `common` to the other columns. Fails on contradiction or ambiguity.
     pub(super) fn settle(
         &self,
         name: &str,
-        asked: Option<DateOrder>,
+        requested: Option<DateOrder>,
         common: Option<DateOrder>,
     ) -> Result<DateOrder, FileFormatError> {
         let describe = |value: &SampleValue| format!("{} on line {}", value.text, value.line);
-        let why = match (asked, &self.day_first, &self.month_first) {
+        let why = match (requested, &self.day_first, &self.month_first) {
             (Some(DateOrder::DayFirst), None, Some(value))
             | (Some(DateOrder::MonthFirst), Some(value), None) => {
                 format!("{} contradicts --dates; correct one of them", describe(value))
@@ -79,7 +81,7 @@ impl DateEvidence {
                 describe(day),
                 describe(month)
             ),
-            _ => match (asked.or(self.find_order()).or(common), &self.ambiguous) {
+            _ => match (requested.or(self.find_order()).or(common), &self.ambiguous) {
                 (None, Some(value)) => format!(
                     "{} can be either; write dates as 2026-12-31, or use --dates day-first or \
                      --dates month-first",

@@ -15,7 +15,8 @@ const HEADER_CELLS_MAX: usize = 16_384;
 /// The name under which any table accepts its key.
 pub(super) const ID: &str = "id";
 
-/// The first row that names only columns shows the dialect, whatever the values look like.
+/// Finds the separator and the header: the first row that consists of column names under some
+/// separator. Falls back to generic detection if there is no such row.
 pub(super) fn find_dialect(
     sample: &[u8],
     options: &TableOptions,
@@ -29,7 +30,10 @@ pub(super) fn find_dialect(
         let rows = std::iter::from_fn(|| reader.next().ok().flatten()).take(rows_max);
         // Below the first row, a single name is more likely a value.
         let mut rows = rows.enumerate();
-        let (_, row) = rows.find(|(at, row)| count_names(row, options) > usize::from(*at > 0))?;
+        let (_, row) = rows.find(|(index, row)| {
+            let names_min = if *index == 0 { 1 } else { 2 };
+            count_names(row, options) >= names_min
+        })?;
         Some(CsvDialect { separator, names: FilePosition { offset: row.start, line: row.line } })
     });
     match candidates.min_by_key(|found| found.names.offset) {
@@ -67,7 +71,8 @@ pub(super) fn read_names(row: &CsvRow) -> Result<Vec<&str>, FileFormatError> {
     names.collect()
 }
 
-/// Whether the file has documents: it is an export, or has paths into a JSON column.
+/// Whether the header describes documents instead of rows: it has the `_revision` of an export, or
+/// a path into a column, such as `address.city`.
 pub(super) fn has_documents(names: &[&str], columns: &[SqlFileColumn]) -> bool {
     let is_path = |name: &str| {
         let outer = name.split_once('.').map(|(outer, _)| outer);

@@ -32,6 +32,7 @@ pub enum NullSyntax {
     Word,
 }
 
+/// How the cells of a column are normalized before the server parses them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 enum CellSpelling {
     Verbatim,
@@ -81,8 +82,9 @@ struct SpellingEvidence {
     null_words: Vec<Option<String>>,
 }
 
-/// Examines a file, whose text from an offset on `open` returns. `id_field` is the key's header.
-/// Returns `None` if the target is no SQL table, or the file has documents instead of rows.
+/// Makes the first pass over a file. `open` returns its content from a byte offset, and `id_field`
+/// is the header of the key. Returns `None` if the target is not a SQL table, or the file has
+/// documents instead of rows.
 ///
 /// # Errors
 /// When the header does not match the table, or the file can be read in several ways.
@@ -103,6 +105,7 @@ pub fn examine_sql_rows<R: Read>(
     let text = open(dialect.names.offset).map_err(|error| unreadable(error.to_string()))?;
     let mut rows = CsvReader::new(text, dialect.names, dialect.separator);
     rows.kept.has_white_space = true;
+
     let header = rows.next().map_err(|broken| unreadable(broken.why))?;
     let header = header.ok_or_else(|| unreadable("the file is empty".to_owned()))?;
     let names = sql_header::read_names(&header)?;
@@ -111,6 +114,7 @@ pub fn examine_sql_rows<R: Read>(
     }
     let columns = sql_header::match_names(&names, &options.sql_columns, id_field)?;
     rows.kept = choose_kept_layout(&names, &columns);
+
     let layout = SqlCsvLayout {
         records: rows.position(),
         nulls: NullSyntax::Empty,
@@ -128,6 +132,7 @@ pub fn examine_sql_rows<R: Read>(
     if options.texts || !options.types.is_empty() {
         analysis.notes.push("the table's column types replace --type and --csv-strings".to_owned());
     }
+
     let evidence = analysis.read_evidence(&mut rows, &columns);
     analysis.settle_spellings(&evidence, &columns, options)?;
     if let Some(id_field) = id_field {
@@ -136,7 +141,8 @@ pub fn examine_sql_rows<R: Read>(
     Ok(Some(analysis))
 }
 
-/// White space is padding if the header has some, and an empty row is one of nulls if it can be.
+/// Decides what the reader keeps. Cells are trimmed if the header is padded with white space. An
+/// empty row is kept as a row of nulls if all columns are nullable.
 fn choose_kept_layout(names: &[&str], columns: &[Option<SqlFileColumn>]) -> KeptLayout {
     let is_padded = names.iter().zip(columns).any(|(name, column)| {
         name.trim() != *name && column.as_ref().is_none_or(|column| column.name != *name)
@@ -146,6 +152,7 @@ fn choose_kept_layout(names: &[&str], columns: &[Option<SqlFileColumn>]) -> Kept
 }
 
 impl SqlCsvAnalysis {
+    /// Reads all rows, and collects how each column writes its numbers, dates and nulls.
     fn read_evidence(
         &mut self,
         rows: &mut CsvReader<impl Read>,
@@ -186,6 +193,7 @@ impl SqlCsvAnalysis {
         evidence
     }
 
+    /// Chooses the decimal separator or date order of each column, and adds notes for the user.
     fn settle_spellings(
         &mut self,
         evidence: &SpellingEvidence,
@@ -274,6 +282,7 @@ impl SqlCsvLayout {
         Ok(())
     }
 
+    /// Converts a row to a JSON object of normalized strings.
     fn convert(&self, row: &CsvRow) -> Result<ImportDocument, String> {
         let mut surplus = row.fields.iter().skip(self.width);
         if self.cells.iter().any(|cell| cell.position >= row.fields.len())

@@ -52,6 +52,8 @@ fn list_inserts(rides: u32) -> Vec<String> {
         ),
         ("rides", rides, ride),
     ];
+
+    // Arbitrary quadratic hashes of `n`, so that both databases get the same data.
     let [a, b, c] = [48_271, 69_621, 39_373].map(|factor| {
         let number = format!("(n::bigint * {factor} % 2147483647)");
         format!("({number} * ({number} + 12345) % 2147483629)::int")

@@ -1,5 +1,8 @@
 //! Checks the `locks` workload against the committed log. Each transaction is one revision, no
 //! increment or job is lost, no slot is taken twice, and every response matches the log.
+//!
+//! Each transaction inserts a unique *token* row, by which its commit is found in the log. A *slot*
+//! is a number that at most one row of a table may have.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -93,6 +96,8 @@ impl ObservedLocking {
         }
     }
 
+    /// Whether the response that the client saw is consistent with its `commit` in the log, or with
+    /// the absence of one.
     fn agrees_with(&self, commit: Option<&LoggedCommit>) -> bool {
         if let Some(code) = self.find_refusal() {
             return commit.is_none() && self.may_fail_with(code);
@@ -165,10 +170,10 @@ impl LockLedger {
 }
 
 /// Returns the first violation.
-pub fn find_violation(canon: &CommittedHistory, requests: &[ObservedLocking]) -> Option<String> {
+pub fn find_violation(history: &CommittedHistory, requests: &[ObservedLocking]) -> Option<String> {
     let mut ledger = LockLedger::default();
     let collections = [&COLLECTIONS[..], &[SQL_OUTBOX.name][..]].concat();
-    for (revision, rows) in canon.list_documents(&collections) {
+    for (revision, rows) in history.list_documents(&collections) {
         if let Err(problem) = ledger.add_revision(revision, &rows) {
             return Some(format!("revision {revision}: {problem}"));
         }

@@ -1,4 +1,7 @@
 //! Malformed and oversized messages, and clients that stop reading.
+//!
+//! Expected responses are SQLSTATEs and the protocol's message tags: `R` authentication request,
+//! `1` parsed, `2` bound, `T` row description, `D` row, `C` complete, and `Z` ready for a query.
 
 use anyhow::{Result, ensure};
 use cluster_tests::{DatabaseLogin, TestNode};
@@ -9,6 +12,7 @@ use tokio_postgres::{Config, NoTls};
 
 use super::{SOON, read_sqlstate, start_cluster};
 
+/// Logs in, and returns the socket for sending raw messages.
 async fn open_raw(login: &DatabaseLogin, node: &TestNode) -> Result<TcpStream> {
     let mut stream = TcpStream::connect(node.postgres_addr()).await?;
     drop(login.url(node).parse::<Config>()?.connect_raw(&mut stream, NoTls).await?);
@@ -44,6 +48,7 @@ async fn a_bad_message_affects_only_its_connection() -> Result<()> {
     let node = cluster.node(1);
     let bystander = login.connect(node).await?;
     for (bytes, expected) in [
+        // Not PostgreSQL; protocol 2.0; an unterminated parameter; a query before authentication.
         (&b"GET / HTTP/1.1\r\n\r\n"[..], "08P01"),
         (&b"\0\0\0\x08\0\x02\0\0"[..], "0A000"),
         (&b"\0\0\0\x0c\0\x03\0\0user"[..], "08P01"),
@@ -59,12 +64,15 @@ async fn a_bad_message_affects_only_its_connection() -> Result<()> {
         [parse, build_message(b'B', body), execute, build_message(b'S', b"")].concat()
     };
     for (bytes, expected) in [
+        // Invalid lengths, an oversized query, and an unknown tag close the connection.
         (b"Q\0\0\0\x03".to_vec(), "08P01"),
         (b"Q\xff\xff\xff\xff".to_vec(), "08P01"),
         (build_message(b'Q', &vec![b' '; 9 << 20]), "08P01"),
         (build_message(b'?', b""), "08P01"),
+        // A missing terminator and invalid UTF-8 fail only the query.
         (build_message(b'Q', b"select 1"), "08P01 Z"),
         (build_message(b'Q', b"select '\xff'\0"), "22021 Z"),
+        // Bind messages: truncated, without the parameter, with three bytes for `int2`, and valid.
         (bind(b"\0\0\xff\xff"), "1 08P01 Z"),
         (bind(b"\0\0\0\0\0\0\0\0"), "1 08P01 Z"),
         (bind(b"\0\0\0\x01\0\x01\0\x01\0\0\0\x03abc\0\0"), "1 22P03 Z"),

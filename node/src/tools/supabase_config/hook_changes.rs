@@ -1,4 +1,7 @@
-//! Gives a cluster the auth hooks that it lacks, and those of its `[remotes.*]` section.
+//! Plans the changes that apply the auth hooks of a Supabase configuration file to a cluster.
+//!
+//! A top-level hook is only added if the cluster lacks it. A *remote* key, which is in the
+//! cluster's own `[remotes.NAME]` section, can also replace or remove a hook.
 
 use serde_json::json;
 
@@ -49,9 +52,9 @@ impl ConfigChanges<'_> {
         Ok(())
     }
 
-    /// A hook can restrict who signs in, so a missing one that calls a function of the project is
-    /// set even if the section omits it. One that sends messages would replace a working delivery,
-    /// so only a first deployment sets it.
+    /// Sets the hooks that call a URL. A hook can restrict who signs in, so a missing one that
+    /// calls a function of the project is set even if the section omits it. A `send_*` hook would
+    /// replace working email or SMS delivery, so only a first deployment sets it that way.
     pub(crate) async fn set_http_hooks(&mut self) -> anyhow::Result<()> {
         let config = self.config;
         let settings = self.read(AUTH_SETTINGS).await?;
@@ -62,25 +65,27 @@ impl ConfigChanges<'_> {
             if current.is_object() && !is_remote {
                 continue;
             }
-            let is_due = is_remote
+
+            let may_set_function = is_remote
                 || self.rules == PostgresRules::Pending
                 || !hook.name.starts_with("send_");
             let keeps_uri = current.is_object() && !config.values.is_remote(&format!("{key}.uri"));
             let uri = match hook.find_function_name() {
                 _ if keeps_uri => current["uri"].as_str().map(str::to_owned),
-                Some(name) if is_due => Some(format!("function:{name}")),
+                Some(name) if may_set_function => Some(format!("function:{name}")),
                 _ => config.read_remote(&format!("{key}.uri"))?,
             };
             let Some(uri) = uri else {
                 self.warn(&key, NOT_APPLIED);
                 continue;
             };
-            let is_known = current["uri"] == uri;
+
+            let has_same_uri = current["uri"] == uri;
             let secret_key = format!("{key}.secrets");
             let mut value = json!({ "uri": uri });
-            match config.read_secret(&secret_key, is_known)? {
+            match config.read_secret(&secret_key, has_same_uri)? {
                 Some(secret) => value["secret"] = secret.into(),
-                None if is_known => continue,
+                None if has_same_uri => continue,
                 None if hook.find_function_name().is_none() => {
                     return Err(config.describe_missing(&secret_key).into());
                 }

@@ -1,5 +1,6 @@
-//! The auth and bucket settings in which a cluster is stricter than the file. A key in its
-//! `[remotes.*]` section relaxes the setting, and a top-level key is only reported.
+//! Handles the auth and bucket settings in which a cluster is stricter than the project's Supabase
+//! configuration. A key in the cluster's `[remotes.NAME]` section relaxes the setting. A top-level
+//! key is meant for development, and only causes a warning.
 
 use serde_json::json;
 
@@ -8,6 +9,7 @@ use super::changes::{AUTH_SETTINGS, BUCKETS, ConfigChanges, tighten_bucket};
 use crate::tools::postgres_rules::PostgresRules;
 
 impl ConfigChanges<'_> {
+    /// Relaxes the auth settings for which the cluster's section has a more permissive value.
     pub(crate) async fn relax_auth(&mut self) -> anyhow::Result<()> {
         let config = self.config;
         let settings = self.read(AUTH_SETTINGS).await?;
@@ -26,8 +28,9 @@ impl ConfigChanges<'_> {
         Ok(())
     }
 
-    /// Covers limits and omitted keys. [`Self::restrict_auth`] reports the switches in the file.
-    /// A first deployment also applies the restrictions that omitted keys have locally.
+    /// Warns where the cluster's auth settings differ from the file's limits, or from the local
+    /// defaults of omitted keys. A first deployment applies the stricter defaults instead.
+    /// [`Self::restrict_auth`] reports the boolean keys in the file.
     pub(crate) async fn compare_with_local_auth(&mut self) -> anyhow::Result<()> {
         let config = self.config;
         let settings = self.read(AUTH_SETTINGS).await?;
@@ -41,7 +44,8 @@ impl ConfigChanges<'_> {
                 None => {}
             }
         }
-        let confirms = settings["autoconfirm"] != true
+
+        let requires_confirmation = settings["autoconfirm"] != true
             && (settings["mail_server"].is_string()
                 || settings["hooks"]["send_email"].is_object()
                 || config.has_remote_smtp());
@@ -49,13 +53,15 @@ impl ConfigChanges<'_> {
         for rule in rules.chain(&defaults).filter(|rule| !config.values.is_remote(rule.key)) {
             if rule.build_relaxing_patch(&settings).is_some() {
                 self.warn_of_stricter(rule.key, &rule.setting[1..].replace('/', "."));
-            } else if rule.key == CONFIRMATIONS_KEY && rule.is_permissive() && confirms {
+            } else if rule.key == CONFIRMATIONS_KEY && rule.is_permissive() && requires_confirmation
+            {
                 self.warn_of_stricter(rule.key, "email confirmation");
             }
         }
         Ok(())
     }
 
+    /// Relaxes the visibility and upload limits of existing buckets, or warns of the difference.
     pub(crate) async fn relax_buckets(&mut self) -> anyhow::Result<()> {
         let config = self.config;
         let buckets = self.read(BUCKETS).await?;

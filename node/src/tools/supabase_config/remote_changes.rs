@@ -96,6 +96,7 @@ pub(crate) fn has_local_url(text: &str) -> bool {
 }
 
 impl ConfigChanges<'_> {
+    /// Sets the public URL, the site URL and the allowed redirect URLs.
     pub(crate) async fn set_urls(&mut self) -> anyhow::Result<()> {
         let config = self.config;
         let settings = self.read(AUTH_SETTINGS).await?;
@@ -107,6 +108,7 @@ impl ConfigChanges<'_> {
                 break;
             }
         }
+
         let redirects_key = "auth.additional_redirect_urls";
         let mut redirects: Vec<String> = if config.values.is_remote(redirects_key) {
             let urls = config.values.read_list(redirects_key);
@@ -129,6 +131,7 @@ impl ConfigChanges<'_> {
         if config.values.is_remote(redirects_key) || config.values.is_remote(key) {
             wanted.push((redirects_key, "redirect_urls", json!(redirects)));
         }
+
         for (key, setting, value) in wanted {
             if settings[setting] != value {
                 self.add_auth(key, &json!({ setting: value }));
@@ -163,6 +166,7 @@ impl ConfigChanges<'_> {
         }
     }
 
+    /// Sets or removes the SMTP server and the sender, from `auth.email.smtp`.
     pub(crate) async fn set_smtp(&mut self) -> anyhow::Result<()> {
         let config = self.config;
         let settings = self.read(AUTH_SETTINGS).await?;
@@ -182,6 +186,7 @@ impl ConfigChanges<'_> {
             let why = format!("invalid {SMTP}: expected a host name and a port number");
             return Err(config.describe_invalid(why).into());
         }
+
         let mut sender = config.require_remote(&key("admin_email"))?;
         if let Some(name) = config.read_remote(&key("sender_name"))? {
             let is_plain = name.chars().all(|it| it.is_alphanumeric() || it == ' ');
@@ -189,6 +194,7 @@ impl ConfigChanges<'_> {
             sender = format!("{name} <{sender}>");
         }
         let effect = format!("sending email through {url} as {sender}");
+
         if let Some(user) = config.read_remote(&key("user"))? {
             let user = segment(&user);
             url = format_url(&format!("{user}@"));
@@ -207,7 +213,7 @@ impl ConfigChanges<'_> {
         Ok(())
     }
 
-    /// A top-level template is set only if the cluster has none of that kind.
+    /// Sets or removes email templates. A top-level one is set only if the cluster lacks that kind.
     pub(crate) async fn set_templates(&mut self) -> anyhow::Result<()> {
         let config = self.config;
         let settings = self.read(AUTH_SETTINGS).await?;
@@ -252,6 +258,7 @@ impl ConfigChanges<'_> {
                 self.add_hidden_auth(key, effect, &json!({ "templates": { name: value } }));
             }
         }
+
         for (table, name, _) in TEMPLATES {
             let key = format!("auth.email.{table}");
             if config.is_disabled_remotely(&key) && settings["templates"][name].is_object() {
@@ -261,6 +268,7 @@ impl ConfigChanges<'_> {
         Ok(())
     }
 
+    /// Sets or removes the OAuth providers in `auth.external`.
     pub(crate) async fn set_providers(&mut self) -> anyhow::Result<()> {
         let config = self.config;
         let settings = self.read(AUTH_SETTINGS).await?;
@@ -280,6 +288,7 @@ impl ConfigChanges<'_> {
                 }
                 continue;
             }
+
             let ids = config.require_remote(&key("client_id"))?;
             let mut ids = ids.split(',').map(str::trim);
             let id = ids.next().unwrap_or_default();

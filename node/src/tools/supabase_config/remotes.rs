@@ -1,4 +1,7 @@
 //! Selects the `[remotes.*]` section that describes a cluster.
+//!
+//! In a Supabase configuration file, `[remotes.staging]` overrides the top-level keys for one
+//! deployment. A section is chosen by `--remote`, or else by the cluster's URL.
 
 use clap::Args;
 use reqwest::Url;
@@ -50,7 +53,7 @@ impl RemoteSection {
         self.list_urls().any(|own| Url::parse(own).is_ok_and(|own| own.origin() == url.origin()))
     }
 
-    /// A key without which its cluster could be less protected.
+    /// Returns a key that may restrict access, which makes it unsafe to skip this section silently.
     fn find_restriction(&self) -> Option<&str> {
         let rules = auth::read_rules(&self.values).unwrap_or_default();
         let is_permissive = |key: &str| rules.iter().any(|it| it.key == key && it.is_permissive());
@@ -66,18 +69,19 @@ impl SupabaseConfig {
         client: &ClusterClient,
         output: CommandOutput,
     ) -> anyhow::Result<Option<String>> {
-        let named = args.remote.as_deref().filter(|name| !name.is_empty());
+        let requested_name = args.remote.as_deref().filter(|name| !name.is_empty());
         let started = StateDirectory::of(&self.directory).read_running();
-        if named == Some(NO_REMOTE)
+        if requested_name == Some(NO_REMOTE)
             || started.is_some_and(|it| client.urls().contains(&it.url))
-            || (named.is_none() && self.values.remotes.is_empty())
+            || (requested_name.is_none() && self.values.remotes.is_empty())
             || is_development_node(client).await?
         {
             return Ok(None);
         }
+
         let sections = self.values.remotes.keys().map(|name| self.read_section(name, output));
         let sections = sections.collect::<Result<Vec<_>, _>>()?;
-        let matching = match named {
+        let matching = match requested_name {
             Some(name) => {
                 let is_named = |it: &&RemoteSection| {
                     it.name == name || it.values.get("project_id") == Some(name)
@@ -86,11 +90,12 @@ impl SupabaseConfig {
             }
             None => match_sections(&sections, client).await?,
         };
+
         let file = self.file_name;
         let names = sections.iter().map(|it| it.name.as_str()).chain([NO_REMOTE]);
         let names = names.collect::<Vec<_>>().join(", ");
         let remedy = format!("set --remote or {REMOTE_VARIABLE} to one of {names}");
-        let error = match (&matching[..], named) {
+        let error = match (&matching[..], requested_name) {
             ([section], _) => {
                 output.note(format!("{file}: using [remotes.{}]", section.name));
                 return Ok(Some(section.name.clone()));
@@ -153,7 +158,8 @@ async fn is_development_node(client: &ClusterClient) -> Result<bool, Error> {
     Ok(read_optional(client, "/admin/sql/migrations").await?["directory"].is_string())
 }
 
-/// The URL of the connection comes first, because a restored copy has its source's `public_url`.
+/// Finds the sections with the cluster's URL. The URL that the client connects to is tried before
+/// `public_url`, which a restored copy inherits from its source.
 async fn match_sections<'s>(
     sections: &'s [RemoteSection],
     client: &ClusterClient,

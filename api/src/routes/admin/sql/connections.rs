@@ -1,5 +1,7 @@
-//! Plans the definitions of PostgreSQL connections. A transaction is planned like a `BEGIN` block,
-//! but one statement at a time.
+//! Plans the DDL statements (*definitions*) that arrive on PostgreSQL connections.
+//!
+//! In a transaction, each statement is planned against a *preview*: the catalog as the earlier
+//! statements will leave it. A statement that is too large for a transaction runs without one.
 
 use std::sync::Arc;
 
@@ -57,6 +59,7 @@ struct TransactionDefinitions {
 }
 
 impl TransactionDefinitions {
+    /// Takes the cached preview, or rebuilds it by replaying the earlier plans.
     fn take_preview(&self) -> Result<CatalogPreview, Problem> {
         if let Some(preview) = self.preview.lock().take() {
             return Ok(preview);
@@ -82,7 +85,12 @@ impl TransactionDefinitions {
         Err(sql_problem(sqlstate::PROGRAM_LIMIT_EXCEEDED, message))
     }
 
-    fn add_statement(mut self, text: &str, path: &[String]) -> Result<PlannedDefinition, Problem> {
+    /// Plans the DDL `text`, and returns its operation with the transaction's new state.
+    fn add_statement(
+        mut self,
+        text: &str,
+        search_path: &[String],
+    ) -> Result<PlannedDefinition, Problem> {
         self.check_size()?;
         // Each statement is planned as a script, at whose end the object would be dropped.
         if creates_temporary_object(text) {
@@ -91,13 +99,16 @@ impl TransactionDefinitions {
             return Err(sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message));
         }
         migrations::check_idle(&self.base)?;
+
         let mut catalog = stored::read_catalog(&self.view);
-        let text = qualify_definition(&catalog, text, path).map_err(|it| convert_error(&it))?;
+        let text =
+            qualify_definition(&catalog, text, search_path).map_err(|it| convert_error(&it))?;
         let mut block = BlockScript::default();
         for statement in script::split_statements(&text)? {
             block.push(&statement.text, 0);
             self.statements.push(Arc::new(statement));
         }
+
         let mut inputs = migrations::read_inputs(&self.state, &self.caller, &self.view)?;
         if self.has_written {
             inputs.populated.extend(catalog.collections.iter().map(|it| it.name.clone()));
@@ -107,6 +118,7 @@ impl TransactionDefinitions {
         let plan = block.plan(&self.state, &self.view, &mut catalog, inputs)?;
         let (planned, preview) =
             PlannedTransaction::build_after(&self.state, self.take_preview()?, &plan.steps)?;
+
         let operation = planned.operation.clone();
         self.has_written |= plan.steps.iter().any(|it| matches!(it.action, StepAction::Run(_)));
         self.plan_bytes += prost::Message::encoded_len(&operation);
@@ -125,12 +137,12 @@ impl StagedDefinitions for TransactionDefinitions {
     fn plan<'a>(
         &'a self,
         statement: &'a str,
-        path: Vec<String>,
+        search_path: Vec<String>,
         has_written: bool,
     ) -> BoxFuture<'a, Result<PlannedDefinition, Problem>> {
         let next = Self { has_written: self.has_written || has_written, ..self.clone() };
         let text = statement.to_owned();
-        let plan = move || next.add_statement(&text, &path).map_err(ensure_sqlstate);
+        let plan = move || next.add_statement(&text, &search_path).map_err(ensure_sqlstate);
         Box::pin(run_planner(&self.state, &self.caller, plan))
     }
 
@@ -177,7 +189,7 @@ impl DefinitionService for ConnectionDefinitions {
         state: &'a ApiState,
         caller: &'a Caller,
         statement: &'a str,
-        path: Vec<String>,
+        search_path: Vec<String>,
         mode: RewriteMode,
     ) -> BoxFuture<'a, Result<Vec<SqlNotice>, Problem>> {
         // The change must not stop halfway if the client disconnects.
@@ -185,13 +197,14 @@ impl DefinitionService for ConnectionDefinitions {
             state.clone(),
             caller.clone(),
             statement.to_owned(),
-            path,
+            search_path,
             mode,
         ));
         Box::pin(async { task.await.map_err(Problem::from_join_error)?.map_err(ensure_sqlstate) })
     }
 }
 
+/// Runs a statement that rewrites rows as a batched migration, or fails if `mode` forbids that.
 async fn rewrite_rows(
     state: &ApiState,
     caller: &Caller,
@@ -206,23 +219,26 @@ async fn rewrite_rows(
     Err(sql_problem(sqlstate::PROGRAM_LIMIT_EXCEEDED, message))
 }
 
-/// Runs `text` as a script, which validates rows in the background, unless it has to write rows.
+/// Runs the DDL `text` outside a transaction, so that existing rows are validated in the
+/// background. Falls back to [`rewrite_rows`] if it also has to write rows.
 async fn run_alone(
     state: ApiState,
     caller: Caller,
     text: String,
-    path: Vec<String>,
+    search_path: Vec<String>,
     mode: RewriteMode,
 ) -> Result<Vec<SqlNotice>, Problem> {
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let catalog = stored::read_catalog(&view);
     let qualify =
-        move || qualify_definition(&catalog, &text, &path).map_err(|it| convert_error(&it));
+        move || qualify_definition(&catalog, &text, &search_path).map_err(|it| convert_error(&it));
     let text = run_planner(&state, &caller, qualify).await?;
-    let planning = state.clone();
-    let author = caller.clone();
+
+    let planner_state = state.clone();
+    let planner_caller = caller.clone();
     let source = text.clone();
-    let check = move || CheckedScript::check(&source, false, &planning, &author, &view);
+    let check =
+        move || CheckedScript::check(&source, false, &planner_state, &planner_caller, &view);
     let script = match run_planner(&state, &caller, check).await {
         Ok((script, _)) => Arc::new(script),
         Err(problem) if problem.sql().is_none() => return Err(problem),
@@ -232,6 +248,7 @@ async fn run_alone(
         [only] if only.kind != TransactionKind::Steps => only,
         _ => return rewrite_rows(&state, &caller, &text, mode).await,
     };
+
     let runner = ScriptRunner {
         state: &state,
         caller: &caller,
@@ -243,8 +260,8 @@ async fn run_alone(
     };
     let mut sets = vec![proto::SqlResultSet::default(); script.statements.len()];
     let mut response = SqlScriptResults::default();
-    let ran = runner.run_transaction(transaction, &mut sets, &mut response).await;
-    ran.map_err(|failure| failure.into_problem(&script.statements))?;
+    let result = runner.run_transaction(transaction, &mut sets, &mut response).await;
+    result.map_err(|failure| failure.into_problem(&script.statements))?;
     let notices = response.notices.into_iter();
     Ok(notices.map(|it| SqlNotice { level: it.level, message: it.message }).collect())
 }

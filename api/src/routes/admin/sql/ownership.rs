@@ -1,5 +1,8 @@
-//! What SQL owns in a collection. From feature level 10, the table's record states it. For a record
-//! that has not been [upgraded](super::upgrade) yet, the importer infers it.
+//! Determines which of a collection's policies and indexes SQL *owns*, meaning that they were
+//! generated from SQL definitions. DDL must preserve the others, which the native API created.
+//!
+//! The generated objects are the table's *translation*. From feature level 10 it is stored with the
+//! table. Until a table is [upgraded](super::upgrade), ownership is inferred instead.
 
 use std::collections::BTreeMap;
 
@@ -26,13 +29,13 @@ fn find_record(view: &StateView, collection: &str) -> Option<Box<SqlTranslation>
     }
 }
 
-/// What SQL owns in `collection`, if that is recorded.
+/// Returns the stored translation of `collection`, if it has one.
 pub(super) fn read_recorded(view: &StateView, collection: &str) -> Option<NativeTable> {
     find_record(view, collection).map(|it| decode_translation(collection, &it))
 }
 
-/// The further policies that SQL may own in a collection whose translation is `derived`. There are
-/// none if its ownership is recorded.
+/// Infers which policies an earlier release generated for `collection`, besides the policies
+/// `derived` by this one. The result is empty if the translation is stored.
 pub(super) fn infer_unrecorded(
     view: &StateView,
     collection: &str,
@@ -57,8 +60,8 @@ pub(super) fn infer_unrecorded(
         .map_err(|error| convert_error(&error))
 }
 
-/// The policies that SQL owns in a collection whose translation is `derived`. Those that an earlier
-/// release has added to it have only their names.
+/// Lists the policies that SQL owns: the `derived` ones, and those that an earlier release
+/// generated. Of the latter, only the names are set.
 fn list_owned_policies(
     view: &StateView,
     collection: &str,
@@ -69,7 +72,7 @@ fn list_owned_policies(
     Ok(derived.iter().filter(|it| !contested.contains(&it.name)).cloned().chain(former).collect())
 }
 
-/// Those of the `live` policies that SQL does not own.
+/// Returns the `live` policies that SQL does not own.
 pub(super) fn list_native_policies(
     view: &StateView,
     collection: &str,
@@ -84,8 +87,8 @@ pub(super) fn list_native_policies(
         .collect())
 }
 
-/// Whether `plan` changes the native policies of files. Before the upgrade, it can also drop a SQL
-/// policy that only an earlier release has translated to any.
+/// Whether `plan` changes the enforced policies of `storage.objects`. That includes dropping a SQL
+/// policy whose only translation comes from an earlier release.
 pub(super) fn changes_file_policies(
     view: &StateView,
     plan: &DefinitionPlan,
@@ -105,8 +108,8 @@ pub(super) fn changes_file_policies(
     Ok(remaining.map_err(|error| convert_error(&error))?.former != former)
 }
 
-/// What SQL owns in each collection of `view`, whose definitions are `catalog`. Use it only to
-/// separate that from what the native API has added.
+/// Returns the objects that SQL owns, by collection. Some policies have only their names, so use
+/// the result only to tell them from those of the native API.
 pub(in crate::routes::admin) fn list_owned(
     view: &StateView,
     catalog: &StoredCatalog,

@@ -57,13 +57,14 @@ pub(super) struct CommittedTransaction {
     pub(super) build_warnings: Vec<proto::SqlNotice>,
 }
 
+/// Converts the steps of a migration plan to the steps of the leader's command.
 struct TransactionBuilder<'a> {
     state: &'a ApiState,
     planned: PlannedTransaction,
     preview: CatalogPreview,
     /// The latest definitions and their line. They are previewed only if more follow.
     latest: Option<(proto::ChangeCatalog, u64)>,
-    /// The column that the latest definitions have added until the next ones.
+    /// The temporary column that the latest DDL step has added. It lasts until the next one.
     temporary: Option<&'a TemporaryColumn>,
 }
 
@@ -138,6 +139,7 @@ impl<'a> TransactionBuilder<'a> {
         self.planned.operation.steps.push(proto::SqlTransactionStep { action: Some(action) });
     }
 
+    /// Applies the latest DDL step to the preview, so that the next one is planned on its result.
     fn preview_latest(&mut self) -> Result<(), Problem> {
         let Some((change, line)) = self.latest.take() else { return Ok(()) };
         self.preview.apply(&change).map_err(QueryError::from)?.map_err(|refusal| {
@@ -146,6 +148,7 @@ impl<'a> TransactionBuilder<'a> {
         })
     }
 
+    /// Plans a DDL step on the previewed catalog, and appends its changes to the command.
     fn add_definitions(
         &mut self,
         definitions: &migrations::DefinitionStep<'_>,
@@ -153,22 +156,27 @@ impl<'a> TransactionBuilder<'a> {
     ) -> Result<(), Problem> {
         let view = self.preview.view();
         let plan = definitions.plan(&view)?;
-        let list = changes::list_changes(self.state, &view, &plan)?;
-        if list.is_empty() {
+        let catalog_changes = changes::list_changes(self.state, &view, &plan)?;
+        if catalog_changes.is_empty() {
             return Ok(());
         }
+
         let mut documents = SystemWrite::new();
-        if list.iter().any(changes::references_users) {
+        if catalog_changes.iter().any(changes::references_users) {
             documents = documents.create(&USERS)?;
         }
-        let plain_indexes = list.iter().filter(|change| {
+        let plain_indexes = catalog_changes.iter().filter(|change| {
             matches!(change, Change::CreateIndex(proto::CreateIndex { index: Some(index), .. })
                 if !index.unique)
         });
         self.planned.plain_indexes.extend(plain_indexes.cloned());
-        let list = list.into_iter().map(|change| proto::CatalogChange { change: Some(change) });
-        let change =
-            proto::ChangeCatalog { changes: list.collect(), documents: Some(documents.message()) };
+        let catalog_changes =
+            catalog_changes.into_iter().map(|change| proto::CatalogChange { change: Some(change) });
+        let change = proto::ChangeCatalog {
+            changes: catalog_changes.collect(),
+            documents: Some(documents.message()),
+        };
+
         let reasons: Vec<_> =
             plan.collections.iter().filter_map(|it| it.requires_empty.as_deref()).collect();
         // With several such tables, only the leader's message tells which one has rows.
@@ -209,7 +217,7 @@ impl PlannedTransaction {
 
     /// Attributes the leader's refusal to its step.
     pub(super) fn explain_refusal(&self, problem: Problem) -> Problem {
-        locate(problem, &self.origins)
+        attribute_to_step(problem, &self.origins)
     }
 
     /// Commits the steps together with `record`. The error of a step has [`STEP_LINE`].
@@ -228,7 +236,8 @@ impl PlannedTransaction {
             audit: Some(record.message()),
             ..Default::default()
         };
-        let outcome = state.submit(caller, command).await.map_err(|it| locate(it, &origins))?;
+        let outcome =
+            state.submit(caller, command).await.map_err(|it| attribute_to_step(it, &origins))?;
         let Some(proto::outcome::Result::Sql(sql)) = outcome.result else {
             return Err(Problem::internal("a transaction has returned no SQL results"));
         };
@@ -256,7 +265,7 @@ pub(super) async fn wait_for_indexes(
 }
 
 /// Attributes the leader's refusal to its step. A deferred constraint fails in the last one.
-fn locate(mut problem: Problem, origins: &[ResultOrigin]) -> Problem {
+fn attribute_to_step(mut problem: Problem, origins: &[ResultOrigin]) -> Problem {
     let index = problem.member(STATEMENT).and_then(Value::as_u64);
     let origin = index.and_then(|index| origins.get(usize::try_from(index).ok()?));
     let Some(origin) = origin else {
@@ -289,6 +298,7 @@ fn convert_violation(problem: Problem) -> Problem {
     Problem::new(code, problem.detail()).with_sql(failure)
 }
 
+/// Removes the line and column of an error in SQL that the caller did not write.
 fn clear_position(problem: Problem) -> Problem {
     match problem.sql().cloned() {
         Some(failure) => problem.with_sql(proto::SqlFailure { line: 0, column: 0, ..failure }),

@@ -19,6 +19,8 @@ pub const DATABASE_LOGINS: SystemCollection =
 /// PostgreSQL's default, which is also the least that some drivers accept.
 const SCRAM_ITERATIONS: usize = 4_096;
 const SALT_BYTES: usize = 16;
+/// PostgreSQL's limit for identifiers.
+const USER_BYTES_MAX: usize = 63;
 
 /// A stored login.
 #[derive(Clone, Serialize, Deserialize)]
@@ -48,7 +50,7 @@ impl DatabaseLogin {
 
     /// Whether `user` can name a login. Such a name needs no escaping in a connection string.
     pub fn is_valid_user(user: &str) -> bool {
-        user.len() <= 63
+        user.len() <= USER_BYTES_MAX
             && user.starts_with(|first: char| first.is_ascii_alphabetic())
             && user.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte))
     }
@@ -91,6 +93,8 @@ impl ScramVerifier {
     /// A verifier for `password`, which must be ASCII.
     pub fn new(user: &str, password: &str) -> Self {
         let Self { salt, iterations, .. } = Self::for_unknown_user(user);
+
+        // PBKDF2 with HMAC-SHA-256, for a single output block.
         let mut round = sign(password.as_bytes(), &[&salt[..], &1_u32.to_be_bytes()[..]].concat());
         let mut salted = round;
         for _ in 1..iterations {

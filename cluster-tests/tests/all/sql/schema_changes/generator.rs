@@ -1,4 +1,5 @@
-//! Draws definitions whose names collide with each other, and with built-in functions and types.
+//! Generates random DDL from templates. The names deliberately collide with each other, and with
+//! built-in functions and types, to test name resolution.
 
 use cluster_tests::SeededDice;
 
@@ -118,6 +119,7 @@ impl StatementGenerator {
         shape
     }
 
+    /// Replaces each remaining `<symbol>` in `shape` with a random choice.
     pub(super) fn fill_names(&mut self, shape: &str) -> String {
         let mut parts = shape.split('<');
         let mut statement = parts.next().unwrap().to_owned();

@@ -45,7 +45,9 @@ const FUNCTIONS: &str = "
       return new;
     end $$;";
 
-/// The policies admit a null `n`: if a row violates both, AeroDB can report `NOT NULL` first.
+/// The template of a table. `a` and `b` can get foreign keys, and particular values of `n` trip a
+/// policy, check or trigger. The policies admit a null `n`, because AeroDB can report `NOT NULL`
+/// first if a row violates both.
 const TABLE: &str = "
     create table TABLE (
       id int primary key, code int unique, a int default 1, b int default 2,
@@ -165,6 +167,7 @@ impl WriteGenerator {
         schema + &keys.concat()
     }
 
+    /// Generates the insert of a table's initial rows, all of which satisfy the foreign keys.
     pub(super) fn generate_rows(&mut self, table_number: u64) -> GeneratedWrite {
         let rows = (1..=ROW_COUNT).map(|id| {
             let parent = if table_number == 1 && id < 4 { None } else { Some(self.draw(id)) };

@@ -1,10 +1,9 @@
-//! Ids of documents, made of primary keys.
+//! Derives the document IDs of migrated rows from their primary keys.
 
 use aerodb_ddl::{RowKey, digest_key, format_integer_id, join_key};
 
-/// The id of the document that a row becomes. `values` are those of the primary key in its order,
-/// as PostgreSQL writes them. Without a primary key they are all values of the row, and the last
-/// one tells it from equal rows.
+/// Returns the document ID of a row. `values` are its primary key columns in PostgreSQL's text
+/// format. Without a primary key they are all columns, and a last value that separates duplicates.
 pub(super) fn document_id(key: RowKey, values: &[Option<&str>]) -> String {
     match (key, values) {
         (RowKey::Integer, [Some(value)]) => {

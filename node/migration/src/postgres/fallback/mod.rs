@@ -1,5 +1,5 @@
-//! What a project becomes where SQL is not installed: checks and defaults become JSON Schemas and
-//! native defaults, and simple views become stored queries.
+//! Plans the migration of a PostgreSQL project without installing its SQL: checks and defaults
+//! become JSON Schemas and native defaults, and simple views become stored queries.
 
 mod checks;
 mod collection;

@@ -1,4 +1,5 @@
-//! Views, functions, triggers and extensions: what AeroDB has in their place.
+//! Plans views, functions, triggers and extensions for a migration that installs no SQL. Simple
+//! views and functions become stored queries. The rest get a note that suggests a replacement.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,7 @@ use crate::{NoteKind, PlanNote, ProjectPlan, is_app_schema};
 /// The text and the advice of a note.
 type NoteWording = (&'static str, &'static str);
 
-/// Extensions that need no counterpart, because what they do is there or is not missed.
+/// Extensions that get no note, because AeroDB has their features or apps do not need them.
 const QUIET_EXTENSIONS: [&str; 10] = [
     "plpgsql",
     "uuid-ossp",
@@ -87,17 +88,23 @@ const CONDITION: NoteWording = (
 /// Adds a stored query for each view and function that can be one, and notes about all code.
 pub(super) fn add_code(source: &SourceDatabase, plan: &mut ProjectPlan) {
     // The statements that are reported as skipped already.
-    let mut noted: BTreeSet<_> = plan.notes.iter().map(|note| note.place.clone()).collect();
-    noted.remove("");
+    let mut reported_locations: BTreeSet<_> =
+        plan.notes.iter().map(|note| note.place.clone()).collect();
+    reported_locations.remove("");
     let conditions = source.tables.iter().flat_map(|table| table.list_policy_facts());
     let policy_calls = conditions.flat_map(|facts| facts.calls).collect();
+
     let mut notes = Vec::new();
-    for function in source.routines.iter().filter(|it| !noted.contains(&it.source.place)) {
+    for function in
+        source.routines.iter().filter(|it| !reported_locations.contains(&it.source.place))
+    {
         let note = add_function(source, function, &policy_calls, plan);
         notes.extend(note.map(|note| note.at(&function.source.place)));
     }
-    for view in
-        source.list_views().filter(|it| is_app_schema(&it.key.0) && !noted.contains(&it.place))
+
+    for view in source
+        .list_views()
+        .filter(|it| is_app_schema(&it.key.0) && !reported_locations.contains(&it.place))
     {
         let query = view.query.and_then(parse_query).and_then(|it| stored_query(source, &it, &[]));
         let note = query.and_then(|query| add_query(view.key, query, plan));
@@ -105,18 +112,19 @@ pub(super) fn add_code(source: &SourceDatabase, plan: &mut ProjectPlan) {
             .unwrap_or_else(|| describe(NoteKind::Missing, format!("view {}", view.key.1), VIEW));
         notes.push(note.at(&view.place));
     }
+
     notes.extend(source.triggers.iter().filter_map(|it| describe_trigger(source, it)));
     for (name, place) in source.list_extensions() {
         notes.extend(describe_extension(name).map(|note| note.at(&place)));
     }
-    plan.notes.extend(notes.into_iter().filter(|note| !noted.contains(&note.place)));
+    plan.notes.extend(notes.into_iter().filter(|note| !reported_locations.contains(&note.place)));
 }
 
 fn describe(kind: NoteKind, subject: String, (text, advice): NoteWording) -> PlanNote {
     PlanNote::new(kind, subject, text).advise(advice)
 }
 
-/// `None` if a stored query cannot have this name.
+/// Adds a stored query to `plan`, and returns its note. Returns `None` if the name is unavailable.
 fn add_query(
     (schema, name): &(String, String),
     query: Value,
@@ -131,7 +139,8 @@ fn add_query(
     Some(describe(NoteKind::Differs, format!("view or function {name}"), QUERY))
 }
 
-/// `None` for a function that an app cannot call.
+/// Adds `function` as a stored query if possible, and returns its note. Returns `None` for a
+/// function that an app cannot call.
 fn add_function(
     source: &SourceDatabase,
     function: &SourceRoutine,
@@ -160,6 +169,7 @@ fn add_function(
     Some(describe(NoteKind::Missing, subject, FUNCTION))
 }
 
+/// Converts a function that returns the rows of one query to the JSON of a stored query.
 fn translate_function(source: &SourceDatabase, create: &CreateFunction) -> Option<Value> {
     let mut arguments = create.args.iter().flatten();
     // `rpc` returns a list only for a set of rows, whose type has a schema.

@@ -1,4 +1,4 @@
-//! Reads the literals, tables and function bodies that have a native form.
+//! Parsing helpers for converting SQL checks, views and functions to schemas and stored queries.
 
 use aerodb_ddl::expressions::{bare, name_of, table_name, text_of};
 use aerodb_ddl::is_app_schema;
@@ -8,7 +8,7 @@ use sqlparser::ast::{
 };
 use sqlparser::parser::Parser;
 
-/// What PostgreSQL takes for true and false.
+/// Parses the common spellings of a PostgreSQL boolean.
 pub(super) fn boolean(text: &str) -> Option<bool> {
     match text.to_lowercase().as_str() {
         "t" | "true" | "yes" | "on" | "1" => Some(true),
@@ -17,15 +17,15 @@ pub(super) fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// The only table of a query, and what it is called there.
+/// Returns `((schema, table), alias)` if `select` reads exactly one table, without joins.
 pub(super) fn only_table(select: &Select) -> Option<((String, String), Option<String>)> {
     let [from] = &select.from[..] else { return None };
-    if from.joins.is_empty() { named_table(&from.relation) } else { None }
+    if from.joins.is_empty() { read_plain_table(&from.relation) } else { None }
 }
 
-/// The table that a query reads, and what it is called there. `None`: it reads something else, a
-/// part of a table, or one whose columns have other names there.
-fn named_table(relation: &TableFactor) -> Option<((String, String), Option<String>)> {
+/// Returns `((schema, table), alias)` for a plain table. Returns `None` for a subquery, a function,
+/// `TABLESAMPLE` or column aliases.
+fn read_plain_table(relation: &TableFactor) -> Option<((String, String), Option<String>)> {
     let TableFactor::Table { name, alias, args: None, sample: None, .. } = relation else {
         return None;
     };
@@ -35,16 +35,16 @@ fn named_table(relation: &TableFactor) -> Option<((String, String), Option<Strin
     Some((table_name(name), alias.as_ref().map(|alias| name_of(&alias.name))))
 }
 
-/// A function that is one query.
+/// A function whose body is a single query.
 #[derive(Debug)]
 pub(super) struct QueryFunction {
-    /// Names of its arguments; empty for one without.
+    /// The argument names. An unnamed argument has an empty string.
     pub(super) arguments: Vec<String>,
-    /// What it returns.
+    /// The query whose result the function returns.
     pub(super) query: Query,
 }
 
-/// A function as a query, if it is one.
+/// Extracts the query of a function in an app's schema, if its body has nothing else.
 pub(super) fn query_function(create: CreateFunction) -> Option<QueryFunction> {
     let (schema, _) = table_name(&create.name);
     if !is_app_schema(&schema) {
@@ -55,7 +55,7 @@ pub(super) fn query_function(create: CreateFunction) -> Option<QueryFunction> {
         CreateFunctionBody::AsBeforeOptions { body, .. }
         | CreateFunctionBody::AsAfterOptions(body) => {
             let Expr::Value(value) = bare(&body) else { return None };
-            body_query(text_of(&value.value)?, language.as_deref())?
+            parse_body_query(text_of(&value.value)?, language.as_deref())?
         }
         CreateFunctionBody::Return(result) => parse_query(&format!("select {result}"))?,
         CreateFunctionBody::BeginAtomic(body) => match &body.statements[..] {
@@ -73,7 +73,7 @@ pub(super) fn query_function(create: CreateFunction) -> Option<QueryFunction> {
 }
 
 /// The query of a body. In PL/pgSQL, its only statement must be `RETURN` or `RETURN QUERY`.
-fn body_query(text: &str, language: Option<&str>) -> Option<Query> {
+fn parse_body_query(text: &str, language: Option<&str>) -> Option<Query> {
     if language != Some("plpgsql") {
         return parse_query(text);
     }
@@ -83,7 +83,8 @@ fn body_query(text: &str, language: Option<&str>) -> Option<Query> {
             &BodySignature { returns_set, has_value: !returns_set, ..BodySignature::default() },
         )
     };
-    // A body parses only as one of a set if it has `RETURN QUERY`.
+
+    // `RETURN QUERY` parses only in a set-returning function, so try both kinds.
     let (block, kind) = match parse(false) {
         Ok(block) => (block, OutlineKind::Return),
         Err(_) => (parse(true).ok()?, OutlineKind::Other),
@@ -95,7 +96,7 @@ fn body_query(text: &str, language: Option<&str>) -> Option<Query> {
     if is_alone && statement.kind == kind { parse_query(query) } else { None }
 }
 
-/// A text that is one query and nothing else.
+/// Parses `text` if it is exactly one query.
 pub(super) fn parse_query(text: &str) -> Option<Query> {
     let mut statements = Parser::parse_sql(&MeteredDialect::default(), text).ok()?;
     match (statements.pop(), statements.pop()) {

@@ -7,40 +7,43 @@ use crate::tools::supabase_config::has_local_url;
 
 pub(super) const AUTH_FILE: &str = "settings/auth";
 
-/// Replaces them in `file` by the values of `cluster`, and returns the names of those settings. A
-/// cluster also keeps an SMTP server that the file omits, because confirmations depend on it.
+/// Replaces the development values in `file`, such as localhost URLs, with those of `cluster`, and
+/// returns the names of these settings. The cluster also keeps an SMTP server that the file omits,
+/// because email confirmations depend on it.
 pub(super) fn withhold_local_values(file: &mut Value, cluster: &Value) -> Vec<&'static str> {
     if !file.is_object() {
         return Vec::new();
     }
     let is_local = |url: &Value| url.as_str().is_some_and(has_local_url);
-    let mut kept = Vec::new();
+    let mut kept_settings = Vec::new();
     if file["smtp_url"] == build_dev_auth_settings()["smtp_url"] {
         // The file was pulled from a development node.
-        kept.extend(["smtp_url", "mail_sender", "autoconfirm", "limits"]);
+        kept_settings.extend(["smtp_url", "mail_sender", "autoconfirm", "limits"]);
     } else if file.get("smtp_url").is_none() {
-        kept.push("smtp_url");
+        kept_settings.push("smtp_url");
         if cluster["smtp_url"].is_string() && file["mail_sender"].as_str().is_none_or(str::is_empty)
         {
-            kept.push("mail_sender");
+            kept_settings.push("mail_sender");
         }
     }
     if file["site_url"].is_null() || is_local(&file["site_url"]) {
-        kept.push("site_url");
+        kept_settings.push("site_url");
     }
-    kept.retain(|name| file[*name] != cluster[*name]);
-    for name in &kept {
+
+    kept_settings.retain(|name| file[*name] != cluster[*name]);
+    for name in &kept_settings {
         file[*name] = cluster[*name].clone();
     }
+
     if let Some(Value::Array(urls)) = file.get_mut("redirect_urls") {
         let known = cluster["redirect_urls"].as_array().cloned().unwrap_or_default();
         let count = urls.len();
         urls.retain(|url| !is_local(url) || known.contains(url));
         if urls.len() < count {
-            kept.push("local redirect_urls");
+            kept_settings.push("local redirect_urls");
         }
     }
-    kept
+    kept_settings
 }
 
 #[cfg(test)]
@@ -59,7 +62,7 @@ mod tests {
         pulled["site_url"] = "http://localhost:3000".into();
         withhold_local_values(&mut pulled, &cluster);
         assert_eq!(pulled, cluster);
-        let kept = withhold_local_values(&mut json!({ "signup": false }), &cluster);
-        assert_eq!(kept, ["smtp_url", "mail_sender", "site_url"]);
+        let kept_settings = withhold_local_values(&mut json!({ "signup": false }), &cluster);
+        assert_eq!(kept_settings, ["smtp_url", "mail_sender", "site_url"]);
     }
 }

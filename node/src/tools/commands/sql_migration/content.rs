@@ -14,7 +14,7 @@ use crate::tools::commands::sql::{ScriptChunks, ScriptFile};
 
 /// A file up to this size is one migration, whatever it contains.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
-/// A file above this size never is.
+/// A file above this size is refused if it cannot be split into parts.
 const WHOLE_BYTES_MAX: u64 = 4 << 20;
 /// The parts of one file. The cluster's list of migrations must hold them all.
 const PARTS_MAX: usize = 3_000;
@@ -31,7 +31,7 @@ pub(crate) struct StreamedScript {
     pub(super) checksum: String,
 }
 
-/// One pass over a file.
+/// Reads a file once, splitting it into parts and computing its checksum.
 pub(super) struct PartReader {
     chunks: ScriptChunks,
     /// `None` at the end of the file.
@@ -59,6 +59,7 @@ impl ScriptContent {
 }
 
 impl StreamedScript {
+    /// Reads the whole file to count its parts and compute its checksum.
     fn examine(file: &ScriptFile) -> io::Result<Self> {
         let mut parts = PartReader::open(file, ScriptSplitter::default())?;
         while parts.read_next()?.is_some() {}

@@ -1,5 +1,8 @@
-//! Protects projects that omit `api.auto_expose_new_tables`. The Supabase CLI then keeps the
-//! default grants, whereas version 0.2.0 revoked them by the date of a migration.
+//! Keeps migrations from exposing objects that AeroDB 0.2.0 would have left private.
+//!
+//! *Default grants* give client roles access to every new table and function. If a project omits
+//! `api.auto_expose_new_tables`, the Supabase CLI keeps them, whereas 0.2.0 revoked them from a
+//! certain migration date on. This module compares dry runs with and without the grants.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +31,7 @@ pub(super) enum ExposureGuard {
 }
 
 /// Returns the version of the file before which the default grants must be revoked, if any.
-/// `checked` is the check of `files`, and then becomes that with the revocation.
+/// `checked` is the dry run of `files`; in that case it is replaced by one with the revocation.
 pub(super) async fn guard_exposure(
     guard: ExposureGuard,
     session: &MigrationSession<'_>,
@@ -41,10 +44,12 @@ pub(super) async fn guard_exposure(
     let Some(first) = files.iter().position(|file| file.is_dated_from(REVOCATION_DAY)) else {
         return Ok(None);
     };
+
     let version = files[first].version.clone();
     files.insert(first, MigrationFile::of_configuration(REVOKE_DEFAULT_GRANTS.to_owned()));
     let revoked = session.send(&json!({ "action": "check", "files": files }), &files).await?;
     let Some(why) = describe_exposure(checked, &revoked) else { return Ok(None) };
+
     if guard == ExposureGuard::Refuse {
         let error = UserError::failed(format!("{EXPOSURE_KEY} needs an explicit value"));
         return Err(error.why(why).remedy(REMEDY).into());
@@ -56,7 +61,8 @@ pub(super) async fn guard_exposure(
     Ok(Some(version))
 }
 
-/// What only the default grants open.
+/// Describes the unprotected objects that are accessible in the dry run `granted` but not in
+/// `revoked`. Returns `None` if there are none.
 fn describe_exposure(granted: &MigrationStatus, revoked: &MigrationStatus) -> Option<String> {
     let Some(mut opened) = granted.unprotected.clone() else {
         return Some("the cluster is too old to report what default grants open".to_owned());

@@ -11,7 +11,7 @@ use super::session::{MigrationSession, is_temporary};
 use crate::shared::client::Error;
 use crate::shared::exit::UserError;
 
-/// The cluster forgets the versions with this prefix when it records a file with their name.
+/// Starts the version of a part. The cluster deletes these records once the whole file is recorded.
 pub(super) const PART_PREFIX: &str = "part-";
 /// The hexadecimal digits of a checksum that identify a part.
 const PART_DIGITS: usize = 16;
@@ -35,6 +35,7 @@ impl PartFailure {
 }
 
 impl MigrationSession<'_> {
+    /// Applies `file` in parts. If one fails, the error names its line and explains how to resume.
     pub(super) async fn apply_streamed(
         &self,
         file: &MigrationFile,
@@ -93,6 +94,7 @@ impl MigrationSession<'_> {
                     part.line_offset.max(0) + 1
                 ));
             }
+
             let name = file.name.clone();
             let migration = MigrationFile { version, name, sql: part.sql, ..Default::default() };
             status = match self.start(&migration).await? {
@@ -109,6 +111,7 @@ impl MigrationSession<'_> {
                 )));
             }
         }
+
         let is_unchanged = parts.compute_checksum() == script.checksum;
         anyhow::ensure!(is_unchanged, "{} changed while it was applied", file.label());
         self.post(&json!({ "action": "mark", "files": [file.to_record()] })).await?;

@@ -1,4 +1,5 @@
-//! Applies files to a temporary node, and continues after each statement that it refuses.
+//! Finds all unsupported statements for `aerodb check`: applies migration files to a temporary
+//! node, and continues after each statement that the node refuses.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +14,13 @@ use crate::shared::output::CommandOutput;
 use crate::tools::local::IsolatedNode;
 use crate::tools::postgres_rules::{PostgresRules, run_sql};
 
-/// The check stops after this many, because each costs further attempts.
+/// The check stops after this many refused statements, because each needs further attempts.
 const REFUSALS_MAX: usize = 500;
 const PUBLICATIONS_QUERY: &str = "select schemaname, tablename, (schemaname, tablename) in (
     select schemaname, tablename from pg_publication_tables where pubname = 'supabase_realtime'
     ) from pg_tables";
 
-/// A temporary node that has applied all that it accepts of some files.
+/// A temporary node with a project's accepted statements, and the report of the refused ones.
 pub(super) struct ReplayedProject {
     node: IsolatedNode,
     output: CommandOutput,
@@ -108,6 +109,7 @@ async fn replay_file(
             return Ok(());
         }
     };
+
     let whole = if file.is_duplicate { &MigrationFile::of_script(&file.sql) } else { file };
     if let Some(file_error) = attempt(session, whole).await? {
         let known_count = report.refused.len();

@@ -1,4 +1,5 @@
-//! The policies in a migration's record. They are request bodies, which every release can read.
+//! A serde adapter for the policies that a migration's record stores. They have the JSON format of
+//! the policy API's request bodies, which every release can read.
 
 use aerodb_ddl::render_policy_body;
 use aerodb_engine::{Limits, prepare};

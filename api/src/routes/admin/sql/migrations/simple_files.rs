@@ -1,5 +1,5 @@
-//! Atomic files below feature level 10, where a command can have only one catalog change followed
-//! by data statements (`ApplyMigration`).
+//! Applies a migration file atomically on a cluster below feature level 10. There, one command
+//! (`ApplyMigration`) can hold only one catalog change followed by data statements.
 
 use std::sync::Arc;
 
@@ -28,13 +28,13 @@ pub(super) struct SimpleFile {
 }
 
 impl SimpleFile {
-    /// Fails with the reason why the file needs steps.
+    /// Collects the statements of `plan`, or returns the reason why they do not fit one command.
     pub(super) fn read(plan: &MigrationPlan, feature_level: u32) -> Result<Self, String> {
         let mut file = Self::default();
         let can_write = feature_level >= proto::FEATURE_LEVEL_9;
         for step in &plan.script.steps {
             match &step.action {
-                // These only close or open tables.
+                // Such a step only suspends or restores client access between other steps.
                 StepAction::Define { statements, temporary: None, .. } if statements.is_empty() => {
                 }
                 StepAction::Define { statements, is_rewrite: false, .. }
@@ -92,8 +92,8 @@ impl MigrationRunner<'_> {
             };
             changes::list_changes(&state, &snapshot, &step.plan(&snapshot)?)
         };
-        let list = run_planner(self.state, self.caller, plan).await?;
-        if list.iter().any(|change| starts_build(&list, change)) {
+        let catalog_changes = run_planner(self.state, self.caller, plan).await?;
+        if catalog_changes.iter().any(|change| starts_build(&catalog_changes, change)) {
             let reason =
                 "below feature level 10, existing rows are indexed and validated afterwards";
             return Ok(AtomicOutcome::Prevented(reason.to_owned()));
@@ -101,14 +101,15 @@ impl MigrationRunner<'_> {
         if !statements.is_empty() {
             self.state.acquire_write()?;
         }
-        let rest = proto::ApplyMigration { statements, ..Default::default() };
-        self.commit((list, record), rest, "sql_migration_applied", progress).await.map_err(
-            |problem| {
+
+        let migration = proto::ApplyMigration { statements, ..Default::default() };
+        self.commit((catalog_changes, record), migration, "sql_migration_applied", progress)
+            .await
+            .map_err(|problem| {
                 let index = problem.member(STATEMENT).and_then(Value::as_u64);
                 let line = index.and_then(|index| lines.get(usize::try_from(index).ok()?));
                 problem.with(STEP_LINE, line.copied().unwrap_or(1))
-            },
-        )?;
+            })?;
         Ok(AtomicOutcome::Applied(Vec::new()))
     }
 }

@@ -1,5 +1,5 @@
-//! Runs a connection's statement that exceeds one transaction as a migration, which this node
-//! drives as the CLI would.
+//! Runs a DDL statement that is too large for one transaction as a batched migration. The CLI
+//! normally advances a migration step by step; for a PostgreSQL connection, this node does.
 
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::snapshots::SNAPSHOTS;

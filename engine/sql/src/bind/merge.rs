@@ -83,11 +83,17 @@ impl QueryBinder<'_> {
             })?;
             clauses.push(MergeClausePlan { conditions, write });
         }
+        let reads_sequences =
+            self.reads_sequences_in_values() || self.reads_sequences_in_defaults(&target.table);
+        self.writing_calls += usize::from(reads_sequences);
         // A function in one clause also sees the writes of the other clauses.
-        let is_interleaved = self.needs_interleaving(&target.table);
+        let is_interleaved = self.needs_interleaving(&target.table) || reads_sequences;
         for clause in &mut clauses {
             if let PlanNode::Modify(write) = &mut clause.write {
                 write.is_interleaved = is_interleaved;
+                write.keeps_column_order = reads_sequences
+                    && write.operation == RowOperation::Insert
+                    && !write.has_instead_trigger;
             }
         }
         self.scopes.push(scope);

@@ -11,7 +11,6 @@ use super::system_columns::SystemColumn;
 use super::write_targets::BoundTarget;
 use super::{NameScope, QueryBinder, QueryOutput};
 use crate::plan::*;
-use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tree::*;
 use crate::{RowOperation, SqlResult, SqlState, SqlTable, SqlType, TableField, sqlstate};
 
@@ -61,11 +60,6 @@ pub(super) fn assign_rows(
         plan.rows.push(assigned);
     }
     Ok(())
-}
-
-/// Whether `program` can tell when a default draws a number from a sequence.
-fn reads_sequence_state(program: &ProgramSyntax) -> bool {
-    program.summary.calls.iter().any(|call| matches!(call.name.as_str(), "currval" | "lastval"))
 }
 
 /// Resolves column names. A duplicate fails with the SQLSTATE `repeated_code`.
@@ -162,8 +156,8 @@ impl QueryBinder<'_> {
         let is_one_row = matches!(plan.input, PlanNode::Unit) && plan.rows.len() == 1;
         plan.is_interleaved = !is_one_row && self.needs_interleaving(&target.table);
         if plan.operation == RowOperation::Insert && !plan.has_instead_trigger {
-            let in_values = reads_sequence_state(self.program);
-            let in_defaults = plan.table.sources.iter().flatten().any(reads_sequence_state);
+            let in_values = self.reads_sequences_in_values();
+            let in_defaults = self.reads_sequences_in_defaults(&plan.table);
             // PostgreSQL computes each row of a query or a longer list before that row's defaults.
             plan.keeps_column_order = in_defaults || (in_values && is_one_row);
             if !is_one_row && (in_values || in_defaults) {
@@ -172,6 +166,17 @@ impl QueryBinder<'_> {
             }
         }
         Ok(self.finish_write(plan, target))
+    }
+
+    /// Whether the statement's expressions can tell when a default draws a number from a sequence.
+    pub(super) fn reads_sequences_in_values(&self) -> bool {
+        self.catalog.can_read_sequence_state(&self.program.summary)
+            || self.volatile_functions.iter().any(|it| self.catalog.can_run_dynamic_sql(it))
+    }
+
+    /// Whether a default of `table` can tell when another one draws a number from a sequence.
+    pub(super) fn reads_sequences_in_defaults(&self, table: &SqlTable) -> bool {
+        table.sources.iter().flatten().any(|it| self.catalog.can_read_sequence_state(&it.summary))
     }
 
     /// Adds the operation of `action` to `plan`, with the values that it assigns.

@@ -40,13 +40,19 @@ impl SqlSession<'_> {
             (0..definition.columns.len()).filter(is_null_integer).collect();
         self.host.prepare_insert(table, row, &mut self.meter)?;
         for at in unassigned_columns {
-            if let Int(id) = row[at]
-                && let Some(name) = &definition.id_sequence
-            {
-                self.sequence_values.record([definition.schema.as_str(), ".", name].concat(), id);
+            if let Int(id) = row[at] {
+                self.record_generated_id(table, id);
             }
         }
         Ok(())
+    }
+
+    /// Makes `id` the current value of the sequence of the table's serial key, if it has one.
+    pub(crate) fn record_generated_id(&mut self, table: &SqlTable, id: i64) {
+        let definition = &table.definition;
+        if let Some(name) = &definition.id_sequence {
+            self.sequence_values.record([definition.schema.as_str(), ".", name].concat(), id);
+        }
     }
 }
 

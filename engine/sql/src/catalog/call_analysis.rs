@@ -34,10 +34,24 @@ fn has_locks(summary: &SyntaxSummary) -> bool {
     summary.has_locks || summary.calls.iter().any(builtins::locks::is_advisory)
 }
 
+fn reads_sequence_state(summary: &SyntaxSummary) -> bool {
+    summary.calls.iter().any(|call| matches!(call.name.as_str(), "currval" | "lastval"))
+}
+
 impl SqlCatalog {
     /// Whether a call of `function` can write, itself or through any function that it names.
     pub fn can_call_write(&self, function: &SqlFunction) -> bool {
         self.reaches(summarize(&function.syntax).collect(), has_writes)
+    }
+
+    /// Whether the code of `summary`, or a function that it names, calls `currval` or `lastval`.
+    pub(crate) fn can_read_sequence_state(&self, summary: &SyntaxSummary) -> bool {
+        !summary.calls.is_empty() && self.reaches(vec![summary], reads_sequence_state)
+    }
+
+    /// Whether a call of `function` can run dynamic SQL.
+    pub(crate) fn can_run_dynamic_sql(&self, function: &SqlFunction) -> bool {
+        self.reaches(summarize(&function.syntax).collect(), |summary| summary.is_dynamic)
     }
 
     /// Whether `statement` can write.

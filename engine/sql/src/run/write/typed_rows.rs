@@ -27,6 +27,8 @@ pub struct RowWrite {
     pub new: Option<Vec<SqlValue>>,
     /// The fields that the request names. In an insert, the other columns take their defaults.
     pub assigned: Vec<TableField>,
+    /// The integer ID that the host has generated for a new row, which `currval` returns.
+    pub generated_id: Option<i64>,
 }
 
 /// The `ON CONFLICT` clause of an inserted row.
@@ -116,6 +118,7 @@ impl SqlSession<'_> {
         mut row: RowWrite,
         conflict: Option<RowConflict>,
     ) -> SqlResult<()> {
+        let generated_id = row.generated_id;
         let mut write = PendingWrite::take_from(&mut row);
         let table = write.table;
         let operation = write.operation();
@@ -126,6 +129,9 @@ impl SqlSession<'_> {
             if let Some(update) = conflict.as_ref().and_then(|it| it.assignments.as_ref()) {
                 let assigned: Vec<_> = update.iter().map(|(field, _)| field).collect();
                 session.begin_writes((table, RowOperation::Update), &assigned, events)?;
+            }
+            if let Some(id) = generated_id {
+                session.record_generated_id(table, id);
             }
             if let Some(values) = write.new.take() {
                 let is_omitted = |field| write.old.is_none() && !write.assigned.contains(&field);

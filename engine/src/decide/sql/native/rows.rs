@@ -15,6 +15,7 @@ use crate::decide::refusal;
 use crate::decide::target::TargetCollection;
 use crate::decide::writer::{OverlayWriter, WrittenDocument};
 use crate::document::body::estimate_parse_steps;
+use crate::document::ids::parse_integer_id;
 use crate::document::json::{self, Value};
 use crate::storage::state::record::DocumentRecord;
 
@@ -59,7 +60,13 @@ impl OverlayWriter<'_> {
         existing: DocumentRecord,
     ) -> Result<bool, DecideError> {
         let old = self.read_old_row(table, Some(&existing))?;
-        let row = RowWrite { table: table.table.clone(), old, new: None, assigned: Vec::new() };
+        let row = RowWrite {
+            table: table.table.clone(),
+            old,
+            new: None,
+            assigned: Vec::new(),
+            generated_id: None,
+        };
         if table.kind != TableKind::Collection {
             return self.delete_service_document((target, table), id, existing, row).map(|()| true);
         }
@@ -174,7 +181,9 @@ impl OverlayWriter<'_> {
             assigned.extend(list_changes(table, &old.values, &new));
         }
         table.check_sent_numbers(fields, old.as_ref(), &new).map_err(refuse_sql)?;
-        Ok(RowWrite { table: table.table.clone(), old, new: Some(new), assigned })
+        let is_numbered = uses_id_counter && options.is_id_generated && old.is_none();
+        let generated_id = if is_numbered { parse_integer_id(id) } else { None };
+        Ok(RowWrite { table: table.table.clone(), old, new: Some(new), assigned, generated_id })
     }
 
     /// Whether the `GENERATED ALWAYS` identity `column` of the row `id` can take a given value.

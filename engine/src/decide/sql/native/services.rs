@@ -62,6 +62,7 @@ fn split_confirmation(table: &MappedTable, inserted: &mut [SqlValue]) -> Option<
     inserted[find("confirmed_at")?] = confirmed[find("phone_confirmed_at")?].clone();
     inserted[email] = SqlValue::Null;
     Some(RowWrite {
+        generated_id: None,
         table: table.table.clone(),
         old: Some(StoredRow { key, values: inserted.to_vec() }),
         new: Some(confirmed),
@@ -159,7 +160,13 @@ impl OverlayWriter<'_> {
             }
             None => (0..table.table.definition.columns.len()).map(TableField::Column).collect(),
         };
-        Ok(RowWrite { table: table.table.clone(), old, new: Some(new), assigned })
+        Ok(RowWrite {
+            table: table.table.clone(),
+            old,
+            new: Some(new),
+            assigned,
+            generated_id: None,
+        })
     }
 
     /// Passes `write` through the interpreter to fire its triggers. Fails if one skips the row.
@@ -239,7 +246,13 @@ impl OverlayWriter<'_> {
 
 /// The writes that turn the rows `old` into `new`.
 fn compare_rows(part: &MappedTable, mut old: Vec<StoredRow>, new: Vec<StoredRow>) -> Vec<RowWrite> {
-    let describe = |old, new, assigned| RowWrite { table: part.table.clone(), old, new, assigned };
+    let describe = |old, new, assigned| RowWrite {
+        table: part.table.clone(),
+        old,
+        new,
+        assigned,
+        generated_id: None,
+    };
     let mut writes = Vec::new();
     for row in new {
         let before = old.iter().position(|it| it.key == row.key).map(|at| old.remove(at));

@@ -10,6 +10,7 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::names::{CatalogObject, ObjectRename};
 use aerodb_sql::{ErrorKind, SqlError, SqlFunction, SqlResult, SqlStatement, sqlstate};
 
+use super::database_settings::read_setting_name;
 use super::reader::{DefinitionReader, read_owner};
 use super::type_changes::read_new_key;
 use crate::derivation::list_collections;
@@ -20,8 +21,19 @@ use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::{CREATE_VERBS, TEMPORARY_SCHEMA, read_signature, slice_between};
 use crate::syntax::tokens::{TokenCursor, tokenize};
 
-/// The kind of the function options that are simply appended, such as `COST`.
-const ADDED_OPTION: &str = "other";
+/// Determines which earlier options of a function an option of `ALTER FUNCTION` replaces.
+#[derive(PartialEq, Eq)]
+enum OptionKind {
+    Security,
+    Volatility,
+    Strictness,
+    /// `SET` or `RESET` of this setting.
+    Setting(String),
+    /// `RESET ALL`.
+    AllSettings,
+    /// An option that is simply appended, such as `COST`.
+    Appended,
+}
 
 // Planning has a budget of *steps*, which bounds its CPU time. These constants estimate the costs.
 const SOURCE_BYTES_PER_STEP: usize = 1024;
@@ -207,7 +219,7 @@ impl DefinitionReader {
                 return Err(cursor.refuse_next("Use CREATE OR REPLACE FUNCTION."));
             };
             self.spend(source.len() / PARSED_BYTES_PER_STEP)?;
-            source = replace_option(&source, kind, option)?;
+            source = replace_option(&source, &kind, option)?;
         }
         self.define(&source).map_err(|error| cursor.locate(error))
     }
@@ -276,7 +288,7 @@ impl DefinitionReader {
 }
 
 /// Reads an option that `ALTER FUNCTION` can change, and returns its kind and its source.
-fn read_option<'t>(cursor: &mut StatementCursor<'t>) -> Option<(&'static str, &'t str)> {
+fn read_option<'t>(cursor: &mut StatementCursor<'t>) -> Option<(OptionKind, &'t str)> {
     let start = *cursor;
     let mut ahead = *cursor;
     let read_value = |cursor: &mut StatementCursor<'_>| {
@@ -284,35 +296,34 @@ fn read_option<'t>(cursor: &mut StatementCursor<'t>) -> Option<(&'static str, &'
         number.or_else(|_| cursor.read_string()).or_else(|_| cursor.read_name())
     };
     let kind = if ahead.eat_any(&["security definer", "security invoker"]).is_some() {
-        "security"
+        OptionKind::Security
     } else if ahead.eat_any(&["immutable", "stable", "volatile"]).is_some() {
-        "volatility"
+        OptionKind::Volatility
     } else if ahead
         .eat_any(&["strict", "returns null on null input", "called on null input"])
         .is_some()
     {
-        "strictness"
-    } else if ahead.eat("reset") {
-        let setting = ahead.eat_any(&["search_path", "timezone", "all"])?;
+        OptionKind::Strictness
+    } else if ahead.eat("reset all") {
         *cursor = ahead;
-        return Some((setting, ""));
-    } else if ahead.eat("set") {
-        let name = ahead.read_key().ok()?.1;
+        return Some((OptionKind::AllSettings, ""));
+    } else if let Some(verb) = ahead.eat_any(&["set", "reset"]) {
+        let setting = OptionKind::Setting(read_setting_name(&mut ahead).ok()?);
+        if verb == "reset" || ahead.eat_any(&["to default", "= default"]).is_some() {
+            *cursor = ahead;
+            return Some((setting, ""));
+        }
         if !ahead.eat("from current") {
             ahead.eat_any(&["to", "="])?;
             ahead.read_list(read_value).ok()?;
         }
-        match name.as_str() {
-            "search_path" => "search_path",
-            other if other.eq_ignore_ascii_case("timezone") => "timezone",
-            _ => ADDED_OPTION,
-        }
+        setting
     } else if ahead.eat_any(&["cost", "rows", "parallel"]).is_some() {
         read_value(&mut ahead).ok()?;
-        ADDED_OPTION
+        OptionKind::Appended
     } else {
         ahead.eat_any(&["leakproof", "not leakproof"])?;
-        ADDED_OPTION
+        OptionKind::Appended
     };
     *cursor = ahead;
     Some((kind, slice_between(start, cursor)))
@@ -320,22 +331,23 @@ fn read_option<'t>(cursor: &mut StatementCursor<'t>) -> Option<(&'static str, &'
 
 /// Rewrites a function's `source` as `CREATE OR REPLACE`, without its options of this `kind` and
 /// with `option` added. For `RESET`, `option` is empty.
-fn replace_option(source: &str, kind: &str, option: &str) -> SqlResult<String> {
+fn replace_option(source: &str, kind: &OptionKind, option: &str) -> SqlResult<String> {
     let tokens = tokenize(source);
     let mut cursor = StatementCursor::new(source, &tokens);
     let verb = cursor.eat_any(&CREATE_VERBS).unwrap_or_default();
     let object = verb.rsplit(' ').next().unwrap_or_default();
     let mut replaced = format!("create or replace {object} ");
     let mut copied = cursor.offset();
-    let is_replaced = |found: &str| match kind {
-        "all" => matches!(found, "search_path" | "timezone"),
-        _ => found == kind && kind != ADDED_OPTION,
+    let is_replaced = |found: &OptionKind| match kind {
+        OptionKind::AllSettings => matches!(found, OptionKind::Setting(_)),
+        OptionKind::Appended => false,
+        _ => found == kind,
     };
     read_signature(&mut cursor)?;
     while !cursor.is_done() && !cursor.is_at("return") && !cursor.is_at("begin atomic") {
         let start = cursor.offset();
         match read_option(&mut cursor) {
-            Some((found, _)) if is_replaced(found) => {
+            Some((found, _)) if is_replaced(&found) => {
                 replaced.push_str(&source[copied..start]);
                 copied = cursor.offset();
             }

@@ -481,8 +481,17 @@ fn read_function(
             options.is_definer = security == "security definer";
         } else if cursor.eat("set") {
             let setting = cursor.read_list(".", TokenCursor::read_name)?.join(".");
+            if cursor.eat_any(&["to default", "= default"]).is_some() {
+                continue;
+            }
             let values = if cursor.eat("from current") {
-                vec!["public".to_owned()]
+                match setting.to_lowercase().as_str() {
+                    // On a connection, the session's path has already replaced this clause.
+                    "search_path" => vec!["public".to_owned()],
+                    "row_security" => vec!["on".to_owned()],
+                    name if is_tuning_setting(name) => Vec::new(),
+                    _ => refuse!(format!("SET {setting} FROM CURRENT"), "Write the value instead."),
+                }
             } else {
                 cursor.eat_any(&["to", "="]).ok_or_else(|| cursor.reject("TO"))?;
                 cursor.read_list(",", read_word_or_string)?

@@ -42,6 +42,31 @@ struct NameQualifier<'q> {
     edits: Vec<SourceEdit>,
 }
 
+/// Replaces a routine's `SET search_path FROM CURRENT` by the schemas of `path`.
+fn capture_current_path(text: &str, path: &[String]) -> String {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    let is_routine = cursor.eat_any(&["create or replace", "create", "alter"]).is_some()
+        && cursor.eat_any(&["function", "procedure", "routine"]).is_some();
+    if !is_routine {
+        return text.to_owned();
+    }
+    let schemas: Vec<_> = path.iter().map(|schema| quote_string(schema)).collect();
+    let value = if schemas.is_empty() { quote_string("") } else { schemas.join(", ") };
+    let mut edits: Vec<SourceEdit> = Vec::new();
+    for window in tokens.windows(4) {
+        if let [set, name, from, current] = window
+            && set.is("set")
+            && name.text.eq_ignore_ascii_case("search_path")
+            && from.is("from")
+            && current.is("current")
+        {
+            edits.push((from.offset..current.end, format!("to {value}")));
+        }
+    }
+    apply_edits(text, edits)
+}
+
 /// Rewrites one statement so that it means under the default path what it means under `path`.
 ///
 /// # Errors
@@ -51,11 +76,13 @@ pub fn qualify_definition(
     text: &str,
     path: &[String],
 ) -> SqlResult<String> {
+    let captured = capture_current_path(text, path);
+    let text = captured.as_str();
     let mut path = path.to_vec();
     path.retain(|schema| !NEUTRAL_SCHEMAS.contains(&schema.as_str()));
     // A dump clears the path, and qualifies every name.
     if path.iter().all(|schema| schema == "public") {
-        return Ok(text.to_owned());
+        return Ok(captured);
     }
     let qualified = run_guarded(|| {
         let state = StoredState::load(stored)?;

@@ -292,9 +292,6 @@ impl NameQualifier<'_> {
             if self.cursor.eat_any(&["return", "begin atomic"]).is_some() {
                 return self.skip_independent();
             }
-            if self.cursor.is_at("search_path from current") {
-                return Err(self.refuse_path());
-            }
             self.skip_token()?;
         }
         Ok(())

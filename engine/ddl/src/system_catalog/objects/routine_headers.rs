@@ -151,8 +151,16 @@ impl RoutineHeader {
             self.rows = Some(cursor.take_until(&OPTION_WORDS).to_owned());
         } else if cursor.eat("set") {
             let name = cursor.take_until(&["to", "=", "from"]).replace('"', "").to_lowercase();
+            if cursor.eat_any(&["to default", "= default"]).is_some() {
+                return Ok(());
+            }
             let values = if cursor.eat("from current") {
-                vec!["public".to_owned()]
+                match name.as_str() {
+                    "search_path" => vec!["public".to_owned()],
+                    "row_security" => vec!["on".to_owned()],
+                    // A tuning setting has no current value.
+                    _ => return Ok(()),
+                }
             } else {
                 cursor.eat_any(&["to", "="]);
                 cursor.read_list(read_value)?

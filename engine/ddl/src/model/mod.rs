@@ -188,6 +188,9 @@ pub struct TableDeclaration {
     pub(crate) has_full_identity: bool,
     /// The storage parameter `aerodb.client_history`.
     pub(crate) has_client_history: bool,
+    /// Whether unique indexes compare intervals and JSON paths as SQL does, instead of as stored.
+    /// The planner sets this, and rendered SQL omits it.
+    pub(crate) has_normalized_keys: bool,
     pub(crate) policies: Vec<PolicyStatement>,
     /// Pairs of a role and an operation.
     pub(crate) grants: BTreeSet<(String, &'static str)>,

@@ -6,7 +6,49 @@
 
 use super::stored_state::StoredState;
 use crate::derivation::index_forms::{find_form, is_marked};
-use crate::model::DefinitionModel;
+use crate::model::{DefinitionModel, ModelTable};
+use crate::rendering::render_type;
+use crate::translation::indexes::is_json_key;
+
+/// Whether a unique key of `table` has an interval or a JSON path.
+fn needs_normalized_keys(model: &DefinitionModel, table: &ModelTable) -> bool {
+    let is_interval = |name: &String| {
+        let column = table.find_column(name);
+        column.is_some_and(|it| render_type(model.resolve_type(&it.column_type)) == "interval")
+    };
+    let mut keys = table.indexes.iter().filter(|it| it.is_unique).flat_map(|it| &it.keys);
+    table.primary_key.iter().any(is_interval)
+        || keys.any(|key| {
+            if key.is_expression { is_json_key(&key.source) } else { is_interval(&key.source) }
+        })
+}
+
+/// Sets `has_normalized_keys` on the changed tables that need it. A table with such keys from below
+/// feature level 10 keeps its indexes, because its rows could make a rebuild fail.
+fn choose_normalized_keys(
+    old: &DefinitionModel,
+    model: &mut DefinitionModel,
+    is_incremental: bool,
+) {
+    let mut chosen = Vec::new();
+    for (key, table) in model.tables.iter().filter(|(_, it)| it.origin.is_some()) {
+        let stored = match &table.stored_key {
+            Some(stored_key) => old.tables.get(stored_key),
+            None if is_incremental && table.is_new => None,
+            None => old.tables.get(key),
+        };
+        let is_normalized = needs_normalized_keys(model, table)
+            && stored.is_none_or(|it| it.has_normalized_keys || !needs_normalized_keys(old, it));
+        if is_normalized != table.has_normalized_keys {
+            chosen.push((key.clone(), is_normalized));
+        }
+    }
+    for (key, is_normalized) in chosen {
+        if let Some(table) = model.tables.get_mut(&key) {
+            table.has_normalized_keys = is_normalized;
+        }
+    }
+}
 
 /// Marks the keys of new indexes, and removes the marks that the cluster cannot support.
 /// `is_incremental` is true for statements, and false for project files, which restate all indexes.
@@ -15,6 +57,9 @@ pub(super) fn choose_forms(
     model: &mut DefinitionModel,
     is_incremental: bool,
 ) {
+    if !old.stored.is_below_level_10 {
+        choose_normalized_keys(&old.model, model, is_incremental);
+    }
     // The model is borrowed during the search, so the changes are applied afterwards.
     let mut chosen = Vec::new();
     for (name, table) in &model.tables {

@@ -123,7 +123,8 @@ pub(crate) fn translate_indexes(
     mut requests: Vec<IndexRequest>,
     notes: &mut Vec<PlanNote>,
 ) -> Vec<Index> {
-    if table.row_key == RowKey::Several {
+    // A single column gets an index only if it is an interval: equal ones can have different IDs.
+    if table.row_key == RowKey::Several || table.has_normalized_keys {
         let key =
             IndexRequest::on_columns(table, format!("{}_pkey", table.key.1), &table.primary_key);
         requests.insert(0, IndexRequest { is_unique: true, ..key });
@@ -153,7 +154,28 @@ pub(crate) fn translate_indexes(
             IndexOutcome::Unsupported(text, advice) => report_unsupported(&text, advice),
         }
     }
+    if table.has_normalized_keys {
+        add_path_lookups(&mut indexes, INDEXES_MAX.saturating_sub(table.references.len()));
+    }
     indexes
+}
+
+/// Adds a plain index for each unique one with `$text` or `$json`, which serve no filter.
+fn add_path_lookups(indexes: &mut Vec<Index>, indexes_max: usize) {
+    let to_plain = |field: &IndexField| IndexField {
+        path: field.path.replace(".$text", "").replace(".$json", ""),
+        descending: field.descending,
+    };
+    for unique in indexes.clone() {
+        let fields = unique.fields.iter().map(to_plain);
+        let fields: Vec<_> = fields.take_while(|it| !it.path.ends_with(".$interval")).collect();
+        let is_served =
+            indexes.iter().any(|it| it.fields.starts_with(&fields) && it.filter == unique.filter);
+        if !is_served && indexes.len() < indexes_max {
+            let name = format!("{}_lookup", unique.name);
+            add_index(indexes, &name, Index { fields, unique: false, ..unique });
+        }
+    }
 }
 
 /// The indexed field for `key`, or `None` if no path expresses it.
@@ -162,12 +184,18 @@ fn translate_key(
     index: &IndexRequest,
     key: &RequestedKey,
 ) -> Option<IndexField> {
+    let is_normalized = index.is_unique && table.has_normalized_keys;
     match key {
         RequestedKey::Column { name, functions, is_descending } => {
             let field = table.find_field(name)?;
             let mut path = vec![field.name.as_str()];
             if index.is_unique && field.name_plain_type() == "citext" && field.name != "id" {
                 path.push("$lower");
+            } else if is_normalized
+                && field.type_name == "interval"
+                && (field.name != "id" || index.keys.len() == 1)
+            {
+                path.push("$interval");
             } else {
                 path.extend(functions.iter().copied());
             }
@@ -177,6 +205,10 @@ fn translate_key(
             let expression = parse_expression(source).ok()?;
             let path = match find_path(&expression, table) {
                 None if index.is_unique => find_computed_path(&expression, table),
+                Some(path) if is_normalized => match find_json_function(&expression) {
+                    Some(function) => Some(format!("{path}.{function}")),
+                    None => Some(path),
+                },
                 path => path,
             };
             Some(IndexField { path: path?, descending: false })
@@ -266,13 +298,36 @@ fn translate_index(
 
 /// The path of `lower`, `upper` or `trim` of a string, such as `email.$lower`.
 fn find_computed_path(expression: &Expr, table: &TableLayout) -> Option<String> {
-    let (operand, functions) = split_key_functions(expression);
+    let (operand, mut functions) = split_key_functions(expression);
+    if table.has_normalized_keys && !functions.is_empty() {
+        match find_json_function(operand) {
+            Some("$text") => functions.insert(0, "$text"),
+            // No function of a path casts `jsonb` to text.
+            Some(_) => return None,
+            None => {}
+        }
+    }
     let path = find_path(operand, table)?;
     // The string functions would not apply to the stored value of another type.
     let is_string = |column: &ColumnField| column.name != path || column.kind == ColumnKind::Text;
     let is_supported =
         (1..=KEY_FUNCTIONS_MAX).contains(&functions.len()) && table.fields.iter().all(is_string);
     is_supported.then(|| format!("{path}.{}", functions.join(".")))
+}
+
+/// The native function that has the result of `expression`, if that ends in `->>` or `->`.
+fn find_json_function(expression: &Expr) -> Option<&'static str> {
+    match bare(expression) {
+        Expr::BinaryOp { op: BinaryOperator::LongArrow, .. } => Some("$text"),
+        Expr::BinaryOp { op: BinaryOperator::Arrow, .. } => Some("$json"),
+        _ => None,
+    }
+}
+
+/// Whether an index expression is a JSON path, possibly inside `lower`, `upper` and `trim`.
+pub(crate) fn is_json_key(source: &str) -> bool {
+    parse_expression(source)
+        .is_ok_and(|it| find_json_function(split_key_functions(&it).0).is_some())
 }
 
 /// The column inside `lower`, `upper` and `trim`, and their native names, innermost first.

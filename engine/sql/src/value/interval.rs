@@ -48,7 +48,7 @@ impl TimeInterval {
     }
 
     /// Returns the length by which intervals are compared, counting a month as 30 days.
-    pub(crate) fn total_micros(self) -> i128 {
+    pub fn total_micros(self) -> i128 {
         (i128::from(self.months) * 30 + i128::from(self.days)) * i128::from(DAY)
             + i128::from(self.micros)
     }

@@ -480,7 +480,7 @@ impl TableDraft {
             // Map each indexed path to a column. An indexed expression is represented as an
             // undeclared field, because `ON CONFLICT` without a target must still see its index.
             let fields = index.fields.iter().map(|it| {
-                let path = it.path.trim_end_matches(".$nulls");
+                let path = it.path.trim_end_matches(".$nulls").trim_end_matches(".$interval");
                 // The index of a `citext` column holds its values in lowercase.
                 if let Some(field) = path.strip_suffix(".$lower")
                     && let Some(TableField::Column(at)) = layout.find_column(definition, field)
@@ -501,8 +501,9 @@ impl TableDraft {
             };
             // A unique index on exactly the composite primary key is treated as that key's index.
             // It detects duplicates among documents whose IDs were supplied rather than derived
-            // from the key.
-            if key.len() > 1 && fields == key && index.unique && !is_partial {
+            // from the key. A key of one interval has such an index too.
+            let is_interval_id = index.fields.iter().all(|it| it.path == "id.$interval");
+            if (key.len() > 1 || is_interval_id) && fields == key && index.unique && !is_partial {
                 layout.native_indexes[0] = Some(index.id);
                 layout.constraint_names.insert(index.name.clone(), layout.primary_key_name.clone());
                 continue;

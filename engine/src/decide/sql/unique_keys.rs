@@ -264,7 +264,12 @@ pub(super) fn describe_key(
         Some(other) => String::from_utf8_lossy(&other.to_bytes()).into_owned(),
         None => "…".to_owned(),
     };
-    let names: Vec<&str> = index.definition.fields.iter().map(|field| &*field.path).collect();
+    let names: Vec<&str> = index
+        .definition
+        .fields
+        .iter()
+        .map(|field| field.path.trim_end_matches(".$interval"))
+        .collect();
     let values: Vec<String> = names.iter().map(describe).collect();
     Ok(format!("Key ({})=({})", names.join(", "), values.join(", ")))
 }

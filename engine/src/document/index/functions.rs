@@ -1,10 +1,12 @@
 //! Functions in the path of an index field, such as `email.$lower`. Entries hold their results
 //! instead of the stored strings, so a released function must never change.
 
-use aerodb_proto::{FEATURE_LEVEL_8, FEATURE_LEVEL_9, Index};
+use aerodb_proto::{FEATURE_LEVEL_8, FEATURE_LEVEL_9, FEATURE_LEVEL_10, Index};
+use aerodb_sql::{SqlType, SqlValue};
 
 use super::IndexedField;
 use crate::document::json::Value;
+use crate::document::sql_values::to_sql_json;
 
 /// The maximum number of functions on one field.
 const KEY_FUNCTIONS_MAX: usize = 5;
@@ -12,13 +14,20 @@ const KEY_FUNCTIONS_MAX: usize = 5;
 const SHORTENED_BYTES_MAX: usize = 256;
 
 /// A string transform or an index option. Transforms leave non-string values unchanged. The options
-/// (`Nulls`, `Collate` and `Substrings`) are applied outside this module.
+/// (`Nulls`, `Collate` and `Substrings`) are applied outside this module. `Text` and `Json`
+/// determine how the field is read, and so apply before all others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeyFunction {
     Lower,
     Upper,
     /// Removes spaces from both ends, as SQL's `trim` does.
     Trim,
+    /// Replaces a SQL interval by its length, so that `1 day` equals `24:00:00`.
+    Interval,
+    /// Reads the field as SQL's `->>` does, so that `1` equals `"1"`.
+    Text,
+    /// Reads the field as SQL's `->` does: an array is one value, and so is JSON `null`.
+    Json,
     /// Changes no value, but makes null equal to null, as `NULLS NOT DISTINCT` does.
     Nulls,
     /// Orders strings by version 1 of the linguistic sort key.
@@ -34,7 +43,12 @@ impl KeyFunction {
     /// Whether different strings can have the same result. `Shorten` is not listed because it only
     /// ever follows one of these functions.
     pub(super) fn is_lossy(&self) -> bool {
-        matches!(self, Self::Lower | Self::Upper | Self::Trim)
+        matches!(self, Self::Lower | Self::Upper | Self::Trim | Self::Interval)
+    }
+
+    /// Whether it gives a unique index the equality of a SQL type.
+    fn is_sql_equality(&self) -> bool {
+        matches!(self, Self::Interval | Self::Text | Self::Json)
     }
 }
 
@@ -78,6 +92,10 @@ pub(super) fn normalize_and_truncate(text: &str) -> String {
 
 /// The feature level that the functions of `index` need, if it has any.
 pub(crate) fn find_function_level(index: &Index) -> Option<u32> {
+    let mut functions = index.fields.iter().flat_map(|field| split_key_functions(&field.path).1);
+    if functions.any(|function| function.is_sql_equality()) {
+        return Some(FEATURE_LEVEL_10);
+    }
     let level = if index.unique { FEATURE_LEVEL_8 } else { FEATURE_LEVEL_9 };
     index.fields.iter().any(|field| has_key_function(&field.path)).then_some(level)
 }
@@ -90,6 +108,14 @@ pub(crate) fn find_function_problem(index: &Index) -> Option<&'static str> {
         functions.iter().find_map(|function| match function {
             _ if index.ttl_seconds.is_some() => {
                 Some("an index with `ttl_seconds` cannot have functions such as `$lower`")
+            }
+            _ if function.is_sql_equality() && !index.unique => {
+                Some("`$interval`, `$text` and `$json` require a unique index")
+            }
+            KeyFunction::Interval
+                if TextTransform::compose(functions.iter().copied()).is_some() =>
+            {
+                Some("`$interval` cannot be combined with `$lower`, `$upper` or `$trim`")
             }
             KeyFunction::Nulls if !index.unique => Some("`$nulls` requires a unique index"),
             KeyFunction::Collate | KeyFunction::Substrings if is_misused => Some(
@@ -113,6 +139,9 @@ pub(crate) fn split_key_functions(mut path: &str) -> (&str, Vec<KeyFunction>) {
             "lower" => KeyFunction::Lower,
             "upper" => KeyFunction::Upper,
             "trim" => KeyFunction::Trim,
+            "interval" => KeyFunction::Interval,
+            "text" => KeyFunction::Text,
+            "json" => KeyFunction::Json,
             "nulls" => KeyFunction::Nulls,
             "collate1" => KeyFunction::Collate,
             "substrings" => KeyFunction::Substrings,
@@ -136,7 +165,15 @@ pub(super) fn apply_key_functions(functions: &[KeyFunction], value: &Value) -> O
         KeyFunction::Upper => text.to_uppercase(),
         KeyFunction::Trim => text.trim_matches(' ').to_owned(),
         KeyFunction::Shorten => normalize_and_truncate(&text),
-        KeyFunction::Nulls | KeyFunction::Collate | KeyFunction::Substrings => text,
+        KeyFunction::Interval => match SqlValue::parse(&text, &SqlType::Interval) {
+            Ok(SqlValue::Interval(interval)) => format!("{} us", interval.total_micros()),
+            _ => text,
+        },
+        KeyFunction::Text
+        | KeyFunction::Json
+        | KeyFunction::Nulls
+        | KeyFunction::Collate
+        | KeyFunction::Substrings => text,
     };
     Some(Value::String(functions.iter().fold(text.to_owned(), apply)))
 }
@@ -145,7 +182,28 @@ impl IndexedField {
     /// Whether different strings can have the same key. If so, matches must be rechecked against
     /// the document, and the field cannot be used for sorting.
     pub(crate) fn is_transformed(&self) -> bool {
-        self.functions.iter().any(KeyFunction::is_lossy)
+        self.functions.iter().any(KeyFunction::is_lossy) || self.is_sql_path()
+    }
+
+    /// Whether the field has `$text` or `$json`. It then serves no filter, because filters also
+    /// match the elements of arrays.
+    pub(super) fn is_sql_path(&self) -> bool {
+        self.functions.iter().any(|it| matches!(it, KeyFunction::Text | KeyFunction::Json))
+    }
+
+    /// The only value of a field with `$text` or `$json`. Its path does not enter arrays.
+    pub(super) fn read_sql_path(&self, document: &Value) -> Value {
+        let mut segments = self.path.segments().iter();
+        match segments.try_fold(document, |parent, segment| parent.get(segment.name())) {
+            None => Value::Null,
+            // The wrapper keeps JSON `null` apart from a missing value.
+            Some(value) if self.functions.contains(&KeyFunction::Json) => {
+                Value::Object(vec![(String::new(), value.clone())])
+            }
+            Some(value) if value.is_null() => Value::Null,
+            Some(Value::String(text)) => Value::String(text.clone()),
+            Some(value) => Value::String(to_sql_json(value).to_string()),
+        }
     }
 
     pub(crate) fn is_collated(&self) -> bool {

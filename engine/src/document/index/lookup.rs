@@ -68,6 +68,9 @@ impl IndexedField {
     /// The intervals that contain all values that pass `test`, or `None` if this field cannot serve
     /// it.
     fn translate(&self, test: &FieldTest, roles: EntryRoles) -> Option<IntervalSet> {
+        if self.is_sql_path() {
+            return None;
+        }
         if let Some(hint) = test.hints().first() {
             return self.translate_hint(&hint.0, roles);
         }

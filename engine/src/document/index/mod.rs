@@ -312,6 +312,10 @@ impl CompiledIndex {
         }
         let (begin, mut role) = (values.len(), EntryRole::WHOLE);
         for (at, field) in self.fields.iter().enumerate() {
+            if field.is_sql_path() {
+                field.encode(&field.read_sql_path(document), values);
+                continue;
+            }
             let value = match field.path.single(document) {
                 PathMatch::One(Value::Array(_)) | PathMatch::Many => return None,
                 PathMatch::One(value) => value,
@@ -439,6 +443,10 @@ impl IndexedField {
             self.encode(value, &mut out);
             Some(out).filter(|out| out.len() <= INDEX_ENTRY_BYTES_MAX)
         };
+        if self.is_sql_path() {
+            let key = encoded(&self.read_sql_path(document))?;
+            return Some((vec![key.clone()], Some(key)));
+        }
         let (mut values, mut too_long) = (Vec::new(), false);
         self.path.any(document, &mut |value| {
             for value in std::iter::once(value).chain(value.as_array().into_iter().flatten()) {

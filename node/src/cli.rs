@@ -390,6 +390,7 @@ fn on_all_cores(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Resul
     // default of 10 seconds even light traffic keeps them all alive.
     const THREAD_IDLE_MAX: std::time::Duration = std::time::Duration::from_millis(50);
     let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.thread_stack_size(aerodb_engine::sql::interpreter::SQL_THREAD_STACK_BYTES);
     builder.thread_keep_alive(THREAD_IDLE_MAX).enable_all().build()?.block_on(work)
 }
 

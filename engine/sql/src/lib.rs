@@ -88,7 +88,7 @@ pub use syntax::protocol_commands;
 pub use syntax::session_commands::{
     DiscardTarget, SessionCommand, SettingChange, TransactionCommand, parse_session_script,
 };
-pub use syntax::tokens::{check_nesting, split_script};
+pub use syntax::tokens::{SQL_THREAD_STACK_BYTES, check_nesting, split_script};
 pub use syntax::tree::{QualifiedName, SortDirection};
 pub use table::{
     ColumnDefinition, ColumnSource, DOCUMENT_ID_COLUMN, DomainColumn, IndexDefinition, IndexKind,

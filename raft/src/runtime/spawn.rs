@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use aerodb_engine::sql::interpreter::SQL_THREAD_STACK_BYTES;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle};
@@ -73,7 +74,9 @@ impl ThreadSpawner {
         name: &'static str,
         body: impl FnOnce() + Send + 'static,
     ) -> std::io::Result<()> {
-        let thread = std::thread::Builder::new().name(name.to_owned()).spawn(body)?;
+        // The threads that decide writes parse SQL.
+        let builder = std::thread::Builder::new().stack_size(SQL_THREAD_STACK_BYTES);
+        let thread = builder.name(name.to_owned()).spawn(body)?;
         let mut threads = self.dedicated.lock();
         threads.retain(|thread| !thread.is_finished());
         threads.push(thread);

@@ -44,7 +44,9 @@ impl CacheEntry {
 }
 
 impl CacheContents {
-    fn evict_to_limit(&mut self) {
+    /// Removes entries until the rest fit into the cache, and returns the removed ones.
+    fn evict_to_limit(&mut self) -> Vec<Arc<CacheEntry>> {
+        let mut evicted = Vec::new();
         while self.bytes > CACHE_BYTES_MAX
             && let Some(entry) = self.queue.pop_front()
         {
@@ -59,7 +61,9 @@ impl CacheContents {
                     self.variants.remove(&entry.source);
                 }
             }
+            evicted.push(entry);
         }
+        evicted
     }
 }
 
@@ -109,7 +113,10 @@ impl StatementCache {
         variants.push(entry.clone());
         contents.queue.push_back(entry);
         contents.bytes += prepared.bytes;
-        contents.evict_to_limit();
+        let evicted = contents.evict_to_limit();
+        // Release the lock first, so that lookups do not wait while plans are freed.
+        drop(contents);
+        drop(evicted);
     }
 
     pub(super) fn bytes(&self) -> usize {

@@ -66,6 +66,9 @@ const FOREIGN_KEYWORDS: [Keyword; 42] = {
 };
 /// Stack for `sqlparser`, whose frames are large.
 const PARSER_STACK_BYTES: usize = 16 << 20;
+/// The stack size for threads that parse SQL often. On a smaller stack, each parse has to map and
+/// unmap a temporary one. Only the pages that a thread touches use memory.
+pub const SQL_THREAD_STACK_BYTES: usize = PARSER_STACK_BYTES + (2 << 20);
 
 pub(crate) fn with_parser_stack<T>(run: impl FnOnce() -> T) -> T {
     stacker::maybe_grow(PARSER_STACK_BYTES, 2 * PARSER_STACK_BYTES, run)
@@ -177,6 +180,12 @@ pub(super) fn map_statements<'s, T>(
 pub(crate) fn is_token(token: &Token, text: &str) -> bool {
     match token {
         Token::Word(word) => word.quote_style.is_none() && word.value.eq_ignore_ascii_case(text),
+        // The most common tokens are compared without formatting them.
+        Token::LParen => text == "(",
+        Token::RParen => text == ")",
+        Token::Comma => text == ",",
+        Token::Period => text == ".",
+        Token::Eq => text == "=",
         _ => !text.starts_with(char::is_alphabetic) && token.to_string() == text,
     }
 }
@@ -655,7 +664,17 @@ impl QualifiedName {
 
 #[cfg(test)]
 mod tests {
-    use super::split_script;
+    use super::{SQL_THREAD_STACK_BYTES, split_script, with_parser_stack};
+
+    #[test]
+    fn sql_threads_parse_on_their_own_stack() {
+        let thread = std::thread::Builder::new().stack_size(SQL_THREAD_STACK_BYTES).spawn(|| {
+            // A temporary stack would be larger than that of the thread.
+            let remaining = with_parser_stack(stacker::remaining_stack).unwrap();
+            assert!(remaining < SQL_THREAD_STACK_BYTES + (1 << 20), "{remaining}");
+        });
+        thread.unwrap().join().unwrap();
+    }
 
     #[test]
     fn scripts_split_only_at_top_level_semicolons() {

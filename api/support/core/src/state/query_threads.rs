@@ -14,7 +14,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
-use aerodb_engine::sql::interpreter::SqlLimits;
+use aerodb_engine::sql::interpreter::{SQL_THREAD_STACK_BYTES, SqlLimits};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
@@ -133,6 +133,10 @@ fn niceness() -> i32 {
     rustix::process::getpriority_process(None).unwrap_or(0)
 }
 
+fn configure_thread() -> thread::Builder {
+    thread::Builder::new().name("query".into()).stack_size(SQL_THREAD_STACK_BYTES)
+}
+
 /// The pool. Threads are started on demand.
 #[derive(Clone)]
 pub(super) struct QueryThreads {
@@ -169,7 +173,7 @@ impl QueryThreads {
             Box::new(move || drop(sender.send(done)))
         });
         if niceness() > self.niceness {
-            thread::Builder::new().name("query".into()).spawn(move || job()())?;
+            configure_thread().spawn(move || job()())?;
             return Ok(result);
         }
         let idle = self.idle.lock().pop();
@@ -179,7 +183,7 @@ impl QueryThreads {
             })?,
             None => {
                 let threads = self.clone();
-                thread::Builder::new().name("query".into()).spawn(move || threads.serve(job))?;
+                configure_thread().spawn(move || threads.serve(job))?;
             }
         }
         Ok(result)

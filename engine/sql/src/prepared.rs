@@ -5,6 +5,7 @@
 //! steps whether or not its statement was cached.
 
 mod cache;
+mod point_lookup;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 pub(crate) use self::cache::StatementCache;
 use crate::bind::{bind_query, infer_parameter_types, trace_origins};
 use crate::catalog::ProgramCache;
+use crate::plan::BoundQuery;
 use crate::run::QueryContext;
 use crate::syntax::definitions::TopLevelSyntax;
 use crate::syntax::program::{ProgramSyntax, VariableSyntax};
@@ -81,7 +83,7 @@ impl PreparedStatement {
     /// The column of a table that each column of the result copies. The list is empty if the
     /// statement uses a view, because the plan has only the tables behind it.
     pub fn identify_origins(&self, catalog: &dyn SystemCatalog) -> Vec<Option<WireColumn>> {
-        let query = self.program_cache.plans.first().and_then(|variants| variants[0].get());
+        let query = self.find_bound_query();
         let Some(query) = query.filter(|query| query.views.is_empty()) else { return Vec::new() };
         let mut origins = BTreeMap::new();
         trace_origins(&query.plan, &mut origins);
@@ -90,6 +92,12 @@ impl PreparedStatement {
             catalog.identify_column(table, name)
         });
         columns.collect()
+    }
+
+    /// The plan, unless the statement is not a query or does not bind.
+    fn find_bound_query(&self) -> Option<&BoundQuery> {
+        let query = self.program_cache.plans.first()?[0].get()?;
+        Some(&**query)
     }
 
     /// Infers the parameter types and binds the plan. A failure is only recorded, because the

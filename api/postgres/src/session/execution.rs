@@ -29,7 +29,8 @@ pub struct StatementDescription {
 
 /// Receives the rows of a statement, possibly on a query thread.
 pub trait ResultSink: Send + 'static {
-    /// Receives the columns, if the statement returns rows.
+    /// Receives the columns, if the statement returns rows. A second call means that the statement
+    /// has restarted, so the rows received so far must be discarded.
     fn begin(&mut self, columns: &Arc<RowType>) -> SqlResult<()>;
 
     /// Receives a row.

@@ -15,6 +15,7 @@ mod interrupt;
 mod leader;
 mod notifications;
 mod origins;
+mod point_lookups;
 mod queries;
 mod reads;
 mod settings;

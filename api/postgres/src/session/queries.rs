@@ -46,6 +46,8 @@ pub(super) struct BoundQuery<'a> {
 enum QueryEffect {
     /// It reads relations such as `pg_locks`, and no tables.
     Inspect,
+    /// It reads one row by a unique key, and calls no functions.
+    PointLookup,
     Read,
     Lock,
     Write,
@@ -138,6 +140,8 @@ impl DatabaseSession {
                     QueryEffect::Lock
                 } else if catalog.only_inspects_connections(prepared.statement()) {
                     QueryEffect::Inspect
+                } else if prepared.is_point_lookup() {
+                    QueryEffect::PointLookup
                 } else {
                     QueryEffect::Read
                 };
@@ -188,7 +192,8 @@ impl DatabaseSession {
             self.read_definitions().await?
         };
         let effect = self.classify(&view, query).await?;
-        let is_local_read = effect == QueryEffect::Read && !self.reads_on_leader();
+        let is_read = matches!(effect, QueryEffect::Read | QueryEffect::PointLookup);
+        let is_local_read = is_read && !self.reads_on_leader();
         if is_local_read && self.isolation() != IsolationLevel::ReadCommitted {
             self.transaction.snapshot = Some(view.clone());
         }
@@ -196,6 +201,14 @@ impl DatabaseSession {
             // The client relies on the transaction's locks to protect what it reads.
             if self.transaction.leader.is_some() {
                 Box::pin(self.confirm_transaction()).await?;
+            }
+            if effect == QueryEffect::PointLookup
+                && let Some(results) = self.try_point_lookup(&view, query, &mut sink)
+            {
+                // A long pipeline of lookups might otherwise never yield to other tasks.
+                tokio::task::coop::consume_budget().await;
+                let result = self.accept_results(results).await?;
+                return Ok(query.complete(sink, result.row_count));
             }
             let (sink, result) = self.run_read(view, query, None, sink).await?;
             return Ok(query.complete(sink, result.row_count));

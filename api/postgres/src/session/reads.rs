@@ -78,6 +78,12 @@ impl DatabaseSession {
         Ok(self.transaction.view().unwrap_or(current))
     }
 
+    /// Returns the value of `now()`, which is the time at which the transaction started.
+    pub(super) fn read_transaction_time_ms(&self) -> u64 {
+        let start = self.transaction.start.as_ref();
+        start.map_or_else(|| self.state.now_ms(), |start| start.time_ms)
+    }
+
     /// Runs `query` on `view`, which comes from [`Self::read_definitions`].
     pub(super) async fn run_read<S: ResultSink>(
         &mut self,
@@ -88,8 +94,7 @@ impl DatabaseSession {
     ) -> SqlResult<(S, SqlResultSet)> {
         let who = self.caller.who(&view).map_err(|problem| self.report_problem(&problem))?;
         let request = self.build_request(query);
-        let start = self.transaction.start.as_ref();
-        let now_ms = start.map_or_else(|| self.state.now_ms(), |start| start.time_ms);
+        let now_ms = self.read_transaction_time_ms();
         let has_rows = returns_rows(query.verb);
         let state = self.state.clone();
         let caller = self.caller.clone();

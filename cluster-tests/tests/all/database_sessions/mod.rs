@@ -3,6 +3,7 @@
 mod access;
 mod failover;
 mod messages;
+mod point_lookups;
 mod scenarios;
 
 use std::time::Duration;

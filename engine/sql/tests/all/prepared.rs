@@ -102,3 +102,21 @@ fn the_cache_is_bounded_and_keeps_what_is_used() {
     }
     assert!((16 << 20..=32 << 20).contains(&catalog.count_prepared_bytes()));
 }
+
+#[test]
+fn point_lookups_use_a_unique_key_and_compute_nothing() {
+    let catalog = create_database().catalog;
+    for (source, expected) in [
+        ("select price from t where id = 1", true),
+        ("select * from t where id = $1 limit 1", true),
+        ("select price from t where id > 1", false),
+        ("select price from t where day = $1", false),
+        ("select twice(id) from t where id = 1", false),
+        ("select price from t where id = (select max(id) from t)", false),
+        ("select price from t where id = 1 for update", false),
+        ("delete from t where id = 1 returning price", false),
+    ] {
+        let prepared = catalog.prepare(source, &[], None).unwrap();
+        assert_eq!(prepared.is_point_lookup(), expected, "{source}");
+    }
+}

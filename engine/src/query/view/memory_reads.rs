@@ -25,8 +25,8 @@ const INDEXES_MAX: usize = 4;
 const TESTS_MAX: usize = 16;
 
 impl StateView {
-    /// This view, restricted to data in memory.
-    fn in_memory(&self) -> &Arc<Self> {
+    /// This view, restricted to data in memory. A read that needs the disk fails.
+    pub fn in_memory(&self) -> &Arc<Self> {
         self.in_memory.get_or_init(|| Arc::new(self.with_snapshot(self.snapshot.in_memory())))
     }
 

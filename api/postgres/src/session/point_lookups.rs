@@ -1,0 +1,87 @@
+//! Runs point lookups, such as `SELECT name FROM users WHERE id = $1`, on the connection's own
+//! task, because waking a query thread takes longer than reading one row from memory.
+//!
+//! The task must not block. An attempt therefore stops if it needs the disk, much memory or much
+//! time, and the query then runs on a query thread with the same snapshot. Both use the same
+//! executor and privilege checks, and a point lookup has no side effects to repeat.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use aerodb_api_core::sql::note_collection_reads;
+use aerodb_engine::StateView;
+use aerodb_engine::sql::{ConnectionRead, SqlInspection, SqlReadContext};
+use aerodb_proto::SqlResults;
+use aerodb_sql::{RowType, SqlError, SqlMeter, SqlResult, SqlValue, sqlstate, with_memory_pool};
+
+use super::queries::BoundQuery;
+use super::statement::INLINE_SOURCE_BYTES_MAX;
+use super::{DatabaseSession, ResultSink};
+
+/// The time after which an attempt stops, as when the index of its key is still being built.
+const INLINE_TIME_MAX: Duration = Duration::from_millis(1);
+/// The maximum size of an attempt's parameters, and of its row.
+const INLINE_VALUE_BYTES_MAX: usize = 64 << 10;
+
+/// Forwards rows to the connection, and fails if one is too large to encode on its task.
+struct SmallRowSink<'a>(&'a mut dyn ResultSink);
+
+impl aerodb_sql::ResultSink for SmallRowSink<'_> {
+    fn begin_result(&mut self, row_type: &Arc<RowType>) -> SqlResult<()> {
+        self.0.begin(row_type)
+    }
+
+    fn push_row(&mut self, row: &[SqlValue], _: &mut SqlMeter) -> SqlResult<bool> {
+        if SqlValue::count_bytes(row) > INLINE_VALUE_BYTES_MAX {
+            let message = "the row needs a query thread";
+            return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        self.0.push(row).map(|()| true)
+    }
+}
+
+impl DatabaseSession {
+    /// Attempts a point lookup without blocking. Returns `None` if it fails for any reason. The
+    /// caller must then use [`Self::run_read`], which reports the error if there is a real one.
+    pub(super) fn try_point_lookup(
+        &self,
+        view: &StateView,
+        query: &BoundQuery<'_>,
+        sink: &mut dyn ResultSink,
+    ) -> Option<SqlResults> {
+        // After `SET ROLE`, row-level security policies can run arbitrary SQL.
+        if self.variables.settings.assumed_role().is_some()
+            || query.text.len() > INLINE_SOURCE_BYTES_MAX
+            || SqlValue::count_bytes(query.values) > INLINE_VALUE_BYTES_MAX
+        {
+            return None;
+        }
+
+        let who = self.caller.who(view).ok()?;
+        let request = self.build_request(query);
+        let deadline = Instant::now() + INLINE_TIME_MAX;
+        let is_cancelled = || Instant::now() >= deadline;
+        let context = SqlReadContext {
+            who: &who,
+            now_ms: self.read_transaction_time_ms(),
+            seed: rand::random(),
+            is_cancelled: &is_cancelled,
+        };
+        let inspection = SqlInspection::default();
+        let mut sink = SmallRowSink(sink);
+        let mut read = ConnectionRead {
+            sink: Some(&mut sink),
+            wrap_catalog: &|catalog| catalog,
+            audited: Vec::new(),
+        };
+
+        // A reservation from the node's memory budget can wait, so only the free allowance is used.
+        let refuse_reservation = |_bytes: usize| false;
+        let outcome = with_memory_pool(refuse_reservation, || {
+            view.in_memory().stream_sql(&request, &context, &inspection, Some(&mut read)).ok()
+        })?;
+        let results = outcome.result.ok()?;
+        note_collection_reads(&self.state, &self.caller, &read.audited);
+        Some(results)
+    }
+}

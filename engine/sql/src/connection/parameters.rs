@@ -25,6 +25,8 @@ const TIME_UNITS: [(&str, u64); 5] =
 enum ParameterKind {
     Boolean,
     Choice(&'static [&'static str]),
+    /// `UTF8`, or `SQL_ASCII`, with which a client asks for the server's encoding unconverted.
+    Encoding,
     /// Only the default is supported. The list has its spellings, without case and punctuation.
     Fixed(&'static [&'static str]),
     Name,
@@ -53,7 +55,7 @@ pub(super) const PARAMETERS: &[KnownParameter] = {
         declare("application_name", "", Name),
         declare("bytea_output", "hex", Fixed(&["hex"])),
         declare("check_function_bodies", "on", Boolean),
-        declare("client_encoding", "UTF8", Fixed(&["utf8", "unicode", "sqlascii"])),
+        declare("client_encoding", "UTF8", Encoding),
         declare("client_min_messages", "notice", Choice(MESSAGE_LEVELS)),
         declare("DateStyle", "ISO, MDY", Fixed(&["iso", "mdy", "isomdy", "mdyiso", "isous"])),
         declare("default_table_access_method", "heap", Fixed(&["heap"])),
@@ -114,9 +116,13 @@ impl KnownParameter {
                 _ => None,
             },
             ParameterKind::Choice(all) => all.contains(&lowercase.as_str()).then_some(lowercase),
+            ParameterKind::Encoding => match remove_punctuation(&lowercase).as_str() {
+                "utf8" | "unicode" => Some("UTF8".to_owned()),
+                "sqlascii" => Some("SQL_ASCII".to_owned()),
+                _ => refuse!(format!("{name} = '{value}'"), "Keep 'UTF8'."),
+            },
             ParameterKind::Fixed(spellings) => {
-                let bare = lowercase.replace(|it: char| !it.is_ascii_alphanumeric(), "");
-                if !spellings.contains(&bare.as_str()) {
+                if !spellings.contains(&remove_punctuation(&lowercase).as_str()) {
                     refuse!(format!("{name} = '{value}'"), &format!("Keep '{}'.", self.default));
                 }
                 Some(self.default.to_owned())
@@ -142,6 +148,10 @@ impl KnownParameter {
             error
         })
     }
+}
+
+fn remove_punctuation(value: &str) -> String {
+    value.replace(|it: char| !it.is_ascii_alphanumeric(), "")
 }
 
 pub(super) fn parse_search_path(value: &str) -> Option<Vec<String>> {

@@ -211,6 +211,7 @@ mod tests {
             ("lock_timeout", "1.5 s", Ok("1500ms")),
             ("lock_timeout", "-1", Err(sqlstate::INVALID_PARAMETER_VALUE)),
             ("client_encoding", "'utf-8'", Ok("UTF8")),
+            ("client_encoding", "sql_ascii", Ok("SQL_ASCII")),
             ("client_encoding", "LATIN1", Err(sqlstate::FEATURE_NOT_SUPPORTED)),
             ("timezone", "asia/tokyo", Ok("Asia/Tokyo")),
             ("timezone", "-7", Ok("<-07>+07")),

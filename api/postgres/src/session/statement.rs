@@ -94,9 +94,6 @@ fn classify_planned(text: &str) -> SqlResult<StatementAction> {
         "SELECT" if split_mixed_statement(text).is_some() => {
             StatementAction::Definition("SELECT 0".to_owned())
         }
-        tag @ ("CREATE MATERIALIZED" | "ALTER MATERIALIZED" | "DROP MATERIALIZED") => {
-            StatementAction::Definition(format!("{tag} VIEW"))
-        }
         tag if is_definition || statement.is_planned_write() => {
             StatementAction::Definition(tag.to_owned())
         }

@@ -132,6 +132,8 @@ pub(crate) fn classify_statement(text: &str) -> (StatementKind, String) {
                 "default privileges"
             } else if cursor.eat("event trigger") {
                 "event trigger"
+            } else if cursor.eat("materialized view") {
+                "materialized view"
             } else {
                 cursor.name().unwrap_or_default()
             };
@@ -150,6 +152,7 @@ pub(crate) fn classify_statement(text: &str) -> (StatementKind, String) {
             cursor.take_until(&["select", "insert", "update", "delete", "merge"]);
             (Data, cursor.name().unwrap_or("select"))
         }
+        "refresh" => (Data, "refresh materialized view"),
         "values" | "table" => (Data, "select"),
         _ => (Data, verb),
     };
@@ -189,4 +192,18 @@ pub(crate) fn find_block_body(text: &str) -> Option<std::ops::Range<usize>> {
     let start = quoted.offset + 2 + text[quoted.offset..].strip_prefix('$')?.find('$')?;
     let range = start..start + quoted.text.len();
     (rest.0.is_empty() && text.get(range.clone()).is_some()).then_some(range)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::classify_script;
+
+    #[test]
+    fn command_tags_name_materialized_views_in_full() {
+        for verb in ["CREATE", "ALTER", "REFRESH", "DROP"] {
+            let tag = format!("{verb} MATERIALIZED VIEW");
+            let script = format!("{tag} totals");
+            assert_eq!(classify_script(&script).unwrap()[0].command, tag);
+        }
+    }
 }

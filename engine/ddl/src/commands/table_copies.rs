@@ -196,7 +196,9 @@ pub(crate) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
     for statement in classify_script(script)? {
         let expanded = match statement.command.as_str() {
             "CREATE TABLE" => expand_table(statement.text, &mut temporary),
-            "CREATE MATERIALIZED" => split_creation(statement.text).map(|both| both.join("; ")),
+            "CREATE MATERIALIZED VIEW" => {
+                split_creation(statement.text).map(|both| both.join("; "))
+            }
             "SELECT" => expand_hypertable(statement.text),
             "DELETE" => expand_file_deletion(statement.text),
             "CREATE FUNCTION" | "CREATE PROCEDURE" if is_temporary_function(statement.text) => {

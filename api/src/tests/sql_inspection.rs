@@ -23,7 +23,7 @@ async fn send_script(api: &TestApi, token: &str, body: Value) -> TestResponse {
 async fn explain_analyze_counts_the_work_of_each_scan() {
     let api = TestApi::start().await;
     api.run_sql(NOTES).await;
-    for option in ["analyze", "(analyze)"] {
+    for option in ["analyze", "(analyze)", "analyse", "(analyse)"] {
         let sql = format!("explain {option} select count(*) from notes where topic = 'tea'");
         let response = send_script(&api, KEY, json!({ "sql": sql })).await.json();
         let result = &response["results"][0];

@@ -324,7 +324,8 @@ fn read_explain_option(cursor: &mut TokenCursor<'_>) -> SqlResult<bool> {
         refuse!("this format of EXPLAIN", "Omit FORMAT.");
     }
     let value = cursor.eat_any(&["true", "on", "1", "false", "off", "0"]);
-    Ok(name == "analyze" && !matches!(value, Some("false" | "off" | "0")))
+    let is_analyze = matches!(name.as_str(), "analyze" | "analyse");
+    Ok(is_analyze && !matches!(value, Some("false" | "off" | "0")))
 }
 
 /// The byte offset of `target` in `text`, which starts at `position`.
@@ -369,6 +370,10 @@ mod tests {
             ("with update as (select 1) delete from t", SessionCommand::Query("DELETE")),
             ("/* commit */ (select 'begin')", SessionCommand::Query("SELECT")),
             ("ROLLBACK WORK TO \"A\"", SessionCommand::Transaction(roll_back)),
+            (
+                "explain (analyse) table t",
+                SessionCommand::Explain { is_analyzed: true, query_offset: 18 },
+            ),
             ("set search_path = 'A', b", set("search_path", "\"A\", b")),
             ("set session authorization anon", set("session_authorization", "anon")),
             ("set time zone interval '-08:30' hour to minute", set("timezone", "-8.5")),

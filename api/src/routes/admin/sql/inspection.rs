@@ -58,8 +58,8 @@ pub(super) fn strip_explain(sql: &mut String) -> Result<Option<ExplainMode>, Pro
 /// The mode and the query of `EXPLAIN [ANALYZE | (ANALYZE)] query`.
 fn split_explain(statement: &str) -> Option<(ExplainMode, &str)> {
     let rest = strip_token(statement, EXPLAIN)?;
-    let analyzed = strip_token(rest, "analyze")
-        .or_else(|| strip_token(strip_token(strip_token(rest, "(")?, "analyze")?, ")"));
+    let analyzed =
+        strip_analyze(rest).or_else(|| strip_token(strip_analyze(strip_token(rest, "(")?)?, ")"));
     let (mode, query) =
         analyzed.map_or((ExplainMode::Plan, rest), |query| (ExplainMode::Analyze, query));
     let mut start = query;
@@ -68,6 +68,11 @@ fn split_explain(statement: &str) -> Option<(ExplainMode, &str)> {
     }
     let is_query = classify_script(start).ok()?.first()?.command == "SELECT";
     is_query.then_some((mode, query))
+}
+
+/// What follows `ANALYZE` or its British spelling, if `text` starts with either.
+fn strip_analyze(text: &str) -> Option<&str> {
+    strip_token(text, "analyze").or_else(|| strip_token(text, "analyse"))
 }
 
 /// What follows `token`, if `text` starts with it after whitespace and comments.

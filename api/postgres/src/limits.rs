@@ -2,8 +2,18 @@
 
 use std::time::Duration;
 
+/// The rights of a login. Part of each node's capacity is reserved for logins with full rights, so
+/// that a reporting tool cannot lock the application out.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LoginRights {
+    Full,
+    ReadOnly,
+}
+
 /// The maximum number of authenticated connections on one node.
 pub(crate) const CONNECTIONS_MAX: usize = 1_000;
+/// The last connections of a node, which read-only logins cannot take.
+pub(crate) const RESERVED_CONNECTIONS: usize = 100;
 /// The maximum time that a client can take to authenticate.
 pub(crate) const STARTUP_TIME_MAX: Duration = Duration::from_secs(15);
 /// The maximum size of a message before authentication.
@@ -21,6 +31,8 @@ pub(crate) const CONNECTION_SPOOL_BYTES_MAX: usize = 2 << 30;
 /// The maximum memory for the messages, prepared statements, portals and unread results of all
 /// connections.
 pub(crate) const NODE_MEMORY_BYTES_MAX: usize = 512 << 20;
+/// The last part of [`NODE_MEMORY_BYTES_MAX`], which read-only logins cannot use.
+pub(crate) const RESERVED_MEMORY_BYTES: usize = 128 << 20;
 /// The maximum share of [`NODE_MEMORY_BYTES_MAX`] that one connection can use.
 pub(crate) const CONNECTION_MEMORY_BYTES_MAX: usize = 128 << 20;
 /// The maximum length of a query in `pg_stat_activity`. Longer queries are truncated.

@@ -9,8 +9,8 @@ use prometheus::Registry;
 
 use crate::activity::{ActivityExtension, ActivityRegistry, serve_peer_requests};
 use crate::limits::{
-    CONNECTION_MEMORY_BYTES_MAX, CONNECTION_SPOOL_BYTES_MAX, NODE_MEMORY_BYTES_MAX,
-    NODE_SPOOL_BYTES_MAX,
+    CONNECTION_MEMORY_BYTES_MAX, CONNECTION_SPOOL_BYTES_MAX, LoginRights, NODE_MEMORY_BYTES_MAX,
+    NODE_SPOOL_BYTES_MAX, RESERVED_MEMORY_BYTES,
 };
 use crate::logins::LoginGuard;
 use crate::metrics::ConnectionMetrics;
@@ -58,7 +58,15 @@ impl PostgresService {
     }
 
     /// Creates the memory and disk quotas of a new connection.
-    pub(crate) fn open_storage(&self, state: &ApiState) -> Arc<ConnectionStorage> {
+    pub(crate) fn open_storage(
+        &self,
+        state: &ApiState,
+        rights: LoginRights,
+    ) -> Arc<ConnectionStorage> {
+        let node_memory_bytes = match rights {
+            LoginRights::Full => NODE_MEMORY_BYTES_MAX,
+            LoginRights::ReadOnly => NODE_MEMORY_BYTES_MAX - RESERVED_MEMORY_BYTES,
+        };
         let memory = ByteQuota {
             used: AtomicUsize::new(0),
             limit: ByteLimit {
@@ -66,7 +74,7 @@ impl PostgresService {
                 bytes: CONNECTION_MEMORY_BYTES_MAX,
             },
             used_on_node: self.metrics.memory_bytes.clone(),
-            node_limit: ByteLimit { name: "node_memory_bytes_max", bytes: NODE_MEMORY_BYTES_MAX },
+            node_limit: ByteLimit { name: "node_memory_bytes_max", bytes: node_memory_bytes },
         };
         let disk = ByteQuota {
             used: AtomicUsize::new(0),

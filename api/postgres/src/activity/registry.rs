@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 use utoipa::ToSchema;
 
-use crate::limits::{ACTIVITY_QUERY_BYTES_MAX, CONNECTIONS_MAX};
+use crate::limits::{ACTIVITY_QUERY_BYTES_MAX, CONNECTIONS_MAX, LoginRights, RESERVED_CONNECTIONS};
 
 /// A process ID is the node's ID, followed by six random digits.
 const PROCESS_IDS_PER_NODE: i32 = 1_000_000;
@@ -156,6 +156,20 @@ impl ActivityRegistry {
     }
 }
 
+/// Fails if a node with `open_count` connections cannot accept another one with these `rights`.
+fn check_capacity(open_count: usize, rights: LoginRights) -> SqlResult<()> {
+    let free_count = CONNECTIONS_MAX.saturating_sub(open_count);
+    let reason = if free_count == 0 {
+        format!("this node has connections_max ({CONNECTIONS_MAX})")
+    } else if rights == LoginRights::ReadOnly && free_count <= RESERVED_CONNECTIONS {
+        format!("this node reserves its last {RESERVED_CONNECTIONS} connections for service keys")
+    } else {
+        return Ok(());
+    };
+    let message = format!("sorry, too many clients already: {reason}");
+    Err(SqlError::new(sqlstate::TOO_MANY_CONNECTIONS, message))
+}
+
 /// Keeps a connection in the registry until it is dropped.
 pub(crate) struct ActivityEntry {
     pub(crate) shared: Arc<SharedConnection>,
@@ -170,6 +184,7 @@ impl ActivityEntry {
         state: &ApiState,
         gauges: &IntGaugeVec,
         mut activity: ConnectionActivity,
+        rights: LoginRights,
     ) -> SqlResult<Self> {
         let registry = state.service::<ActivityRegistry>();
         let mut connections = registry.connections.lock();
@@ -177,12 +192,7 @@ impl ActivityEntry {
         if activity.client_address.is_some() {
             registry.check_accepting()?;
         }
-        if connections.len() >= CONNECTIONS_MAX {
-            let message = format!(
-                "sorry, too many clients already: this node has connections_max ({CONNECTIONS_MAX})"
-            );
-            return Err(SqlError::new(sqlstate::TOO_MANY_CONNECTIONS, message));
-        }
+        check_capacity(connections.len(), rights)?;
         while activity.pid == 0 || connections.contains_key(&activity.pid) {
             activity.pid = rand::random_range(list_process_ids(activity.node));
         }
@@ -266,5 +276,19 @@ pub(crate) struct ListedRow {
 impl Drop for ListedRow {
     fn drop(&mut self) {
         self.connection.listed_rows.lock().remove(&self.key);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_connections_are_reserved_for_full_logins() {
+        for (rights, limit) in [(LoginRights::ReadOnly, 900), (LoginRights::Full, 1_000)] {
+            assert!(check_capacity(limit - 1, rights).is_ok());
+            let error = check_capacity(limit, rights).unwrap_err();
+            assert_eq!(error.code, sqlstate::TOO_MANY_CONNECTIONS);
+        }
     }
 }

@@ -28,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 use self::portals::ClientPortal;
 use self::statements::StoredStatement;
 use crate::activity::{ActivityEntry, ActivityState, ActivityViewer, ConnectionActivity};
+use crate::limits::LoginRights;
 use crate::service::PostgresService;
 use crate::session::{ChannelNotification, DatabaseSession, SessionOptions, TransactionStatus};
 use crate::wire::errors::{ConnectionError, ConnectionResult, build_error, build_notice};
@@ -102,7 +103,9 @@ impl<'a> ClientConnection<'a> {
             connected_ms: state.now_ms(),
             ..ConnectionActivity::default()
         };
-        let entry = ActivityEntry::register(state, &service.metrics.connections, activity)?;
+        let rights =
+            if client.caller.is_developer() { LoginRights::Full } else { LoginRights::ReadOnly };
+        let entry = ActivityEntry::register(state, &service.metrics.connections, activity, rights)?;
         let viewer = ActivityViewer {
             state: state.clone(),
             caller: client.caller.clone(),
@@ -118,7 +121,7 @@ impl<'a> ClientConnection<'a> {
             parameters: client.settings,
         };
         let session = DatabaseSession::open(options).await?;
-        let storage = service.open_storage(state);
+        let storage = service.open_storage(state, rights);
         transport.allow_large_messages(storage.memory.clone());
         Ok(Self {
             state,

@@ -131,11 +131,7 @@ impl ClientStartup<'_> {
 
     /// Makes the checks that need no password.
     fn admit(&self, user: &str, address: IpAddr) -> ConnectionResult<()> {
-        if !address.is_loopback() && !self.transport.is_encrypted() {
-            return Err(refuse_client(
-                "connections from other hosts require TLS: use sslmode=verify-full",
-            ));
-        }
+        check_encryption(self.transport, address)?;
         if user.is_empty() {
             return Err(refuse_client("no user name specified in the startup message"));
         }
@@ -218,7 +214,33 @@ impl ClientStartup<'_> {
     }
 }
 
+/// Refuses a client without TLS, unless its IP address is a loopback address.
+fn check_encryption(transport: &ClientTransport, address: IpAddr) -> ConnectionResult<()> {
+    if address.is_loopback() || transport.is_encrypted() {
+        return Ok(());
+    }
+    Err(refuse_client("connections from other hosts require TLS: use sslmode=verify-full"))
+}
+
 fn check_level(level: u32) -> SqlResult<()> {
     levels::check(level, FEATURE_LEVEL_10, "A PostgreSQL connection")
         .map_err(|detail| SqlError::new(sqlstate::CANNOT_CONNECT_NOW, detail))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plaintext_is_accepted_only_from_loopback() {
+        let plaintext = ClientTransport::new(tokio::io::empty());
+        for address in ["127.0.0.1", "127.0.0.2", "::1"] {
+            assert!(check_encryption(&plaintext, address.parse().unwrap()).is_ok(), "{address}");
+        }
+        for address in ["10.0.0.1", "192.0.2.1", "2001:db8::1", "::ffff:192.0.2.1"] {
+            let result = check_encryption(&plaintext, address.parse().unwrap());
+            let Err(ConnectionError::Statement(error)) = result else { panic!("{address}") };
+            assert_eq!(error.code, sqlstate::INVALID_AUTHORIZATION_SPECIFICATION);
+        }
+    }
 }

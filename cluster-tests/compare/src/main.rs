@@ -29,6 +29,7 @@ mod neighbours;
 mod offline;
 mod packages;
 mod peers;
+mod pgbench;
 mod probe;
 mod processes;
 mod product;
@@ -85,6 +86,8 @@ enum CompareCommand {
     App(app::AppBenchmarkArgs),
     /// Compare analytical queries with PostgreSQL
     Reports(reports::ReportBenchmarkArgs),
+    /// Compare pgbench on three nodes with PostgreSQL and a synchronous standby
+    Pgbench(pgbench::PgbenchArgs),
     /// Compare the cost of message fan-out with plain socket writes
     Messages(messages::MessageCostArgs),
     /// Measure small-request latency while another user runs expensive requests
@@ -138,6 +141,7 @@ fn main() -> Result<()> {
         CompareCommand::Views(args) => runtime.block_on(views::run(&args, &mut report)),
         CompareCommand::App(args) => runtime.block_on(app::run(&args, &mut report)),
         CompareCommand::Reports(args) => runtime.block_on(reports::run(&args, &mut report)),
+        CompareCommand::Pgbench(args) => runtime.block_on(pgbench::run(&args, &mut report)),
         CompareCommand::Messages(args) => runtime.block_on(messages::run(&args, &mut report)),
         CompareCommand::Neighbours(args) => runtime.block_on(neighbours::run(&args, &mut report)),
         CompareCommand::Abuse(args) => runtime.block_on(abuse::run(&args, &mut report)),

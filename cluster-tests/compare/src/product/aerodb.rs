@@ -64,7 +64,12 @@ impl Aerodb {
         Self::start_with(binary, nodes, Options { postgres: true, ..Options::default() }).await
     }
 
-    async fn start_with(binary: Option<&PathBuf>, nodes: usize, options: Options) -> Result<Self> {
+    /// Starts nodes with `options`, and waits for a leader.
+    pub(crate) async fn start_with(
+        binary: Option<&PathBuf>,
+        nodes: usize,
+        options: Options,
+    ) -> Result<Self> {
         let options = Options { proxy: false, ready_within: Some(READY_WITHIN), ..options };
         let binary = binary.cloned().map_or_else(cluster_tests::binary, Ok)?;
         warn_unless_optimized(&binary)?;

@@ -15,6 +15,7 @@ use aerodb_sql::SqlError;
 use super::index_forms::choose_forms;
 use super::load::{load_native, read_sources};
 use super::ownership::RecordedChange;
+use super::policy_notifications::list_notification_warnings;
 use super::stored_state::StoredState;
 use super::table_changes::{CollectionOrigins, TableComparison, WantedTable, list_renamed};
 use super::{CollectionChange, DefinitionError, DefinitionPlan, SqlFile};
@@ -69,6 +70,9 @@ pub(crate) fn plan_changes(
     let mut wanted = describe_wanted(old, &mut reader)?;
     let derivation = wanted.derivation.clone();
     review_notes(old, &derivation, &mut reader)?;
+    for warning in list_notification_warnings(old, &derivation) {
+        reader.notify("warning", warning);
+    }
     add_service_functions(&derivation, &mut wanted, &mut reader);
     let unverified = add_row_constraints(old, &derivation, &mut wanted)?;
     wanted.definitions.closed_access = derivation.list_closed_access();

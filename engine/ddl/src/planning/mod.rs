@@ -13,6 +13,7 @@ mod index_forms;
 pub(crate) mod lenient;
 pub(crate) mod load;
 mod ownership;
+mod policy_notifications;
 mod rebound_calls;
 pub(crate) mod restrictions;
 pub(crate) mod rewrites;

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The built-in functions whose result depends on the caller.
-const IDENTITY_FUNCTIONS: [&str; 6] =
+pub(super) const IDENTITY_FUNCTIONS: [&str; 6] =
     ["auth.uid", "auth.jwt", "auth.email", "auth.role", "current_user", "current_setting"];
 
 /// What a query or function body reads and calls. Views are expanded, but function calls are not.

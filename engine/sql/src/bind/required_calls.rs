@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::inspection::IDENTITY_FUNCTIONS;
+use super::search::is_call_of;
 use crate::SqlFunction;
 use crate::limits::with_stack;
 use crate::plan::*;
@@ -33,12 +35,18 @@ pub(super) fn list_required_calls(plan: &PlanNode, outputs: &[BoundExpr]) -> Vec
     if search.has_constant_filter { Vec::new() } else { search.functions }
 }
 
+/// Whether `expr` is a call that returns something about the caller or the transaction.
+fn reads_session(expr: &BoundExpr) -> bool {
+    is_call_of(expr, "now") || IDENTITY_FUNCTIONS.iter().any(|name| is_call_of(expr, name))
+}
+
 impl CallSearch {
     /// Whether planning can replace `expr` by its value.
     fn can_fold(&self, expr: &BoundExpr) -> bool {
         let mut operands = expr.operands.iter();
         with_stack(|| match expr.kind {
             ExprKind::Slot(_) | ExprKind::Subquery(_) | ExprKind::Call(..) => false,
+            ExprKind::BuiltIn(function) if function.is_volatile || reads_session(expr) => false,
             ExprKind::Variable(_) => self.knows_variables,
             ExprKind::And | ExprKind::Or | ExprKind::Case | ExprKind::Coalesce => {
                 operands.any(|it| self.can_fold(it))

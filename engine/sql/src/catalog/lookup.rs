@@ -56,6 +56,12 @@ impl SqlCatalog {
         if let Some(table) = expand_search_path(name, path).find_map(|key| self.tables.get(&key)) {
             return Ok(table);
         }
+        if expand_search_path(name, path).any(|key| self.sequences.contains(&key)) {
+            bail!(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                "sequence \"{name}\" cannot be used as a table: call nextval, currval or setval"
+            );
+        }
         let table = system::find_relation(name, path)?;
         table.ok_or_else(|| error!(sqlstate::UNDEFINED_TABLE, "relation \"{name}\" does not exist"))
     }

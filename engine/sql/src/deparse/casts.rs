@@ -96,10 +96,11 @@ impl DefinitionPrinter<'_> {
                 return Some(self.print_name(ObjectClass::Relation, &key));
             }
             "regconfig" | "regdictionary" | "regnamespace" | "regrole" => {
-                let name = QualifiedName::parse(text).ok()?.name;
+                let QualifiedName { schema, name } = QualifiedName::parse(text).ok()?;
                 // Only this dictionary comes from an extension.
-                let schema = if name == "unaccent" { "extensions" } else { "pg_catalog" };
-                return Some(self.print_name(ObjectClass::Function, &(schema.to_owned(), name)));
+                let default_schema = if name == "unaccent" { "extensions" } else { "pg_catalog" };
+                let schema = schema.unwrap_or_else(|| default_schema.to_owned());
+                return Some(self.print_name(ObjectClass::Function, &(schema, name)));
             }
             _ => {}
         }

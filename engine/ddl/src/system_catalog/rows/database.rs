@@ -27,6 +27,18 @@ pub(super) fn add_standard_schemas(catalog: &CatalogSnapshot, rows: &mut RowSet)
     }
 }
 
+/// Whether PostgreSQL can move the extension to another schema. `None` if that is unknown.
+fn is_relocatable(extension: &str) -> Option<bool> {
+    match extension {
+        "pg_cron" | "pg_net" | "pgjwt" | "plpgsql" | "supabase_vault" | QUEUE_EXTENSION => {
+            Some(false)
+        }
+        "vector" => Some(true),
+        // Those with a known version come with PostgreSQL.
+        _ => find_extension_version(extension).is_some().then_some(true),
+    }
+}
+
 /// Fills `pg_extension`.
 pub(super) fn add_extensions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for name in catalog.list_extensions() {
@@ -39,6 +51,7 @@ pub(super) fn add_extensions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
         add_row!(rows, {
             oid: find_extension_oid(name),
             extname: name,
+            extrelocatable: is_relocatable(name),
             extversion: find_extension_version(name),
             extnamespace: catalog.find_schema_oid(schema),
         });
@@ -66,6 +79,7 @@ pub(super) fn add_extension_versions(catalog: &CatalogSnapshot, rows: &mut RowSe
             name: name,
             version: find_extension_version(name),
             installed: installed.contains(name),
+            relocatable: is_relocatable(name),
         });
     }
 }

@@ -59,7 +59,8 @@ pub(crate) fn find_login(
     }
 }
 
-/// An event whose rate is limited. Its cost is the milliseconds until its bucket forgets it.
+/// An event that a leaky bucket rate-limits. Buckets are measured in milliseconds: each event adds
+/// a fixed duration, which drains as time passes.
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum LoginEvent {
     Failure { network: IpAddr },

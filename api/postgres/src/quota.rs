@@ -37,6 +37,7 @@ pub(crate) struct ByteQuota {
 }
 
 impl ByteQuota {
+    /// Creates an empty lease, which can grow later.
     pub(crate) fn open_lease(self: &Arc<Self>) -> QuotaLease {
         QuotaLease { quota: self.clone(), bytes: 0 }
     }
@@ -55,7 +56,8 @@ pub(crate) struct QuotaLease {
 }
 
 impl QuotaLease {
-    /// After an error the bytes still count, so the caller must drop the lease.
+    /// Reserves `bytes` more. They count even if a limit is exceeded, so the caller must drop the
+    /// lease after an error.
     pub(crate) fn grow(&mut self, bytes: usize) -> SqlResult<()> {
         let quota = &self.quota;
         self.bytes += bytes;

@@ -26,7 +26,7 @@ use crate::session::{ActivitySource, convert_problem};
 
 /// The OID in `pg_database`.
 const DATABASE_OID: u32 = 5;
-/// The cost of a request to another node.
+/// The work that signaling a connection counts against the query's step limit.
 const SIGNAL_STEPS: usize = 5_000;
 
 /// The caller that queries these relations, and its connection unless it uses HTTP.
@@ -69,7 +69,8 @@ impl CatalogExtension for ActivityExtension {
     }
 }
 
-/// The catalog of one statement, which asks for the connections and the locks at most once.
+/// The system catalog of one statement. It fetches the connections and locks of the cluster at most
+/// once, and delegates all other relations to `inner`.
 struct ActivityCatalog {
     inner: Arc<dyn SystemCatalog>,
     viewer: ActivityViewer,
@@ -102,6 +103,7 @@ impl ActivityCatalog {
         self.viewer.caller.is_owner() && context.source_access() == SourceAccess::Full
     }
 
+    /// Returns the rows of `pg_stat_activity`. Only owners see the literals in queries.
     fn describe_connections(&self, context: &SystemContext<'_, '_>) -> SqlResult<Vec<NamedValues>> {
         let ActivityViewer { state, runtime, .. } = &self.viewer;
         let load = || runtime.block_on(list_connections(state)).connections;
@@ -144,6 +146,7 @@ impl ActivityCatalog {
         Ok(row)
     }
 
+    /// Returns the rows of `pg_locks`.
     fn describe_locks(&self, context: &mut SystemContext<'_, '_>) -> SqlResult<Vec<NamedValues>> {
         let catalog = self.viewer.state.catalog();
         let definitions = catalog.sql().tables().map(|mapped| &mapped.table.definition);
@@ -161,6 +164,8 @@ impl ActivityCatalog {
                 ("fastpath", SqlValue::Bool(false)),
             ];
             if lock.lock_type == "advisory" {
+                // PostgreSQL shows the key in two halves, and in `objsubid` whether it was given
+                // as one `bigint` or as two integers.
                 row.push(("classid", SqlValue::oid((lock.advisory_key >> 32) as u32)));
                 row.push(("objid", SqlValue::oid(lock.advisory_key as u32)));
                 row.push(("objsubid", SqlValue::Int(if lock.is_key_pair { 2 } else { 1 })));
@@ -174,12 +179,14 @@ impl ActivityCatalog {
         Ok(rows)
     }
 
+    /// Returns this connection's rows of `pg_cursors` or `pg_prepared_statements`.
     fn list_own_rows(&self, relation: &str) -> Vec<NamedValues> {
         let Some(connection) = &self.viewer.connection else { return Vec::new() };
         let rows = connection.listed_rows.lock();
         rows.iter().filter(|(key, _)| key.0 == relation).map(|(_, row)| row.clone()).collect()
     }
 
+    /// Cancels or terminates a connection on any node, and returns whether it exists.
     fn send_signal(&self, process_id: i32, signal: ConnectionSignal) -> SqlResult<bool> {
         let ActivityViewer { state, caller, runtime, .. } = &self.viewer;
         let sent = runtime.block_on(signal_connection(state, process_id, signal));

@@ -1,4 +1,8 @@
 //! The open connections of this node.
+//!
+//! The registry supplies `pg_stat_activity`, delivers cancel requests, and enforces the connection
+//! limit. As in PostgreSQL, a *process ID* identifies a connection, although it is only a task
+//! here.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

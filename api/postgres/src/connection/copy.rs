@@ -58,6 +58,7 @@ fn add_location(mut error: SqlError, location: String) -> SqlError {
     error
 }
 
+/// Adds a hint about `aerodb import` if the data has exceeded a limit.
 fn recommend_import(mut failure: ConnectionError) -> ConnectionError {
     if let ConnectionError::Statement(error) = &mut failure
         && [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY].contains(&error.code)
@@ -80,7 +81,8 @@ fn require_columns(query: &ClientStatement) -> SqlResult<Arc<ResultColumns>> {
 }
 
 impl ClientConnection<'_> {
-    /// The copied columns, as a list in SQL.
+    /// Returns the quoted, comma-separated names of the columns to copy. The default is all columns
+    /// except generated ones.
     async fn list_copied_columns(&mut self, table: &CopiedTable) -> SqlResult<String> {
         let mut names = table.columns.clone();
         if names.is_empty() {
@@ -96,7 +98,7 @@ impl ClientConnection<'_> {
         Ok(names.iter().map(|name| quote_always(name)).collect::<Vec<_>>().join(", "))
     }
 
-    /// Returns the number of rows.
+    /// Runs `COPY .. TO STDOUT`, and returns the number of rows sent.
     pub(super) async fn copy_to_client(
         &mut self,
         source: &CopySource,
@@ -156,7 +158,7 @@ impl ClientConnection<'_> {
         Ok((self.prepare_text(&text, &declared).await?, row_type))
     }
 
-    /// Returns the number of inserted rows.
+    /// Runs `COPY .. FROM STDIN`, and returns the number of rows inserted.
     pub(super) async fn copy_from_client(
         &mut self,
         table: &CopiedTable,
@@ -189,6 +191,7 @@ impl ClientConnection<'_> {
         Ok(self.run_in_session(&insert, input).await.map_err(recommend_import)?.row_count)
     }
 
+    /// Waits for one message of `COPY FROM`, and passes its data to `reader`.
     async fn receive_copy_data(&mut self, reader: &mut CopyReader) -> ConnectionResult<()> {
         let cancel = self.cancel.clone();
         let Some(frame) = cancel.run_until_cancelled(self.receive()).await else {

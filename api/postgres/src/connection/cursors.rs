@@ -22,6 +22,8 @@ struct FetchedRange {
 }
 
 impl FetchedRange {
+    /// Translates the direction of `fetch` for a cursor that has read `position` rows. Fails if the
+    /// cursor would have to move backward.
     fn new(fetch: &CursorFetch, position: u64) -> SqlResult<Self> {
         use FetchDirection::{Absolute, Forward, Relative};
         Ok(match fetch.direction {
@@ -78,7 +80,7 @@ impl ClientConnection<'_> {
         Ok(())
     }
 
-    /// Runs the portal, unless it has run.
+    /// Runs the portal's query and keeps its rows, unless that has already happened.
     async fn open_cursor(&mut self, portal: &mut ClientPortal) -> ConnectionResult<()> {
         if portal.columns.is_none() {
             let message = "a cursor needs a statement that returns rows";
@@ -92,6 +94,7 @@ impl ClientConnection<'_> {
         Ok(())
     }
 
+    /// Runs `FETCH`, or `MOVE`, which skips the same rows without returning them.
     pub(super) async fn fetch_from_cursor(
         &mut self,
         fetch: &CursorFetch,

@@ -1,4 +1,7 @@
 //! Runs statements, and sends their results.
+//!
+//! A statement first runs to completion and writes its rows to a *spool*, a buffer that overflows
+//! to a temporary file. The rows are sent from there, so a slow client never blocks a query thread.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +26,7 @@ const DISCONNECT_GRACE: Duration = Duration::from_secs(1);
 pub(super) struct StatementInput {
     pub(super) parameters: Vec<SqlValue>,
     pub(super) output: RowOutput,
-    /// Whether it ends an implicit transaction.
+    /// Whether an implicit transaction commits after this statement.
     pub(super) is_last: bool,
 }
 
@@ -48,6 +51,7 @@ impl ClientConnection<'_> {
             self.transport.send(&EmptyQueryResponse::new());
         }
         for (position, statement) in statements.iter().enumerate() {
+            // Simple queries return text, except for a `FETCH` from a binary cursor.
             let formats = match &statement.command {
                 Some(ProtocolCommand::Fetch(fetch))
                     if let Some(portal) = self.portals.get(&fetch.name) =>
@@ -63,6 +67,7 @@ impl ClientConnection<'_> {
                 is_last: position + 1 == statements.len(),
             };
             let StatementResult { tag, rows, .. } = self.run_statement(statement, input).await?;
+
             if let Some(row_type) = &rows.row_type
                 && let Some(source) = &statement.source
             {
@@ -80,6 +85,7 @@ impl ClientConnection<'_> {
         Ok(())
     }
 
+    /// Creates the encoder for a result. Only binary formats need `columns`, for their type OIDs.
     pub(super) fn build_encoder(
         &self,
         columns: Option<&Arc<ResultColumns>>,
@@ -94,6 +100,7 @@ impl ClientConnection<'_> {
         Ok(RowEncoder { formats: formats.clone(), zone: self.session.zone(), binary_types })
     }
 
+    /// Runs any statement, and sends its notices. Its rows stay in the result's spool.
     pub(super) async fn run_statement(
         &mut self,
         statement: &ClientStatement,

@@ -37,14 +37,16 @@ pub(super) struct ClientPortal {
     pub(super) formats: FormatList,
     /// The bound values, or `None` once the statement has run.
     pub(super) parameters: Option<Vec<SqlValue>>,
-    /// The unread rows, packed.
+    /// The unread rows, in an internal format that each fetch converts to text or binary.
     rows: Option<ResultSpool>,
     /// The number of rows that have been read.
     pub(super) position: u64,
     tag: String,
     pub(super) lifetime: PortalLifetime,
-    /// The number of the latest savepoint before it.
+    /// The number of the latest savepoint when the portal was created. A rollback to that savepoint
+    /// or an earlier one closes the portal.
     savepoint: u64,
+    /// A cursor's row in `pg_cursors`.
     pub(super) listed: Option<ListedRow>,
     pub(super) memory: QuotaLease,
 }
@@ -115,6 +117,7 @@ impl ClientConnection<'_> {
         })
     }
 
+    /// Handles `Bind`, which creates a portal from a prepared statement and parameter values.
     pub(super) fn bind_portal(&mut self, message: Bind) -> SqlResult<()> {
         let statement =
             self.find_statement(message.statement_name.as_deref().unwrap_or_default())?;
@@ -254,7 +257,7 @@ impl ClientConnection<'_> {
         Ok(())
     }
 
-    /// Converts the next rows of a portal that has run.
+    /// Reads up to `rows_max` rows from a portal that has run, and encodes them for `output`.
     pub(super) async fn read_part(
         &mut self,
         portal: &mut ClientPortal,
@@ -289,7 +292,8 @@ impl ClientConnection<'_> {
         self.keep_held_portals();
     }
 
-    /// A portal that never ran has not started a transaction, but ends like one.
+    /// Closes portals at the end of an exchange. Outside a transaction block, that includes portals
+    /// that were bound but never run, and so never started a transaction.
     pub(super) fn close_portals_at_sync(&mut self) {
         self.close_ended_portals();
         if !self.is_in_block() {

@@ -18,10 +18,11 @@ pub(super) enum RowOutput {
     Messages(RowEncoder),
     /// `CopyData` messages.
     Copy(RowEncoder, CopyFormat),
-    /// Packed values, for a cursor. Each fetch chooses its own formats.
+    /// An internal encoding, for a cursor. Each fetch converts it to the formats that it requests.
     Packed,
 }
 
+/// Encodes each row and appends it to a spool, which buffers the result until it is sent.
 pub(super) struct SpoolingSink {
     output: RowOutput,
     storage: Arc<ConnectionStorage>,

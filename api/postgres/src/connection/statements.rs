@@ -73,6 +73,7 @@ impl ClientStatement {
 }
 
 impl ClientConnection<'_> {
+    /// Handles `Parse`, which prepares a statement and stores it under its name.
     pub(super) async fn parse_statement(&mut self, message: Parse) -> SqlResult<()> {
         let name = message.name.unwrap_or_default();
         if name.is_empty() {
@@ -114,6 +115,7 @@ impl ClientConnection<'_> {
         Ok(types)
     }
 
+    /// Parses a string that must contain at most one statement.
     pub(super) async fn parse_single(&mut self, text: &str) -> SqlResult<ClientStatement> {
         let mut sources = self.session.parse(text).await?;
         if sources.len() > 1 {
@@ -151,6 +153,7 @@ impl ClientConnection<'_> {
         let mut description = self.session.describe(&source, declared).await?;
         statement.parameters = self.identify_parameters(&description)?;
         let inputs: Vec<_> = statement.parameters.iter().map(|it| it.value_type.clone()).collect();
+        // Bind again if a parameter for a schemaless field has become `text`.
         if inputs != description.parameters {
             let declared: Vec<_> = inputs.into_iter().map(Some).collect();
             description = self.session.describe(&source, &declared).await?;
@@ -163,6 +166,7 @@ impl ClientConnection<'_> {
         Ok(())
     }
 
+    /// Looks up the type OID and the source table of each result column.
     pub(super) async fn identify_columns(
         &mut self,
         source: &SessionStatement,
@@ -174,6 +178,7 @@ impl ClientConnection<'_> {
         Ok(ResultColumns::identify(&traced.row_type, traced.origins, &*catalog))
     }
 
+    /// Chooses the type and OID with which the client must send each parameter.
     fn identify_parameters(
         &self,
         description: &StatementDescription,
@@ -193,6 +198,8 @@ impl ClientConnection<'_> {
         Ok(parameters.collect())
     }
 
+    /// Keeps a prepared statement within the connection's memory quota. A named one is also listed
+    /// in `pg_prepared_statements`.
     fn store_statement(
         &mut self,
         name: String,

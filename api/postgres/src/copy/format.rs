@@ -23,20 +23,22 @@ pub(super) enum CopySyntax {
 pub(super) enum HeaderLine {
     Absent,
     Present,
-    /// It must have the names of the columns.
+    /// `HEADER MATCH`: the first line must have the names of the columns.
     Matching,
 }
 
 #[derive(Clone, Default)]
 pub(super) struct CopyColumn {
     pub(super) name: String,
+    /// `FORCE_QUOTE`: every value except null is written in quotes.
     pub(super) is_always_quoted: bool,
-    /// The null string is an ordinary value.
+    /// `FORCE_NOT_NULL`: the null string is read as an ordinary value.
     pub(super) is_never_null: bool,
-    /// The null string is a null even in quotes.
+    /// `FORCE_NULL`: the null string is read as null even in quotes.
     pub(super) is_null_when_quoted: bool,
 }
 
+/// The validated options of one `COPY`, with defaults for those that were omitted.
 #[derive(Clone)]
 pub(crate) struct CopyFormat {
     pub(super) syntax: CopySyntax,
@@ -44,6 +46,7 @@ pub(crate) struct CopyFormat {
     pub(super) delimiter: u8,
     pub(super) quote: u8,
     pub(super) escape: u8,
+    /// The string that represents null.
     pub(super) null: Vec<u8>,
     pub(super) columns: Vec<CopyColumn>,
 }
@@ -163,6 +166,7 @@ impl CopyFormat {
         Ok(())
     }
 
+    /// Calls `mark` on the columns that `option` lists, or on all columns if it lists none.
     fn mark_columns(&mut self, option: &CopyOption, mark: fn(&mut CopyColumn)) -> SqlResult<()> {
         if option.values.is_empty() {
             self.columns.iter_mut().for_each(mark);

@@ -11,6 +11,8 @@ use crate::limits::MESSAGE_BYTES_MAX;
 /// The fields of a row, without quotes and escapes. `None` is a null.
 type CopyRow = Vec<Option<Vec<u8>>>;
 
+/// An incremental parser. After each [`Self::push`], call [`Self::read_row`] until it returns
+/// `None`.
 pub(crate) struct CopyReader {
     format: CopyFormat,
     input: BytesMut,
@@ -146,6 +148,7 @@ impl CopyReader {
         Ok(())
     }
 
+    /// Splits a text or CSV line into exactly one field for each column.
     fn split_line(&self, mut line: &[u8]) -> SqlResult<CopyRow> {
         let mut row = Vec::with_capacity(self.format.columns.len());
         for column in &self.format.columns {
@@ -198,7 +201,7 @@ impl CopyReader {
         (field, line)
     }
 
-    /// The result when the input ends before the next binary row does.
+    /// Handles an incomplete binary row: returns `None`, or fails if no more data can arrive.
     fn wait_for_data(&self) -> SqlResult<Option<CopyRow>> {
         if self.is_complete && (self.expects_header || !self.input.is_empty()) {
             return Err(reject_data("unexpected EOF in COPY data"));
@@ -206,7 +209,7 @@ impl CopyReader {
         Ok(None)
     }
 
-    /// Returns whether the header was complete.
+    /// Validates and consumes the binary header. Returns false if it has not fully arrived.
     fn skip_binary_header(&mut self) -> SqlResult<bool> {
         let mut reader = ByteReader(&self.input);
         let Ok(signature) = reader.read_bytes(BINARY_SIGNATURE.len()) else { return Ok(false) };

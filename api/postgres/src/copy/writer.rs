@@ -25,7 +25,8 @@ impl CopyFormat {
         Some(line)
     }
 
-    /// Drivers expect the header of the binary format in the same message as the first row.
+    /// Writes the binary header if no rows precede: the signature, no flags and an empty extension.
+    /// Drivers expect it in the same message as the first row.
     fn write_binary_header(earlier_rows: u64, output: &mut Vec<u8>) {
         if earlier_rows == 0 {
             output.extend_from_slice(BINARY_SIGNATURE);
@@ -33,7 +34,7 @@ impl CopyFormat {
         }
     }
 
-    /// What follows the last row, if anything.
+    /// Returns the end of the binary format, which includes the header if there were no rows.
     pub(crate) fn build_trailer(&self, row_count: u64) -> Option<Vec<u8>> {
         if self.syntax != CopySyntax::Binary {
             return None;
@@ -74,6 +75,7 @@ impl CopyFormat {
         Ok(())
     }
 
+    /// Writes a value with the escapes of the text format, or with CSV quotes if it needs them.
     fn write_field(&self, text: &[u8], output: &mut Vec<u8>) {
         if self.syntax == CopySyntax::Text {
             return self.write_escaped(text, output);

@@ -1,5 +1,8 @@
 //! Runs DDL and `TRUNCATE`. This node plans each statement while its transaction holds the lock on
 //! the catalog, and the leader stages the plan.
+//!
+//! A *definition* is a DDL statement. A *staged* change is visible only to its own transaction
+//! until that commits.
 
 use std::sync::Arc;
 
@@ -122,6 +125,8 @@ impl DatabaseSession {
         }
     }
 
+    /// Runs a statement as a series of separate commands. A server error closes the connection,
+    /// because the outcome is then unknown.
     pub(super) async fn run_without_transaction(&mut self, text: &str) -> SqlResult<()> {
         let path = self.search_path().unwrap_or_default();
         let is_batched = self.variables.settings.get("aerodb.batched_ddl") == Some("on");
@@ -143,8 +148,9 @@ impl DatabaseSession {
         Ok(())
     }
 
-    /// The first commit with an automatic snapshot would otherwise create this collection. A commit
-    /// cannot wait for the lock on the catalog, so it would fail the transaction that holds it.
+    /// Creates the system collection for automatic snapshots, if it is missing. Otherwise the first
+    /// commit that takes a snapshot would create it. A commit cannot wait for the catalog lock, so
+    /// that change would make the transaction that holds the lock fail.
     async fn create_snapshot_store(&self) -> Result<(), Problem> {
         // A transaction on the leader may hold that lock already, or have a fixed snapshot.
         let has_begun = self.transaction.leader.is_some();
@@ -155,6 +161,8 @@ impl DatabaseSession {
         self.state.write_as_service(write, None).await.map(drop)
     }
 
+    /// Plans one DDL statement and stages it on the leader. The first one in a transaction takes
+    /// the catalog lock.
     async fn stage_definition(&mut self, text: &str) -> SqlResult<()> {
         // Pending trigger events hold rows of the current tables, which this statement can alter.
         self.fire_deferred_triggers().await?;

@@ -8,7 +8,8 @@ use aerodb_sql::{SqlError, SqlState, sqlstate};
 
 use super::DatabaseSession;
 
-/// The SQL error for `problem`.
+/// Converts an error of the HTTP API to a SQL error. Unless it already has a SQLSTATE, one is
+/// chosen from its code or HTTP status.
 pub fn convert_problem(problem: &Problem) -> SqlError {
     if let Some(cause) = problem.cause() {
         tracing::error!(cause, "a statement of a PostgreSQL connection failed");
@@ -34,6 +35,7 @@ pub fn convert_problem(problem: &Problem) -> SqlError {
     error
 }
 
+/// Builds an error with a hint that tells the user what to do.
 pub(super) fn advise(code: SqlState, message: impl Into<String>, hint: &str) -> SqlError {
     let mut error = SqlError::new(code, message);
     error.hint = Some(hint.to_owned());
@@ -78,6 +80,7 @@ impl DatabaseSession {
         error
     }
 
+    /// Converts the failure of a transaction on the leader, and ends the session if it is fatal.
     pub(super) fn report_leader_error(&mut self, error: &TransactionError) -> SqlError {
         self.is_closed |= error.is_fatal();
         SqlError::new(error.sqlstate(), error.to_string())

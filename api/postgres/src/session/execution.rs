@@ -21,7 +21,7 @@ use super::{DatabaseSession, SessionStatement};
 pub struct StatementDescription {
     /// The types of `$1`, `$2` and so on.
     pub parameters: Vec<SqlType>,
-    /// What the declarations of their targets add to `parameters`.
+    /// Details of each parameter that its [`SqlType`] lacks, such as `varchar` instead of `text`.
     pub declared_parameters: Vec<DeclaredType>,
     /// `None` if it returns no rows.
     pub columns: Option<Arc<RowType>>,
@@ -41,13 +41,14 @@ pub trait ResultSink: Send + 'static {
 pub struct StatementRun<'a> {
     /// The statement.
     pub statement: &'a Arc<SessionStatement>,
-    /// What the client was told about it. `None` in a simple query.
+    /// The types that the client received when it prepared the statement. `None` in a simple query.
     pub description: Option<&'a StatementDescription>,
     /// The values of the parameters.
     pub parameters: Vec<SqlValue>,
-    /// Whether an implicit transaction ends with it.
+    /// Whether this is the last statement of its query string or pipeline, so that an implicit
+    /// transaction commits after it.
     pub is_last: bool,
-    /// Cancels it.
+    /// Triggered by a cancel request from the client.
     pub cancel: &'a CancellationToken,
 }
 
@@ -61,6 +62,7 @@ pub struct StatementOutcome<S> {
     pub row_count: u64,
 }
 
+/// Passes a complete result to `sink`, and returns the number of rows.
 pub(super) fn send_rows(
     sink: &mut impl ResultSink,
     columns: &Arc<RowType>,
@@ -107,7 +109,8 @@ impl DatabaseSession {
         Ok(description)
     }
 
-    /// Executes a statement. The future must not be dropped without the session.
+    /// Executes a statement. If this future is dropped early, the session must be dropped too,
+    /// because the state of its transaction is then unknown.
     pub async fn execute<S: ResultSink>(
         &mut self,
         run: StatementRun<'_>,
@@ -128,6 +131,8 @@ impl DatabaseSession {
         result
     }
 
+    /// Runs a statement in the open transaction or a new implicit one, and commits an implicit
+    /// transaction after its last statement.
     async fn execute_in_transaction<S: ResultSink>(
         &mut self,
         run: &StatementRun<'_>,

@@ -12,11 +12,12 @@ use super::{ChannelNotification, DatabaseSession};
 /// How soon an idle connection ends after its login has been revoked.
 const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A time at which the session ends.
+/// A timeout that closes the connection once `limit` has elapsed after `since`.
 struct SessionDeadline {
     since: Instant,
     limit: Duration,
     sqlstate: SqlState,
+    /// The name of the timeout in the error message.
     name: &'static str,
 }
 
@@ -71,7 +72,8 @@ impl DatabaseSession {
         Err(SqlError::new(*sqlstate, message))
     }
 
-    /// The built-in limits apply only to transactions that hold locks or a snapshot.
+    /// Returns the timeout for an idle client, if any. The built-in limit applies only while a
+    /// transaction is open on the leader.
     fn find_idle_deadline(&self) -> Option<SessionDeadline> {
         let settings = &self.variables.settings;
         if self.transaction.start.is_none() {
@@ -92,7 +94,8 @@ impl DatabaseSession {
         })
     }
 
-    /// The leader limits the duration of its own transactions.
+    /// Returns the timeout for the whole transaction, if any. The built-in limit applies here only
+    /// if the transaction holds a snapshot on this node; the leader enforces its own.
     fn find_transaction_deadline(&self) -> Option<SessionDeadline> {
         let since = self.transaction.start.as_ref()?.instant;
         let built_in = self.transaction.view().map(|_| TRANSACTION_TIME_MAX);

@@ -26,7 +26,8 @@ impl StatementInterrupt {
         self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()))
     }
 
-    /// Awaits `work`, which must be safe to abandon.
+    /// Awaits `work`, unless the statement is cancelled or times out first. `work` is then dropped,
+    /// so it must be cancel-safe.
     pub(super) async fn guard<T>(&self, work: impl Future<Output = T>) -> SqlResult<T> {
         let work = self.cancel.run_until_cancelled(work);
         let finished = match self.deadline {
@@ -38,14 +39,14 @@ impl StatementInterrupt {
     }
 }
 
-/// Limits the time for which something that had no effect is tried again.
+/// Paces the retries of a request during a failover, and limits their total time.
 #[derive(Default)]
 pub(super) struct FailoverRetries {
     first_failure: Option<Instant>,
 }
 
 impl FailoverRetries {
-    /// Waits before the next attempt. Returns false if there must be none.
+    /// Waits before the next attempt. Returns false if the time for retries has run out.
     pub(super) async fn pause(&mut self, interrupt: &StatementInterrupt) -> SqlResult<bool> {
         if self.first_failure.get_or_insert_with(Instant::now).elapsed() > FAILOVER_WAIT_MAX {
             return Ok(false);

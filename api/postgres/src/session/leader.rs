@@ -1,4 +1,9 @@
 //! The part of a transaction that is on the leader: its steps, savepoints and commit.
+//!
+//! A transaction starts on the leader with its first write or lock. A *step* is one request within
+//! it, usually a statement. A step returns a nested result: the outer error means that it was
+//! interrupted or the transaction was lost, and the inner one that the leader rejected it, as for a
+//! constraint violation.
 
 use std::time::Duration;
 
@@ -18,16 +23,18 @@ use super::{DatabaseSession, convert_problem};
 /// The interval of the empty steps that keep the leader from aborting a busy transaction as idle.
 pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What the session knows of its transaction on the leader. Savepoints are sent only before a step.
+/// The session's record of its transaction on the leader. `SAVEPOINT` and `RELEASE` cost no round
+/// trip when they run, because they are sent only before the next step.
 pub(super) struct LeaderTransaction {
     /// The number of savepoints on the leader.
     sent_savepoints: usize,
-    /// How many of them the session has not released since.
+    /// How many of the leader's savepoints are still open in the session.
     kept_savepoints: usize,
     last_step: Instant,
 }
 
 impl LeaderTransaction {
+    /// Records that only the first `depth` savepoints remain open.
     pub(super) fn release_savepoints(&mut self, depth: usize) {
         self.kept_savepoints = self.kept_savepoints.min(depth);
     }
@@ -43,6 +50,7 @@ impl DatabaseSession {
         self.send_action(action).await.map_err(|error| self.report_leader_error(&error))
     }
 
+    /// Like [`Self::attempt_step`], but returns both kinds of failure as a SQL error.
     pub(super) async fn run_step(&mut self, action: Action) -> SqlResult<SqlResults> {
         self.attempt_step(action).await?.map_err(|problem| self.report_problem(&problem))
     }
@@ -56,9 +64,13 @@ impl DatabaseSession {
         let leader = self.transaction.leader.as_ref();
         let kept = leader.map_or(0, |leader| leader.kept_savepoints);
         let has_released = leader.is_some_and(|leader| leader.sent_savepoints > kept);
-        let mut changes = Vec::from_iter(has_released.then_some(Change::Release(kept as u32)));
+        let mut changes = Vec::new();
+        if has_released {
+            changes.push(Change::Release(kept as u32));
+        }
         changes.extend((kept..depth).map(|_| Change::Create(true)));
-        // These are a step of their own, because a cancelled step may or may not have made them.
+        // Savepoint changes get a separate step that cannot be cancelled. Otherwise the session
+        // could not know whether the leader had applied them.
         if !changes.is_empty()
             && let Err(problem) = self.send_savepoints(changes, depth).await?
         {
@@ -91,6 +103,7 @@ impl DatabaseSession {
         result
     }
 
+    /// Sends one step with the login's identity, and records whether it started the transaction.
     async fn send_step(
         &mut self,
         step: TransactionStep,
@@ -111,6 +124,7 @@ impl DatabaseSession {
         read_sql_outcome(&self.state, &self.caller, outcome)
     }
 
+    /// Collects the cancellation token and the timeouts of the running statement.
     fn build_control(&self) -> StatementControl {
         StatementControl {
             cancel: self.interrupt.cancel.clone(),
@@ -134,7 +148,7 @@ impl DatabaseSession {
         }
     }
 
-    /// Fails if the leader no longer has the transaction.
+    /// Sends an empty step, which fails if the leader no longer has the transaction.
     pub(super) async fn confirm_transaction(&mut self) -> SqlResult<()> {
         match self.send_step(TransactionStep::default(), &StatementControl::default()).await {
             Ok(Ok(_)) => Ok(()),
@@ -158,6 +172,7 @@ impl DatabaseSession {
         }
     }
 
+    /// Runs the pending deferred triggers. A request without statements tells the leader to do so.
     pub(super) async fn fire_deferred_triggers(&mut self) -> SqlResult<()> {
         if self.transaction.effects.has_deferred_triggers {
             let mut request = self.build_request(&BoundQuery::default());
@@ -203,7 +218,8 @@ impl DatabaseSession {
         }
     }
 
-    /// Undoes a failed autocommit statement if it can be repeated, and otherwise returns `error`.
+    /// Rolls back and pauses before an autocommit statement is retried after a failover. Returns
+    /// `error` if it has another cause, or the time for retries has run out.
     pub(super) async fn prepare_repetition(
         &mut self,
         error: SqlError,

@@ -73,6 +73,7 @@ pub struct DatabaseSession {
     activity: Arc<dyn ActivitySource>,
     process_id: i32,
     leader: LeaderConnection,
+    /// The settings and sequence values, which are sent with every statement.
     variables: ConnectionState,
     /// The values that `RESET` restores.
     initial_settings: ConnectionSettings,
@@ -82,7 +83,8 @@ pub struct DatabaseSession {
     ended_transactions: u64,
     was_rolled_back: bool,
     created_savepoints: u64,
-    /// The number of the savepoint whose later portals have yet to be closed.
+    /// The savepoint that `ROLLBACK TO` has restored. The connection takes this number, and closes
+    /// the portals that were opened after that savepoint.
     restored_savepoint: Option<u64>,
     /// Whether the leader has committed something since the latest statement began.
     has_committed: bool,
@@ -142,7 +144,8 @@ impl DatabaseSession {
         self.transaction.refusal.clone().map_or(Ok(()), Err)
     }
 
-    /// The definitions that the session sees, including those of its transaction.
+    /// Returns the transaction's own view of the database, or else this node's latest state, which
+    /// can lag behind the leader.
     pub fn view(&self) -> SqlResult<Arc<StateView>> {
         match self.transaction.view() {
             Some(view) => Ok(view),

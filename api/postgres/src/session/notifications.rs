@@ -37,6 +37,7 @@ pub struct ChannelNotification {
     pub payload: String,
 }
 
+/// A session's subscriptions, and its position in the feed of notifications.
 #[derive(Default)]
 pub(super) struct NotificationListener {
     channels: ListenedChannels,
@@ -50,6 +51,8 @@ impl NotificationListener {
         self.cursor.is_some()
     }
 
+    /// Applies the `LISTEN` and `UNLISTEN` statements of a committed transaction. The cursor never
+    /// moves back, so no notification is delivered twice.
     pub(super) fn replace_channels(&mut self, channels: ListenedChannels) {
         let earliest = channels.values().min().map(|revision| FeedCursor::after(*revision));
         self.cursor = earliest.map(|start| self.cursor.map_or(start, |cursor| cursor.max(start)));
@@ -76,11 +79,14 @@ impl NotificationListener {
             let mut seen = HashSet::new();
             for event in &page.items {
                 if let Some(body) = &event.after
-                    && let Ok(found) = serde_json::from_slice::<ChannelNotification>(body)
-                    && self.channels.get(&found.channel).is_some_and(|it| *it < event.revision)
-                    && seen.insert((event.revision, found.clone()))
+                    && let Ok(notification) = serde_json::from_slice::<ChannelNotification>(body)
+                    && self
+                        .channels
+                        .get(&notification.channel)
+                        .is_some_and(|it| *it < event.revision)
+                    && seen.insert((event.revision, notification.clone()))
                 {
-                    self.pending.push_back(found);
+                    self.pending.push_back(notification);
                 }
             }
             if !page.more {
@@ -113,6 +119,7 @@ impl DatabaseSession {
         Ok(self.listener.pending.pop_front())
     }
 
+    /// Starts listening to `channel` when the transaction commits.
     pub(super) async fn listen(&mut self, channel: &str) -> SqlResult<()> {
         // Payloads can come from tables that a read-only key cannot read.
         if !self.caller.is_developer() {
@@ -145,6 +152,7 @@ impl DatabaseSession {
         self.edit_channels().retain(|name, _| channel.is_some_and(|channel| channel != name));
     }
 
+    /// Returns the transaction's copy of the channels, which takes effect when it commits.
     fn edit_channels(&mut self) -> &mut BTreeMap<String, u64> {
         let staged = &mut self.transaction.effects.channels;
         Arc::make_mut(staged.get_or_insert_with(|| self.listener.channels.clone()))

@@ -11,14 +11,16 @@ use super::{DatabaseSession, SessionStatement};
 
 /// The columns of a result, as this node's catalog binds them.
 pub(crate) struct TracedColumns {
-    /// Unlike a row type that the leader has sent, it refers to the catalog's composite types.
+    /// The column types. Unlike those that the leader sends, their composite types can be looked up
+    /// in the catalog.
     pub(crate) row_type: Arc<RowType>,
-    /// The table column that each one copies. Empty if none is known.
+    /// The source table column of each result column. Empty if none is known.
     pub(crate) origins: Vec<Option<WireColumn>>,
 }
 
 impl DatabaseSession {
-    /// Traces `columns`, the result of `statement`.
+    /// Finds the table columns that `columns`, the result of `statement`, come from. In `SELECT id,
+    /// id + 1 FROM t`, only the first column has an origin.
     pub(crate) async fn trace_columns(
         &self,
         statement: &SessionStatement,

@@ -1,5 +1,10 @@
-//! Routes the statements of the interpreter: to this node, to the leader as one command, or into
-//! the transaction on the leader.
+//! Decides where a query or a data-changing statement runs, and runs it there.
+//!
+//! | Statement | Runs |
+//! |---|---|
+//! | A read that does not depend on uncommitted writes | On this node |
+//! | An autocommit write | On the leader, as one replicated command |
+//! | Any other | On the leader, as a *step* (one request) of an open transaction |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,11 +58,13 @@ enum QueryEffect {
     Write,
 }
 
-/// The interpreter runs statements such as `NOTIFY` as queries, whose rows the client must not get.
+/// Whether a statement with this command tag can return rows to the client. Others, such as
+/// `NOTIFY`, run as a `SELECT` internally, and their rows are discarded.
 pub(super) fn returns_rows(verb: &str) -> bool {
     verb == "SELECT" || WRITE_VERBS.contains(&verb)
 }
 
+/// Decodes the rows that the leader has returned, and passes them to `sink`.
 fn send_result(sink: &mut impl ResultSink, result: &SqlResultSet) -> SqlResult<()> {
     if let Some(typed) = &result.connection
         && let Some(columns) = unpack_columns(&typed.row_type)?
@@ -78,6 +85,7 @@ impl<'a> BoundQuery<'a> {
         }
     }
 
+    /// Builds the outcome of a successful run, with a command tag such as `UPDATE 3`.
     pub(super) fn complete<S>(&self, sink: S, row_count: u64) -> StatementOutcome<S> {
         let tag = match self.verb {
             "INSERT" => format!("INSERT 0 {row_count}"),
@@ -89,6 +97,7 @@ impl<'a> BoundQuery<'a> {
 }
 
 impl DatabaseSession {
+    /// Parses and binds `text` against the schema of `view`, or finds its plan in the cache.
     pub(super) async fn prepare(
         &self,
         view: &StateView,
@@ -105,6 +114,7 @@ impl DatabaseSession {
         self.run_on_thread(move || schema.catalog().prepare(&text, &types, path.as_deref())).await
     }
 
+    /// Returns the parameter and column types of a query under the current schema.
     pub(super) async fn describe_query(
         &mut self,
         text: &str,
@@ -156,7 +166,9 @@ impl DatabaseSession {
         }
     }
 
-    /// Whether reads need the transaction's writes, or the snapshot that its commit validates.
+    /// Whether reads must run on the leader. They must if they need the transaction's uncommitted
+    /// changes, or if a transaction above `READ COMMITTED` can still write, because its reads and
+    /// writes have to share one snapshot.
     fn reads_on_leader(&self) -> bool {
         let transaction = &self.transaction;
         if transaction.effects.has_written || transaction.effects.definitions.is_some() {
@@ -185,20 +197,22 @@ impl DatabaseSession {
         self.check_row_security()?;
         self.transaction.has_queried |= !matches!(query.verb, "LOCK TABLE" | "SET CONSTRAINTS");
         let is_on_leader = self.transaction.effects.has_written && !self.is_read_only();
-        // A function's definition decides where its call runs, so that must be current.
+        // Whether a `SELECT` can write depends on the functions that it calls, so routing it needs
+        // the current schema. A statement that goes to the leader anyway can skip that wait.
         let view = if is_on_leader || WRITE_VERBS.contains(&query.verb) {
             self.view()?
         } else {
             self.read_definitions().await?
         };
         let effect = self.classify(&view, query).await?;
+
         let is_read = matches!(effect, QueryEffect::Read | QueryEffect::PointLookup);
         let is_local_read = is_read && !self.reads_on_leader();
         if is_local_read && self.isolation() != IsolationLevel::ReadCommitted {
             self.transaction.snapshot = Some(view.clone());
         }
         if is_local_read || effect == QueryEffect::Inspect {
-            // The client relies on the transaction's locks to protect what it reads.
+            // The client relies on its locks to protect this read, so check that it still has them.
             if self.transaction.leader.is_some() {
                 Box::pin(self.confirm_transaction()).await?;
             }
@@ -213,6 +227,7 @@ impl DatabaseSession {
             let (sink, result) = self.run_read(view, query, None, sink).await?;
             return Ok(query.complete(sink, result.row_count));
         }
+
         drop(view);
         let result = Box::pin(self.run_on_leader(query, effect)).await?;
         if returns_rows(query.verb) {
@@ -245,11 +260,13 @@ impl DatabaseSession {
         let notice_count = self.notices.len();
         if effect == QueryEffect::Write && !self.leader.holds_session_locks() {
             match self.submit_autocommit(query).await {
-                // It has to wait, or is too large for the leader's decide task.
+                // With this code, the leader asks for a transaction instead: the statement has to
+                // wait, or is too large for a single command.
                 Err(error) if error.code == sqlstate::NO_ACTIVE_SQL_TRANSACTION => {}
                 results => return self.accept_results(results?).await,
             }
         }
+
         let variables = self.variables.clone();
         let mut retries = FailoverRetries::default();
         loop {
@@ -282,11 +299,13 @@ impl DatabaseSession {
         }
     }
 
+    /// Runs an autocommit statement in a transaction of its own, and commits it.
     async fn run_as_transaction(&mut self, query: &BoundQuery<'_>) -> SqlResult<SqlResultSet> {
         let result = self.run_in_transaction(query).await?;
         self.commit_on_leader().await.map(|()| result)
     }
 
+    /// Runs a statement in the leader's transaction. Large parameters are sent ahead in parts.
     async fn run_in_transaction(&mut self, query: &BoundQuery<'_>) -> SqlResult<SqlResultSet> {
         let mut request = self.build_request(query);
         while let Some(call) = &mut request.connection
@@ -301,6 +320,7 @@ impl DatabaseSession {
         self.accept_results(results).await
     }
 
+    /// Encodes a statement with its parameters and the connection's settings, for any node to run.
     pub(super) fn build_request(&self, query: &BoundQuery<'_>) -> RunSql {
         let mut types = Vec::new();
         pack_types(query.types, &mut types);
@@ -325,7 +345,8 @@ impl DatabaseSession {
         RunSql { statements, connection: Some(Box::new(call)), ..RunSql::default() }
     }
 
-    /// Takes over the state and the notices of a statement, and waits for its `pg_sleep` calls.
+    /// Applies a statement's effects on the session, such as changed settings and notices, and
+    /// returns its result. `pg_sleep` only records a duration, and the wait happens here.
     pub(super) async fn accept_results(
         &mut self,
         mut results: SqlResults,
@@ -344,6 +365,7 @@ impl DatabaseSession {
         Ok(result)
     }
 
+    /// Waits for `duration`, while keeping the transaction alive and enforcing its timeouts.
     async fn sleep(&mut self, duration: Duration) -> SqlResult<()> {
         let end = Instant::now() + duration;
         while Instant::now() < end {

@@ -1,4 +1,6 @@
 //! Runs reads and `EXPLAIN` on this node, and streams their rows.
+//!
+//! A *view* is a snapshot of the replicated state, with both schema and rows. It is not a SQL view.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +23,7 @@ use super::interrupt::{FailoverRetries, report_timeout};
 use super::queries::{BoundQuery, returns_rows};
 use super::{DatabaseSession, ResultSink, StatementOutcome};
 
-/// Passes the interpreter's rows on, unless the client must not get them.
+/// Forwards the interpreter's rows to the connection's sink, or discards them if that is `None`.
 struct ForwardingSink<'a>(Option<&'a mut dyn ResultSink>);
 
 impl aerodb_sql::ResultSink for ForwardingSink<'_> {
@@ -38,6 +40,7 @@ pub(super) fn choose_explain_mode(is_analyzed: bool) -> ExplainMode {
     if is_analyzed { ExplainMode::Analyze } else { ExplainMode::Plan }
 }
 
+/// Returns the columns of the result of `EXPLAIN`.
 pub(super) fn describe_explain(mode: ExplainMode) -> SqlResult<Arc<RowType>> {
     let columns = mode.list_columns().iter().map(|(name, type_name)| {
         ((*name).to_owned(), if *type_name == "text" { SqlType::Text } else { SqlType::Int8 })
@@ -45,6 +48,7 @@ pub(super) fn describe_explain(mode: ExplainMode) -> SqlResult<Arc<RowType>> {
     RowType::new(columns.collect())
 }
 
+/// Converts the JSON rows of an `EXPLAIN` report, whose cells are strings, integers or nulls.
 fn parse_report(json: &[u8]) -> SqlResult<Vec<Vec<SqlValue>>> {
     let rows: Vec<Vec<Value>> = serde_json::from_slice(json)
         .map_err(|error| SqlError::new(sqlstate::INTERNAL_ERROR, error.to_string()))?;
@@ -56,7 +60,7 @@ fn parse_report(json: &[u8]) -> SqlResult<Vec<Vec<SqlValue>>> {
 }
 
 impl DatabaseSession {
-    /// A linearizable snapshot in which the login is valid. It waits through an election.
+    /// Returns a linearizable snapshot in which the login is valid. Retries during an election.
     pub(super) async fn read_current(&mut self) -> SqlResult<Arc<StateView>> {
         let mut retries = FailoverRetries::default();
         loop {
@@ -71,7 +75,7 @@ impl DatabaseSession {
         }
     }
 
-    /// Like [`Self::view`], but never stale.
+    /// Returns the transaction's own view if it has one, and otherwise a linearizable snapshot.
     pub(super) async fn read_definitions(&mut self) -> SqlResult<Arc<StateView>> {
         // Even a transaction with a snapshot must notice that its login has been revoked.
         let current = self.read_current().await?;
@@ -84,7 +88,8 @@ impl DatabaseSession {
         start.map_or_else(|| self.state.now_ms(), |start| start.time_ms)
     }
 
-    /// Runs `query` on `view`, which comes from [`Self::read_definitions`].
+    /// Runs `query` on a query thread, and returns `sink` with its rows. `view` must come from
+    /// [`Self::read_definitions`].
     pub(super) async fn run_read<S: ResultSink>(
         &mut self,
         view: Arc<StateView>,
@@ -99,6 +104,8 @@ impl DatabaseSession {
         let state = self.state.clone();
         let caller = self.caller.clone();
         let activity = self.activity.clone();
+
+        // The outcome is `None` if the query times out.
         let work = move |is_cancelled: &(dyn Fn() -> bool + Sync)| {
             choose_read_priority(&view.choose_read_limits(&who));
             let context = SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled };
@@ -116,12 +123,14 @@ impl DatabaseSession {
                 other => Ok((sink, Some(other?))),
             }
         };
+
         let query_time_max = Duration::from_millis(self.state.live_limits().query_ms_max());
         let time_max = query_time_max.max(TRANSACTION_TIME_MAX);
         let running = self.state.blocking_for(Some(&self.caller), time_max, work);
         let finished = self.interrupt.guard(running).await?;
         let (sink, outcome) = finished.map_err(|problem| self.report_problem(&problem))?;
         let outcome = outcome.ok_or_else(report_timeout)?;
+
         let results = outcome.result.map_err(|refusal| {
             self.keep_notices(refusal.sql.as_deref());
             from_refusal(&refusal)
@@ -133,7 +142,7 @@ impl DatabaseSession {
         Ok((sink, result))
     }
 
-    /// Reports how the query reads the committed rows.
+    /// Runs `EXPLAIN` on this node, where only committed rows are visible.
     pub(super) async fn explain<S: ResultSink>(
         &mut self,
         query: &BoundQuery<'_>,

@@ -125,6 +125,7 @@ impl DatabaseSession {
         self.change_setting(&change).await
     }
 
+    /// Validates a change on a copy of the settings, and applies it only if all checks pass.
     async fn change_setting(&mut self, change: &SettingChange) -> SqlResult<()> {
         let name = change.name.as_str();
         let mut settings = self.variables.settings.clone();
@@ -147,7 +148,8 @@ impl DatabaseSession {
         Ok(())
     }
 
-    /// With `row_security` off, a client relies on an error instead of silently filtered rows.
+    /// Refuses queries with `row_security = off` under a role that policies apply to. Such a client
+    /// expects an error instead of silently filtered rows.
     pub(super) fn check_row_security(&self) -> SqlResult<()> {
         let settings = &self.variables.settings;
         if let Some(role) = settings.assumed_role()
@@ -175,6 +177,7 @@ impl DatabaseSession {
         Ok(())
     }
 
+    /// Returns the rows of `SHOW name`, or of `SHOW ALL` if `name` is `None`.
     pub(super) fn list_shown_rows(&self, name: Option<&str>) -> SqlResult<Vec<Vec<SqlValue>>> {
         let Some(name) = name else {
             let rows = ConnectionSettings::list_names().map(|name| {
@@ -218,7 +221,8 @@ impl DatabaseSession {
     }
 }
 
-/// A read-only login keeps its identity. It stays read-only whatever mode it sets.
+/// Refuses a setting with which a read-only login would change its role or JWT claims. Transaction
+/// modes need no check, because they cannot make such a login writable.
 fn check_read_only_login(name: &str, changed: &ConnectionSettings) -> SqlResult<()> {
     let is_identity = name == "session_authorization"
         || name.starts_with("request.")

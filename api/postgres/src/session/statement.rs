@@ -25,9 +25,11 @@ pub struct SessionStatement {
     pub(super) action: StatementAction,
 }
 
+/// How a statement is executed.
 #[derive(Debug)]
 pub(super) enum StatementAction {
-    /// Never [`SessionCommand::Planned`].
+    /// A query, or a command such as `BEGIN` or `SET`. It is never [`SessionCommand::Planned`],
+    /// which `classify_planned` resolves.
     Command(SessionCommand),
     /// DDL or `TRUNCATE`, with its command tag.
     Definition(String),
@@ -49,7 +51,7 @@ impl SessionStatement {
         matches!(self.action, StatementAction::Command(SessionCommand::Protocol))
     }
 
-    /// Whether it can run in a failed transaction.
+    /// Whether it is `COMMIT`, `ROLLBACK` or `ROLLBACK TO`, which can run in a failed transaction.
     pub fn ends_failure(&self) -> bool {
         matches!(
             self.action,
@@ -75,7 +77,7 @@ impl SessionStatement {
     }
 }
 
-/// The interpreter runs a block without definitions, even if it reads the catalog.
+/// Whether a `DO` block contains no DDL, so that the interpreter can run it.
 fn is_plain_block(text: &str) -> bool {
     !CodeFacts::of_script(text).has(CodeFeature::Definition) && SqlStatement::parse(text).is_ok()
 }
@@ -135,6 +137,7 @@ impl DatabaseSession {
         self.run_on_thread(move || split_statements(&text)).await
     }
 
+    /// Runs CPU-intensive `work` on a query thread, so that it does not delay other connections.
     pub(super) async fn run_on_thread<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> SqlResult<T> + Send + 'static,

@@ -1,4 +1,8 @@
 //! The transaction of a session: implicit transactions, blocks, savepoints and the failed state.
+//!
+//! A *block* is a transaction that `BEGIN` starts. An *implicit* transaction covers one query
+//! string, or the messages up to `Sync`. Either exists only on this node until it needs the leader,
+//! usually for its first write or lock.
 
 use std::sync::Arc;
 
@@ -50,6 +54,7 @@ pub(super) struct SessionTransaction {
     pub(super) has_queried: bool,
     /// The local snapshot of a read-only `REPEATABLE READ` or `SERIALIZABLE` transaction.
     pub(super) snapshot: Option<Arc<StateView>>,
+    /// Set once the transaction has started on the leader.
     pub(super) leader: Option<LeaderTransaction>,
     pub(super) effects: TransactionEffects,
     pub(super) savepoints: Vec<SessionSavepoint>,
@@ -83,7 +88,7 @@ pub(super) struct SessionSavepoint {
 }
 
 impl SessionTransaction {
-    /// The definitions that replace the current ones for this transaction.
+    /// Returns the transaction's own view of the database, if it has run DDL or fixed a snapshot.
     pub(super) fn view(&self) -> Option<Arc<StateView>> {
         let staged = self.effects.definitions.as_ref().map(|staged| staged.view());
         staged.or_else(|| self.snapshot.clone())
@@ -145,7 +150,7 @@ impl DatabaseSession {
         self.has_committed
     }
 
-    /// Records that the client has been sent an error.
+    /// Marks the open transaction, if any, as failed.
     pub fn fail(&mut self) {
         self.transaction.is_failed = self.transaction.start.is_some();
     }
@@ -183,7 +188,8 @@ impl DatabaseSession {
         });
     }
 
-    /// Whether the running statement is all that the leader sees of the transaction.
+    /// Whether the running statement ends an implicit transaction that has not started on the
+    /// leader. It can then be sent as a self-contained write.
     pub(super) fn commits_alone(&self) -> bool {
         let transaction = &self.transaction;
         transaction.is_at_last && !transaction.is_block && transaction.leader.is_none()
@@ -211,7 +217,8 @@ impl DatabaseSession {
         error
     }
 
-    /// Refuses a command that cannot be rolled back, unless nothing precedes it.
+    /// Refuses a command that cannot be rolled back, such as `VACUUM`, unless it is the first
+    /// statement of its transaction.
     pub(super) fn refuse_in_transaction(&self, command: &str) -> SqlResult<()> {
         if self.transaction.is_at_first {
             return Ok(());
@@ -271,7 +278,7 @@ impl DatabaseSession {
         }
     }
 
-    /// Starts a block with the modes of the transaction that has `ended`.
+    /// Starts the next block for `AND CHAIN`, with the isolation level and other modes in `ended`.
     fn begin_chained(&mut self, ended: &ConnectionSettings) -> SqlResult<()> {
         self.begin_statement(false);
         self.transaction.is_block = true;

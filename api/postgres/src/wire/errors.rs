@@ -32,17 +32,21 @@ pub(crate) fn report_violation(message: impl Into<String>) -> SqlError {
     SqlError::new(sqlstate::PROTOCOL_VIOLATION, message)
 }
 
+/// Builds the required fields of an error or notice: the localized severity (`S`), the untranslated
+/// severity (`V`), the SQLSTATE (`C`) and the message (`M`).
 fn build_fields(severity: &str, code: SqlState, message: &str) -> Vec<(u8, String)> {
     let fields = [(b'S', severity), (b'V', severity), (b'C', code.as_str()), (b'M', message)];
     fields.into_iter().map(build_field).collect()
 }
 
-/// Documents can contain null characters, which would end the field.
+/// Builds one field. Null characters, which documents can contain, are replaced because they would
+/// terminate it.
 fn build_field((tag, text): (u8, &str)) -> (u8, String) {
     (tag, text.replace('\0', "\u{fffd}"))
 }
 
-/// `position` counts the characters of the query from 1.
+/// Builds an `ErrorResponse`, whose fields the protocol identifies by one-letter tags. `position`
+/// is the character of the query at which the error occurred, counted from 1.
 pub(crate) fn build_error(
     severity: &str,
     error: &SqlError,

@@ -15,6 +15,7 @@ pub(crate) const LENGTH_BYTES: usize = 4;
 pub(crate) const HEADER_BYTES: usize = 1 + LENGTH_BYTES;
 /// Version 3.0, with the major version in the upper half.
 pub(crate) const PROTOCOL_VERSION: u32 = 3 << 16;
+/// The codes that special startup messages carry in place of a protocol version.
 const CANCEL_REQUEST: u32 = 80_877_102;
 const TLS_REQUEST: u32 = 80_877_103;
 const GSS_REQUEST: u32 = 80_877_104;
@@ -117,7 +118,8 @@ impl MessageFrame {
         })
     }
 
-    /// Decodes a message that starts with `string_count` strings.
+    /// Decodes a message with `pgwire`, after validating its first `string_count` fields as
+    /// strings. For example, `Parse` starts with two: the name and the query.
     pub(crate) fn decode_body<M: Message>(mut self, string_count: usize) -> SqlResult<M> {
         let mut reader = ByteReader(&self.body);
         for _ in 0..string_count {

@@ -12,7 +12,8 @@ use pgwire::messages::data::{FieldDescription, RowDescription};
 use super::errors::report_violation;
 use crate::limits::CONNECTION_MEMORY_BYTES_MAX;
 
-/// The formats of columns or parameters: none for text, one for all, or one for each.
+/// Whether each column or parameter is text or binary. As in `Bind`, an empty list means that all
+/// are text, and a single entry applies to all.
 #[derive(Clone, Default)]
 pub(crate) struct FormatList(Vec<WireFormat>);
 
@@ -50,6 +51,7 @@ impl FormatList {
 /// The columns of a result.
 pub(crate) struct ResultColumns {
     pub(crate) row_type: Arc<RowType>,
+    /// The OID, length and modifier of each column type.
     pub(crate) wire_types: Vec<WireType>,
     /// The table column that each one copies. Empty if none is known.
     origins: Vec<Option<WireColumn>>,
@@ -58,6 +60,7 @@ pub(crate) struct ResultColumns {
     nested_types: Vec<(SqlType, WireType)>,
 }
 
+/// Returns the row type of a composite type, or of the elements of an array of one.
 fn find_row_type(value_type: &SqlType) -> Option<&RowType> {
     match value_type {
         SqlType::Array(element) => find_row_type(element),
@@ -66,6 +69,7 @@ fn find_row_type(value_type: &SqlType) -> Option<&RowType> {
     }
 }
 
+/// Looks up the OIDs of the composite types that are nested in composite columns, at any depth.
 fn identify_nested_types(
     columns: &RowType,
     catalog: &dyn SystemCatalog,
@@ -86,6 +90,7 @@ fn identify_nested_types(
 }
 
 impl ResultColumns {
+    /// Looks up the type OIDs of the columns in `row_type`.
     pub(crate) fn identify(
         row_type: &Arc<RowType>,
         origins: Vec<Option<WireColumn>>,
@@ -102,6 +107,7 @@ impl ResultColumns {
         })
     }
 
+    /// Builds the `RowDescription` message.
     pub(crate) fn describe(&self, formats: &FormatList) -> RowDescription {
         let columns = self.row_type.fields().iter().zip(&self.wire_types).enumerate();
         let fields = columns.map(|(position, ((name, _), wire_type))| {
@@ -136,13 +142,17 @@ impl RowEncoder {
         let identify = |resolved: &SqlType, declared: &DeclaredType| {
             let Some((columns, catalog)) = binary_types else { return WireType::UNKNOWN };
             let nested = columns.nested_types.iter().find(|(known, _)| known == resolved);
-            nested.map_or_else(|| catalog.identify_type(resolved, declared), |it| it.1)
+            nested.map_or_else(
+                || catalog.identify_type(resolved, declared),
+                |(_, wire_type)| *wire_type,
+            )
         };
         for (position, ((_, value_type), value)) in row_type.fields().iter().zip(row).enumerate() {
             let codec = ValueEncoder {
                 value_type,
                 declared: &row_type.declared_types()[position],
-                wire_type: binary_types.map_or(WireType::UNKNOWN, |it| it.0.wire_types[position]),
+                wire_type: binary_types
+                    .map_or(WireType::UNKNOWN, |(columns, _)| columns.wire_types[position]),
                 format: self.formats.get(position),
                 zone: &self.zone,
                 identify: &identify,

@@ -121,7 +121,7 @@ impl ClientConnection<'_> {
     pub(super) fn bind_portal(&mut self, message: Bind) -> SqlResult<()> {
         let statement =
             self.find_statement(message.statement_name.as_deref().unwrap_or_default())?;
-        if statement.source.as_ref().is_some_and(|source| !source.ends_failure()) {
+        if statement.source.as_ref().is_some_and(|source| !source.can_run_after_failure()) {
             self.session.check_usable()?;
         }
         let parameters = self.decode_parameters(&statement, &message)?;

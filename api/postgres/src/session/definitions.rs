@@ -17,7 +17,7 @@ use aerodb_sql::{SqlResult, sqlstate};
 use futures::future::BoxFuture;
 
 use super::DatabaseSession;
-use super::errors::{advise, report_unknown_outcome};
+use super::errors::{build_hinted_error, report_unknown_outcome};
 use super::interrupt::FailoverRetries;
 
 /// What a statement outside a transaction may do if it has to rewrite more rows than fit into one.
@@ -93,7 +93,11 @@ impl DatabaseSession {
         let settings = &self.variables.settings;
         if let Some(role) = settings.assumed_role() {
             let message = format!("permission denied for {tag} as role \"{role}\"");
-            return Err(advise(sqlstate::INSUFFICIENT_PRIVILEGE, message, "Run RESET ROLE first."));
+            return Err(build_hinted_error(
+                sqlstate::INSUFFICIENT_PRIVILEGE,
+                message,
+                "Run RESET ROLE first.",
+            ));
         }
         Ok(())
     }
@@ -121,7 +125,7 @@ impl DatabaseSession {
                 self.transaction.effects = Default::default();
                 return self.run_without_transaction(text).await;
             }
-            self.prepare_repetition(error, &mut retries).await?;
+            self.prepare_retry(error, &mut retries).await?;
         }
     }
 

@@ -36,7 +36,11 @@ pub fn convert_problem(problem: &Problem) -> SqlError {
 }
 
 /// Builds an error with a hint that tells the user what to do.
-pub(super) fn advise(code: SqlState, message: impl Into<String>, hint: &str) -> SqlError {
+pub(super) fn build_hinted_error(
+    code: SqlState,
+    message: impl Into<String>,
+    hint: &str,
+) -> SqlError {
     let mut error = SqlError::new(code, message);
     error.hint = Some(hint.to_owned());
     error
@@ -44,7 +48,11 @@ pub(super) fn advise(code: SqlState, message: impl Into<String>, hint: &str) -> 
 
 pub(super) fn report_unknown_outcome() -> SqlError {
     let hint = "Reconnect, and check whether it took effect before you repeat it.";
-    advise(sqlstate::STATEMENT_COMPLETION_UNKNOWN, "the outcome of the write is unknown", hint)
+    build_hinted_error(
+        sqlstate::STATEMENT_COMPLETION_UNKNOWN,
+        "the outcome of the write is unknown",
+        hint,
+    )
 }
 
 /// Whether the request had no effect, and can succeed once the cluster has a leader or less load.

@@ -80,7 +80,7 @@ impl DatabaseSession {
         statement: &Arc<SessionStatement>,
         declared: &[Option<SqlType>],
     ) -> SqlResult<StatementDescription> {
-        if !statement.ends_failure() {
+        if !statement.can_run_after_failure() {
             self.check_usable()?;
         }
         let mut description = StatementDescription {
@@ -138,7 +138,7 @@ impl DatabaseSession {
         run: &StatementRun<'_>,
         sink: S,
     ) -> SqlResult<StatementOutcome<S>> {
-        if run.statement.ends_failure() {
+        if run.statement.can_run_after_failure() {
             self.check_login()?;
         } else {
             self.check_usable()?;

@@ -220,7 +220,7 @@ impl DatabaseSession {
 
     /// Rolls back and pauses before an autocommit statement is retried after a failover. Returns
     /// `error` if it has another cause, or the time for retries has run out.
-    pub(super) async fn prepare_repetition(
+    pub(super) async fn prepare_retry(
         &mut self,
         error: SqlError,
         retries: &mut FailoverRetries,

@@ -13,7 +13,7 @@ use aerodb_raft::ReadConsistency;
 use aerodb_sql::{SqlResult, sqlstate};
 use serde::Deserialize;
 
-use super::errors::advise;
+use super::errors::build_hinted_error;
 use super::transaction::truncate_name;
 use super::{DatabaseSession, convert_problem};
 
@@ -114,7 +114,7 @@ impl DatabaseSession {
             let seconds = SQL_NOTIFICATIONS.history_seconds;
             let message = format!("the connection is over {seconds} s behind its notifications");
             let hint = "Read them promptly, and keep the transactions of a listener short.";
-            return Err(advise(sqlstate::PROGRAM_LIMIT_EXCEEDED, message, hint));
+            return Err(build_hinted_error(sqlstate::PROGRAM_LIMIT_EXCEEDED, message, hint));
         }
         Ok(self.listener.pending.pop_front())
     }
@@ -135,7 +135,11 @@ impl DatabaseSession {
         let channels = self.edit_channels();
         if channels.len() >= CHANNELS_MAX && !channels.contains_key(channel) {
             let message = format!("the connection exceeds channels_max ({CHANNELS_MAX})");
-            return Err(advise(sqlstate::PROGRAM_LIMIT_EXCEEDED, message, "Use fewer channels."));
+            return Err(build_hinted_error(
+                sqlstate::PROGRAM_LIMIT_EXCEEDED,
+                message,
+                "Use fewer channels.",
+            ));
         }
         channels.entry(channel.to_owned()).or_insert(view.revision());
         Ok(())

@@ -122,7 +122,7 @@ impl DatabaseSession {
     ) -> SqlResult<StatementDescription> {
         let types = declared.iter().map(|it| it.clone().unwrap_or(SqlType::Unknown));
         let types: Vec<_> = types.collect();
-        let view = Box::pin(self.read_definitions()).await?;
+        let view = Box::pin(self.read_session_view()).await?;
         let prepared = self.prepare(&view, text, &types).await?;
         Ok(StatementDescription {
             columns: prepared.describe()?,
@@ -202,7 +202,7 @@ impl DatabaseSession {
         let view = if is_on_leader || WRITE_VERBS.contains(&query.verb) {
             self.view()?
         } else {
-            self.read_definitions().await?
+            self.read_session_view().await?
         };
         let effect = self.classify(&view, query).await?;
 
@@ -273,7 +273,7 @@ impl DatabaseSession {
             self.notices.truncate(notice_count);
             match self.run_as_transaction(query).await {
                 Ok(result) => return Ok(result),
-                Err(error) => self.prepare_repetition(error, &mut retries).await?,
+                Err(error) => self.prepare_retry(error, &mut retries).await?,
             }
             self.variables = variables.clone();
         }

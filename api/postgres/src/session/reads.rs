@@ -17,7 +17,7 @@ use aerodb_raft::{ReadConsistency, TRANSACTION_TIME_MAX};
 use aerodb_sql::{RowType, SqlError, SqlMeter, SqlResult, SqlType, SqlValue, sqlstate};
 use serde_json::Value;
 
-use super::errors::{advise, is_transient};
+use super::errors::{build_hinted_error, is_transient};
 use super::execution::send_rows;
 use super::interrupt::{FailoverRetries, report_timeout};
 use super::queries::{BoundQuery, returns_rows};
@@ -76,7 +76,7 @@ impl DatabaseSession {
     }
 
     /// Returns the transaction's own view if it has one, and otherwise a linearizable snapshot.
-    pub(super) async fn read_definitions(&mut self) -> SqlResult<Arc<StateView>> {
+    pub(super) async fn read_session_view(&mut self) -> SqlResult<Arc<StateView>> {
         // Even a transaction with a snapshot must notice that its login has been revoked.
         let current = self.read_current().await?;
         Ok(self.transaction.view().unwrap_or(current))
@@ -89,7 +89,7 @@ impl DatabaseSession {
     }
 
     /// Runs `query` on a query thread, and returns `sink` with its rows. `view` must come from
-    /// [`Self::read_definitions`].
+    /// [`Self::read_session_view`].
     pub(super) async fn run_read<S: ResultSink>(
         &mut self,
         view: Arc<StateView>,
@@ -151,12 +151,16 @@ impl DatabaseSession {
     ) -> SqlResult<StatementOutcome<S>> {
         if self.transaction.effects.definitions.is_some() {
             let message = "EXPLAIN after a definition in the same transaction is not supported";
-            return Err(advise(sqlstate::FEATURE_NOT_SUPPORTED, message, "Commit first."));
+            return Err(build_hinted_error(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                message,
+                "Commit first.",
+            ));
         }
         if self.transaction.effects.has_written {
             self.warn("EXPLAIN does not see the uncommitted writes of this transaction");
         }
-        let view = self.read_definitions().await?;
+        let view = self.read_session_view().await?;
         let (mut sink, report) = self.run_read(view, query, Some(mode), sink).await?;
         let count = send_rows(&mut sink, &describe_explain(mode)?, &parse_report(&report.json)?)?;
         Ok(query.complete(sink, count))

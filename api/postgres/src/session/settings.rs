@@ -9,7 +9,7 @@ use aerodb_sql::{
 };
 
 use super::DatabaseSession;
-use super::errors::advise;
+use super::errors::build_hinted_error;
 
 /// The parameters whose changes are sent to the client.
 const REPORTED_PARAMETERS: [&str; 13] = [
@@ -141,7 +141,7 @@ impl DatabaseSession {
         if settings.assumed_role() != self.variables.settings.assumed_role()
             && settings.check_role(self.view()?.sql_schema().catalog()).is_err()
         {
-            let view = Box::pin(self.read_definitions()).await?;
+            let view = Box::pin(self.read_session_view()).await?;
             settings.check_role(view.sql_schema().catalog())?;
         }
         self.variables.settings = settings;
@@ -158,7 +158,7 @@ impl DatabaseSession {
         {
             let message = format!("row_security = off is not supported for role \"{role}\"");
             let hint = "Run RESET row_security or RESET ROLE.";
-            return Err(advise(sqlstate::FEATURE_NOT_SUPPORTED, message, hint));
+            return Err(build_hinted_error(sqlstate::FEATURE_NOT_SUPPORTED, message, hint));
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use aerodb_sql::{
     TransactionCommand, parse_session_script, sqlstate,
 };
 
-use super::errors::advise;
+use super::errors::build_hinted_error;
 use super::{DatabaseSession, convert_problem};
 
 /// Longer SQL is parsed on a query thread, so that it does not delay other connections.
@@ -52,7 +52,7 @@ impl SessionStatement {
     }
 
     /// Whether it is `COMMIT`, `ROLLBACK` or `ROLLBACK TO`, which can run in a failed transaction.
-    pub fn ends_failure(&self) -> bool {
+    pub fn can_run_after_failure(&self) -> bool {
         matches!(
             self.action,
             StatementAction::Command(SessionCommand::Transaction(
@@ -108,7 +108,7 @@ fn split_statements(script: &str) -> SqlResult<Vec<Arc<SessionStatement>>> {
     let commands = parse_session_script(script)?;
     if commands.len() > STATEMENTS_MAX {
         let message = format!("the query string exceeds statements_max ({STATEMENTS_MAX})");
-        return Err(advise(sqlstate::PROGRAM_LIMIT_EXCEEDED, message, "Split it."));
+        return Err(build_hinted_error(sqlstate::PROGRAM_LIMIT_EXCEEDED, message, "Split it."));
     }
     let mut statements = Vec::with_capacity(commands.len());
     let mut offset = 0;

@@ -13,7 +13,7 @@ use aerodb_sql::{
 };
 use tokio::time::Instant;
 
-use super::errors::advise;
+use super::errors::build_hinted_error;
 use super::leader::LeaderTransaction;
 use super::notifications::ListenedChannels;
 use super::{DatabaseSession, StagedDefinitions};
@@ -42,11 +42,11 @@ pub(super) struct SessionTransaction {
     /// Whether `BEGIN` has run, so that the transaction ends only with `COMMIT` or `ROLLBACK`.
     pub(super) is_block: bool,
     /// Whether the running statement is the first of the transaction.
-    is_at_first: bool,
+    is_first_statement: bool,
     /// Whether the running statement is the whole transaction, which can then be retried.
     pub(super) is_autocommit: bool,
     /// Whether the running statement is the last one before an implicit commit.
-    is_at_last: bool,
+    is_last_statement: bool,
     pub(super) is_failed: bool,
     /// A refusal by the leader between statements, which fails the next one or the commit.
     pub(super) refusal: Option<SqlError>,
@@ -178,9 +178,9 @@ impl DatabaseSession {
     /// Starts an implicit transaction, unless one is open.
     pub(super) fn begin_statement(&mut self, is_last: bool) {
         let transaction = &mut self.transaction;
-        transaction.is_at_first = transaction.start.is_none();
-        transaction.is_at_last = is_last;
-        transaction.is_autocommit = transaction.is_at_first && is_last;
+        transaction.is_first_statement = transaction.start.is_none();
+        transaction.is_last_statement = is_last;
+        transaction.is_autocommit = transaction.is_first_statement && is_last;
         transaction.start.get_or_insert_with(|| TransactionStart {
             instant: Instant::now(),
             time_ms: self.state.now_ms(),
@@ -192,7 +192,7 @@ impl DatabaseSession {
     /// leader. It can then be sent as a self-contained write.
     pub(super) fn commits_alone(&self) -> bool {
         let transaction = &self.transaction;
-        transaction.is_at_last && !transaction.is_block && transaction.leader.is_none()
+        transaction.is_last_statement && !transaction.is_block && transaction.leader.is_none()
     }
 
     pub(super) fn isolation(&self) -> IsolationLevel {
@@ -220,7 +220,7 @@ impl DatabaseSession {
     /// Refuses a command that cannot be rolled back, such as `VACUUM`, unless it is the first
     /// statement of its transaction.
     pub(super) fn refuse_in_transaction(&self, command: &str) -> SqlResult<()> {
-        if self.transaction.is_at_first {
+        if self.transaction.is_first_statement {
             return Ok(());
         }
         let message = format!("{command} cannot run inside a transaction block");
@@ -293,7 +293,11 @@ impl DatabaseSession {
         self.transaction.require_block("SAVEPOINT")?;
         if self.transaction.savepoints.len() >= SAVEPOINTS_MAX {
             let message = format!("the transaction exceeds savepoints_max ({SAVEPOINTS_MAX})");
-            return Err(advise(sqlstate::PROGRAM_LIMIT_EXCEEDED, message, "Release savepoints."));
+            return Err(build_hinted_error(
+                sqlstate::PROGRAM_LIMIT_EXCEEDED,
+                message,
+                "Release savepoints.",
+            ));
         }
         self.created_savepoints += 1;
         self.transaction.savepoints.push(SessionSavepoint {

@@ -327,6 +327,8 @@ pub(crate) struct BoundQuery {
     pub(crate) is_write: bool,
     /// Whether a function or CTE can write while a scan is open.
     pub(crate) writes_while_reading: bool,
+    /// Whether it calls a volatile function, so that the order of evaluation can be observed.
+    pub(crate) is_volatile: bool,
     pub(crate) slot_count: usize,
     /// Whether each slot is read.
     pub(crate) used_slots: Vec<bool>,

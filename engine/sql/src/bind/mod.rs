@@ -229,6 +229,7 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
         },
         is_write: !binder.written_tables.is_empty(),
         writes_while_reading: binder.writing_calls > 0,
+        is_volatile: binder.volatile_calls > 0,
         slot_count: binder.slot_count,
         buffer_count: binder.buffer_count,
         assumptions: std::mem::take(&mut binder.assumptions).into_iter().collect(),

@@ -6,8 +6,11 @@
 //!
 //! A call's input for one row is a flat list: `[sort keys.., passes FILTER, arguments..]`.
 
+mod consumer;
+
 use std::iter::repeat_n;
 
+use self::consumer::GroupConsumer;
 use super::row_table::{KeyTable, PackedRows};
 use super::rows::{compare_rows, count_collation_steps};
 use super::{QueryFrame, RowList, RowSink, count_row_bytes};
@@ -66,6 +69,57 @@ struct AggregateBuffers {
 }
 
 impl AggregateState {
+    /// Accumulates the arguments of one row, unless the function skips them as nulls. Returns the
+    /// steps that the caller must charge.
+    #[inline]
+    fn add_arguments(
+        &mut self,
+        call: &AggregateCall,
+        arguments: &[SqlValue],
+        meter: &mut SqlMeter,
+    ) -> SqlResult<usize> {
+        let FunctionBody::Aggregate(kind) = call.function.body else { return Ok(1) };
+        let value = match arguments {
+            [SqlValue::Null, ..] if call.function.is_strict => return Ok(1),
+            [first, ..] => first,
+            [] => &SqlValue::Null,
+        };
+        // `regr_count` has a second argument.
+        if matches!((kind, arguments), (AggregateKind::Count, [_, SqlValue::Null])) {
+            return Ok(1);
+        }
+        self.count += 1;
+        let mut steps = 1 + value.measure().0 / BYTES_PER_STEP;
+        match kind {
+            AggregateKind::Count => {}
+            AggregateKind::Collect(_) => {
+                meter.retain(SqlValue::count_bytes(arguments))?;
+                self.open_buffers(meter)?.collected.extend_from_slice(arguments);
+            }
+            AggregateKind::Sum | AggregateKind::Average => match (&mut self.value, value) {
+                (SqlValue::Numeric(sum), SqlValue::Numeric(number)) => *sum = sum.add(number)?,
+                (SqlValue::Numeric(sum), SqlValue::Int(number)) => {
+                    *sum = sum.add(&(*number).into())?
+                }
+                (sum @ SqlValue::Int(_), SqlValue::Int(_)) => *sum = add_values(sum, value)?,
+                (sum, _) => {
+                    let source = &call.arguments[0].result;
+                    let value = value.clone().cast(source, &call.result, meter)?;
+                    *sum = if self.count == 1 { value } else { add_values(sum, &value)? };
+                }
+            },
+            AggregateKind::Extreme(winning_order) => {
+                // `min` or `max`. On a tie, the later value wins.
+                steps += count_collation_steps(value);
+                if self.count == 1 || value.collate(&self.value) != winning_order.reverse() {
+                    meter.retain(value.measure().0.saturating_sub(self.value.measure().0))?;
+                    self.value = value.clone();
+                }
+            }
+        }
+        Ok(steps)
+    }
+
     fn open_buffers(&mut self, meter: &mut SqlMeter) -> SqlResult<&mut AggregateBuffers> {
         if self.buffers.is_none() {
             meter.retain(size_of::<AggregateBuffers>())?;
@@ -192,51 +246,13 @@ impl<'a> SqlSession<'a> {
         state: &mut AggregateState,
         input: &[SqlValue],
     ) -> SqlResult<()> {
-        self.meter.spend(1)?;
-        let (FunctionBody::Aggregate(kind), Some([SqlValue::Bool(true), arguments @ ..])) =
-            (call.function.body, input.get(call.order.len()..))
-        else {
-            return Ok(());
-        };
-        let value = match arguments {
-            [SqlValue::Null, ..] if call.function.is_strict => return Ok(()),
-            [first, ..] => first,
-            [] => &SqlValue::Null,
-        };
-        // `regr_count` has a second argument.
-        if matches!((kind, arguments), (AggregateKind::Count, [_, SqlValue::Null])) {
-            return Ok(());
-        }
-        state.count += 1;
-        self.meter.spend(value.measure().0 / BYTES_PER_STEP)?;
-        match kind {
-            AggregateKind::Count => {}
-            AggregateKind::Collect(_) => {
-                self.meter.retain(SqlValue::count_bytes(arguments))?;
-                state.open_buffers(&mut self.meter)?.collected.extend_from_slice(arguments);
+        let steps = match input.get(call.order.len()..) {
+            Some([SqlValue::Bool(true), arguments @ ..]) => {
+                state.add_arguments(call, arguments, &mut self.meter)?
             }
-            AggregateKind::Sum | AggregateKind::Average => match (&mut state.value, value) {
-                (SqlValue::Numeric(sum), SqlValue::Numeric(number)) => *sum = sum.add(number)?,
-                (SqlValue::Numeric(sum), SqlValue::Int(number)) => {
-                    *sum = sum.add(&(*number).into())?
-                }
-                (sum @ SqlValue::Int(_), SqlValue::Int(_)) => *sum = add_values(sum, value)?,
-                (sum, _) => {
-                    let source = &call.arguments[0].result;
-                    let value = value.clone().cast(source, &call.result, &mut self.meter)?;
-                    *sum = if state.count == 1 { value } else { add_values(sum, &value)? };
-                }
-            },
-            AggregateKind::Extreme(winning_order) => {
-                // `min` or `max`. On a tie, the later value wins.
-                self.meter.spend(count_collation_steps(value))?;
-                if state.count == 1 || value.collate(&state.value) != winning_order.reverse() {
-                    self.meter.retain(value.measure().0.saturating_sub(state.value.measure().0))?;
-                    state.value = value.clone();
-                }
-            }
-        }
-        Ok(())
+            _ => 1,
+        };
+        self.meter.spend(steps)
     }
 
     /// Accumulates the buffered inputs, and returns the result. `state` can take more rows
@@ -287,63 +303,6 @@ impl<'a> SqlSession<'a> {
         self.meter.charge_value(value)
     }
 
-    /// Runs `input`, and adds each of its rows to one group of each grouping set.
-    fn collect_groups(
-        &mut self,
-        frame: &mut QueryFrame<'_>,
-        input: &PlanNode,
-        grouping: RowGrouping<'_>,
-        calls: &[AggregateCall],
-    ) -> SqlResult<GroupTable> {
-        let mut table = GroupTable::default();
-        if calls.iter().any(|call| call.is_distinct) {
-            table.seen.resize_with(calls.len(), KeyTable::default);
-        }
-        let mut row_groups = vec![0; grouping.sets.len().max(1)];
-        let mut values = Vec::new();
-        let mut set_key = Vec::new();
-        frame.rows_wanted = None;
-        self.run_plan(frame, input, &mut |session, frame| {
-            values.clear();
-            session.eval_into(frame, grouping.keys, &mut values)?;
-            for (number, group) in row_groups.iter_mut().enumerate() {
-                let count = table.keys.count();
-                let key = grouping.identify_group(number, &values, &mut set_key);
-                *group = session.add_key(&mut table.keys, key)?;
-                if *group == count {
-                    table.open_group(
-                        frame.read_slots(grouping.carried),
-                        calls.len(),
-                        &mut session.meter,
-                    )?;
-                }
-            }
-            for (position, call) in calls.iter().enumerate() {
-                session.read_input(frame, call, &mut values)?;
-                if values.is_empty() {
-                    continue;
-                }
-                let held = session.meter.statement_bytes;
-                for &group in &row_groups {
-                    if !call.is_distinct
-                        || session.insert_distinct(
-                            call,
-                            &mut table.seen[position],
-                            group,
-                            &mut values,
-                        )?
-                    {
-                        let state = &mut table.states.get_mut(group)[position];
-                        session.add_input(call, state, &values)?;
-                    }
-                }
-                table.bytes += session.meter.statement_bytes - held;
-            }
-            Ok(true)
-        })?;
-        Ok(table)
-    }
-
     /// Groups the rows of `input` by `keys`, and sends one row for each group to `sink`, in key
     /// order. The `carried` slots get their values from the group's first row.
     pub(super) fn run_aggregate(
@@ -355,7 +314,10 @@ impl<'a> SqlSession<'a> {
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
         let RowGrouping { keys, sets, carried } = grouping;
-        let mut table = self.collect_groups(frame, input, grouping, calls)?;
+        let mut consumer = GroupConsumer::new(grouping, calls);
+        frame.rows_wanted = None;
+        self.feed_consumer(frame, input, &mut consumer)?;
+        let mut table = consumer.table;
         // A set without keys has one group even if the input is empty.
         if table.keys.count() == 0 {
             let nulls = vec![SqlValue::Null; keys.len()];

@@ -12,7 +12,7 @@ use crate::plan::*;
 use crate::syntax::tree::SubqueryKind;
 use crate::{JsonValue, SqlResult, SqlSession, SqlType, SqlValue, sqlstate};
 
-fn from_truth(truth: Option<bool>) -> SqlValue {
+pub(super) fn from_truth(truth: Option<bool>) -> SqlValue {
     truth.map_or(SqlValue::Null, SqlValue::Bool)
 }
 
@@ -37,10 +37,33 @@ fn fold_truths(
     Ok(from_truth(result))
 }
 
+/// Returns the work, in budget steps, of comparing `a` with `b`.
+#[inline]
+pub(super) fn count_comparison_steps(
+    comparison: ValueComparison,
+    a: &SqlValue,
+    b: &SqlValue,
+) -> usize {
+    let steps = 1 + a.measure().0.max(b.measure().0) / (4 * BYTES_PER_STEP);
+    // Only operators that distinguish less from greater use the collation.
+    if comparison.accepts[0] == comparison.accepts[2] {
+        steps
+    } else {
+        steps + super::rows::count_collation_steps(a)
+    }
+}
+
+/// Returns the work, in budget steps, of calling `function` with arguments of this total size.
+#[inline]
+pub(super) fn count_call_steps(function: &BuiltInFunction, argument_bytes: usize) -> usize {
+    let read_bytes = if function.reads_arguments { argument_bytes } else { 0 };
+    function.steps + read_bytes / (BYTES_PER_STEP / 2)
+}
+
 impl QueryFrame<'_> {
     /// Borrows the value of `expr`, if it needs no computation.
     #[inline]
-    fn peek<'v>(&'v self, expr: &'v BoundExpr) -> Option<&'v SqlValue> {
+    pub(super) fn peek<'v>(&'v self, expr: &'v BoundExpr) -> Option<&'v SqlValue> {
         match &expr.kind {
             ExprKind::Slot(slot) => Some(&self.slots[*slot]),
             ExprKind::Constant(value) => Some(value),
@@ -126,12 +149,26 @@ impl SqlSession<'_> {
         a: &SqlValue,
         b: &SqlValue,
     ) -> SqlResult<Option<bool>> {
-        self.meter.spend(1 + a.measure().0.max(b.measure().0) / (4 * BYTES_PER_STEP))?;
-        // Only operators that distinguish less from greater use the collation.
-        if comparison.accepts[0] != comparison.accepts[2] {
-            self.meter.spend(super::rows::count_collation_steps(a))?;
-        }
+        self.meter.spend(count_comparison_steps(comparison, a, b))?;
         Ok(comparison.test(a, b))
+    }
+
+    /// Casts `value`, and charges for the result.
+    #[inline]
+    pub(super) fn eval_cast(
+        &mut self,
+        value: SqlValue,
+        source: &SqlType,
+        target: &SqlType,
+        path: SearchPath<'_>,
+    ) -> SqlResult<SqlValue> {
+        let value = match (value, target) {
+            // Most arithmetic on columns needs one of these casts.
+            (SqlValue::Int(number), SqlType::Numeric(None)) => SqlValue::Numeric(number.into()),
+            (value @ SqlValue::Numeric(_), SqlType::Numeric(None)) => value,
+            (value, _) => self.cast_value(value, source, target, path)?,
+        };
+        self.meter.charge_value(value)
     }
 
     fn eval_compound(
@@ -175,15 +212,8 @@ impl SqlSession<'_> {
                 _ => SqlValue::Null,
             },
             ExprKind::Cast(source, target) => {
-                let value = match (self.eval(frame, &operands[0])?, target) {
-                    // Most arithmetic on columns needs one of these casts.
-                    (SqlValue::Int(number), SqlType::Numeric(None)) => {
-                        SqlValue::Numeric(number.into())
-                    }
-                    (value @ SqlValue::Numeric(_), SqlType::Numeric(None)) => value,
-                    (value, _) => self.cast_value(value, source, target, frame.path)?,
-                };
-                self.meter.charge_value(value)?
+                let value = self.eval(frame, &operands[0])?;
+                self.eval_cast(value, source, target, frame.path)?
             }
             ExprKind::BuiltIn(function) => match operands {
                 [a] => {
@@ -307,7 +337,7 @@ impl SqlSession<'_> {
     }
 
     /// Whether the subquery `keys` returns `key`, by a single lookup or by searching all its rows.
-    fn find_key(
+    pub(super) fn find_key(
         &mut self,
         frame: &mut QueryFrame<'_>,
         keys: &BoundSubquery,
@@ -369,12 +399,8 @@ impl SqlSession<'_> {
         if function.is_strict && arguments.iter().any(SqlValue::is_null) {
             return self.meter.spend(1).map(|()| SqlValue::Null);
         }
-        let bytes = if function.reads_arguments {
-            arguments.iter().map(|it| it.measure().0).sum()
-        } else {
-            0
-        };
-        self.meter.spend(function.steps + bytes / (BYTES_PER_STEP / 2))?;
+        let bytes = arguments.iter().map(|it| it.measure().0).sum();
+        self.meter.spend(count_call_steps(function, bytes))?;
         self.poll_interrupt()?;
         let value = match function.body {
             FunctionBody::Scalar(body) => {
@@ -429,7 +455,7 @@ impl SqlSession<'_> {
             }
             SubqueryKind::Array | SubqueryKind::Rows => {
                 let mut items = Vec::new();
-                self.run_plan(frame, plan, &mut |session, frame| {
+                self.drain_plan(frame, plan, &mut |session, frame| {
                     let item = session.eval(frame, &subquery.output)?;
                     session.meter.retain(SqlValue::count_bytes(std::slice::from_ref(&item)))?;
                     items.push(item);

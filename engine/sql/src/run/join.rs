@@ -7,17 +7,20 @@
 //! A join that can use an index starts with lookups, and switches to a hash join once they have
 //! cost more than reading the right side would.
 //!
-//! The methods that take a `sink` pass each joined row to it, and return whether it wants more
-//! rows.
+//! The methods that take a `consumer` pass each joined row to it, and return whether it wants
+//! more rows.
 
 mod batch;
+mod consumers;
 
 use std::iter::repeat_n;
 
-use self::batch::{LookupBatch, UNBATCHED_ROWS};
+use self::batch::LookupBatch;
+use self::consumers::{BuildConsumer, ProbeConsumer};
 use super::estimate::LookupCost;
+use super::row_batch::RowConsumer;
 use super::row_table::{KeyTable, PackedRows};
-use super::{QueryFrame, RowSink, count_row_bytes};
+use super::{QueryFrame, count_row_bytes};
 use crate::plan::{JoinPlan, PlanNode};
 use crate::syntax::tree::JoinKind;
 use crate::{OperatorWork, SqlMeter, SqlResult, SqlSession, SqlValue};
@@ -61,6 +64,18 @@ impl JoinBuffer {
         self.bytes += bytes;
         self.chains.push(RowChain { first: NO_ROW, last: NO_ROW });
         Ok(self.keys.insert(key))
+    }
+
+    /// Adds a row with `key`. A key that contains a null matches nothing.
+    fn add_keyed_row(
+        &mut self,
+        key: &[SqlValue],
+        row: impl ExactSizeIterator<Item = SqlValue>,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        let has_null = key.iter().any(SqlValue::is_null);
+        let number = if has_null { None } else { Some(self.add_key(key, meter)?) };
+        self.add_row(number, row, meter)
     }
 
     /// Adds a row with the key of this number. A row without a key matches nothing.
@@ -114,20 +129,10 @@ impl<'a> SqlSession<'a> {
     fn fill_buffer(&mut self, frame: &mut QueryFrame<'_>, run: &mut JoinRun<'_>) -> SqlResult<()> {
         let join = run.join;
         let mut buffer = JoinBuffer::default();
-        let mut key = Vec::new();
+        let mut build =
+            BuildConsumer { join, slots: &run.slots, buffer: &mut buffer, key: Vec::new() };
         frame.rows_wanted = None;
-        let is_complete = self.run_plan(frame, &join.sides[1], &mut |session, frame| {
-            key.clear();
-            session.eval_into(frame, &join.keys[1], &mut key)?;
-            let number = if key.iter().any(SqlValue::is_null) {
-                None
-            } else {
-                Some(buffer.add_key(&key, &mut session.meter)?)
-            };
-            buffer.add_row(number, frame.read_slots(&run.slots), &mut session.meter)?;
-            Ok(join.lookup.is_none() || session.can_cache_rows())
-        })?;
-        if is_complete {
+        if self.feed_consumer(frame, &join.sides[1], &mut build)? {
             buffer.is_complete = true;
             std::mem::swap(&mut buffer, &mut run.buffer);
         } else {
@@ -144,13 +149,13 @@ impl<'a> SqlSession<'a> {
         frame: &mut QueryFrame<'_>,
         run: &mut JoinRun<'_>,
         right: &PlanNode,
-        sink: RowSink<'_, 'a>,
+        consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
         let join = run.join;
         let is_cached = join.is_unique && !join.is_lateral && self.can_cache_rows();
         let cached_key =
             if is_cached { Some(run.buffer.add_key(&run.key, &mut self.meter)?) } else { None };
-        // Rows that were read earlier, or that `sink` reads, are not part of this lookup's cost.
+        // Rows that were read earlier, or that `consumer` reads, are not this lookup's cost.
         let mut read_elsewhere = self.meter.read_rows();
         frame.rows_wanted = run.rows_wanted;
         let wants_more = self.run_plan(frame, right, &mut |session, frame| {
@@ -162,7 +167,7 @@ impl<'a> SqlSession<'a> {
             }
             run.work.rows_returned += 1;
             let before = session.meter.read_rows();
-            let wants_more = sink(session, frame)?;
+            let wants_more = consumer.push_row(session, frame)?;
             read_elsewhere += session.meter.read_rows() - before;
             Ok(wants_more)
         })?;
@@ -170,16 +175,16 @@ impl<'a> SqlSession<'a> {
         Ok(wants_more)
     }
 
-    /// Sends the matches of the current left row to `sink`, from the buffer or by a lookup.
+    /// Sends the matches of the current left row to `consumer`, from the buffer or by a lookup.
     fn emit_matches(
         &mut self,
         frame: &mut QueryFrame<'_>,
         run: &mut JoinRun<'_>,
-        sink: RowSink<'_, 'a>,
+        consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
         let join = run.join;
         if join.is_lateral {
-            return self.look_up_matches(frame, run, &join.sides[1], sink);
+            return self.look_up_matches(frame, run, &join.sides[1], consumer);
         }
         if !run.buffer.is_complete {
             if join.lookup.is_none() {
@@ -194,7 +199,7 @@ impl<'a> SqlSession<'a> {
         let Some(number) = run.buffer.keys.find(&run.key) else {
             return match &join.lookup {
                 Some(lookup) if !run.buffer.is_complete => {
-                    self.look_up_matches(frame, run, lookup, sink)
+                    self.look_up_matches(frame, run, lookup, consumer)
                 }
                 _ => Ok(true),
             };
@@ -207,7 +212,7 @@ impl<'a> SqlSession<'a> {
             if self.test_all(frame, &join.conditions)? {
                 run.buffer.is_matched[at] = true;
                 run.work.rows_returned += 1;
-                if !sink(self, frame)? {
+                if !consumer.push_row(self, frame)? {
                     return Ok(false);
                 }
             }
@@ -221,17 +226,19 @@ impl<'a> SqlSession<'a> {
         &mut self,
         frame: &mut QueryFrame<'_>,
         run: &mut JoinRun<'_>,
-        sink: RowSink<'_, 'a>,
+        consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
         run.work.rows_read += 1;
         let returned = run.work.rows_returned;
-        let wants_more = self.emit_matches(frame, run, sink)?;
+        let wants_more = self.emit_matches(frame, run, consumer)?;
         if run.work.rows_returned > returned || run.join.kind == JoinKind::Inner {
             return Ok(wants_more);
         }
         run.work.rows_returned += 1;
         let padding = repeat_n(SqlValue::Null, run.slots.len());
-        self.emit_rows(frame, [padding], run.slots.iter().copied(), sink)
+        self.emit_rows(frame, [padding], run.slots.iter().copied(), &mut |session, frame| {
+            consumer.push_row(session, frame)
+        })
     }
 
     /// Runs the left side, and joins its rows.
@@ -239,28 +246,22 @@ impl<'a> SqlSession<'a> {
         &mut self,
         frame: &mut QueryFrame<'_>,
         run: &mut JoinRun<'_>,
-        sink: RowSink<'_, 'a>,
+        consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
         let join = run.join;
-        // Batches save time but not steps, and they would read beyond a limit.
-        let can_batch =
+        // Lookup batches save time but not steps, and they would read beyond a limit.
+        let can_queue =
             self.meter.limits.is_timed && frame.rows_wanted.is_none() && !frame.drains_scans;
-        let mut row_count = 0;
-        let wants_more = self.run_plan(frame, &join.sides[0], &mut |session, frame| {
-            if can_batch && row_count == UNBATCHED_ROWS {
-                run.batch = LookupBatch::open(run, frame);
-            }
-            row_count += 1;
-            session.queue_left_row(frame, run, sink)
-        })?;
-        Ok(wants_more && self.join_batch(frame, run, sink)?)
+        let mut probe = ProbeConsumer { run, next: consumer, can_queue, row_count: 0 };
+        let wants_more = self.feed_consumer(frame, &join.sides[0], &mut probe)?;
+        Ok(wants_more && self.join_batch(frame, run, consumer)?)
     }
 
     pub(super) fn run_join(
         &mut self,
         frame: &mut QueryFrame<'_>,
         join: &JoinPlan,
-        sink: RowSink<'_, 'a>,
+        consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
         let mut run = JoinRun {
             join,
@@ -284,10 +285,10 @@ impl<'a> SqlSession<'a> {
                 frame.ordered_keys.remove(&scan);
             }
             self.emit_rows(frame, rows, left_slots.clone(), &mut |it, frame| {
-                it.join_row(frame, &mut run, sink)
+                it.join_row(frame, &mut run, consumer)
             })?
         } else {
-            self.join_left_side(frame, &mut run, sink)?
+            self.join_left_side(frame, &mut run, consumer)?
         };
         if wants_more && join.kind == JoinKind::Full {
             if !run.buffer.is_complete {
@@ -298,7 +299,10 @@ impl<'a> SqlSession<'a> {
             let unmatched = (0..is_matched.len()).filter(|at| !is_matched[*at]);
             run.work.rows_returned += unmatched.clone().count() as u64;
             let unmatched = unmatched.map(|at| rows.get(at).iter().cloned());
-            wants_more = self.emit_rows(frame, unmatched, run.slots.iter().copied(), sink)?;
+            let slots = run.slots.iter().copied();
+            wants_more = self.emit_rows(frame, unmatched, slots, &mut |session, frame| {
+                consumer.push_row(session, frame)
+            })?;
         }
         self.meter.release(run.buffer.bytes);
         if let Some(profile) = self.host.profile() {

@@ -7,10 +7,11 @@
 
 use std::rc::Rc;
 
+use super::QueryFrame;
 use super::cardinality::EstimateContext;
 use super::estimate::{CandidateChoice, SORTED_ROWS_MAX};
+use super::row_batch::RowConsumer;
 use super::semi_join::LOADED_KEYS_MAX;
-use super::{QueryFrame, RowSink};
 use crate::bind::{JoinCosts, JoinGraph, RowEstimate, get_cost};
 use crate::plan::{ExprKind, JoinCandidate, JoinGroup, PlanNode};
 use crate::{SqlResult, SqlSession};
@@ -54,7 +55,7 @@ impl<'a> SqlSession<'a> {
         frame: &mut QueryFrame<'_>,
         candidates: &[JoinCandidate],
         group: Option<&JoinGroup>,
-        sink: RowSink<'_, 'a>,
+        consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
         let identity = candidates.as_ptr().addr();
         let chosen = match frame.join_orders.get(&identity) {
@@ -67,9 +68,9 @@ impl<'a> SqlSession<'a> {
         };
         match chosen {
             ChosenJoin::Candidate(position) => {
-                self.run_plan(frame, &candidates[position].plan, sink)
+                self.feed_consumer(frame, &candidates[position].plan, consumer)
             }
-            ChosenJoin::Planned(plan) => self.run_plan(frame, &plan, sink),
+            ChosenJoin::Planned(plan) => self.feed_consumer(frame, &plan, consumer),
         }
     }
 

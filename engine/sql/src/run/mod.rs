@@ -3,9 +3,11 @@
 //!
 //! Execution is push-based. An operator writes a row into the frame's *slots*, which hold the
 //! current value of each column, and calls its [`RowSink`]. A sink returns false to stop early, and
-//! operators pass that result on.
+//! operators pass that result on. Scans, filters, projections, hash joins and aggregates can also
+//! pass many rows at once: see `row_batch`.
 
 mod aggregate;
+mod batch_eval;
 pub(crate) mod call_stack;
 mod cardinality;
 pub(crate) mod condition;
@@ -19,6 +21,7 @@ mod join_planning;
 pub(crate) mod materialized;
 mod path_owner;
 mod program;
+mod row_batch;
 mod row_table;
 mod rows;
 pub(crate) mod scalar;
@@ -87,6 +90,8 @@ struct QueryFrame<'p> {
     estimated_plans: Vec<Rc<PlanNode>>,
     /// What the runs of each correlated subquery share, keyed by its buffer number.
     subqueries: BTreeMap<usize, Box<subquery::SubqueryState>>,
+    /// The rows that each decorrelated subquery currently reads, keyed by their buffer number.
+    partitions: BTreeMap<usize, subquery::RowPartition>,
     /// The cost so far of single-key lookups in each subquery, keyed by its buffer number.
     probe_costs: BTreeMap<usize, estimate::LookupCost>,
     /// How many leading `ORDER BY` keys each scan satisfies, keyed by the scan's first slot. A sort
@@ -96,6 +101,8 @@ struct QueryFrame<'p> {
     buffers: Vec<Option<Rc<RowList>>>,
     /// Whether scans must finish before their rows are used, because writes invalidate cursors.
     drains_scans: bool,
+    /// Whether the statement has no side effects, so that its rows can be evaluated in batches.
+    allows_batches: bool,
     /// A hint for the next scan: how many rows its consumer is likely to need.
     rows_wanted: Option<usize>,
     /// The writes whose AFTER triggers fire when the statement ends.
@@ -226,6 +233,7 @@ impl SqlSession<'_> {
             used_slots: &query.used_slots,
             buffers: vec![None; query.buffer_count],
             drains_scans: query.writes_while_reading,
+            allows_batches: !(query.is_write || query.writes_while_reading || query.is_volatile),
             ..QueryFrame::default()
         };
         // Record where this statement's writes begin, for the host's constraint checks.

@@ -1,5 +1,5 @@
-//! The dispatch over plan nodes ([`SqlSession::run_plan`]), and the simple operators: filters,
-//! projections, set-returning calls, limits, set operations and CTEs.
+//! The dispatch over plan nodes ([`SqlSession::run_plan`]), and the simple operators:
+//! set-returning calls, limits, set operations and CTEs.
 //!
 //! An operator writes each row into the frame's slots and calls `sink`. It returns false if the
 //! sink asked it to stop.
@@ -8,6 +8,7 @@ use std::cmp::Ordering;
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use super::row_batch::{FilterConsumer, ProjectionConsumer, RowConsumer, SinkConsumer};
 use super::row_table::KeyTable;
 use super::{QueryFrame, RowList, RowSink};
 use crate::limits::{BYTES_PER_STEP, with_stack};
@@ -44,6 +45,12 @@ pub(super) fn count_collation_steps(value: &SqlValue) -> usize {
     }
 }
 
+/// Returns the work, in budget steps, of finding `key` in a hash table or a sorted list.
+#[inline]
+pub(super) fn count_lookup_steps(key: &[SqlValue]) -> usize {
+    4 + SqlValue::count_bytes(key) / BYTES_PER_STEP
+}
+
 impl<'a> SqlSession<'a> {
     /// Sends the rows of `plan` to `sink`. Returns false if the sink stopped it.
     pub(super) fn run_plan(
@@ -52,32 +59,53 @@ impl<'a> SqlSession<'a> {
         plan: &PlanNode,
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
+        self.feed_consumer(frame, plan, &mut SinkConsumer { sink, reads_all: false })
+    }
+
+    /// Sends the rows of `plan` to `consumer`, in batches where both support them. Returns false if
+    /// the consumer stopped it.
+    pub(super) fn feed_consumer(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        plan: &PlanNode,
+        consumer: &mut dyn RowConsumer<'a>,
+    ) -> SqlResult<bool> {
         self.meter.spend(1)?;
         self.poll_interrupt()?;
         with_stack(|| match plan {
-            PlanNode::Unit => sink(self, frame),
-            PlanNode::Scan(scan) => self.run_scan(frame, scan, sink),
+            PlanNode::Unit => consumer.push_row(self, frame),
+            PlanNode::Scan(scan) => self.run_scan(frame, scan, consumer),
             PlanNode::Filter(input, conditions) => {
-                self.run_plan(frame, input, &mut |session, frame| {
-                    if session.test_all(frame, conditions)? {
-                        sink(session, frame)
-                    } else {
-                        Ok(true)
-                    }
-                })
+                self.feed_consumer(frame, input, &mut FilterConsumer { conditions, next: consumer })
             }
             PlanNode::Project(input, outputs, base) => {
-                self.run_plan(frame, input, &mut |session, frame| {
-                    for (output, slot) in outputs.iter().zip(*base..) {
-                        if frame.is_used(slot) {
-                            frame.slots[slot] = session.eval(frame, output)?;
-                        } else {
-                            session.meter.spend(1)?;
-                        }
-                    }
-                    sink(session, frame)
-                })
+                let mut projection = ProjectionConsumer { outputs, base: *base, next: consumer };
+                self.feed_consumer(frame, input, &mut projection)
             }
+            PlanNode::Join(join) => self.run_join(frame, join, consumer),
+            PlanNode::Choice(candidates, group) => {
+                self.run_choice(frame, candidates, group.as_deref(), consumer)
+            }
+            _ => self.run_row_operator(frame, plan, &mut |session, frame| {
+                consumer.push_row(session, frame)
+            }),
+        })
+    }
+
+    /// Runs an operator that produces its rows one at a time.
+    fn run_row_operator(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        plan: &PlanNode,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        match plan {
+            PlanNode::Unit
+            | PlanNode::Scan(_)
+            | PlanNode::Filter(..)
+            | PlanNode::Project(..)
+            | PlanNode::Join(_)
+            | PlanNode::Choice(..) => unreachable!("`feed_consumer` runs this operator"),
             PlanNode::Values(rows, base) => {
                 for row in rows {
                     self.fill_slots(frame, row, *base)?;
@@ -91,10 +119,6 @@ impl<'a> SqlSession<'a> {
                 self.run_plan(frame, input, &mut |session, frame| {
                     session.run_calls(frame, calls, *ordinal_slot, sink)
                 })
-            }
-            PlanNode::Join(join) => self.run_join(frame, join, sink),
-            PlanNode::Choice(candidates, group) => {
-                self.run_choice(frame, candidates, group.as_deref(), sink)
             }
             PlanNode::Aggregate { input, keys, sets, calls, carried } => {
                 let grouping = super::aggregate::RowGrouping { keys, sets, carried };
@@ -146,6 +170,10 @@ impl<'a> SqlSession<'a> {
                 })
             }
             PlanNode::Buffered { buffer, cte, base } => {
+                if let Some(partition) = frame.partitions.get(buffer).cloned() {
+                    let rows = partition.list_rows().map(|row| row.iter().cloned());
+                    return self.emit_rows(frame, rows, *base.., sink);
+                }
                 cte.as_ref().map(|cte| self.load_cte(frame, cte)).transpose()?;
                 let rows = frame.buffers[*buffer].clone().unwrap_or_default();
                 self.emit_rows(frame, rows.iter().map(|row| row.iter().cloned()), *base.., sink)
@@ -153,7 +181,7 @@ impl<'a> SqlSession<'a> {
             PlanNode::Modify(modify) => self.run_modify(frame, modify, sink),
             PlanNode::Merge(merge) => self.run_merge(frame, merge, sink),
             PlanNode::Barrier(barrier) => self.run_barrier(frame, barrier, sink),
-        })
+        }
     }
 
     pub(super) fn fill_slots(
@@ -197,7 +225,7 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<RowList> {
         let mut rows = Vec::new();
         frame.rows_wanted = None;
-        self.run_plan(frame, plan, &mut |session, frame| {
+        self.drain_plan(frame, plan, &mut |session, frame| {
             let row = read(session, frame)?;
             rows.push(session.retain_row(row)?);
             Ok(true)
@@ -207,7 +235,7 @@ impl<'a> SqlSession<'a> {
 
     /// Charges for finding `key` in a hash table or a sorted list.
     pub(super) fn charge_lookup(&mut self, key: &[SqlValue]) -> SqlResult<()> {
-        self.meter.spend(4 + SqlValue::count_bytes(key) / BYTES_PER_STEP)
+        self.meter.spend(count_lookup_steps(key))
     }
 
     pub(super) fn charge_sort(&mut self, count: usize, bytes: usize) -> SqlResult<()> {

@@ -7,7 +7,8 @@
 //! A page is the unit of buffering and of charging. Its rows return to the host with the request
 //! for the next page, so a scan allocates rows only for its first pages.
 
-use super::{QueryFrame, RowSink, count_row_bytes};
+use super::row_batch::{BATCH_COLUMNS_MAX, BATCH_ROWS_MIN, RowBatch, RowConsumer};
+use super::{QueryFrame, count_row_bytes};
 use crate::limits::{PAGE_ROWS_MAX, with_stack};
 use crate::plan::{ConditionPlan, ScanPlan, TestPlan};
 use crate::{
@@ -40,6 +41,25 @@ impl TestPlan {
         matches!(self.operator, Equal | In | Less | LessOrEqual | Greater | GreaterOrEqual)
             && self.functions.is_empty()
             && self.value.as_probed().is_none()
+    }
+}
+
+/// Creates a batch for the columns of `scan` that the statement uses. Returns `None` if they are
+/// too many, or if the statement uses the keys of the rows.
+fn create_batch(frame: &QueryFrame<'_>, scan: &ScanPlan) -> Option<RowBatch> {
+    let key_slot = scan.base + scan.table.width();
+    let batch = RowBatch::new((scan.base..key_slot).filter(|slot| frame.is_used(*slot)));
+    (batch.columns.len() <= BATCH_COLUMNS_MAX && !frame.is_used(key_slot)).then_some(batch)
+}
+
+/// Exchanges the values of `batch` with those of `rows`, whose first column has the slot `base`.
+fn swap_columns(batch: &mut RowBatch, rows: &mut [StoredRow], base: usize) {
+    for column in &mut batch.columns {
+        let index = column.slot - base;
+        column.values.resize(rows.len(), SqlValue::Null);
+        for (value, row) in column.values.iter_mut().zip(rows.iter_mut()) {
+            std::mem::swap(value, &mut row.values[index]);
+        }
     }
 }
 
@@ -195,15 +215,34 @@ impl<'a> SqlSession<'a> {
         page
     }
 
-    /// Sends `rows` to `sink`, and charges once for those that it took. Each row is exchanged with
-    /// the previous contents of the slots.
+    /// Sends `rows` to `consumer` as one batch. Their values are moved back afterwards, so that the
+    /// host can reuse their memory.
+    fn emit_batch(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        scan: &ScanPlan,
+        rows: &mut [StoredRow],
+        batch: &mut RowBatch,
+        consumer: &mut dyn RowConsumer<'a>,
+    ) -> SqlResult<bool> {
+        self.meter.spend(rows.len() * (1 + scan.table.width() / 4))?;
+        self.poll_interrupt()?;
+        swap_columns(batch, rows, scan.base);
+        batch.select_first(rows.len());
+        let wants_more = consumer.push_batch(self, frame, batch)?;
+        swap_columns(batch, rows, scan.base);
+        batch.finish(wants_more)
+    }
+
+    /// Sends `rows` to `consumer` singly, and charges once for those that it took. Each row is
+    /// exchanged with the previous contents of the slots.
     fn emit_page(
         &mut self,
         frame: &mut QueryFrame<'_>,
         scan: &ScanPlan,
         rows: &mut [StoredRow],
         outer_bytes: usize,
-        sink: RowSink<'_, 'a>,
+        consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
         let mut steps = 0;
         let mut wants_more = Ok(true);
@@ -218,27 +257,23 @@ impl<'a> SqlSession<'a> {
                 slot => *slot = SqlValue::Text(row.key.clone()),
             }
             let computed_bytes = self.meter.computed_bytes;
-            wants_more = sink(self, frame);
+            wants_more = consumer.push_row(self, frame);
             if !matches!(wants_more, Ok(true)) {
                 break;
             }
-            // Stop counting the large values that were computed for this row only.
-            if self.meter.computed_bytes > computed_bytes {
-                let live_bytes = outer_bytes + frame.count_live_bytes();
-                self.meter.computed_bytes = self.meter.computed_bytes.min(live_bytes);
-            }
+            self.recount_computed_bytes(frame, outer_bytes, computed_bytes);
         }
         self.meter.spend(steps)?;
         wants_more
     }
 
-    /// Sends the rows of a table to `sink`. The first page is sized for the expected limit, and
-    /// later pages grow.
+    /// Sends the rows of a table to `consumer`. The first page is sized for the expected limit,
+    /// and later pages grow.
     pub(super) fn run_scan(
         &mut self,
         frame: &mut QueryFrame<'_>,
         scan: &ScanPlan,
-        sink: RowSink<'_, 'a>,
+        consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
         let (limit, used_slots) = (frame.rows_wanted.take(), frame.used_slots);
         // Load the results of `IN` and `EXISTS` subqueries now, if they can narrow the scan.
@@ -268,6 +303,7 @@ impl<'a> SqlSession<'a> {
             return self.read_page(scan, &request).map(|_| true);
         }
         let mut rows = Vec::new();
+        let mut batch = None;
         let page_lease = crate::MemoryLease::default();
         let outer_bytes = self.meter.computed_bytes;
         loop {
@@ -301,9 +337,22 @@ impl<'a> SqlSession<'a> {
             // If the statement can write while it reads, emit nothing until the last page is read,
             // because the host's cursor is valid only while the table is unchanged.
             if !frame.drains_scans || page.next.is_none() {
-                if !self.emit_page(frame, scan, &mut rows, outer_bytes, sink)? {
+                let is_batched = rows.len() >= BATCH_ROWS_MIN
+                    && frame.allows_batches
+                    && consumer.accepts_batches();
+                if is_batched && batch.is_none() {
+                    batch = create_batch(frame, scan);
+                }
+                let bytes_before = self.meter.computed_bytes;
+                let wants_more = if is_batched && let Some(batch) = &mut batch {
+                    self.emit_batch(frame, scan, &mut rows, batch, consumer)?
+                } else {
+                    self.emit_page(frame, scan, &mut rows, outer_bytes, consumer)?
+                };
+                if !wants_more {
                     return Ok(false);
                 }
+                self.recount_computed_bytes(frame, outer_bytes, bytes_before);
                 *request.spare_rows.get_mut() = std::mem::take(&mut rows);
             }
             if page.next.is_none() {

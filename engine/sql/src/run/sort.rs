@@ -170,9 +170,14 @@ impl<'a> SqlSession<'a> {
             } else {
                 frame.rows_wanted = candidates;
             }
-            let is_complete = self.run_plan(frame, &sort.input, &mut |session, frame| {
-                session.add_sorted_row(frame, &mut run, sink)
-            })?;
+            let add_row: RowSink<'_, 'a> =
+                &mut |session, frame| session.add_sorted_row(frame, &mut run, sink);
+            // If the input can arrive in order, the sort may stop before its end.
+            let is_complete = if sort.ordered_scan.is_some() {
+                self.run_plan(frame, &sort.input, add_row)?
+            } else {
+                self.drain_plan(frame, &sort.input, add_row)?
+            };
             // Finish unless a vector search was cut short, left too few rows and can be widened.
             if run.rows.len() >= rows_max
                 || truncated == self.truncated_searches

@@ -7,8 +7,8 @@
 use std::rc::Rc;
 
 use super::estimate::LookupCost;
-use super::row_table::KeyTable;
-use super::{QueryFrame, RowList, count_row_bytes};
+use super::row_table::{KeyTable, PackedRows};
+use super::{QueryFrame, count_row_bytes};
 use crate::bind::is_call_of;
 use crate::plan::{
     BoundExpr, BoundSubquery, DecorrelatedPlan, ExprKind, PartitionSource, SubqueryReuse,
@@ -24,8 +24,6 @@ const MEMO_KEY_BYTES_MAX: usize = 256;
 const STEPS_PER_ROW: u64 = 64;
 /// Reading this many buffered rows costs as much as reading one from a table.
 const BUFFERED_ROWS_PER_READ: usize = 16;
-/// The memory of a partition without its key and rows.
-const PARTITION_BYTES: usize = 128;
 
 /// What the runs of one subquery in a statement share.
 #[derive(Default)]
@@ -35,7 +33,11 @@ pub(super) struct SubqueryState {
     /// The result for each of `memo_keys`.
     results: Vec<SqlValue>,
     reuse_count: usize,
-    partitions: Option<LoadedPartitions>,
+    partitions: Option<Rc<LoadedPartitions>>,
+    /// Reused for the outer values of each run.
+    memo_key: Vec<SqlValue>,
+    /// Reused for the partition key of each run.
+    partition_key: Vec<SqlValue>,
     /// The memory that is counted for all of this.
     bytes: usize,
 }
@@ -45,10 +47,64 @@ pub(super) struct SubqueryState {
 struct LoadedPartitions {
     keys: KeyTable,
     /// The rows for each of `keys`.
-    rows: Vec<Rc<RowList>>,
+    chains: Vec<PartitionChain>,
     /// The rows for any other key.
-    unmatched: Rc<RowList>,
+    unmatched: PartitionChain,
+    rows: PackedRows,
+    /// The successor of each row in its chain.
+    next_rows: Vec<usize>,
     bytes: usize,
+}
+
+/// The rows of one partition, as a linked list in the order in which they were read.
+#[derive(Clone, Copy, Default)]
+struct PartitionChain {
+    first: usize,
+    last: usize,
+    row_count: usize,
+}
+
+impl LoadedPartitions {
+    /// Appends `row` to the partition of the key with this number, or else to `unmatched`. Returns
+    /// the size of the row.
+    fn add_row(
+        &mut self,
+        key_number: Option<usize>,
+        row: impl ExactSizeIterator<Item = SqlValue>,
+    ) -> usize {
+        let chain = match key_number {
+            Some(number) => &mut self.chains[number],
+            None => &mut self.unmatched,
+        };
+        let added = self.rows.push(row);
+        self.next_rows.push(added);
+        if chain.row_count == 0 {
+            chain.first = added;
+        } else {
+            self.next_rows[chain.last] = added;
+        }
+        chain.last = added;
+        chain.row_count += 1;
+        count_row_bytes(self.rows.get(added))
+    }
+}
+
+/// The rows that a decorrelated subquery reads for the current outer row.
+#[derive(Clone)]
+pub(super) struct RowPartition {
+    all: Rc<LoadedPartitions>,
+    chain: PartitionChain,
+}
+
+impl RowPartition {
+    pub(super) fn list_rows(&self) -> impl Iterator<Item = &[SqlValue]> {
+        let mut next = self.chain.first;
+        (0..self.chain.row_count).map(move |_| {
+            let row = self.all.rows.get(next);
+            next = self.all.next_rows[next];
+            row
+        })
+    }
 }
 
 /// Whether all values that equal `value` behave like it. `1.0` and `1.00` do not.
@@ -71,6 +127,7 @@ impl SqlSession<'_> {
         {
             self.meter.release(frame.subqueries.values().map(|state| state.bytes).sum());
             frame.subqueries.clear();
+            frame.partitions.clear();
         }
     }
 
@@ -101,18 +158,20 @@ impl SqlSession<'_> {
         {
             return self.run_cheaper_plan(frame, subquery, state);
         }
-        let key = frame.save(subquery.outer_slots.iter().copied());
-        self.meter.spend(key.len())?;
-        if let Some(number) = state.memo_keys.find(&key) {
+        state.memo_key.clear();
+        state.memo_key.extend(frame.read_slots(&subquery.outer_slots));
+        self.meter.spend(state.memo_key.len())?;
+        if let Some(number) = state.memo_keys.find(&state.memo_key) {
             state.reuse_count += 1;
             return Ok(state.results[number].clone());
         }
         let value = self.run_cheaper_plan(frame, subquery, state)?;
-        let bytes = count_row_bytes(&key) + SqlValue::count_bytes(std::slice::from_ref(&value));
+        let bytes =
+            count_row_bytes(&state.memo_key) + SqlValue::count_bytes(std::slice::from_ref(&value));
         if state.results.len() < UNUSED_RESULTS_MAX + state.reuse_count && self.can_cache_rows() {
             self.meter.retain(bytes)?;
             state.bytes += bytes;
-            state.memo_keys.insert(&key);
+            state.memo_keys.insert(&state.memo_key);
             state.results.push(value.clone());
         }
         Ok(value)
@@ -129,7 +188,7 @@ impl SqlSession<'_> {
         if let SubqueryReuse::Partitions(decorrelated) = &subquery.reuse
             && let Some(rows) = self.find_keyed_rows(frame, decorrelated, state)?
         {
-            frame.buffers[decorrelated.buffer] = Some(rows);
+            frame.partitions.insert(decorrelated.buffer, rows);
             return self.run_subquery(frame, subquery, &decorrelated.plan);
         }
         let rows_before = self.meter.read_rows();
@@ -147,25 +206,29 @@ impl SqlSession<'_> {
         frame: &mut QueryFrame<'_>,
         decorrelated: &DecorrelatedPlan,
         state: &mut SubqueryState,
-    ) -> SqlResult<Option<Rc<RowList>>> {
+    ) -> SqlResult<Option<RowPartition>> {
         let source = &decorrelated.source;
         if self.compare_with_lookups(frame, &source.rows, &mut state.cost)? {
             state.cost.stop_comparing();
-            state.partitions = self.try_load_partitions(frame, source)?;
+            state.partitions = self.try_load_partitions(frame, source)?.map(Rc::new);
             state.bytes += state.partitions.as_ref().map_or(0, |it| it.bytes);
         }
         let Some(partitions) = &state.partitions else { return Ok(None) };
-        let Some(key) =
-            self.speculate(frame, |it, frame| it.eval_all(frame, &source.outer_keys))?
-        else {
+        let key = &mut state.partition_key;
+        key.clear();
+        if self
+            .speculate(frame, |it, frame| it.eval_into(frame, &source.outer_keys, key))?
+            .is_none()
+        {
             return Ok(None);
-        };
-        self.charge_lookup(&key)?;
-        let rows =
-            partitions.keys.find(&key).map_or(&partitions.unmatched, |it| &partitions.rows[it]);
+        }
+        self.charge_lookup(key)?;
+        let chain =
+            partitions.keys.find(key).map_or(partitions.unmatched, |it| partitions.chains[it]);
         // An index can find a few rows of a large partition, as for `ORDER BY ... LIMIT 1`.
-        let is_cheaper = rows.len() <= (state.cost.average_rows() + 1) * BUFFERED_ROWS_PER_READ;
-        Ok(is_cheaper.then(|| rows.clone()))
+        let is_cheaper =
+            chain.row_count <= (state.cost.average_rows() + 1) * BUFFERED_ROWS_PER_READ;
+        Ok(is_cheaper.then(|| RowPartition { all: partitions.clone(), chain }))
     }
 
     /// Returns `None` if the rows need too much memory, or if one of them raises an error: the
@@ -197,22 +260,22 @@ impl SqlSession<'_> {
     ) -> SqlResult<bool> {
         let mut work = OperatorWork { runs: 1, ..OperatorWork::default() };
         frame.rows_wanted = None;
-        let is_complete = self.run_plan(frame, &source.rows, &mut |session, frame| {
+        let mut key = Vec::new();
+        let is_complete = self.drain_plan(frame, &source.rows, &mut |session, frame| {
             work.rows_read += 1;
-            let key = session.eval_all(frame, &source.inner_keys)?;
+            key.clear();
+            session.eval_into(frame, &source.inner_keys, &mut key)?;
             if key.iter().any(SqlValue::is_null) {
                 return Ok(true);
             }
             session.charge_lookup(&key)?;
-            let row = frame.save(source.slots.iter().copied());
-            let mut bytes = count_row_bytes(&row);
-            if let Some(number) = partitions.keys.find(&key) {
-                Rc::make_mut(&mut partitions.rows[number]).push(row);
-            } else {
-                bytes += PARTITION_BYTES + SqlValue::count_bytes(&key);
-                partitions.keys.insert(&key);
-                partitions.rows.push(Rc::new(vec![row]));
-            }
+            let mut bytes = 0;
+            let number = partitions.keys.find(&key).unwrap_or_else(|| {
+                bytes += size_of::<PartitionChain>() + count_row_bytes(&key);
+                partitions.chains.push(PartitionChain::default());
+                partitions.keys.insert(&key)
+            });
+            bytes += partitions.add_row(Some(number), frame.read_slots(&source.slots));
             session.meter.retain(bytes)?;
             partitions.bytes += bytes;
             Ok(session.can_cache_rows())
@@ -220,9 +283,11 @@ impl SqlSession<'_> {
         let unmatched = self.collect_rows(frame, &source.unmatched, |_, frame| {
             Ok(frame.save(source.slots.iter().copied()))
         })?;
-        partitions.unmatched = Rc::new(unmatched);
+        for row in unmatched {
+            partitions.add_row(None, row.into_iter());
+        }
         if let Some(profile) = self.host.profile() {
-            work.rows_returned = partitions.rows.len() as u64;
+            work.rows_returned = partitions.chains.len() as u64;
             profile.record_operator(None, "hashed subquery", work);
         }
         Ok(is_complete)

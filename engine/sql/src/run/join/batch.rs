@@ -6,8 +6,9 @@ use std::slice::from_ref;
 
 use super::{JoinBuffer, JoinRun};
 use crate::plan::{BoundExpr, ConditionPlan, JoinPlan, PlanNode, ScanPlan, TestPlan};
+use crate::run::row_batch::RowConsumer;
 use crate::run::row_table::PackedRows;
-use crate::run::{QueryFrame, RowSink, count_row_bytes};
+use crate::run::{QueryFrame, count_row_bytes};
 use crate::{ScanOperator, SqlMeter, SqlResult, SqlSession, SqlType, SqlValue};
 
 /// The number of left rows that are joined singly first, to measure how many rows a lookup reads.
@@ -121,9 +122,9 @@ impl<'a> SqlSession<'a> {
         &mut self,
         frame: &mut QueryFrame<'_>,
         run: &mut JoinRun<'_>,
-        sink: RowSink<'_, 'a>,
+        consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
-        let Some(batch) = &mut run.batch else { return self.join_row(frame, run, sink) };
+        let Some(batch) = &mut run.batch else { return self.join_row(frame, run, consumer) };
         let key = self.eval(frame, &batch.key_test.value)?;
         let number = batch.rows.push(frame.read_slots(&batch.slots));
         batch.bytes += count_row_bytes(batch.rows.get(number)) + key.measure().0;
@@ -131,7 +132,7 @@ impl<'a> SqlSession<'a> {
         if batch.keys.len() < BATCH_ROWS_MAX && batch.bytes < BATCH_BYTES_MAX {
             return Ok(true);
         }
-        self.join_batch(frame, run, sink)
+        self.join_batch(frame, run, consumer)
     }
 
     /// Joins the queued rows. The last of them stays in the slots, as the left side expects.
@@ -139,7 +140,7 @@ impl<'a> SqlSession<'a> {
         &mut self,
         frame: &mut QueryFrame<'_>,
         run: &mut JoinRun<'_>,
-        sink: RowSink<'_, 'a>,
+        consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
         let Some(batch) = run.batch.take() else { return Ok(true) };
         self.meter.retain(batch.bytes)?;
@@ -147,7 +148,7 @@ impl<'a> SqlSession<'a> {
         let rows = (0..batch.keys.len()).map(|number| batch.rows.get(number).iter().cloned());
         let wants_more =
             self.emit_rows(frame, rows, batch.slots.iter().copied(), &mut |session, frame| {
-                session.join_row(frame, run, sink)
+                session.join_row(frame, run, consumer)
             })?;
         self.meter.release(batch.bytes);
         if is_fetched {

@@ -5,6 +5,8 @@
 use std::sync::Arc;
 
 use super::canonical::parse_canonical;
+use super::dimensions::ArrayForm;
+use super::{SharedList, measure_list};
 use crate::{ExactDecimal, SqlType, SqlValue, StructuredType};
 
 /// The maximum length of a string that is kept for reuse. For a longer one, allocating costs little
@@ -22,6 +24,11 @@ const FRACTION_BYTES_MAX: usize = 16;
 /// The maximum number of labels. A larger enum takes the general conversion, which charges for the
 /// search.
 const ENUM_LABELS_MAX: usize = 64;
+/// The maximum length of an array. A longer one takes the general conversion, which charges for
+/// each element.
+const ARRAY_ITEMS_MAX: usize = 64;
+/// The maximum number of unused arrays that one decoder keeps.
+const SPARE_ARRAYS_MAX: usize = 64;
 
 /// Decodes the values of one scan.
 #[derive(Default)]
@@ -29,6 +36,10 @@ pub struct ValueDecoder {
     /// Strings that nothing else refers to, by their length.
     spare_strings: Vec<Vec<Arc<str>>>,
     spare_bytes: usize,
+    /// Empty arrays that nothing else refers to.
+    spare_arrays: Vec<SharedList<SqlValue>>,
+    /// Reused for the content of a string with escapes.
+    unescaped: String,
 }
 
 /// The number `units / 10^scale`.
@@ -92,6 +103,41 @@ fn decode_number(text: &[u8], column: &SqlType) -> Option<SqlValue> {
     }
 }
 
+/// Appends the content of a JSON string to `output`. Returns `None` for a `\u` escape, which is
+/// stored only for rare control characters, and for invalid input.
+fn unescape_string(content: &[u8], output: &mut String) -> Option<()> {
+    let mut unread = str::from_utf8(content).ok()?;
+    while let Some((plain, escape)) = unread.split_once('\\') {
+        output.push_str(plain);
+        output.push(match escape.bytes().next()? {
+            b'n' => '\n',
+            b'r' => '\r',
+            b't' => '\t',
+            byte @ (b'"' | b'\\' | b'/') => char::from(byte),
+            _ => return None,
+        });
+        unread = &escape[1..];
+    }
+    output.push_str(unread);
+    Some(())
+}
+
+/// Returns the length of the first of the comma-separated JSON scalars in `items`.
+fn measure_first_item(items: &[u8]) -> usize {
+    let mut is_in_string = false;
+    let mut is_escaped = false;
+    for (offset, byte) in items.iter().enumerate() {
+        match *byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b'"' => is_in_string = !is_in_string,
+            b',' if !is_in_string => return offset,
+            _ => {}
+        }
+    }
+    items.len()
+}
+
 /// Replaces the content of `target`, if it has the same length and no other owner.
 #[allow(unsafe_code, reason = "the standard library cannot copy one `str` over another")]
 fn overwrite_string(target: &mut Arc<str>, text: &str) -> bool {
@@ -110,7 +156,13 @@ impl ValueDecoder {
     /// conversion.
     pub fn decode_json(&mut self, json: &[u8], column: &SqlType, target: &mut SqlValue) -> bool {
         let value = match (json, column) {
-            ([b'"', content @ .., b'"'], _) => return self.decode_string(content, column, target),
+            ([b'"', content @ .., b'"'], _) => {
+                return self.decode_string(content, column, target)
+                    || self.decode_escaped(content, column, target);
+            }
+            ([b'[', items @ .., b']'], SqlType::Array(element)) if !element.is_json() => {
+                return self.decode_array(items, element, target);
+            }
             ([b'-' | b'0'..=b'9', ..], _) => decode_number(json, column),
             (b"true", SqlType::Bool) => Some(SqlValue::Bool(true)),
             (b"false", SqlType::Bool) => Some(SqlValue::Bool(false)),
@@ -151,6 +203,69 @@ impl ValueDecoder {
         let Some(value) = value else { return false };
         *target = value;
         true
+    }
+
+    /// Decodes the content of a JSON string that has escapes.
+    fn decode_escaped(&mut self, content: &[u8], column: &SqlType, target: &mut SqlValue) -> bool {
+        if content.len() > SPARE_BYTES_MAX || !content.contains(&b'\\') {
+            return false;
+        }
+        let mut text = std::mem::take(&mut self.unescaped);
+        text.clear();
+        let is_decoded = unescape_string(content, &mut text).is_some()
+            && self.decode_text(&text, column, target);
+        self.unescaped = text;
+        is_decoded
+    }
+
+    /// Decodes a one-dimensional array. `json` is the part between its brackets.
+    fn decode_array(&mut self, json: &[u8], element: &SqlType, target: &mut SqlValue) -> bool {
+        let reused = match std::mem::take(target) {
+            SqlValue::Array(list) if Arc::strong_count(&list.0) == 1 => Some(list),
+            _ => self.spare_arrays.pop(),
+        };
+        let mut list =
+            reused.unwrap_or_else(|| SharedList::measured(Vec::new(), SqlValue::measure));
+        let Some(content) = Arc::get_mut(&mut list.0) else { return false };
+        let mut unread = json;
+        let mut count = 0;
+        while !unread.is_empty() {
+            let (item, rest) = unread.split_at(measure_first_item(unread));
+            if count == content.items.len() {
+                content.items.push(SqlValue::Null);
+            }
+            if count == ARRAY_ITEMS_MAX
+                || !self.decode_json(item, element, &mut content.items[count])
+            {
+                return false;
+            }
+            count += 1;
+            unread = rest.strip_prefix(b",").unwrap_or(rest);
+        }
+        self.truncate_items(&mut content.items, count);
+        content.size = measure_list(&content.items, SqlValue::measure);
+        content.form = ArrayForm::StartingAt(1);
+        *target = SqlValue::Array(list);
+        true
+    }
+
+    /// Shortens `items` to `count`, and keeps the strings that it removes.
+    fn truncate_items(&mut self, items: &mut Vec<SqlValue>, count: usize) {
+        for item in items.drain(count..) {
+            if let SqlValue::Text(string) = item {
+                self.keep_string(string);
+            }
+        }
+        items.shrink_to(ARRAY_ITEMS_MAX);
+    }
+
+    fn keep_array(&mut self, mut list: SharedList<SqlValue>) {
+        if self.spare_arrays.len() < SPARE_ARRAYS_MAX
+            && let Some(content) = Arc::get_mut(&mut list.0)
+        {
+            self.truncate_items(&mut content.items, 0);
+            self.spare_arrays.push(list);
+        }
     }
 
     fn decode_text(&mut self, text: &str, column: &SqlType, target: &mut SqlValue) -> bool {
@@ -215,11 +330,13 @@ impl ValueDecoder {
         }
     }
 
-    /// Assigns `value` to `target`. If that held a string, it is kept for a later value.
+    /// Assigns `value` to `target`. Its old string or array is kept for a later value.
     #[inline]
     pub fn replace_value(&mut self, target: &mut SqlValue, value: SqlValue) {
-        if let SqlValue::Text(old) = std::mem::replace(target, value) {
-            self.keep_string(old);
+        match std::mem::replace(target, value) {
+            SqlValue::Text(old) => self.keep_string(old),
+            SqlValue::Array(old) => self.keep_array(old),
+            _ => {}
         }
     }
 

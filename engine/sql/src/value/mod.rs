@@ -107,11 +107,16 @@ struct ListContent<T> {
     form: ArrayForm,
 }
 
+/// Returns the approximate size in bytes, and the nesting depth, of a list of `items`.
+fn measure_list<T>(items: &[T], measure: impl Fn(&T) -> (usize, usize)) -> (usize, usize) {
+    items.iter().map(measure).fold((ITEM_BYTES, 1), |(bytes, depth), item| {
+        (item.0.saturating_add(bytes).saturating_add(ITEM_BYTES), depth.max(item.1 + 1))
+    })
+}
+
 impl<T> SharedList<T> {
     fn measured(items: Vec<T>, measure: impl Fn(&T) -> (usize, usize)) -> Self {
-        let size = items.iter().map(measure).fold((ITEM_BYTES, 1), |(bytes, depth), item| {
-            (item.0.saturating_add(bytes).saturating_add(ITEM_BYTES), depth.max(item.1 + 1))
-        });
+        let size = measure_list(&items, measure);
         Self(Arc::new(ListContent { items, size, form: ArrayForm::StartingAt(1) }))
     }
 

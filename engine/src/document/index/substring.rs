@@ -33,6 +33,8 @@ const LOOKUP_CHARS_MIN: usize = 3;
 pub(super) const LOOKUPS_MAX: usize = 4;
 /// The steps of filter evaluation for folding and searching one byte.
 const SEARCHED_BYTE_STEPS: usize = 4;
+/// The longest string that is searched without an allocation.
+const STACK_FOLDED_BYTES_MAX: usize = 512;
 
 /// Maps a character to a byte from 1 to 254, ignoring case. Non-ASCII characters can collide.
 fn fold(character: char) -> u8 {
@@ -102,9 +104,21 @@ impl SubstringSet {
         if !meter.allows(text.len() * SEARCHED_BYTE_STEPS) {
             return false;
         }
-        let folded = fold_text(text);
+        let mut short = [0; STACK_FOLDED_BYTES_MAX];
+        let long;
+        let folded = if text.len() <= short.len() {
+            let mut count = 0;
+            for character in text.chars() {
+                short[count] = fold(character);
+                count += 1;
+            }
+            &short[..count]
+        } else {
+            long = fold_text(text);
+            &long[..]
+        };
         let occurs = |part: &Vec<u8>| {
-            part.len() <= folded.len() && memchr::memmem::find(&folded, part).is_some()
+            part.len() <= folded.len() && memchr::memmem::find(folded, part).is_some()
         };
         self.0.iter().all(occurs)
     }

@@ -24,6 +24,8 @@ fn add_sales(leader: &mut TestLeader, numbers: Range<usize>) {
         });
         if !n.is_multiple_of(5) {
             row["note"] = json!(format!("{}{}", "é".repeat(n % 4), n % 7));
+            row["quote"] = json!(format!("\"{}\"\n", n % 20));
+            row["tags"] = json!(["a", "b,\"", "cc"][..n % 4]);
         }
         row
     };
@@ -41,6 +43,8 @@ fn create_sales(limits: Limits) -> TestLeader {
         ("price", "numeric(15,2)!"),
         ("day", "date!"),
         ("note", "text"),
+        ("quote", "text"),
+        ("tags", "text[]"),
         ("flag", "character(3)!"),
     ];
     define(&mut leader, None, &[("c", table(&columns, &["id"]))]);
@@ -49,7 +53,6 @@ fn create_sales(limits: Limits) -> TestLeader {
 
 #[test]
 fn filters_joins_and_aggregates_do_not_allocate_for_each_row() {
-    // `LIKE` is not among them: its scan uses the document filter, which allocates for each row.
     let sources = [
         "select count(*) from c where price between 1 and 20 and length(note) > 1 and flag <> '2'",
         "select flag, note, sum(price * (1 - price)), avg(n), max(day) from c group by 1, 2",
@@ -57,6 +60,14 @@ fn filters_joins_and_aggregates_do_not_allocate_for_each_row() {
         "select count(*) from (select n, sum(price) from c group by n) totals",
         "select count(*) from (select distinct n, day from c) pairs",
         "select sum(a.price + b.price) from c a left join c b on b.n = a.n * 2",
+        "select count(*) from c where note like '%é%' and id like 'r0%' and note not like '%3'",
+        "select count(*) from c where note ilike 'É%'",
+        "select quote, count(*) from c where quote <> 'x' group by 1",
+        "select sum(cardinality(tags)) from c where tags @> '{a}' and 'cc' = any(tags)",
+        "select max(a.note) from c a join c b on b.n = a.n and b.day = a.day",
+        "select count(*) from c a where exists (select from c b where b.n = a.n + 1)",
+        "select count(*) from c a where exists (select from c b where b.n = a.n and b.id >= a.id)",
+        "select count(*) from c a where price >= (select avg(price) from c b where b.n = a.n)",
     ];
     let count_all = |leader: &TestLeader| {
         sources.map(|source| {
@@ -72,6 +83,29 @@ fn filters_joins_and_aggregates_do_not_allocate_for_each_row() {
     for ((source, before), after) in sources.iter().zip(before).zip(count_all(&leader)) {
         // Each page allocates a few times.
         assert!(after < before + ROWS / 2, "{source}: {before} allocations, then {after}");
+    }
+}
+
+#[test]
+fn batches_give_the_results_and_errors_of_single_rows() {
+    let leader = create_sales(Limits::default());
+    let cases = [
+        ("select flag, sum(price * (1 - price)), min(note) from c group by rollup (1)", "[["),
+        ("select count(distinct note), sum(n) filter (where price > 3) from c", "[["),
+        ("select sum(a.n - b.n) from c a join c b on b.price = a.price and b.n < a.n", "[["),
+        ("select count(*), count(b.note) from c a left join c b on b.n = a.n * 2", "[[1500,600"),
+        ("select count(*) from c where n % 9 <> 0 and 9 / (n % 9) > 0", "[[1333"),
+        ("select count(*) from (select from c where 1 / (n - 9) < 5 limit 9) head", "[[9"),
+        // The overflow is in an earlier row than the division by zero, but a later expression.
+        ("select sum(1 / (n - 9)), sum(n * 1000000000) from c", "22003"),
+        ("select sum(n * 1000000000) from c where 1 / (n - 9) < 5", "22003"),
+        ("select sum(n * 1000000000) from c where 1 / (n - 2) < 5", "22012"),
+    ];
+    for (source, start) in cases {
+        let batched = query(&leader, source);
+        assert!(batched.starts_with(start), "{source}: {batched}");
+        // A volatile function turns batches off.
+        assert_eq!(query(&leader, &format!("{source} having random() < 2")), batched, "{source}");
     }
 }
 
@@ -121,9 +155,10 @@ fn a_scan_of_many_ranges_resumes_between_pages() {
 fn direct_decoding_agrees_with_the_general_conversion() {
     let stored = r#"null|true|0|-0|0.0|-0.0|7|-32768|32768|2147483648|999999999999999999|26.0|1.50
         |0.005|-99.99|999.99|1000|1e21|0.30000000000000004|99999999999999.99e0|[1]|""|"a  "|"abcd"
-        |"é  "|"a\n"|"0000000000000042"|"0.5"|"2024-02-29"|"2023-02-29"|"2024-01-02T03:04:05.6Z""#;
+        |"é  "|"a\n"|"0000000000000042"|"0.5"|"2024-02-29"|"2023-02-29"|"2024-01-02T03:04:05.6Z"
+        |"\"é\\\/\t"|"\u0001"|[]|[1,null,-3]|["a,\"]",null,"\\",""]|[[1],[2]]|[["a"]]|[1.5]|[{}]"#;
     let types = "bool|int2|int4|int8|real|float8|numeric|numeric(5,2)|numeric(38,10)|text\
-        |varchar(3)|char(3)|date|timestamptz";
+        |varchar(3)|char(3)|date|timestamptz|int4[]|text[]|numeric(5,2)[]|jsonb[]";
     let mut decoder = ValueDecoder::default();
     let mut decoded = SqlValue::Null;
     for name in types.split('|') {

@@ -143,6 +143,8 @@ impl QueryBinder<'_> {
             .chain(sort_keys.iter().map(|(_, direction)| *direction));
         let mut aggregate = AggregateCall {
             function,
+            // Direct arguments are those written before `WITHIN GROUP`. An ordered-set aggregate,
+            // such as `percentile_cont`, has the sorted value as one more operand.
             direct_arguments: if call.has_within_group {
                 bound.operands.len() - usize::from(call.is_ordered_set())
             } else {
@@ -161,6 +163,8 @@ impl QueryBinder<'_> {
         if let Some(window) = &call.window {
             self.bind_frame(window, &mut aggregate)?;
         } else if call.is_hypothetical_set() {
+            // In `rank(3) WITHIN GROUP (ORDER BY x)`, 3 is compared with `x`, so they need a common
+            // type.
             for (argument, key) in aggregate.arguments.iter_mut().zip(&mut aggregate.order) {
                 let common = unify_types([&key.result, &argument.result], "WITHIN GROUP")?;
                 *argument = convert(argument.clone(), &common)?;

@@ -104,9 +104,11 @@ impl QueryBinder<'_> {
             let sources = key.map(|key| key.predicate.as_slice()).unwrap_or_default();
             let is_partial = definition.indexes.iter().any(|it| it.name == name && it.is_partial);
             outcomes.push(match self.bind_keys(sources, scope).as_deref() {
+                // The constraint has a recorded condition.
                 Ok([wanted]) => prove_implication(given, wanted),
                 // Below feature level 10, the condition of an index is not recorded.
                 _ if is_partial || !sources.is_empty() => ProofOutcome::Unknown,
+                // A constraint without a condition always applies.
                 _ => ProofOutcome::Proven,
             });
         }
@@ -116,6 +118,7 @@ impl QueryBinder<'_> {
         if outcomes.contains(&ProofOutcome::Proven) && !definition.expression_keys.is_empty() {
             required_outcome = ProofOutcome::Proven;
         }
+        // Outcomes are ordered as `Failed`, `Unknown`, `Proven`.
         let mut outcomes = outcomes.into_iter();
         names.retain(|_| outcomes.next() >= Some(required_outcome));
         Ok(if required_outcome == ProofOutcome::Unknown && names.len() > 1 {
@@ -152,7 +155,8 @@ impl QueryBinder<'_> {
         let sources: Vec<_> = conflict.columns.iter().map(to_source).collect();
         let wanted = self.bind_keys(&sources, scope)?;
         for key in &table.definition.expression_keys {
-            if key.operators.is_empty()
+            let is_exclusion = !key.operators.is_empty();
+            if !is_exclusion
                 && (allows_partial || key.predicate.is_none())
                 && self
                     .bind_keys(&key.expressions, scope)

@@ -78,6 +78,7 @@ fn test_all_nodes(plan: &PlanNode, test: impl Fn(&PlanNode) -> bool) -> bool {
 fn is_repeatable(subquery: &BoundSubquery) -> bool {
     !subquery.is_volatile
         && test_all_nodes(&subquery.plan, |node| match node {
+            // A scan has a `purpose` if it reads rows for a write or for `FOR UPDATE`.
             PlanNode::Scan(scan) => scan.purpose.is_none(),
             PlanNode::Buffered { cte, .. } => cte.is_some(),
             _ => true,
@@ -109,6 +110,7 @@ struct SourceSearch<'s> {
 impl SourceSearch<'_> {
     /// Records the subquery's own slots that `expr` reads, which a partition must provide.
     fn add_reads(&mut self, expr: &BoundExpr) {
+        // `reads` stops at the first `true`, so returning `false` visits every slot.
         expr.reads(|slot| {
             if !self.outer_slots.contains(&slot) {
                 self.needed_slots.insert(slot);
@@ -183,6 +185,8 @@ impl SourceSearch<'_> {
             };
             return Some((plan, source, split.residual));
         }
+        // Descend by one node. A partition need not provide the slots that this node writes, but
+        // must provide those that it reads.
         match &*plan {
             PlanNode::Project(_, outputs, base) => {
                 self.needed_slots.retain(|slot| !(*base..base + outputs.len()).contains(slot));
@@ -205,12 +209,14 @@ impl QueryBinder<'_> {
         if subquery.outer_slots.is_empty() || !is_repeatable(subquery) {
             return Ok(SubqueryReuse::Never);
         }
+        // If the plan is too large to copy, only cache its results for equal outer values.
         if count_copied_nodes(vec![&subquery.plan], Vec::new(), RETAINED_NODES_MAX, |_| true)
             .is_none()
         {
             return Ok(SubqueryReuse::Results);
         }
         let mut plan = subquery.plan.clone();
+        // `EXISTS` ignores the selected columns, so the partitions need not store them.
         if let (SubqueryKind::Exists, PlanNode::Project(_, outputs, _)) = (subquery.kind, &mut plan)
             && outputs.iter().all(|output| output.as_slot().is_some())
         {

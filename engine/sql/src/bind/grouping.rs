@@ -119,6 +119,7 @@ impl QueryBinder<'_> {
     ) -> SqlResult<BoundGrouping> {
         let mut keys: Vec<BoundExpr> = Vec::new();
         let mut key_outputs: Vec<Option<usize>> = Vec::new();
+        // For each key as written, its position in the deduplicated `keys`.
         let mut positions = Vec::new();
         for key in &syntax.keys {
             let (key, output) = self.bind_group_key(key, outputs)?;
@@ -141,6 +142,7 @@ impl QueryBinder<'_> {
                 sets.push(members);
             }
         }
+        // Without `GROUP BY`, all rows form one group, which has no keys.
         if sets.is_empty() {
             sets.push(Vec::new());
         }
@@ -159,6 +161,8 @@ impl QueryBinder<'_> {
         let output_position = if is_input { None } else { find_output(key, outputs)? };
         match output_position {
             Some(at) => {
+                // Record that a stored definition can write the key as `GROUP BY 1`, so that a new
+                // input column of the same name cannot change its meaning.
                 self.note_target(NameTarget::Output(at));
                 if let SyntaxExpr::Name(_, position) = key {
                     self.add_pin(*position, NamePin::Replace((at + 1).to_string()));
@@ -178,6 +182,7 @@ impl QueryBinder<'_> {
         if arguments.len() > GROUPING_ARGUMENTS_MAX {
             bail!(sqlstate::TOO_MANY_ARGUMENTS, "GROUPING must have fewer than 32 arguments");
         }
+        // The slots below `first_slot` belong to outer queries.
         if arguments.iter().all(|it| it.reads(|slot| slot < self.pending.first_slot)) {
             refuse!("GROUPING of the columns of an outer query", "Compute it in the outer query.");
         }

@@ -1,7 +1,9 @@
 //! A join in a form that does not depend on its written order, for cost-based planning.
 //!
 //! Columns that are equated with each other form an *equivalence class*, so `a.x = b.x AND b.x =
-//! c.x` can also join `a` with `c`. A set of inputs is a bit mask of their positions.
+//! c.x` can also join `a` with `c`. A set of inputs is a bit mask of their positions. An input is
+//! *placed* once it has been joined. The right side of a left join keeps its conditions in
+//! `outer_on`, and is in no class.
 
 use super::optimize::{optimize, reads_any};
 use crate::SqlType;
@@ -104,7 +106,9 @@ impl JoinGraph {
         let is_read = |other: &usize| {
             inputs[input].outer_on.iter().flatten().any(|it| reads_any(it, &inputs[*other].slots))
         };
-        sets.fold(collect_inputs((0..input).filter(is_read)), |all, set| all | set) & !(1 << input)
+        let read_by_on_clause = collect_inputs((0..input).filter(is_read));
+        let linked = sets.fold(read_by_on_clause, |all, set| all | set);
+        linked & !(1 << input)
     }
 
     /// Whether `condition` reads an input other than `input`.
@@ -147,6 +151,7 @@ impl JoinGraph {
         if let Some(on) = &self.group.inputs[input].outer_on {
             return on.iter().filter(|it| self.reads_other_input(it, input)).collect();
         }
+        // A condition applies when `input` is the only one of its inputs that is not yet placed.
         let linked = self.group.conditions.iter().filter(|(_, inputs)| {
             inputs.len() > 1 && collect_inputs(inputs.iter().copied()) & !placed == 1 << input
         });

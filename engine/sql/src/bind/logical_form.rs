@@ -24,7 +24,7 @@ pub(super) struct LogicalConverter<'p> {
     inputs: &'p [usize],
     /// The expressions that select lists write to slots.
     projected: BTreeMap<usize, &'p BoundExpr>,
-    /// The subject of the enclosing `Let`.
+    /// The value that the enclosing `Let` evaluates once, and that each `Subject` refers to.
     subject: Option<&'p BoundExpr>,
 }
 
@@ -41,6 +41,7 @@ impl<'p> LogicalConverter<'p> {
         mut plan: &'p PlanNode,
         output: Option<&'p BoundExpr>,
     ) -> Result<LogicalQuery, OpaqueQuery> {
+        // Only a positive constant `LIMIT` is accepted, because it never empties a result.
         let mut is_limited = false;
         if let PlanNode::Limit { input, limit, offset, ties } = plan {
             let count = limit.as_ref().map(|limit| &limit.kind);
@@ -64,6 +65,7 @@ impl<'p> LogicalConverter<'p> {
         let PlanNode::Project(input, outputs, base) = plan else {
             return Err(OpaqueQuery::Complex);
         };
+        // `DISTINCT ON` another expression than the first output can drop values of that output.
         if distinct_slots.first().is_some_and(|slot| slot != base) {
             return Err(OpaqueQuery::Sliced);
         }
@@ -79,6 +81,7 @@ impl<'p> LogicalConverter<'p> {
             output: LogicalExpr::Opaque,
             is_limited,
         };
+        // A set-returning call must be the whole query, as in `SELECT unnest(teams)`.
         if let PlanNode::Expand { input, calls, .. } = &**input {
             self.add_rows(input, &mut query)?;
             let ([set], [selected]) = (&calls[..], &outputs[..]) else {
@@ -170,6 +173,7 @@ impl<'p> LogicalConverter<'p> {
                 let (name, _) = list_overloads().find(|(_, overload)| overload == function)?;
                 LogicalExpr::BuiltIn(name, self.convert_all(operands))
             }
+            // The call must pass every argument, in the declared order.
             (ExprKind::Call(function, positions), operands)
                 if positions.iter().copied().eq(0..function.0.inputs.len()) =>
             {
@@ -221,6 +225,7 @@ impl<'p> LogicalConverter<'p> {
         left: &'p BoundExpr,
         right: &'p BoundExpr,
     ) -> Option<LogicalExpr> {
+        // The flags are the results if `left` is less than, equal to and greater than `right`.
         let operator = match comparison.accepts {
             [false, true, false] => LogicalComparison::Equal,
             [true, false, true] => LogicalComparison::Different,
@@ -235,6 +240,7 @@ impl<'p> LogicalConverter<'p> {
                 let operands = [self.convert(left), self.convert(right)];
                 Some(LogicalExpr::Compare(operator, Box::new(operands)))
             }
+            // `IS [NOT] TRUE` and `IS [NOT] FALSE`.
             (NullHandling::Comparable, ExprKind::Constant(SqlValue::Bool(expected))) => {
                 let test = LogicalExpr::Is(Box::new(self.convert(left)), *expected);
                 let is_negated = operator == LogicalComparison::Different;

@@ -17,6 +17,7 @@ fn find_bounds(arguments: &[SqlValue]) -> Option<RangeInclusive<i64>> {
 fn take_slice(array: &SqlValue, bounds: &[SqlValue]) -> SqlResult<SqlValue> {
     let (wanted, inner) = match bounds {
         [lower, upper, inner @ ..] => (lower.int()..=upper.int(), inner),
+        // A dimension without bounds is taken whole.
         _ => (i64::MIN..=i64::MAX, bounds),
     };
     let first = array.lower_bound();
@@ -27,6 +28,7 @@ fn take_slice(array: &SqlValue, bounds: &[SqlValue]) -> SqlResult<SqlValue> {
         let rows = items.map(|row| take_slice(row, inner));
         SqlValue::build_rectangular(rows.collect::<SqlResult<_>>()?)
     } else {
+        // With more pairs of bounds than dimensions, the result is empty, as in PostgreSQL.
         Ok(SqlValue::array(if inner.is_empty() { items.cloned().collect() } else { Vec::new() }))
     }
 }
@@ -94,6 +96,7 @@ fn fill_array(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlR
     context
         .meter()
         .reserve(count.saturating_mul(ranges.len() * SqlValue::count_bytes(&arguments[..1])))?;
+    // Build the array by assigning to a slice of a null array.
     Null.fill_ranges(&ranges, &mut std::iter::repeat(&arguments[0]), context.meter())
 }
 

@@ -18,13 +18,16 @@ impl SqlSession<'_> {
     fn read_advancing_clock(&mut self) -> SqlResult<i64> {
         self.meter.spend(STEPS_PER_MICROSECOND as usize)?;
         let connection = self.connection.unwrap_or_default();
+        // Measure how long this statement has run. `elapsed_micros` is the time from the start of
+        // the transaction to the start of the statement.
         let measured = match self.started.zip(self.host.read_clock()) {
             Some((started, now)) => now.saturating_duration_since(started).as_micros() as i64,
             None => (self.meter.steps() / STEPS_PER_MICROSECOND).cast_signed(),
         };
         self.running_micros = measured.max(self.running_micros + 1);
         let clock = self.host.advance_clock(connection.elapsed_micros + self.running_micros);
-        // The host must not remember a time that is still in the future.
+        // `pg_sleep` only schedules a wait for after the statement. Add it last, so that the host
+        // does not remember a time that is still in the future.
         Ok(clock + connection.sleep_micros)
     }
 
@@ -55,8 +58,8 @@ impl SqlSession<'_> {
     }
 }
 
-/// `uuidv7([shift])`. The 12 bits after the milliseconds hold their fraction, so that the UUIDs of
-/// one transaction ascend.
+/// `uuidv7([shift])`. The 12 bits after the milliseconds hold the fraction of a millisecond, so
+/// that the UUIDs of one transaction ascend.
 fn generate_ordered_uuid(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     let now = context.session.read_advancing_clock()?;
     let shift = a.first().map(SqlValue::interval).unwrap_or_default();
@@ -87,6 +90,8 @@ fn read_standard_uuid(value: &SqlValue) -> Option<uuid::Uuid> {
 fn extract_uuid_time(id: uuid::Uuid) -> Option<i64> {
     /// Version 1 counts units of 100 ns from 1582-10-15.
     const GREGORIAN_START_MICROS: i64 = -12_219_292_800_000_000;
+    // The leading fields have 32, 16 and 16 bits. Version 1 stores the lowest bits of the time
+    // first, and version 7 the highest.
     let (first, second, third, _) = id.as_fields();
     let first = i64::from(first);
     let second = i64::from(second);
@@ -129,6 +134,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         let template = "Dy Mon DD HH24:MI:SS.US YYYY TZ";
         super::templates::format_time_value(&now, template, c.zone()).map(SqlValue::text)
     });
+    // `recent` marks functions that PostgreSQL 15 lacks. An app's own version takes precedence.
     let generate = FunctionBody::Scalar(generate_ordered_uuid);
     r.register("uuidv7", "-> uuid; shift: interval -> uuid", generate, |it| {
         it.is_volatile = true;

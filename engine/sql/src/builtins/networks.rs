@@ -57,9 +57,11 @@ fn add_offset(value: &SqlValue, offset: i128) -> SqlResult<SqlValue> {
     let address = read_address(value)?;
     let number = address.to_number().checked_add_signed(offset).ok_or_else(out_of_range)?;
     let sum = address.with_number(number, address.prefix_bits);
+    // `with_number` truncates an IPv4 address to 32 bits, so a difference means overflow.
     if sum.to_number() == number { Ok(sum.into_value(Inet)) } else { Err(out_of_range()) }
 }
 
+/// Implements `set_masklen(address, bits)`, where -1 selects the full width of the address.
 fn set_prefix(a: &[SqlValue], kind: StructuredType) -> SqlResult<SqlValue> {
     let mut address = read_address(&a[0])?;
     address.prefix_bits = match a[1].int() {
@@ -122,6 +124,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("inet_same_family", "inet, inet -> bool", |_, a| Ok(Bool(read_same_family(a).is_ok())));
     r.add("inet_merge", "inet, inet -> cidr", |_, a| {
         let [mut a, b] = read_same_family(a)?;
+        // Count the equal leading bits, without the 96 that an IPv4 address leaves unused.
         let common_bits = (a.to_number() ^ b.to_number()).leading_zeros() + a.width() - 128;
         a.prefix_bits = common_bits.min(a.prefix_bits).min(b.prefix_bits);
         Ok(a.into_value(Cidr))

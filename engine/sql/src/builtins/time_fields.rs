@@ -86,6 +86,7 @@ fn extract_from_interval(unit: TimeUnit, interval: TimeInterval) -> Option<Exact
 
 fn extract_from_local(unit: TimeUnit, local: i64) -> Option<ExactDecimal> {
     let time = local.rem_euclid(DAY);
+    // Units are ordered by length, so these are the fields of the time of day.
     if unit <= Hour {
         return extract_from_time(unit, time);
     }
@@ -115,6 +116,7 @@ fn extract(zone: &SessionZone, name: &SqlValue, value: &SqlValue) -> SqlResult<S
     if value.is_infinite() {
         return extract_from_infinity(unit, value).ok_or_else(|| reject_unit(name));
     }
+    // The only `Structured` type that the signatures accept is `timetz`.
     let field = match (value, unit) {
         (Date(days), _) => extract_from_date(unit, *days).map(ExactDecimal::from),
         (Interval(interval), _) => extract_from_interval(unit, *interval),
@@ -141,6 +143,7 @@ fn extract_float(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult
     Ok(if field.is_null() { Null } else { Float(field.decimal().to_float()) })
 }
 
+/// Implements `date_trunc` for a local timestamp and the unit called `name`.
 fn truncate(name: &SqlValue, timestamp: i64) -> SqlResult<i64> {
     let unit = read_unit(name)?;
     if let Some(length) = unit.micros() {
@@ -154,7 +157,8 @@ fn truncate(name: &SqlValue, timestamp: i64) -> SqlResult<i64> {
             // Decades start with the year 0, and longer periods with the year 1.
             let first_year = i64::from(unit != Decade);
             let (year, month, _) = split_date(days);
-            count_days(year, month - ((year - first_year) * 12 + month - 1).rem_euclid(length), 1)
+            let months_into_period = ((year - first_year) * 12 + month - 1).rem_euclid(length);
+            count_days(year, month - months_into_period, 1)
         }
         _ => return Err(reject_unit(name)),
     };

@@ -51,6 +51,7 @@ impl DefinitionPrinter<'_> {
     /// Prints a number, whose type is the first of `integer`, `bigint` and `numeric` that fits.
     pub(super) fn print_number(&self, digits: &str) -> SqlResult<PrintedExpr> {
         let number = crate::value::number_input::parse_numeric(digits)?;
+        // In a hexadecimal number, `e` is a digit and not an exponent.
         let is_integer = digits.contains(['x', 'X']) || !digits.contains(['.', 'e', 'E']);
         let type_name = match number.to_integer() {
             Some(integer) if is_integer && i32::try_from(integer).is_ok() => "int4",
@@ -123,6 +124,8 @@ impl DefinitionPrinter<'_> {
         } else {
             find_cast(&operand.result, &target).calls_function
         };
+        // The form decides on parentheses when the cast is itself an operand. A cast without a
+        // function needs them only if its own operand does.
         let form = if calls_function {
             ExprForm::Conversion
         } else if operand.form.needs_parentheses(OperandOf::Other) {
@@ -132,6 +135,7 @@ impl DefinitionPrinter<'_> {
         };
         let enclosed = self.enclose_uncast(operand, OperandOf::Other);
         let shown = match &operand.form {
+            // Print `'a'::character varying(8)`, without the constant's own cast in between.
             ExprForm::Constant(literal) if is_resized => layout![literal],
             _ => enclosed.parenthesize_if(!self.is_pretty),
         };

@@ -163,6 +163,7 @@ impl DefinitionPrinter<'_> {
         if let JoinConstraint::UsingAlias(_, alias) = constraint {
             text.push(&layout![" AS ", quote_printed(&read_ident(alias))]);
         }
+        // Each `USING` column appears once, before the other columns of both sides.
         scope.columns.retain(|column| !shared.contains(&column.field.name));
         for (position, name) in shared.iter().enumerate() {
             let sides = left.scope.find_column(name).zip(right.scope.find_column(name));
@@ -196,7 +197,8 @@ impl DefinitionPrinter<'_> {
                 return Some(side.clone());
             }
         }
-        // PostgreSQL renames the columns of further relations that have the same name.
+        // PostgreSQL renames the columns of further relations that have the same name. That is not
+        // reproduced here, so the two sides must be the only items of `FROM`.
         let field = TypedField { name: left.field.name.clone(), field_type: common };
         (self.level.item_names.len() == 2).then_some(ScopeColumn { field, qualifier: None })
     }
@@ -252,6 +254,7 @@ impl DefinitionPrinter<'_> {
             .schema
             .find_relation(name)
             .ok_or_else(|| report_unprintable(&format!("the relation {name}")))?;
+        // A CTE of the same name would hide the table, so the table needs its schema.
         let text = if self.list_levels().any(|it| it.cte_names.contains(&key.1)) {
             layout![quote_printed(&key.0), ".", quote_printed(&key.1)]
         } else {
@@ -348,6 +351,8 @@ impl DefinitionPrinter<'_> {
         if alias.is_some() || printed_name != name || !is_named {
             text.push(&layout![" ", quote_printed(&printed_name)]);
         }
+        // PostgreSQL always lists the columns of a function, those of a table if one is renamed,
+        // and those of other items if the source lists any.
         let (lists_columns, row_type) = match kind {
             SourceKind::Table(row_type) => (is_renamed, Some(row_type)),
             SourceKind::Function(row_type) => (true, row_type),

@@ -65,10 +65,11 @@ impl DefinitionPrinter<'_> {
 
     fn name_operator(&self, chosen: &ChosenOverload<'_>) -> String {
         let key = &chosen.overload.key;
-        if key.0 == "pg_catalog" || self.schema.is_visible(ObjectClass::Function, key) {
-            key.1.clone()
+        let (schema, symbol) = key;
+        if schema == "pg_catalog" || self.schema.is_visible(ObjectClass::Function, key) {
+            symbol.clone()
         } else {
-            format!("OPERATOR({}.{})", key.0, key.1)
+            format!("OPERATOR({schema}.{symbol})")
         }
     }
 
@@ -121,6 +122,8 @@ impl DefinitionPrinter<'_> {
             return self.apply_operator(symbol, vec![left, right]);
         };
         let pairs = lefts.iter().zip(rights).map(|(left, right)| vec![left.clone(), right.clone()]);
+        // `(a, b) = (c, d)` expands to `a = c AND b = d`, and `<>` likewise with `OR`. An ordering
+        // comparison, such as `<`, keeps its rows.
         if matches!(symbol, "=" | "<>") || lefts.len() == 1 {
             let tests = pairs.map(|pair| self.apply_operator(symbol, pair));
             let tests = tests.collect::<SqlResult<Vec<_>>>()?;
@@ -203,6 +206,7 @@ impl DefinitionPrinter<'_> {
 
     pub(super) fn negate(&self, test: &PrintedExpr) -> PrintedExpr {
         let text = layout!["NOT ", self.enclose_uncast(test, OperandOf::Not)];
+        // `NOT` needs parentheses in the same places as `AND`.
         self.finish_test(&text, ExprForm::Conjunction)
     }
 

@@ -138,7 +138,8 @@ impl DefinitionPrinter<'_> {
         clauses: &QueryClauses<'_>,
         labels: ColumnLabels<'_>,
     ) -> SqlResult<OpenQuery> {
-        // Only the outermost query of a view can omit the name of its only relation.
+        // Only the outermost query of a view can omit the name of its only relation. Hidden
+        // labels also imply nesting, as in a subquery of an expression.
         let is_nested = !labels.are_visible || !self.outer_levels.is_empty();
         self.outer_levels.push(std::mem::take(&mut self.level));
         if let SetExpr::Select(select) = clauses.body {
@@ -152,6 +153,8 @@ impl DefinitionPrinter<'_> {
         query
     }
 
+    /// Gives the remaining literals the type `text`, and prints the select list. `AS` is omitted
+    /// where an item already has the wanted name.
     fn close_query(&self, query: OpenQuery, labels: ColumnLabels<'_>) -> PrintedQuery {
         let mut items = Vec::new();
         let mut columns = Vec::new();
@@ -162,6 +165,7 @@ impl DefinitionPrinter<'_> {
                 ExprForm::Column(column) => column.field.name == name,
                 _ => !labels.are_visible && name == UNNAMED_COLUMN,
             };
+            // A whole row, `t.*`, gets a cast so that it does not expand to its columns.
             let item = self.protect_row(&value, &value.text);
             items.push(if is_implied { item } else { layout![item, " AS ", quote_printed(&name)] });
             columns.push(TypedField { name, field_type: value.result });
@@ -195,6 +199,8 @@ impl DefinitionPrinter<'_> {
             _ => return Err(report_unprintable("this form of query")),
         };
         query.tail.push(&self.print_limits(clauses)?);
+        // End the indentation that `print_select` or `print_values` started. The operands of a set
+        // operation have ended theirs. This test must precede the reset of `set_operator` below.
         if query.set_operator.is_none() {
             query.tail.push(&Indent(-QUERY_INDENT));
         }
@@ -207,6 +213,7 @@ impl DefinitionPrinter<'_> {
         Ok(query)
     }
 
+    /// Prints `OFFSET` and `LIMIT`, each on a new line, and hides their implicit casts to `int8`.
     fn print_limits(&mut self, clauses: &QueryClauses<'_>) -> SqlResult<TextLayout> {
         let mut text = TextLayout::default();
         if let Some(offset) = clauses.offset {
@@ -239,6 +246,7 @@ impl DefinitionPrinter<'_> {
             {
                 let mut first = QueryClauses::from_body(left)?;
                 first.with = first.with.or(clauses.with);
+                // Discard the text: this call only brings the columns into scope.
                 self.print_cte(&name, &columns, &first)?;
             }
             let query = self.print_cte(&name, &columns, &clauses)?;

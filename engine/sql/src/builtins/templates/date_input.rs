@@ -27,10 +27,12 @@ const MERIDIEM: DatePattern = Meridiem { has_periods: false };
 /// The fields of an input.
 #[derive(Default)]
 pub(super) struct TemplateValues {
-    /// The values that are not zero. Patterns for the same field share one key.
+    /// The values that are not zero. Patterns for the same field share one key. `ERA` is 1 for BC,
+    /// `MERIDIEM` is 1 for PM, and `Weekday` counts from Sunday as 1.
     numbers: BTreeMap<DatePattern, i64>,
     /// Whether the date is an ISO 8601 week date, once a pattern has decided that.
     is_week_date: Option<bool>,
+    /// Whether the year pattern has at most two digits, so that `CC` can supply the century.
     has_short_year: bool,
     /// Whether the hour is on the 12-hour clock.
     has_half_days: bool,
@@ -52,6 +54,7 @@ impl TemplateValues {
 
     /// Records the value of a field. Fails if it contradicts an earlier field.
     fn set(&mut self, pattern: DatePattern, number: i64) -> SqlResult<()> {
+        // `is_week_date` is `None` for a field that is valid in both kinds of date.
         let (key, is_week_date) = match pattern {
             Year(_) | YearWithComma => (YEAR, Some(false)),
             IsoYear(_) => (YEAR, Some(true)),
@@ -82,6 +85,7 @@ impl TemplateValues {
 
     /// The astronomical year, in which 0 is 1 BC.
     fn find_year(&self) -> i64 {
+        // Places the last two digits of `year` in `century`. Century 21 is 2001 to 2100.
         let count_from = |century: i64, year: i64| {
             century.signum() * ((century.abs() - 1) * 100 + (year - 1).rem_euclid(100) + 1)
         };
@@ -100,6 +104,7 @@ impl TemplateValues {
     fn find_days(&self) -> SqlResult<i64> {
         let julian = self.find(JulianDay).map(|day| day - JULIAN_DAY_OF_1970);
         let year = julian.map_or_else(|| self.find_year(), |days| split_date(days).0);
+        // ISO week 1 is the week that contains January 4.
         let january_4 = count_days(year, 1, 4);
         let first_monday = january_4 - find_weekday(january_4);
         let find_week_start = |key| self.find(key).map(|week| week * 7 - 6);
@@ -109,6 +114,7 @@ impl TemplateValues {
             return Err(reject("a day of the year needs a year"));
         }
         let start = if let Some(monday) = find_week_start(IsoWeek) {
+            // Convert the weekday to days since Monday.
             let weekday = self.find(Weekday).map_or(0, |it| if it > 1 { it - 2 } else { 6 });
             first_monday + monday - 1 + weekday
         } else if let Some(day) = self.find(IsoDayOfYear) {
@@ -149,6 +155,7 @@ impl TemplateValues {
     }
 
     pub(super) fn to_date(&self) -> SqlResult<i64> {
+        // The time is discarded, but an invalid one is still an error.
         self.find_time()?;
         self.find_days()
     }
@@ -228,6 +235,7 @@ impl TemplateReader<'_> {
                 520.. => number + 1_000,
                 _ => number + 2_000,
             },
+            // The digits are a decimal fraction: `.3` is 300 milliseconds.
             Millisecond => number * 10_i64.pow(3_u32.saturating_sub(length)),
             Microsecond | Fraction(_) => number * 10_i64.pow(6_u32.saturating_sub(length)),
             // Weekdays are kept with Sunday as 1.
@@ -299,6 +307,7 @@ impl TemplateReader<'_> {
             ZoneMinute => _ = self.values.offset_sign.get_or_insert(1),
             _ => {}
         }
+        // Skip the two letters of a suffix such as `th`, without checking them.
         if field.ordinal.is_some() && field.pattern.is_number() && field.pattern != ZoneMinute {
             self.skip_character();
             self.skip_character();

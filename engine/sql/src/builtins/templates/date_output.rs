@@ -26,6 +26,7 @@ struct TimeFields<'z> {
     day: i64,
     /// Days since 1970.
     days: i64,
+    /// The time of day, or the time part of an interval, which can be negative or exceed a day.
     micros: i64,
     zone: &'z SessionZone,
     /// The value, if it is a `timestamptz`.
@@ -74,6 +75,7 @@ impl<'z> TimeFields<'z> {
             IsoWeek => find_iso_week(self.days).1,
             DayOfYear if self.is_interval => (self.year * 12 + self.month) * 30 + self.day,
             DayOfYear => self.days - count_days(self.year, 1, 0),
+            // `find_weekday` is 0 on Monday. `ID` counts from Monday as 1, and `D` from Sunday.
             IsoDayOfYear => find_iso_week(self.days).1 * 7 + find_weekday(self.days) - 6,
             DayOfMonth => self.day,
             Weekday => (find_weekday(self.days) + 1) % 7 + 1,
@@ -86,6 +88,7 @@ impl<'z> TimeFields<'z> {
             Second => self.micros % MINUTE / SECOND,
             SecondOfDay => self.micros / SECOND,
             ZoneMinute => self.find_offset().abs() % HOUR / MINUTE,
+            // `MS`, `US` and `FF1` to `FF6` are the leading digits of the microseconds.
             fraction => self.micros % SECOND / 10_i64.pow(6 - fraction.width() as u32),
         }
     }
@@ -123,6 +126,7 @@ impl<'z> TimeFields<'z> {
         let write_name = |name: &str, is_short: bool| {
             if is_short { pad(&name[..3], 0) } else { pad(name, NAME_WIDTH) }
         };
+        // The pair `[AD, BC]` or `[AM, PM]`, for the patterns that print one of those.
         let indicators = list_indicators(field.pattern);
         Ok(match field.pattern {
             Era { .. }
@@ -148,6 +152,7 @@ impl<'z> TimeFields<'z> {
             WeekdayName { is_short } => {
                 write_name(WEEKDAYS[find_weekday(self.days) as usize], is_short)
             }
+            // A negative interval counts back from December: -1 month is `XII`.
             RomanMonth => match self.year * 12 + self.month {
                 0 if self.is_interval => String::new(),
                 months @ ..0 if self.is_interval => {
@@ -163,6 +168,7 @@ impl<'z> TimeFields<'z> {
                 pad(&self.instant.map(|at| self.zone.find_abbreviation(at)).unwrap_or_default(), 0)
             }
             ZoneOffset | ZoneHour => self.format_offset(field),
+            // Only an interval can have the month 0.
             Quarter if self.month == 0 => String::new(),
             FixedFormat => String::new(),
             _ => self.format_number(field),

@@ -19,6 +19,7 @@ fn read_roman(input: &str) -> SqlResult<i64> {
             number += value;
         }
     }
+    // Formatting the number again detects noncanonical numerals, such as `IIII`.
     if !(1..=ROMAN_NUMBER_MAX).contains(&number) || format_roman(number) != numeral {
         bail!(sqlstate::INVALID_TEXT_REPRESENTATION, "invalid Roman numeral");
     }
@@ -29,6 +30,7 @@ fn read_roman(input: &str) -> SqlResult<i64> {
 struct NumberReader<'t> {
     template: &'t NumberTemplate,
     rest: &'t str,
+    /// `+`, `-`, or the `<` with which `PR` marks a negative number.
     sign: Option<char>,
     whole: String,
     /// The digits after the point, once that has been read.
@@ -64,6 +66,8 @@ impl NumberReader<'_> {
             }
             ('.', None) if template.has(Point) => self.fraction = Some(String::new()),
             _ => {
+                // `MI`, `PL` and `SG` accept a sign directly after the digits, even if the template
+                // has more digits: `to_number('1-', '999MI')` is -1.
                 let has_free_sign = [Minus, Plus, Sign].into_iter().any(|it| template.has(it));
                 if has_free_sign && matches!(next, '+' | '-') && self.has_digits() {
                     self.sign.get_or_insert(next);
@@ -93,6 +97,8 @@ pub(super) fn read_number(
     for &(pattern, _) in &template.items {
         match pattern {
             Digit | Zero | Point => {
+                // One space of padding, and a sign before the first digit, do not use up a digit of
+                // the template.
                 eat_word(&mut reader.rest, " ");
                 if pattern != Point && reader.sign.is_none() && !reader.has_digits() {
                     reader.eat_sign(if template.has(Brackets) { "+-<" } else { "+-" });
@@ -106,7 +112,9 @@ pub(super) fn read_number(
             Minus | Plus | Sign => {
                 let has_sign = pattern != Plus && reader.eat_sign("-")
                     || pattern != Minus && reader.eat_sign("+");
-                reader.skip_text(usize::from(!has_sign));
+                if !has_sign {
+                    reader.skip_text(1);
+                }
             }
             Roman => return read_roman(reader.rest).map(ExactDecimal::from),
             _ => {}

@@ -40,7 +40,7 @@ fn write_rounded(value: &SqlValue, template: &NumberTemplate) -> SqlResult<Strin
     let available = significant.saturating_sub(whole.len());
     let scale = template.fraction_digits.min(available);
     if number.is_infinite() && template.whole_digits < whole.len() {
-        // Any number that does not fit gives the same result.
+        // `Infinity` does not fit. Substitute a longer finite number, which is printed as `#`.
         return Ok(format!("{:.scale$}", 1e9_f64.copysign(number)));
     }
     Ok(format!("{number:.scale$}").replace("inf", "Infinity"))
@@ -60,6 +60,7 @@ fn format_scientific(value: &SqlValue, template: &NumberTemplate) -> SqlResult<S
             (mantissa.to_owned(), exponent.parse().unwrap_or(0))
         }
         _ => {
+            // NaN and infinity are printed as `#`, with four more for the exponent, `e+00`.
             return Ok(format!(" {}.{}", "#".repeat(template.whole_digits), "#".repeat(scale + 4)));
         }
     };
@@ -85,6 +86,7 @@ impl<'t> NumberLayout<'t> {
         let cells = match template.whole_digits.checked_sub(whole.len()) {
             Some(padding) => Self::align(whole, fraction, padding, template),
             None => {
+                // `NaN` has no fraction of its own, so it fills that of the template.
                 let is_word = whole.starts_with(char::is_alphabetic);
                 let decimals = if is_word { template.fraction_digits } else { fraction.len() };
                 let point = if template.has(Point) { "." } else { "" };
@@ -164,11 +166,14 @@ impl<'t> NumberLayout<'t> {
         }
     }
 
+    /// Walks the template, and writes the next cell for each digit or point.
     fn write(&self) -> String {
         let [opening, closing] = self.find_anchored_signs();
         let first = self.cells.iter().position(|cell| *cell != b' ');
         let last = self.cells.iter().rposition(|cell| *cell != b' ');
         let mut cells = self.cells.iter().copied().enumerate();
+        // A float can have fewer fraction digits than the template. With `FM`, the extra `9`s are
+        // skipped, so that the rest of the template is still written.
         let skips_missing_digits = self.template.has(FillMode) && self.cells.contains(&b'.');
         let mut follows_digit = false;
         let mut output = String::new();

@@ -181,6 +181,7 @@ fn list_requirements<E>(
     charge: WorkCharge<'_, E>,
 ) -> Result<Option<Vec<PhraseMatches>>, E> {
     let (connective, sides) = match node {
+        // A satisfied negation requires no word, so its list is empty.
         QueryNode::Not(_) => return Ok(node.evaluate(found).then(Vec::new)),
         QueryNode::Pair(it @ (Connective::And | Connective::Or), sides) => (*it, sides),
         _ => {
@@ -213,6 +214,8 @@ fn list_requirements<E>(
 
 /// The first minimal span of positions, at or after `from`, that meets all `requirements`.
 fn find_span(requirements: &[PhraseMatches], from: i32) -> Option<Range<i32>> {
+    // The span ends as soon as every requirement has had a match. It then starts as late as
+    // possible. `ends` are the last positions of matches, which start `width` positions earlier.
     let mut last = from;
     for matches in requirements {
         last = last.max(*matches.ends.range(from..).next()?);

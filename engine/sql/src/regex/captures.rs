@@ -67,6 +67,7 @@ impl RegexSearch<'_> {
                 break;
             }
             let groups = self.with_scratch_memory(|search| search.check_span(span.clone()))?;
+            // If a back reference has ruled out this start, retry one character later.
             match self.text[span.start..].chars().next() {
                 Some(skipped) if groups.is_none() => from = span.start + skipped.len_utf8(),
                 _ => return Ok(groups),
@@ -124,9 +125,9 @@ impl RegexSearch<'_> {
 
     /// Releases the memory that `run` retains.
     fn with_scratch_memory<T>(&mut self, run: impl FnOnce(&mut Self) -> T) -> T {
-        let held = self.budget.memory().statement_bytes;
+        let bytes_before = self.budget.memory().statement_bytes;
         let result = with_stack(|| run(self));
-        self.budget.memory().statement_bytes = held;
+        self.budget.memory().statement_bytes = bytes_before;
         result
     }
 
@@ -204,6 +205,8 @@ impl RegexSearch<'_> {
     ) -> SqlResult<bool> {
         let [first, .., last] = parts else { return self.assign(&parts[0], range, trail) };
         let mut ends = self.list_ends(first, range.clone())?;
+        // A single end needs no check, because the whole sequence is known to match. The ends can
+        // be in ascending or descending order.
         if let [a, .., b] = ends[..] {
             let rest = StateSpan { entry: first.states.exit, exit: last.states.exit };
             let starts = self.list_stops(rest, Backward, a.min(b)..range.end)?;
@@ -256,6 +259,7 @@ impl RegexSearch<'_> {
         while let Some(last) = stack.last_mut() {
             let start = last.start;
             let Some(end) = last.ends.next() else {
+                // No end is left. Try the full list if it was cut short, and otherwise backtrack.
                 if std::mem::take(&mut last.is_partial) {
                     last.ends = self.list_ends(body, start..range.end)?.into_iter();
                 } else {
@@ -263,16 +267,22 @@ impl RegexSearch<'_> {
                 }
                 continue;
             };
-            let done = stack.len();
-            let is_last = end == range.end && done >= count.min;
-            // An empty repetition serves only to reach the minimum.
+            let repetitions = stack.len();
+            let is_last = end == range.end && repetitions >= count.min;
+            // A repetition before the last must leave text for the next. It may be empty only if
+            // too little text remains to reach the minimum count otherwise.
             let is_useless = end == range.end
-                || (end == start && count.min.saturating_sub(done) < range.end - end);
-            let progress = (end, if count.max.is_some() { done } else { done.min(count.min) });
-            if !is_last && (is_useless || count.max == Some(done) || tried.contains(&progress)) {
+                || (end == start && count.min.saturating_sub(repetitions) < range.end - end);
+            // Without a maximum, all counts from the minimum on are equivalent.
+            let progress =
+                (end, if count.max.is_some() { repetitions } else { repetitions.min(count.min) });
+            if !is_last
+                && (is_useless || count.max == Some(repetitions) || tried.contains(&progress))
+            {
                 continue;
             }
             trail.truncate(mark);
+            // The groups of earlier repetitions matter only if a back reference can reject them.
             if (is_last || self.regex.has_back_references)
                 && !self.assign(body, start..end, trail)?
             {

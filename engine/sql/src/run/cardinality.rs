@@ -41,7 +41,8 @@ fn estimate_distinct(sample: &TableSample, column: usize) -> Option<DistinctValu
         let count = BTreeSet::from_iter(values).len() as f64;
         return Some(DistinctValues { count, is_exact: true });
     }
-    // Adjacent rows are not independent, so compare each value only with those of earlier runs.
+    // A sample consists of runs of `RUN_ROWS` adjacent rows. Neighbors tend to be similar, so each
+    // value is compared only with those at least one run length before it.
     let mut earlier = BTreeMap::<&SqlValue, usize>::new();
     let mut pairs = 0;
     let mut equal_pairs = 0;
@@ -54,6 +55,7 @@ fn estimate_distinct(sample: &TableSample, column: usize) -> Option<DistinctValu
         return None;
     }
     let rows = sample.table_rows as f64;
+    // A value occurs in its own row, and in other rows as often as sampled pairs are equal.
     let group_rows = 1.0 + rows * equal_pairs as f64 / pairs as f64;
     Some(DistinctValues { count: rows / group_rows, is_exact: false })
 }
@@ -203,6 +205,7 @@ impl SqlSession<'_> {
         conditions: &[BoundExpr],
         context: &mut EstimateContext,
     ) -> SqlResult<RowEstimate> {
+        // Choose the columns to sample: those of simple tests, and the keys that are not unique.
         let slots = scan.base..scan.base + scan.table.width();
         let (unique_keys, other_keys): (Vec<usize>, Vec<usize>) = context
             .key_slots
@@ -216,6 +219,7 @@ impl SqlSession<'_> {
             });
         let mut columns: Vec<_> = slots.clone().map(|slot| other_keys.contains(&slot)).collect();
         for test in &tests {
+            // `reads` stops at the first `true`, so returning `false` visits every slot.
             test.reads(|slot| {
                 if slots.contains(&slot) {
                     columns[slot - scan.base] = true;
@@ -224,6 +228,8 @@ impl SqlSession<'_> {
             });
         }
         let sample_rows = if columns.contains(&true) { context.sample_rows } else { 0 };
+
+        // Get the sample and the best access path. The estimate needs both.
         let sample = self.read_sample(frame, scan, &columns, sample_rows)?;
         let path = if sample.is_some() {
             Some(self.estimate_scan(frame, scan, usize::MAX)?)
@@ -234,6 +240,8 @@ impl SqlSession<'_> {
             context.is_incomplete = true;
             return Ok(RowEstimate::default());
         };
+
+        // Record the distinct values of each key.
         let total = sample.table_rows as f64;
         for key in unique_keys {
             context.columns.insert(key, DistinctValues { count: total, is_exact: true });
@@ -242,6 +250,8 @@ impl SqlSession<'_> {
             self.meter.spend(4 * sample.rows.len())?;
             context.columns.extend(estimate_distinct(&sample, key - scan.base).map(|it| (key, it)));
         }
+
+        // The conditions cannot keep more rows than the access path examines.
         let examined = (path.cost as f64).min(total);
         let mut rows = examined;
         if context.sample_rows > 0 {
@@ -254,6 +264,7 @@ impl SqlSession<'_> {
                 .min(examined);
         }
         let access = AccessCosts::under(&self.meter.limits);
+        // A full scan costs 1 per row, which caps the cost of fetching rows through an index.
         let cost = access.lookup as f64 + (examined * access.fetch as f64).min(total);
         Ok(RowEstimate { total, examined, rows, cost })
     }

@@ -44,6 +44,8 @@ fn find_keyword(token: Option<&TokenWithSpan>) -> Keyword {
 fn read_exclusion(cursor: &mut TokenCursor<'_>) -> Option<Vec<Token>> {
     let mut ahead = cursor.clone();
     let mut tokens = Vec::new();
+    // `CURRENT ROW` and `UNBOUNDED` have no offset to carry the clause, so they get a placeholder:
+    // `CURRENT ROW EXCLUDE TIES` becomes `"current row" OR "exclude ties" FOLLOWING`.
     let mut side = "following";
     if ahead.eat("current row") {
         tokens.push(quote(CURRENT_ROW));
@@ -79,6 +81,7 @@ pub(super) fn rewrite_calls(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
         cursor.advance();
         let previous = find_keyword(output.last());
         let group = groups.last().copied();
+        // A frame is inside `OVER (...)` or `WINDOW w AS (...)`.
         let can_be_offset = matches!(group, Some(OVER | AS))
             && matches!(previous, ROWS | RANGE | GROUPS | BETWEEN | AND);
         let mut token = next.token.clone();
@@ -95,6 +98,7 @@ pub(super) fn rewrite_calls(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
                 let tokens = output.len()..output.len();
                 lengths.push(LengthClause { depth: groups.len(), tokens });
             }
+            // `FROM` ends a `FOR` clause, unless it belongs to `IS DISTINCT FROM`.
             (_, FROM) if previous != DISTINCT => {
                 if let Some(clause) = lengths.last_mut().filter(|it| it.depth == groups.len()) {
                     clause.tokens.end = output.len();
@@ -104,6 +108,7 @@ pub(super) fn rewrite_calls(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
             (Token::SingleQuotedString(text), _) if can_be_offset => {
                 token = Token::EscapedStringLiteral(text.clone());
             }
+            // Unless it starts a frame bound, `unbounded` is an ordinary name.
             (_, UNBOUNDED) if !["preceding", "following"].iter().any(|it| cursor.is_at(it)) => {
                 token = quote("unbounded");
             }

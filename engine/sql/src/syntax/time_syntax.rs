@@ -58,6 +58,7 @@ pub(super) fn needs_level_10(expr: &Expr) -> bool {
     match expr {
         Expr::UnaryOp { op, .. } => matches!(op, PGAbs | PGSquareRoot | PGCubeRoot),
         Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(digits, _), .. }) => {
+            // A spelling such as `1_000`.
             digits.parse::<f64>().is_err()
         }
         Expr::Interval(it) => it.last_field.is_some() || it.leading_precision.is_some(),
@@ -79,6 +80,7 @@ pub(super) fn needs_level_10(expr: &Expr) -> bool {
     }
 }
 
+/// Accepts a single unit, `YEAR TO MONTH`, or a descending range within `DAY TO SECOND`.
 fn read_qualifier(largest: &str, smallest: &str) -> SqlResult<IntervalQualifier> {
     use TimeUnit::{Day, Month, Second, Year};
     match (TimeUnit::find(largest), TimeUnit::find(smallest)) {
@@ -94,6 +96,7 @@ fn read_qualifier(largest: &str, smallest: &str) -> SqlResult<IntervalQualifier>
 }
 
 impl TreeLowering<'_> {
+    /// Rounds to `precision` fractional digits. Values have 6, so 6 or more changes nothing.
     fn round_seconds(&self, operand: SyntaxExpr, precision: Option<u64>) -> SyntaxExpr {
         let Some(digits @ 0..6) = precision else { return operand };
         let digits = SyntaxExpr::constant(SqlValue::Int(digits.cast_signed()), SqlType::Int4);
@@ -112,10 +115,12 @@ impl TreeLowering<'_> {
         if let SyntaxExpr::Constant(SqlValue::Text(text), SqlType::Unknown, _) = &operand {
             let parsed = TimeInterval::parse_qualified(text, qualifier)?;
             operand = make_literal(&SqlValue::Interval(parsed).to_string());
+            // Omit the truncation if it would not change the literal.
             if parsed.truncate(qualifier.smallest).is_none_or(|it| it == parsed) {
                 return Ok(cast(operand));
             }
         }
+        // `SECOND` keeps fractions of a second, so there is nothing to truncate.
         if qualifier.smallest == TimeUnit::Second {
             return Ok(cast(operand));
         }

@@ -3,7 +3,9 @@
 //! The scale follows from an estimate of the result's magnitude. The digits come from series in
 //! binary fixed-point arithmetic.
 //!
-//! A `magnitude` is the base-10 logarithm of a result, so about its number of whole digits.
+//! A `magnitude` is the base-10 logarithm of a result, so about its number of whole digits. A
+//! decimal is stored as `units / 10^scale`. Infinities and `NaN` are computed as floats, through
+//! `to_limit` and `from_limit`; `to_limit` reduces a finite operand to its sign.
 
 use std::f64::consts::{LN_2, LOG10_E};
 
@@ -192,6 +194,7 @@ impl ExactDecimal {
         let base_exponent = estimate_ln_exponent(base);
         let operand_scale = self.scale().max(base.scale());
         let scale = choose_scale(estimate_ln_exponent(self) - base_exponent, operand_scale);
+        // A base near 1 has a tiny logarithm, and dividing by it magnifies rounding errors.
         let fixed = FixedPoint::with_digits(scale + 2 * base_exponent.abs(), meter)?;
         let denominator = fixed.ln(base);
         if denominator.is_zero() {
@@ -200,6 +203,8 @@ impl ExactDecimal {
         BigRatio { numerator: fixed.ln(self), denominator }.round(scale)
     }
 
+    /// Computes `self ^ exponent` from the absolute value of `self`. The result is negated for a
+    /// negative base with an odd exponent.
     pub(crate) fn raise(&self, exponent: &Self, meter: &mut SqlMeter) -> SqlResult<Self> {
         let is_fractional = exponent.is_finite() && !exponent.is_integer();
         if self.is_zero() && exponent.sign() < 0 || self.sign() < 0 && is_fractional {
@@ -211,9 +216,9 @@ impl ExactDecimal {
         } else if exponent.is_nan() && self.sign() < 0 {
             exponent.clone()
         } else if !exponent.is_finite() {
-            // Only the side of 1 on which the base lies matters.
-            let side = 2_f64.powi(base.cmp(&Self::from(1)) as i32);
-            Self::from_limit(side.powf(exponent.to_limit()))
+            // It matters only whether the base is below, at or above 1, so use 0.5, 1 or 2.
+            let stand_in = 2_f64.powi(base.cmp(&Self::from(1)) as i32);
+            Self::from_limit(stand_in.powf(exponent.to_limit()))
         } else {
             base.raise_finite(exponent, meter)?
         };
@@ -227,8 +232,8 @@ impl ExactDecimal {
     /// as `exp(exponent * ln(self))`.
     fn raise_finite(&self, exponent: &Self, meter: &mut SqlMeter) -> SqlResult<Self> {
         let rounded = exponent.to_integer().and_then(|it| i32::try_from(it).ok());
-        let times = if exponent.is_integer() { rounded } else { None };
-        let magnitude = match times {
+        let integer_exponent = if exponent.is_integer() { rounded } else { None };
+        let magnitude = match integer_exponent {
             None if self.is_zero() => return Self::new(0, SIGNIFICANT_DIGITS_MIN),
             Some(_) if self.is_zero() => 0.0,
             // The factor keeps the estimate for an exact power of ten from falling short.
@@ -240,10 +245,12 @@ impl ExactDecimal {
         }
         let scale = choose_scale(magnitude as i64, self.scale().max(exponent.scale()));
         if self.is_zero() {
+            // `0 ^ 0` is 1, and any other power of zero is 0. Rounding only sets the scale.
             return Self::from(i64::from(exponent.is_zero())).round(scale, RoundingMode::Floor);
         }
-        if let Some(times) = times {
+        if let Some(times) = integer_exponent {
             let count = times.unsigned_abs();
+            // An upper bound for the digits of the exact power: a digit takes more than 3 bits.
             let digits = (self.units().bits() / 3 + 1).max(self.scale() as u64) * u64::from(count);
             if digits <= EXACT_DIGITS_MAX {
                 meter.spend(digits as usize / 4)?;

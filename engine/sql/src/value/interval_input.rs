@@ -34,6 +34,7 @@ struct IntervalSum {
     units: u32,
 }
 
+/// Adds `amount` to `field`. Both the amount and the sum must fit the field's type.
 fn add_checked<T>(field: &mut T, amount: i128) -> TimeInputResult<()>
 where
     T: Copy + Into<i128> + TryFrom<i128>,
@@ -46,6 +47,7 @@ where
 impl IntervalSum {
     /// Records that the input has stated `units`. Fails for a repeated one, as in `1 day 2 days`.
     fn claim(&mut self, units: RangeInclusive<TimeUnit>) -> TimeInputResult<()> {
+        // Set the bits of all units from the start of the range to its end.
         let bits = (2_u32 << *units.end() as u32) - (1_u32 << *units.start() as u32);
         if self.units & bits != 0 {
             return Err(Syntax);
@@ -64,10 +66,20 @@ impl IntervalSum {
             add_checked(&mut self.micros, whole * i128::from(length))?;
             return self.add_micros(fraction * length as f64);
         }
-        let days = match (unit, unit.months()) {
-            (Day, _) => add_checked(&mut self.days, whole).map(|()| fraction)?,
-            (Week, _) => add_checked(&mut self.days, whole * 7).map(|()| fraction * 7.0)?,
-            (Month, _) => add_checked(&mut self.months, whole).map(|()| fraction * 30.0)?,
+        let spilled_days = match (unit, unit.months()) {
+            (Day, _) => {
+                add_checked(&mut self.days, whole)?;
+                fraction
+            }
+            (Week, _) => {
+                add_checked(&mut self.days, whole * 7)?;
+                fraction * 7.0
+            }
+            (Month, _) => {
+                add_checked(&mut self.months, whole)?;
+                fraction * 30.0
+            }
+            // The fraction of a year or a larger unit is rounded to whole months.
             (_, Some(months @ 12..)) => {
                 add_checked(&mut self.years, whole * i128::from(months / 12))?;
                 let spilled = (fraction * months as f64).round_ties_even();
@@ -75,8 +87,8 @@ impl IntervalSum {
             }
             _ => return Err(Syntax),
         };
-        add_checked(&mut self.days, days as i128)?;
-        self.add_micros(days.fract() * DAY as f64)
+        add_checked(&mut self.days, spilled_days as i128)?;
+        self.add_micros(spilled_days.fract() * DAY as f64)
     }
 
     fn add_number(&mut self, token: TimeToken<'_>, unit: TimeUnit) -> TimeInputResult<()> {
@@ -84,10 +96,12 @@ impl IntervalSum {
         let (whole, fraction) = split_fraction(token.text)?;
         let whole = if whole.is_empty() { 0 } else { parse_digits::<u64>(whole)? };
         self.add(i128::from(whole) * i128::from(sign), fraction * sign as f64, unit)?;
+        // Fractional seconds also state the smaller units, so `1.5 seconds 2 ms` is invalid.
         let smallest = if unit == Second && fraction != 0.0 { Microsecond } else { unit };
         self.claim(smallest..=unit)
     }
 
+    /// Adds a clock time. `4:05` means hours and minutes, except under `MINUTE TO SECOND`.
     fn add_clock(
         &mut self,
         token: TimeToken<'_>,
@@ -124,6 +138,7 @@ impl IntervalSum {
     /// after it. Without one, it means days before hours or a clock time (`3 4:05`), and the
     /// smallest unit of `qualifier` at the end of the input.
     fn read_verbose(text: &str, qualifier: IntervalQualifier) -> TimeInputResult<Self> {
+        // Any word can be directly followed by a number, as in `1h30m`.
         let mut tokens = split_tokens(text, |_| true)?;
         let is_past = tokens.pop_if(|last| last.text == "ago").is_some();
         let mut sum = Self::default();
@@ -172,6 +187,7 @@ impl IntervalSum {
     /// packed digits (`00010203`) or separators (`0001-02-03`).
     fn add_iso_part(&mut self, text: &str, part: &IsoPart) -> TimeInputResult<()> {
         let find_unit = |letter: char| part.units.iter().find(|it| it.0 == letter).map(|it| it.1);
+        // Designators: each number is followed by the letter of its unit.
         if text.is_empty() || text.ends_with(char::is_alphabetic) {
             return text.split_inclusive(|it| find_unit(it).is_some()).try_for_each(|field| {
                 let unit = field.chars().next_back().and_then(find_unit).ok_or(Syntax)?;
@@ -179,6 +195,7 @@ impl IntervalSum {
             });
         }
         let mut units = part.units[..3].iter().map(|it| it.1);
+        // Packed digits: the last two fields have two digits each.
         let unsigned = text.strip_prefix('-').unwrap_or(text);
         if unsigned.bytes().take_while(u8::is_ascii_digit).count() == part.packed_digits
             && let Ok(packed) = text.parse::<f64>()

@@ -101,6 +101,7 @@ impl SqlValue {
         let (subscripts, rest) = split_subscripts(steps);
         match (steps.first(), whole) {
             (None, _) => Ok(value),
+            // A field: `SET address.city = value`. A null row counts as a row of nulls.
             (Some(PartStep::Field(name)), SqlType::Row(row)) if let Some(at) = row.find(name) => {
                 meter.spend(row.fields.len())?;
                 let mut fields = self.items().to_vec();
@@ -108,31 +109,46 @@ impl SqlValue {
                 fields[at] = fields[at].with_part(&row.fields[at].1, &steps[1..], value, meter)?;
                 Ok(Self::row(row, fields))
             }
+            // A slice: `SET items[2:3] = value`.
             (_, SqlType::Array(_)) if has_slice(subscripts) => {
+                // PostgreSQL ignores a null source, but first turns a null target into `{}`.
                 if value.is_null() {
                     return Ok(if self.is_null() { Self::array(Vec::new()) } else { self.clone() });
                 }
                 let ranges = self.resolve_ranges(subscripts, meter)?;
-                meter.reserve(value.measure().0)?;
+                let (bytes, _depth) = value.measure();
+                meter.reserve(bytes)?;
                 self.fill_ranges(&ranges, &mut value.flatten().items().iter(), meter)
             }
+            // An element, or a part of one: `SET items[2].price = value`.
             (_, SqlType::Array(element)) => {
                 let ranges = self.resolve_ranges(subscripts, meter)?;
                 let old = ranges.iter().try_fold(self, |array, it| array.find_item(*it.start()));
                 let new = old.unwrap_or(&Self::Null).with_part(element, rest, value, meter)?;
                 self.fill_ranges(&ranges, &mut [new].iter(), meter)
             }
-            _ => {
-                let path: Vec<_> = steps.iter().flat_map(PartStep::list_subscripts).collect();
-                let root = match (self, &path[..]) {
-                    (Self::Null, [Self::Int(_), ..]) => JsonValue::array(Vec::new()),
-                    (Self::Null, _) => JsonValue::object(Vec::new()),
-                    _ => self.to_json()?,
-                };
-                meter.reserve(root.measure().0)?;
-                set_subscript(Some(&root), &path, value.to_json()?, meter).map(Self::Json)
-            }
+            // `find_part` allows no other case than subscripts of `jsonb`.
+            _ => self.with_json_part(steps, &value, meter),
         }
+    }
+
+    /// Assigns to subscripts of `jsonb`, as in `SET data['tags'][0] = value`. A null becomes an
+    /// array if the first subscript is an integer, and otherwise an object.
+    fn with_json_part(
+        &self,
+        steps: &[PartStep<Self>],
+        value: &Self,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Self> {
+        let path: Vec<_> = steps.iter().flat_map(PartStep::list_subscripts).collect();
+        let root = match (self, &path[..]) {
+            (Self::Null, [Self::Int(_), ..]) => JsonValue::array(Vec::new()),
+            (Self::Null, _) => JsonValue::object(Vec::new()),
+            _ => self.to_json()?,
+        };
+        let (bytes, _depth) = root.measure();
+        meter.reserve(bytes)?;
+        set_subscript(Some(&root), &path, value.to_json()?, meter).map(Self::Json)
     }
 
     /// The subscripts that an assignment covers in each dimension of this array.
@@ -150,11 +166,12 @@ impl SqlValue {
                 Ok(subscript.clone().cast(&SqlType::Unknown, &SqlType::Int4, meter)?.int())
             })?;
             ranges.push(match (step, bounds.get(at)) {
+                // Next to a slice, an index is a slice from 1: `a[2][3:4]` means `a[1:2][3:4]`.
                 (PartStep::Index(upper), _) if is_slice => 1..=upper,
                 (PartStep::Index(index), _) => index..=index,
                 (PartStep::Slice { lower: Some(lower), upper: Some(upper) }, _) => lower..=upper,
-                (PartStep::Slice { lower, upper }, Some(all)) => {
-                    lower.unwrap_or(*all.start())..=upper.unwrap_or(*all.end())
+                (PartStep::Slice { lower, upper }, Some(old)) => {
+                    lower.unwrap_or(*old.start())..=upper.unwrap_or(*old.end())
                 }
                 _ => bail!(
                     sqlstate::ARRAY_SUBSCRIPT_ERROR,
@@ -163,6 +180,7 @@ impl SqlValue {
             });
         }
         if is_slice {
+            // A slice covers the whole of each dimension that it does not mention.
             ranges.extend(bounds.iter().skip(subscripts.len()).cloned());
         }
         if !bounds.is_empty() && bounds.len() != ranges.len() {
@@ -174,7 +192,7 @@ impl SqlValue {
         // Only an array with one dimension can grow.
         let mut pairs = ranges.iter().zip(&bounds);
         if bounds.len() > 1
-            && pairs.any(|(it, all)| it.start() < all.start() || it.end() > all.end())
+            && pairs.any(|(it, old)| it.start() < old.start() || it.end() > old.end())
         {
             bail!(sqlstate::ARRAY_SUBSCRIPT_ERROR, "array subscript out of range");
         }
@@ -198,9 +216,9 @@ impl SqlValue {
         };
         let old = self.list_bounds().into_iter().next().unwrap_or_else(|| range.clone());
         let first = *old.start().min(range.start());
-        let all = first..=*old.end().max(range.end());
-        meter.reserve(count_elements(std::slice::from_ref(&all))? * size_of::<Self>())?;
-        let items = all.map(|subscript| {
+        let new_bounds = first..=*old.end().max(range.end());
+        meter.reserve(count_elements(std::slice::from_ref(&new_bounds))? * size_of::<Self>())?;
+        let items = new_bounds.map(|subscript| {
             let item = self.find_item(subscript).unwrap_or(&Self::Null);
             if range.contains(&subscript) {
                 item.fill_ranges(inner, source, meter)
@@ -226,9 +244,14 @@ fn set_subscript(
             bail!(sqlstate::DATATYPE_MISMATCH, "a subscript of jsonb must be an integer or text")
         }
     };
-    let (mut items, index) = match (json, key.parse::<i32>()) {
-        (Some(JsonValue::Array(items)), Ok(index)) => (items.to_vec(), i64::from(index)),
-        (None, Ok(index)) => (Vec::new(), i64::from(index.max(0))),
+    match (json, key.parse::<i32>()) {
+        (Some(JsonValue::Array(items)), Ok(index)) => {
+            set_json_element(items.to_vec(), i64::from(index), &path[1..], value, meter)
+        }
+        // A new array has no end to count from, so a negative index means its first element.
+        (None, Ok(index)) => {
+            set_json_element(Vec::new(), i64::from(index.max(0)), &path[1..], value, meter)
+        }
         (Some(JsonValue::Array(_)), Err(_)) => {
             bail!(
                 sqlstate::INVALID_TEXT_REPRESENTATION,
@@ -238,18 +261,29 @@ fn set_subscript(
         (None | Some(JsonValue::Object(_)), _) => {
             let object = json.unwrap_or(&JsonValue::Null);
             let member = set_subscript(object.get(&key), &path[1..], value, meter)?;
-            return Ok(object.with_member(&key, member));
+            Ok(object.with_member(&key, member))
         }
         _ => bail!(
             sqlstate::INVALID_PARAMETER_VALUE,
             "cannot assign to a subscript of a JSON scalar"
         ),
-    };
+    }
+}
+
+/// Sets `path` within the element `index` of a JSON array. A negative index counts from the end,
+/// and an index past the end pads the array with nulls.
+fn set_json_element(
+    mut items: Vec<JsonValue>,
+    index: i64,
+    path: &[&SqlValue],
+    value: JsonValue,
+    meter: &mut SqlMeter,
+) -> SqlResult<JsonValue> {
     let Ok(at) = usize::try_from(if index < 0 { index + items.len() as i64 } else { index }) else {
         bail!(sqlstate::INVALID_PARAMETER_VALUE, "the path element {index} is out of range")
     };
     meter.retain(at.saturating_sub(items.len()) * size_of::<JsonValue>())?;
-    let item = set_subscript(items.get(at), &path[1..], value, meter)?;
+    let item = set_subscript(items.get(at), path, value, meter)?;
     items.resize(items.len().max(at + 1), JsonValue::Null);
     items[at] = item;
     Ok(JsonValue::array(items))

@@ -70,6 +70,8 @@ impl PreparedCommit {
         if has_new_catalog && run.catalog.is_some() {
             return Err(refuse_concurrent("change of definitions").into());
         }
+        // Each written row must still have the version that the write replaces. `planted!` is false
+        // except in builds that inject this bug to check the tests.
         if !planted!("commit-unchecked") && !overlay.has_bases_of(&run.writes)? {
             return Err(refuse_concurrent("update").into());
         }
@@ -86,6 +88,8 @@ impl PreparedCommit {
         for sequences in [SEQUENCES, SQL_COLLECTION].into_iter().filter_map(|it| catalog.get(it)) {
             run.reads.remove_collection(sequences.id);
         }
+        // The journal lists what others have written since the snapshot. `WriteHold::Nothing` means
+        // that none of it overlaps the reads. A missing journal counts as a conflict.
         let conflicts =
             self.locks.inspect_journal(|it| it.find_conflicts(&run.reads, self.last_revision + 1));
         if conflicts.transpose()? == Some(WriteHold::Nothing) {
@@ -121,7 +125,9 @@ fn check_built_references(overlay: &Overlay, first_revision: u64) -> Result<(), 
 }
 
 impl Decider {
-    /// Whether `commit` should wait for the detached run in progress, like a command that is held.
+    /// Whether `commit` must wait for a detached run, which is a command that executes outside the
+    /// decide task. To avoid conflicts, such a run can hold back writes to some or all collections.
+    /// A commit with DDL waits under either kind of hold.
     pub fn holds_commit(&self, commit: &PreparedCommit) -> bool {
         let Some((journal, run)) = self.journal.as_ref().zip(commit.staged.as_ref()) else {
             return false;

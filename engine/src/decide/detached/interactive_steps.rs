@@ -1,14 +1,17 @@
 //! Runs one step of an interactive transaction (`BEGIN` ... `COMMIT` on a connection): moves the
 //! transaction to the step's snapshot, and executes its statement or DDL.
 //!
+//! The DDL of one step is planned as a list of *substeps*. Each changes the catalog or runs SQL.
+//!
 //! The commit revision is not known yet, so uncommitted changes carry a *provisional* one.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use aerodb_proto::command::Op;
+use aerodb_proto::sql_transaction_step::Action as SubstepAction;
 use aerodb_proto::transaction_step::Action;
-use aerodb_proto::{Command, SqlResults, SqlTransaction, TransactionStep, sql_transaction_step};
+use aerodb_proto::{Command, SqlResults, SqlTransaction, TransactionStep};
 
 use super::open_run::OpenRun;
 use super::read_set::RecordingSnapshot;
@@ -30,13 +33,16 @@ impl OpenRun {
         let overlay = &mut context.decider.overlay;
         let (meta, catalog, snapshot) = view.share_state();
         if !overlay.has_staged_catalog() {
+            // The transaction has run no DDL, so it adopts the latest committed catalog.
             overlay.replace_catalog(catalog, meta.next_collection_id);
             self.first_collection_id = meta.next_collection_id;
             context.stamp.revision = meta.revision + 1;
         } else if view.catalog_revision() != context.view.catalog_revision() {
+            // Its uncommitted DDL is based on a catalog that another commit has replaced.
             return Err(refuse_concurrent("change of definitions").into());
         }
         if let Some(state) = &mut overlay.detached {
+            // Switch snapshots, but keep the record of earlier reads for validation at commit.
             let next = RecordingSnapshot::new(snapshot, meta.revision, is_cancelled);
             next.set_reads(state.snapshot.take_reads());
             state.snapshot = Arc::new(next);
@@ -51,6 +57,8 @@ impl OpenRun {
     /// Authorizes the caller of `step`, and runs its statement, DDL or request for the catalog
     /// lock.
     pub(super) fn run_action(&mut self, step: &TransactionStep) -> Result<SqlResults, DecideError> {
+        // Authorization takes a command, so build one that needs the same rights as the step. It is
+        // never executed, and its transaction number 0 is a placeholder.
         let op = match &step.action {
             Some(Action::Define(definitions)) => Op::SqlTransaction(definitions.clone()),
             // Whoever may commit a transaction may run statements in it.
@@ -78,23 +86,24 @@ impl OpenRun {
         }
     }
 
-    /// Runs planned DDL steps until one meets a lock conflict. Fails with `40001` if the catalog
-    /// has changed since they were planned.
+    /// Runs the substeps of DDL. Fails with `40001` if the catalog has changed since planning. A
+    /// lock conflict stops the loop but returns `Ok`: the connection's step runner finds it in
+    /// `locks.conflict`, and decides whether to wait and retry.
     fn run_definitions(&mut self, definitions: &SqlTransaction) -> Result<(), DecideError> {
         if definitions.catalog_revision != self.context.view.catalog_revision() {
             return Err(refuse_concurrent("change of definitions").into());
         }
-        for step in &definitions.steps {
-            if matches!(step.action, Some(sql_transaction_step::Action::Define(_))) {
+        for substep in &definitions.steps {
+            if matches!(substep.action, Some(SubstepAction::Define(_))) {
                 self.overlay().request_catalog_lock();
                 self.raise_provisional_revision()?;
             }
             // SQL that DDL generates, such as the delete of `TRUNCATE`, must not miss any row.
-            self.overlay().locks.locks_scanned_tables = match &step.action {
-                Some(sql_transaction_step::Action::Run(run)) => run.is_internal,
+            self.overlay().locks.locks_scanned_tables = match &substep.action {
+                Some(SubstepAction::Run(run)) => run.is_internal,
                 _ => false,
             };
-            self.step(step)?;
+            self.step(substep)?;
             let overlay = self.overlay();
             overlay.request_definition_locks();
             overlay.locks.acquire_requested();

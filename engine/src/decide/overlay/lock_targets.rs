@@ -1,4 +1,7 @@
 //! Derives the locks that written rows and changed definitions need.
+//!
+//! Row locks reuse the names of table lock modes: `AccessShare` is `FOR KEY SHARE`, `Exclusive` is
+//! `FOR NO KEY UPDATE`, and `AccessExclusive` is `FOR UPDATE`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,10 +42,12 @@ impl Overlay {
         let mut values = Vec::new();
         let indexes = self.catalog().indexes(collection).iter();
         for index in indexes.filter(|index| index.definition.unique && index.is_kept()) {
+            // The symmetric difference has the values that the write adds or removes.
             for value in &list_unique_values(index, before) ^ &list_unique_values(index, after) {
                 values.push(LockTarget::of_value(collection, (index.definition.id, value)));
             }
         }
+        // As in PostgreSQL, an update that changes no key does not block foreign key checks.
         let keeps_keys = before.is_some() && after.is_some() && values.is_empty();
         let mode = if keeps_keys { LockMode::Exclusive } else { LockMode::AccessExclusive };
         self.request_lock(LockTarget::Table(collection), LockMode::RowExclusive);
@@ -95,8 +100,10 @@ impl Overlay {
             let table = LockTarget::Table(before.id);
             let mut referrers = staged.referrers(before.id).iter();
             if staged.by_id(before.id).is_none_or(|it| !Arc::ptr_eq(it, before) && it != before) {
+                // The table is dropped or altered. Comparing pointers first is only a shortcut.
                 self.request_lock(table, LockMode::AccessExclusive);
             } else if referrers.any(|(collection, index)| self.is_new_index(*collection, index)) {
+                // A new foreign key references the table, so block writes but allow reads.
                 self.request_lock(table, LockMode::ShareRowExclusive);
             }
         }

@@ -1,6 +1,10 @@
 //! Turns the input rows of a statement into writes, and sends the written rows to `RETURNING`.
 //!
-//! All input is normally read first, because a write invalidates the cursors of open scans.
+//! All input is normally read first, because a write invalidates the cursors of open scans. The
+//! exception is an *interleaved* plan, whose volatile function must see the rows written so far.
+//!
+//! The target row's fields are in the frame's slots from `plan.base` on. One more slot follows. It
+//! holds the row's key while the input is read, and the value of `RETURNING xmax` after the write.
 
 use std::collections::BTreeSet;
 
@@ -9,12 +13,16 @@ use crate::plan::ModifyPlan;
 use crate::run::{QueryFrame, RowSink};
 use crate::{RowOperation, SqlResult, SqlSession, SqlValue, StoredRow, sqlstate};
 
+/// The `xmax` of a row that `ON CONFLICT DO UPDATE` has updated. Any other row has 0. Clients test
+/// it to tell whether an upsert has inserted.
+const XMAX_AFTER_CONFLICT: i64 = 1;
+
 /// A write whose values are computed.
 struct QueuedWrite<'p> {
     plan: &'p ModifyPlan,
     old: Option<StoredRow>,
     fields: FieldValues<'p>,
-    /// The values of the plan's `carried` slots.
+    /// The columns of joined tables, saved for `RETURNING`.
     carried: Vec<SqlValue>,
 }
 
@@ -23,9 +31,10 @@ pub(super) struct WriteQueue<'p> {
     pending: Vec<QueuedWrite<'p>>,
     /// The keys of the target rows so far.
     claimed: BTreeSet<SqlValue>,
-    /// See [`SqlSession::store_write`].
+    /// The session's write count if only this statement writes. If the actual count differs,
+    /// [`SqlSession::store_write`] reads the target row again to check that it is unchanged.
     expected_writes: u64,
-    /// See [`SqlSession::upsert_row`].
+    /// The rows that an upsert has written, which it must not update a second time.
     touched: BTreeSet<Vec<SqlValue>>,
     /// Whether `RETURNING` wants more rows. All rows are written either way.
     pub(super) wants_more: bool,
@@ -40,7 +49,8 @@ impl ModifyPlan {
 
 impl WriteQueue<'_> {
     pub(super) fn new(plan: &ModifyPlan, write_count: u64) -> Self {
-        // A count that is too low makes `store_write` check that each input row is unchanged.
+        // A CTE or statement trigger may already have changed the target rows. Starting from 0
+        // counts all earlier writes as unexpected, so that the rows are checked.
         let expected_writes = if plan.reads_earlier_rows { 0 } else { write_count };
         Self {
             pending: Vec::new(),
@@ -107,6 +117,7 @@ impl<'a> SqlSession<'a> {
         if plan.operation == RowOperation::Insert {
             return Ok(None);
         }
+        // `INSTEAD OF` triggers are on views, whose rows have no key.
         let key = if plan.has_instead_trigger { "" } else { frame.slots[plan.key_slot()].str() };
         let values = self.retain_row(frame.save(plan.base..plan.key_slot()))?;
         Ok(Some(StoredRow { key: key.into(), values }))
@@ -184,12 +195,13 @@ impl<'a> SqlSession<'a> {
             return Ok(if is_kept { write.new.or(write.old.map(|old| old.values)) } else { None });
         }
         write.is_returned = plan.is_returned;
+        // `version_bases` is empty unless `RETURNING` can read `old` and `new`. Then it has the
+        // first slot of each.
         if let [old_base, _] = plan.version_bases[..] {
             fill_version(frame, plan, old_base, write.old.as_ref().map(|old| &old.values[..]));
         }
-        // `RETURNING xmax` reads this slot. An update of a conflicting row sets it to 1, and
-        // leaves that row in the slots before it.
-        frame.slots[plan.key_slot()] = SqlValue::Int(0);
+        let xmax_slot = plan.key_slot();
+        frame.slots[xmax_slot] = SqlValue::Int(0);
         let stored = match &plan.conflict {
             None => self.perform_write(write, &mut queue.expected_writes, &mut frame.events)?,
             Some(conflict) => {
@@ -197,7 +209,8 @@ impl<'a> SqlSession<'a> {
             }
         };
         if let [old_base, new_base] = plan.version_bases[..] {
-            if frame.slots[plan.key_slot()] == SqlValue::Int(1) {
+            if frame.slots[xmax_slot] == SqlValue::Int(XMAX_AFTER_CONFLICT) {
+                // `upsert_row` has left the conflicting row in the target's slots. It is `old`.
                 let existing = frame.save(plan.base..plan.key_slot());
                 fill_version(frame, plan, old_base, Some(&existing));
             }
@@ -207,7 +220,8 @@ impl<'a> SqlSession<'a> {
     }
 }
 
-/// Sets `old` or `new` for `RETURNING`. A missing row is all nulls, including its marker.
+/// Fills the slots of `old` or `new` for `RETURNING`: the fields, and then `true` to show that the
+/// row exists. For a missing row, such as `old` of an insert, all these slots are null.
 fn fill_version(
     frame: &mut QueryFrame<'_>,
     plan: &ModifyPlan,

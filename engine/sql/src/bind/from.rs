@@ -141,11 +141,10 @@ impl QueryBinder<'_> {
     ) -> SqlResult<BoundFrom> {
         with_stack(|| match from {
             FromSyntax::Table(name, alias, position) => {
-                self.check_only(name, *position)?;
-                let bound =
+                let (rows, scope) =
                     self.bind_table(name, alias.as_ref()).map_err(|error| error.at(*position))?;
                 self.note_relation(alias.as_ref().map(|alias| alias.columns.len()), *position);
-                Ok(bound)
+                Ok((self.apply_only(rows, name, *position), scope))
             }
             FromSyntax::Subquery { query, alias, is_lateral } => {
                 // Hide the earlier items of the clause, unless the subquery is `LATERAL`.
@@ -252,21 +251,21 @@ impl QueryBinder<'_> {
         Ok((plan, NameScope::from_relation(relation)))
     }
 
-    /// Refuses `ONLY` before a partitioned table, which stores the rows of its partitions itself.
-    pub(super) fn check_only(
+    /// Discards the `rows` of the relation `name` if it is a partitioned table that follows `ONLY`,
+    /// because they all belong to its partitions. The scan stays, so that privileges are checked.
+    pub(super) fn apply_only(
         &self,
+        rows: PlanNode,
         name: &QualifiedName,
         position: crate::SourcePosition,
-    ) -> SqlResult<()> {
-        if self.program.summary.only_relations.contains(&(name.clone(), position))
-            && self.catalog.find_table(name, self.path).is_ok_and(|it| it.definition.is_partitioned)
+    ) -> PlanNode {
+        if matches!(&rows, PlanNode::Scan(scan) if scan.table.definition.is_partitioned)
+            && self.program.summary.only_relations.contains(&(name.clone(), position))
         {
-            refuse!(
-                "ONLY on a partitioned table",
-                "It would match no row. Remove it to include the partitions."
-            );
+            let never = BoundExpr::constant(SqlValue::Bool(false), SqlType::Bool);
+            return PlanNode::Filter(Box::new(rows), vec![never]);
         }
-        Ok(())
+        rows
     }
 
     /// Resolves `name` as a CTE, a temporary or transition table, a view or a table, in that order.

@@ -84,10 +84,9 @@ impl QueryBinder<'_> {
         if self.find_row_array(&modify.table).is_some() {
             refuse!("a write to a transition table", "Use a CTE.");
         }
-        self.check_only(&modify.table, modify.position)?;
         self.note_write(modify);
         let name = modify.alias.as_ref().unwrap_or(&modify.table.name);
-        let target = self.bind_target(&modify.table, name, &modify.action)?;
+        let target = self.bind_target(&modify.table, modify.position, name, &modify.action)?;
         let versions = self.allocate_row_versions(&target, modify)?;
         let template = ModifyPlan {
             is_returned: modify.returning.is_some(),

@@ -100,7 +100,12 @@ impl BoundTarget {
     /// Reads the rows of the named relation. The policies of `purpose` also filter them.
     pub(super) fn read_rows(&self, purpose: Option<RowOperation>) -> PlanNode {
         let mut rows = self.source.clone();
-        if let PlanNode::Scan(scan) = &mut rows {
+        // `ONLY` can put a filter above the scan.
+        let unfiltered = match &mut rows {
+            PlanNode::Filter(input, _) => &mut **input,
+            other => other,
+        };
+        if let PlanNode::Scan(scan) = unfiltered {
             scan.purpose = purpose;
         }
         self.layers.iter().fold(rows, |rows, layer| layer.select(rows))
@@ -176,6 +181,7 @@ impl<'a> QueryBinder<'a> {
     pub(super) fn bind_target(
         &mut self,
         name: &QualifiedName,
+        position: crate::SourcePosition,
         alias: &str,
         action: &ModifyAction,
     ) -> SqlResult<BoundTarget> {
@@ -191,7 +197,7 @@ impl<'a> QueryBinder<'a> {
             table: table.clone(),
             base: relation.base,
             has_instead_trigger: false,
-            source: scan_table(table, relation.base, None, false),
+            source: self.apply_only(scan_table(table, relation.base, None, false), name, position),
             layers: Vec::new(),
             views: Vec::new(),
             relation,
@@ -274,11 +280,11 @@ impl<'a> QueryBinder<'a> {
     ) -> SqlResult<BoundTarget> {
         let plain = find_plain_select(&find_program(&view.query)?.queries[0].0);
         let (select, order) = plain.ok_or_else(|| report_read_only(view))?;
-        let Some(FromSyntax::Table(name, alias, ..)) = &select.from else {
+        let Some(FromSyntax::Table(name, alias, position)) = &select.from else {
             return Err(report_read_only(view));
         };
-        let mut target =
-            self.bind_target(name, alias.as_ref().map_or(&name.name, |it| &it.name), action)?;
+        let visible_name = alias.as_ref().map_or(&name.name, |it| &it.name);
+        let mut target = self.bind_target(name, *position, visible_name, action)?;
         target.relation.row_type = rename_fields(target.relation.row_type.clone(), alias.as_ref())?;
         self.scopes.push(target.scope());
         let conditions = self.bind_condition(select.filter.as_ref(), "argument of WHERE")?;

@@ -4,7 +4,7 @@ use aerodb_sql::names::apply_edits;
 use aerodb_sql::{SqlError, SqlResult, SqlStatement, sqlstate};
 
 use super::reader::DefinitionReader;
-use crate::model::{ObjectName, PartKind, is_key, report_missing_relation};
+use crate::model::{ObjectName, PartKind, report_missing_relation};
 use crate::rendering::quote_name;
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;
@@ -17,15 +17,25 @@ fn report_missing_trigger(name: &str, table: &ObjectKey) -> SqlError {
     )
 }
 
+/// Whether the table belongs to a service that fires its triggers.
+fn has_service_triggers(schema: &str, table: &str) -> bool {
+    matches!(
+        (schema, table),
+        ("auth", "users" | "identities" | "mfa_factors") | ("storage", "objects")
+    )
+}
+
 /// Refuses a trigger on a table whose service writes it without running SQL.
 fn check_service_table(schema: &str, table: &str) -> SqlResult<()> {
-    let alternative = match (schema, table) {
-        ("auth", "users" | "identities" | "mfa_factors") | ("storage", "objects") => return Ok(()),
-        ("auth", _) => {
+    if has_service_triggers(schema, table) {
+        return Ok(());
+    }
+    let alternative = match schema {
+        "auth" => {
             "Use a trigger on auth.users, whose last_sign_in_at changes at each sign-in, or on \
              auth.identities or auth.mfa_factors."
         }
-        ("storage", _) => "Use a trigger on storage.objects, and configure buckets in migrations.",
+        "storage" => "Use a trigger on storage.objects, and configure buckets in migrations.",
         _ => return Ok(()),
     };
     let mut error = refuse(&format!("a trigger on {schema}.{table}"), alternative);
@@ -69,6 +79,12 @@ impl DefinitionReader {
         self.define_routine(cursor)
     }
 
+    /// Whether the triggers of `key` are in `service_triggers`, because it has no table record.
+    fn has_shared_triggers(&self, key: &ObjectKey) -> bool {
+        has_service_triggers(&key.0, &key.1)
+            || (self.model.views.contains_key(key) && !self.model.tables.contains_key(key))
+    }
+
     /// Replaces each trigger of a table by what `edit` returns, or drops it for `None`.
     fn edit_triggers(
         &mut self,
@@ -77,7 +93,7 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         self.collect_routines();
         self.is_stale = true;
-        let sources = if is_key(key, "auth", "users") || is_key(key, "storage", "objects") {
+        let sources = if self.has_shared_triggers(key) {
             &mut self.model.service_triggers
         } else {
             let collection = self.model.name_collection(key);
@@ -160,7 +176,7 @@ impl DefinitionReader {
         }
         let to = cursor.read_name()?;
         let mut is_found = false;
-        if !self.has_table(&key) {
+        if !self.has_table(&key) && !self.has_shared_triggers(&key) {
             return Err(report_missing_relation(&key));
         }
         self.edit_triggers(&key, |source, parts| {

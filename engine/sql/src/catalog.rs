@@ -143,6 +143,11 @@ impl SqlTrigger {
         self.syntax.firing.is_deferrable
     }
 
+    /// Whether it fires for each row, instead of once for each statement.
+    pub fn is_per_row(&self) -> bool {
+        self.syntax.firing.is_per_row
+    }
+
     /// Whether this kind of write can fire it.
     pub fn fires_on(&self, operation: crate::RowOperation) -> bool {
         self.syntax.operations.contains(&operation)

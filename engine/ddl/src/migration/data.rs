@@ -90,16 +90,22 @@ impl MigrationPlanner<'_, '_> {
         let verb = cursor.eat_any(&["insert into", "update", "delete from"]);
         let target =
             verb.and_then(|_| cursor.read_key().ok()).filter(|it| model.tables.contains_key(it));
+        let catalog = compiled.catalog();
+        let has_statement_trigger = target
+            .as_ref()
+            .and_then(|key| catalog.table(&key.0, &key.1))
+            .is_some_and(|table| catalog.triggers(table).iter().any(|it| !it.is_per_row()));
         let target = target.as_ref().map(|key| model.name_collection(key));
         let inputs = &mut *self.inputs;
-        // Updating or deleting from an empty table changes nothing.
+        // Updating or deleting from an empty table only fires its statement triggers.
         if verb != Some("insert into")
+            && !has_statement_trigger
             && target.as_ref().is_some_and(|it| !inputs.populated.contains(it))
         {
             return;
         }
         // Any function may run, through a call or a trigger.
-        let functions = compiled.catalog().functions();
+        let functions = catalog.functions();
         let indirect: BTreeSet<_> =
             functions.flat_map(|it| &it.facts().writes).map(|it| &it.name).collect();
         for key in model.tables.keys() {

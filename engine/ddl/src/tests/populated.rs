@@ -157,3 +157,20 @@ fn truncate_empties_each_table_once_and_a_cycle_in_one_statement() {
     let actions = migrate(&mut stored, "truncate authors, books").unwrap();
     assert!(matches!(actions[0], StepAction::Load(_)), "{actions:?}");
 }
+
+#[test]
+fn a_statement_trigger_of_an_empty_table_can_fill_another() {
+    for (level, can_fill) in [("row", false), ("statement", true)] {
+        let mut stored = define(&format!(
+            "{LIBRARY};
+            create function fill() returns trigger language plpgsql as
+              'begin insert into authors values (1); return null; end';
+            create trigger fill after delete on books for each {level} execute function fill()"
+        ));
+        let mut inputs = MigrationInputs::default();
+        let mut review =
+            |before: &StoredCatalog, plan: &DefinitionPlan| SqlResult::Ok(apply_plan(before, plan));
+        plan_migration(&mut stored, &mut inputs, "delete from books", &mut review).unwrap();
+        assert_eq!(inputs.populated.contains("authors"), can_fill, "{level}");
+    }
+}

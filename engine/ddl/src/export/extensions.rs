@@ -14,7 +14,7 @@ use crate::rendering::{quote_name, render_type};
 
 /// Each extension, with the space-separated names that show its use. A name that ends in `_` is a
 /// prefix, and `exclude` stands for an exclusion constraint.
-const EXTENSIONS: [(&str, &str); 12] = [
+const EXTENSIONS: [(&str, &str); 14] = [
     ("pgcrypto", "crypt digest gen_random_bytes gen_salt hmac pgp_sym_"),
     ("uuid-ossp", "uuid_generate_ uuid_nil uuid_ns_"),
     ("btree_gist", "exclude"),
@@ -22,9 +22,11 @@ const EXTENSIONS: [(&str, &str); 12] = [
     ("fuzzystrmatch", "levenshtein"),
     ("moddatetime", "moddatetime"),
     ("pg_cron", "cron"),
+    ("pg_hashids", "id_encode"),
     ("pg_jsonschema", "json_matches_schema jsonb_matches_schema"),
     ("pg_net", "net"),
     ("pg_trgm", "gin_trgm_ops gist_trgm_ops similarity word_similarity"),
+    ("pgjwt", "sign"),
     ("unaccent", "unaccent"),
     ("vector", "vector"),
 ];
@@ -68,6 +70,10 @@ pub(super) fn render_extensions(model: &DefinitionModel) -> Vec<String> {
     let names = model.extensions.iter().cloned().chain(PREINSTALLED.map(str::to_owned));
     let mut schemas: BTreeMap<String, Option<String>> = names.map(|name| (name, None)).collect();
     for QualifiedName { schema, name } in list_used_names(model) {
+        // Without this schema, `sign` is usually the mathematical function.
+        if name == "sign" && schema.as_deref() != Some("extensions") {
+            continue;
+        }
         let by_schema =
             schema.as_deref().and_then(find_extension).filter(|it| SCHEMA_OWNERS.contains(it));
         let by_name = find_extension(&name).filter(|it| !SCHEMA_OWNERS.contains(it));
@@ -82,7 +88,10 @@ pub(super) fn render_extensions(model: &DefinitionModel) -> Vec<String> {
         let schema = match schema.as_deref() {
             _ if !is_movable || SCHEMA_OWNERS.contains(&name.as_str()) => String::new(),
             Some(schema) => format!(" schema {schema}"),
-            None if PREINSTALLED.contains(&name.as_str()) => " schema extensions".to_owned(),
+            // `pgjwt` expects the functions of `pgcrypto` in its own schema.
+            None if PREINSTALLED.contains(&name.as_str()) || name == "pgjwt" => {
+                " schema extensions".to_owned()
+            }
             None => " schema public".to_owned(),
         };
         let statement = format!("create extension if not exists {}{schema}", quote_name(&name));

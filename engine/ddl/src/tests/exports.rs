@@ -122,3 +122,14 @@ fn a_dump_creates_the_extensions_whose_objects_are_used() {
     assert!(script.contains("citext schema public") && script.contains("vector schema extensions"));
     assert!(!script.contains("extension unaccent") && !script.contains("extension pg_cron"));
 }
+
+#[test]
+fn a_dump_infers_hashids_and_pgjwt_from_calls() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, "create view codes as select id_encode(1) as code, sign(1.5) as direction");
+    let script = plan_dump(&stored, &[]).unwrap().before_rows;
+    assert!(script.contains("extension pg_hashids") && !script.contains("pgjwt"), "{script}");
+    apply(&mut stored, "create view tokens as select extensions.sign('[]', 'key') as token");
+    let script = plan_dump(&stored, &[]).unwrap().before_rows;
+    assert!(script.contains("pgjwt schema extensions"), "{script}");
+}

@@ -21,9 +21,18 @@ const OBJECT_SIGNATURES: &str = "text, text -> bool; oid, text -> bool; text, te
 const COLUMN_SIGNATURES: &str = "text, text, text -> bool; text, int2, text -> bool; \
     oid, text, text -> bool; oid, int2, text -> bool; text, text, text, text -> bool; \
     text, text, int2, text -> bool; text, oid, text, text -> bool; text, oid, int2, text -> bool; \
-    oid, text, text, text -> bool; oid, oid, text, text -> bool; oid, oid, int2, text -> bool";
+    oid, text, text, text -> bool; oid, text, int2, text -> bool; \
+    oid, oid, text, text -> bool; oid, oid, int2, text -> bool";
 const ACLEXPLODE_SIGNATURE: &str =
     "text[] -> setof row grantor:oid grantee:oid privilege_type:text is_grantable:bool";
+
+/// `MAINTAIN` exists from PostgreSQL 17.
+const TABLE_PRIVILEGES: &[&str] =
+    &["select", "insert", "update", "delete", "truncate", "references", "trigger", "maintain"];
+const COLUMN_PRIVILEGES: &[&str] = &["select", "insert", "update", "references"];
+const SEQUENCE_PRIVILEGES: &[&str] = &["select", "update", "usage"];
+const FUNCTION_PRIVILEGES: &[&str] = &["execute"];
+const SCHEMA_PRIVILEGES: &[&str] = &["create", "usage"];
 
 fn report_unknown_privilege(name: &str) -> SqlError {
     SqlError::new(
@@ -51,9 +60,11 @@ impl FunctionCall<'_> {
 
     /// Returns whether the role has any of the comma-separated privileges in the last argument.
     /// `grants` is `None` if the object at `position` does not exist, and the result is then null.
+    /// A privilege that is not `applicable` to this kind of object is an error.
     fn test_grants(
         &self,
         position: usize,
+        applicable: &[&str],
         grants: Option<BTreeSet<Grant>>,
     ) -> SqlResult<CatalogCell> {
         let role = self.find_tested_role(position)?;
@@ -64,8 +75,7 @@ impl FunctionCall<'_> {
             self.text(self.arguments.len() - 1).to_lowercase().split(',').map(str::trim)
         {
             let privilege = requested.trim_end_matches(" with grant option");
-            // `MAINTAIN` exists from PostgreSQL 17.
-            if privilege != "maintain" && PRIVILEGE_LETTERS.iter().all(|it| it.0 != privilege) {
+            if !applicable.contains(&privilege) {
                 return Err(report_unknown_privilege(requested));
             }
             is_allowed |= role_privileges.contains(&requested);
@@ -74,18 +84,28 @@ impl FunctionCall<'_> {
     }
 }
 
-fn test_relation(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
+fn test_table(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
+    test_relation(call, TABLE_PRIVILEGES)
+}
+
+fn test_sequence(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
+    test_relation(call, SEQUENCE_PRIVILEGES)
+}
+
+fn test_relation(call: &FunctionCall<'_>, applicable: &[&str]) -> SqlResult<CatalogCell> {
     let position = call.arguments.len() - 2;
     let oid = call.require_object(ObjectClass::Relation, position)?;
     let relation = call.catalog.relations().get(oid);
-    call.test_grants(position, relation.map(|it| call.catalog.list_relation_grants(it)))
+    let grants = relation.map(|it| call.catalog.list_relation_grants(it));
+    call.test_grants(position, applicable, grants)
 }
 
 fn test_any_column(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let position = call.arguments.len() - 2;
     let oid = call.require_object(ObjectClass::Relation, position)?;
     let relation = call.catalog.relations().get(oid);
-    call.test_grants(position, relation.map(|it| call.catalog.list_covering_grants(it, None)))
+    let grants = relation.map(|it| call.catalog.list_covering_grants(it, None));
+    call.test_grants(position, COLUMN_PRIVILEGES, grants)
 }
 
 fn test_column(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
@@ -106,6 +126,7 @@ fn test_column(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     }
     call.test_grants(
         position,
+        COLUMN_PRIVILEGES,
         column.map(|it| catalog.list_covering_grants(relation, Some(&it.name))),
     )
 }
@@ -114,7 +135,8 @@ fn test_function(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let position = call.arguments.len() - 2;
     let oid = call.require_object(ObjectClass::Signature, position)?;
     let routine = call.catalog.routines().get(oid);
-    call.test_grants(position, routine.map(|it| call.catalog.list_routine_grants(it)))
+    let grants = routine.map(|it| call.catalog.list_routine_grants(it));
+    call.test_grants(position, FUNCTION_PRIVILEGES, grants)
 }
 
 fn test_schema(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
@@ -125,7 +147,8 @@ fn test_schema(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
         None if call.catalog.schemas().contains_key(name) => Some(name),
         None => return Err(report_missing(ObjectClass::Schema, name)),
     };
-    call.test_grants(position, schema.map(|schema| call.catalog.list_schema_grants(schema)))
+    let grants = schema.map(|schema| call.catalog.list_schema_grants(schema));
+    call.test_grants(position, SCHEMA_PRIVILEGES, grants)
 }
 
 /// Implements `pg_has_role`. `USAGE` requires inherited privileges, while `MEMBER` and `SET` accept
@@ -194,8 +217,8 @@ fn build_default_acl(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
 }
 
 pub(super) fn register(table: &mut FunctionTable) {
-    table.add("has_table_privilege", OBJECT_SIGNATURES, test_relation);
-    table.add("has_sequence_privilege", OBJECT_SIGNATURES, test_relation);
+    table.add("has_table_privilege", OBJECT_SIGNATURES, test_table);
+    table.add("has_sequence_privilege", OBJECT_SIGNATURES, test_sequence);
     table.add("has_any_column_privilege", OBJECT_SIGNATURES, test_any_column);
     table.add("has_column_privilege", COLUMN_SIGNATURES, test_column);
     table.add("has_function_privilege", OBJECT_SIGNATURES, test_function);

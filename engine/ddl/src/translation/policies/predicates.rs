@@ -101,7 +101,9 @@ impl PolicyTranslation<'_> {
         }
         let expression = match self.facts.cache.parse(source) {
             Ok(expression) => expression,
-            Err(error) => return Refusal::of(source, &format!("cannot read the file: {error}")),
+            Err(error) => {
+                return Refusal::of(source, &format!("cannot parse the condition: {error}"));
+            }
         };
         let expression = bare(&expression);
         if let Expr::BinaryOp { op: op @ (BinaryOperator::And | BinaryOperator::Or), .. } =

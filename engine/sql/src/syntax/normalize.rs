@@ -163,6 +163,7 @@ impl ClauseNormalizer<'_> {
             Token::Period
                 if *self.look_ahead(1) == Token::Mul && continues_row(self.look_ahead(2)) =>
             {
+                // In an expression such as `t.* IS NULL`, `t.*` means the same as `t`.
                 self.cursor.eat(". *");
             }
             Token::Ampersand if self.is_in_unicode_name() => {
@@ -172,6 +173,7 @@ impl ClauseNormalizer<'_> {
                 if continues_row(self.look_ahead(1))
                     && !matches!(self.look_ahead(1), Token::Word(_) | Token::DoubleColon) =>
             {
+                // Operators such as `*=` compare the binary images of rows.
                 let what = format!("the operator *{}", self.look_ahead(1));
                 return Err(self.cursor.refuse(&what, "Compare the rows without the asterisk."));
             }
@@ -340,6 +342,7 @@ impl ClauseNormalizer<'_> {
             Keyword::VALUES if *self.look_ahead(1) == Token::LParen => {
                 self.mark_query(self.output.len())
             }
+            // A subquery can start with another parenthesis: `((SELECT 1) UNION SELECT 2)`.
             Keyword::UNION
             | Keyword::INTERSECT
             | Keyword::EXCEPT
@@ -359,6 +362,7 @@ impl ClauseNormalizer<'_> {
             }
             Keyword::INSERT => self.mark_inserted_query(),
             Keyword::FOR => {
+                // This clause has no effect, so it is dropped.
                 self.cursor.eat("for read only");
             }
             _ => {}
@@ -395,6 +399,7 @@ impl ClauseNormalizer<'_> {
         let Some(end) = self.cursor.eat_any(&FETCH_ENDS) else { return };
         self.fetch_depths.pop();
         if *self.previous() == Token::LParen {
+            // The count is omitted, as in `FETCH FIRST ROW ONLY`.
             self.emit([Token::Number("1".to_owned(), false)]);
         }
         self.emit([Token::RParen]);
@@ -447,6 +452,8 @@ impl ClauseNormalizer<'_> {
             (Keyword::USING, None) => source.start = Some(self.output.len() + 1),
             (Keyword::JOIN, _) => source.is_join = true,
             (Keyword::ON, _) => source.end = self.output.len(),
+            // The last `ON` before the first `WHEN` belongs to `MERGE` itself, so `USING a JOIN b
+            // ON x ON y` becomes `USING (a JOIN b ON x) ON y`.
             (Keyword::MATCHED, Some(start)) if source.is_join && start < source.end => {
                 source.is_join = false;
                 let end = source.end;
@@ -461,6 +468,7 @@ impl ClauseNormalizer<'_> {
             (Keyword::OVERRIDING, _) if self.cursor.is_at("overriding user value") => {
                 return Err(self.cursor.refuse("OVERRIDING USER VALUE", "Omit the column."));
             }
+            // The clause becomes a marker at the end of the column list, which is added if absent.
             (Keyword::OVERRIDING, _) if self.cursor.eat(OVERRIDING_SYSTEM) => {
                 if *self.previous() == Token::RParen {
                     self.insert(self.output.len() - 1, [Token::Comma, quote(OVERRIDING_SYSTEM)]);

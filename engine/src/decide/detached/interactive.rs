@@ -274,6 +274,8 @@ impl ActiveTransaction {
         }
         self.run.overlay().locks.resume_acquiring();
         self.check_conflict()?;
+        // Pinning makes the lock table remember later releases, which reveal a stale snapshot. It
+        // fails while the transaction has to wait for a lock, or for a commit to be applied.
         if !self.locks.pin_snapshot() {
             return Ok(None);
         }
@@ -309,7 +311,8 @@ impl ActiveTransaction {
         };
         let revision = view.revision();
         self.run.move_to(view, now_ms, is_cancelled.clone())?;
-        // A definition can still wait for writers and take a newer one, until it has succeeded.
+        // A data statement fixes the snapshot at once. DDL does so only after it has succeeded (in
+        // `advance`), because it may have to wait for writers and then see their rows.
         if matches!(work, StepWork::Client(TransactionStep { action: Some(Action::Run(_)), .. })) {
             self.fix_snapshot();
         }

@@ -127,6 +127,8 @@ impl OpenRun {
         let context = &mut self.context;
         context.principal = caller::check(&context.decider.overlay, command, context.now_ms)??;
         context.caller.clone_from(&command.caller);
+        // Raise the limits only once, although each step of a connection is authorized again. A
+        // raised `result_bytes_max` shows that this has been done.
         if context.may_be_large()
             && let Some(state) = &mut context.decider.overlay.detached
             && state.result_bytes_max < READ_RESULT_BYTES_MAX
@@ -214,6 +216,7 @@ impl OpenRun {
         };
         let read_only_result = |result| {
             RunResult::Read(Outcome {
+                // The snapshot's revision, which precedes the provisional one.
                 revision: stamp.revision - 1,
                 time_ms: stamp.time_ms,
                 result: Some(result),

@@ -5,6 +5,9 @@
 //! A command is evaluated between [`Decider::begin_locking`] and [`Decider::end_locking`]. If
 //! [`Decider::admit`] finds one of its locks held, its writes are discarded. An autocommit
 //! statement then runs again as a transaction, and any other command joins the lock's queue.
+//!
+//! While no connection has a transaction or a lock, commands are *untracked*: they request no
+//! locks at all. In conflict checks, [`FIRST_COMMAND_OWNER`] stands for any command.
 
 use aerodb_proto::command::Op;
 use aerodb_proto::effect::Kind;
@@ -178,6 +181,7 @@ impl Decider {
         let is_starving = self.lock_wait.is_some() && requests.len() > CHEAP_RERUN_LOCKS_MAX;
         let escalation = if is_starving { state.find_escalation(blocked) } else { None };
         let awaited = escalation.as_ref().unwrap_or(blocked);
+        // A command gets an owner number at its first wait, and keeps it for later waits.
         let wait = self.lock_wait.clone().unwrap_or_else(|| {
             state.last_number += 1;
             LockWait::new(&table, FIRST_COMMAND_OWNER + state.last_number)
@@ -200,6 +204,7 @@ impl Decider {
         self.request_definition_locks(command, effects);
         let requests = self.overlay.locks.requests.take();
         let mut state = held.table.state();
+        // Move the list out only to borrow it beside `state`. Dropping `held` releases the locks.
         let locks = std::mem::take(&mut state.owner_mut(held.owner).held);
         state.record_commit(self.revision + 1, effects, locks.iter().chain(requests.keys()));
         state.owner_mut(held.owner).held = locks;

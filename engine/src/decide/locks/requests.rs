@@ -218,6 +218,8 @@ impl CommandLocks {
             return false;
         }
         state.grant(self.owner, request, LockScope::Transaction);
+        // A holder that committed after the snapshot may have changed the target. Releases up to
+        // the revision `horizon` may be unrecorded, so any older snapshot counts as stale.
         if state.find_conflicting_release(request).max(state.horizon) > self.snapshot.revision {
             let is_advisory = matches!(request.target, LockTarget::Advisory(_));
             if !self.snapshot.is_fixed {
@@ -257,6 +259,7 @@ impl CommandLocks {
         let is_taken = if self.is_transaction() {
             !self.must_stop() && self.acquire(&request, purpose, policy)
         } else {
+            // A command's locks are checked when it ends. Only `NOWAIT` needs the result now.
             policy != LockPolicy::NoWait || self.probe(&request)
         };
         if self.must_stop() {
@@ -283,6 +286,8 @@ impl CommandLocks {
     ) -> Result<bool, Refusal> {
         let count = self.count_session_lock(&request);
         let mut state = self.table.state();
+        // A new leader pauses session locks for a while, because connections may still rely on
+        // those that the previous leader granted.
         let is_paused = state.are_session_locks_paused;
         let own = state.owner_mut(self.owner);
         own.is_paused = is_paused;
@@ -297,6 +302,7 @@ impl CommandLocks {
             );
             return Err(refuse_with_sqlstate(sqlstate::OUT_OF_MEMORY, message));
         }
+        // Hold the lock for this statement only. `end_statement` transfers it to the session.
         let is_taken = self.take(request.clone(), LockPurpose::Transient, policy)?;
         if is_taken {
             self.session_counts.insert(request, count + 1);

@@ -100,6 +100,7 @@ impl CommandLocks {
 
         let mut state = self.table.state();
         if self.is_transaction() && !state.unstored_sequences.contains(key) {
+            // The transaction may roll back, so let other commits store the value too.
             state.unstored_sequences.insert(key.clone());
         }
         let last = state.sequences.entry(sequence.clone()).or_insert(stored);
@@ -169,6 +170,7 @@ impl OverlayWriter<'_> {
     fn stage_sequence(&mut self, key: DocKey, floor: Option<i64>) -> Result<(), DecideError> {
         let Some(collection) = self.overlay.catalog().by_id(key.0) else { return Ok(()) };
         let target = TargetCollection::from(&**collection);
+        // The command has written the document itself, as `setval` does, and that value wins.
         if self.overlay.is_staged(target.id, &key.1) {
             return Ok(());
         }
@@ -181,6 +183,8 @@ impl OverlayWriter<'_> {
 
         let last = self.overlay.locks.draw(&key, stored, |last| last.max(floor))?;
         let Some(last) = last.filter(|last| Some(*last) != stored) else {
+            // There is nothing to write. Unless another value was drawn meanwhile, later commits
+            // need not store this sequence either.
             let mut state = self.overlay.locks.table.state();
             if state.sequences.get(&to_lock_target(&key)) == Some(&stored) {
                 state.unstored_sequences.remove(&key);

@@ -1,6 +1,8 @@
 //! Batches the lookups of a large join. Planning and opening a scan costs much more than reading a
 //! few rows, so left rows are queued, one scan with `IN` reads their matches into the join's
 //! buffer, and the rows are then joined in their original order.
+//!
+//! In the `sides`, `keys` and `slots` of a [`JoinPlan`], index 0 is the left side and 1 the right.
 
 use std::slice::from_ref;
 
@@ -95,8 +97,9 @@ impl<'p> LookupBatch<'p> {
     ) -> SqlResult<Vec<SqlValue>> {
         let mut missing = Vec::new();
         for key in &self.keys {
-            let count = buffer.keys.count();
-            if !key.is_null() && buffer.add_key(from_ref(key), meter)? == count {
+            // `add_key` returns the key's number, and only a new key gets the next unused one.
+            let next_number = buffer.keys.count();
+            if !key.is_null() && buffer.add_key(from_ref(key), meter)? == next_number {
                 missing.push(key.clone());
             }
         }
@@ -151,6 +154,7 @@ impl<'a> SqlSession<'a> {
                 session.join_row(frame, run, consumer)
             })?;
         self.meter.release(batch.bytes);
+        // After a failed prefetch, the rest of the join runs without batches.
         if is_fetched {
             run.batch = LookupBatch::open(run, frame);
         }

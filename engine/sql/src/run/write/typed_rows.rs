@@ -43,6 +43,7 @@ pub struct RowConflict {
 impl RowConflict {
     /// The plan for a frame that has the existing row and then the proposed one.
     fn plan(self, table: &SqlTable) -> ConflictPlan {
+        // Each row takes one slot per field, and one for its key.
         let excluded_base = table.width() + 1;
         let assign = |at: usize| {
             let value = BoundExpr::slot(excluded_base + at, table.field_types[at].clone());
@@ -124,6 +125,7 @@ impl SqlSession<'_> {
         let operation = write.operation();
         let conflict = conflict.map(|conflict| conflict.plan(table));
         self.resume(statement, |session, OpenStatement { events, touched, .. }| {
+            // Fire the BEFORE statement triggers. An upsert also has those of `UPDATE`.
             let mut expected_writes = session.write_count;
             session.begin_writes((table, operation), &write.assigned, events)?;
             if let Some(update) = conflict.as_ref().and_then(|it| it.assignments.as_ref()) {
@@ -133,12 +135,14 @@ impl SqlSession<'_> {
             if let Some(id) = generated_id {
                 session.record_generated_id(table, id);
             }
+            // Give the columns that an insert omits their defaults.
             if let Some(values) = write.new.take() {
                 let is_omitted = |field| write.old.is_none() && !write.assigned.contains(&field);
                 let needs_default: Vec<_> = table.column_fields.iter().map(is_omitted).collect();
                 session.complete_row(&mut write, values, &needs_default)?;
             }
             if let Some(conflict) = &conflict {
+                // There is no query, so make a frame for only the existing and the proposed row.
                 let slots = vec![SqlValue::Null; 2 * conflict.excluded_base];
                 let mut frame = QueryFrame { slots, events: take(events), ..QueryFrame::default() };
                 session.upsert_row(&mut frame, 0, conflict, write, touched)?;

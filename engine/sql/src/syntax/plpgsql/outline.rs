@@ -107,6 +107,7 @@ impl StatementOutline {
         let mut pending = vec![self];
         while let Some(statement) = pending.pop() {
             if statement.kind == OutlineKind::Notice {
+                // `add_executed_strings` only drops them when the facts have no `EXECUTE`.
                 // Discard the strings of a message, so that they are not analyzed as dynamic SQL.
                 let mut own = statement.facts.clone();
                 own.add_executed_strings();
@@ -125,12 +126,15 @@ impl StatementOutline {
             _ if self.facts.has(CodeFeature::Definition) => OutlineKind::Definition,
             // The loop over a cursor is wrapped in a block that assigns its arguments.
             StatementKind::Block(block) => match &block.body[..] {
+                // Only such generated statements share one source position.
                 [first, .., last] if first.position == last.position => self.classify(&last.kind),
                 _ => OutlineKind::Block(block.label.clone()),
             },
             StatementKind::Loop { label, .. } => OutlineKind::Loop(label.clone()),
             StatementKind::Exit { label, .. } => OutlineKind::Exit(label.clone()),
             StatementKind::Return(_) => OutlineKind::Return,
+            // `EXECUTE` is assumed to run DDL unless it has `USING` or `INTO`, or its string starts
+            // like a query or a write.
             StatementKind::Query { query: RowCommand::Dynamic(_, parameters), into, .. }
                 if parameters.is_empty()
                     && into.is_empty()
@@ -186,6 +190,7 @@ impl ProgramParser<'_> {
         let name = &self.program.variables[variable].name;
         recorder.current.targets.insert(name.clone());
         recorder.current.target_paths.push([std::slice::from_ref(name), fields].concat());
+        // Assigning to a field or an element also reads the rest of the variable.
         if !fields.is_empty() || self.cursor.is_at("[") {
             recorder.current.facts.identifiers.insert(name.clone());
         }
@@ -224,6 +229,7 @@ impl ProgramParser<'_> {
             StatementKind::Refused(verb) if !matches!(*verb, "truncate" | "reindex") => {
                 self.record_feature(CodeFeature::Definition);
             }
+            // Only messages such as `RAISE NOTICE` have a level; an exception has none.
             StatementKind::Raise(raise) if raise.level.is_some() => {}
             StatementKind::Raise(_)
             | StatementKind::Reraise

@@ -182,6 +182,7 @@ impl<'g> JoinCosts<'g> {
                 None => has_unknown = true,
             }
         }
+        // Trust an exact count, unless a sample exceeds it by more than sampling can explain.
         let known = if sampled > exact * SAMPLING_ERROR { sampled } else { exact };
         known.max(if has_unknown { smallest_input } else { 0.0 }).max(1.0)
     }
@@ -233,6 +234,8 @@ impl<'g> JoinCosts<'g> {
             }
             let is_partner_key =
                 |slot| keys.iter().any(|key| key.partners.contains(&(*partner, Some(slot))));
+            // A foreign key has at most as many values as the referenced side has rows. That is the
+            // side on which the keys are unique, or else presumably the larger one.
             let referenced_rows =
                 if self.is_unique_by(input, |slot| keys.iter().any(|key| key.slot == Some(slot))) {
                     own_rows
@@ -388,6 +391,7 @@ impl<'g> JoinCosts<'g> {
     /// The inputs that can follow `placed`. A cross join is considered only as a last resort.
     fn list_next_inputs(&mut self, placed: InputSet) -> Vec<usize> {
         let inputs = &self.graph.group.inputs;
+        // A left-joined or lateral input must follow all the inputs that are written before it.
         let first_remaining = placed.trailing_ones() as usize;
         let allowed: Vec<_> = (0..inputs.len())
             .filter(|it| {
@@ -434,6 +438,8 @@ impl<'g> JoinCosts<'g> {
             filters: Vec::new(),
         };
         let mut steps: Vec<_> = order.iter().map(to_step).collect();
+        // Each row of the step pays for the test. The work done so far also loses the share that an
+        // earlier test would have saved.
         let cost_at = |position: &usize| {
             let prefix = order[*position];
             prefix.rows * self.access.subquery() as f64 + prefix.cost * (1.0 - DEFAULT_SELECTIVITY)

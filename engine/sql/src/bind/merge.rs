@@ -53,8 +53,10 @@ impl QueryBinder<'_> {
             join(kind, (rows, source.clone()), (target.read_rows(None), target.scope()), false)?;
         // `*` lists the source first, but assignments expect the target as the first relation.
         scope.relations.rotate_right(1);
+        // `join` swaps the sides of a right join, which makes the source the second side.
         let source_side = usize::from(kind == JoinKind::Right);
         joined.slots[source_side].push(source_marker);
+        // If the target is a view, the join must also carry the row of the underlying table.
         if target.base != target.relation.base {
             joined.slots[1 - source_side].extend(target.base..=target.base + target.table.width());
         }
@@ -78,6 +80,7 @@ impl QueryBinder<'_> {
                     .extend(this.bind_condition(clause.condition.as_ref(), "argument of WHEN")?);
                 match &clause.action {
                     Some(action) => this.bind_merge_action(action, target, template.clone()),
+                    // `DO NOTHING`.
                     None => Ok(PlanNode::Unit),
                 }
             })?;

@@ -89,6 +89,7 @@ impl NameRecorder {
             (ExprKind::Member(name), Some(key)) => {
                 used.object = Some(CatalogObject::column(key, name));
             }
+            // The whole row of a subquery. It is bound as a `CASE` that tests the marker.
             (ExprKind::Case, None) => {
                 let columns = item.row_type.fields.iter().map(|(name, _)| name.clone()).collect();
                 used.target = NameTarget::DerivedRow { item: number, columns };
@@ -234,7 +235,8 @@ impl QueryBinder<'_> {
     /// Records the dotted name `path`, which resolved to `bound`.
     pub(super) fn note_name(&mut self, path: &[String], bound: &BoundExpr, at: SourcePosition) {
         let Some(recorder) = &self.recorder else { return };
-        // `BoundRelation::build_row` returns a `CASE`.
+        // One part follows the relation in `t.id`, and none in the whole row `t`, which is bound as
+        // a `CASE`.
         let parts_after = usize::from(bound.kind != ExprKind::Case);
         if let Some(item) = recorder.find_item(bound).map(|number| &recorder.items[number])
             && let Some(key) = &item.key

@@ -128,6 +128,7 @@ impl QueryBinder<'_> {
     fn bind_constructor(&mut self, call: &CallSyntax) -> SqlResult<BoundExpr> {
         let mut values = self.bind_all(call.list_operands())?;
         let is_query = call.has_clause(JsonClause::Query);
+        // `JSON_ARRAY(SELECT ...)` receives the rows of its query as one array.
         let jsonb = if is_query { SqlType::Jsonb.to_array() } else { SqlType::Jsonb };
         let result = match self.bind_returned_type(call)? {
             None if values.iter().any(|value| value.result == jsonb) => SqlType::Jsonb,
@@ -228,6 +229,7 @@ impl QueryBinder<'_> {
         let is_test = function == "json_exists";
         let is_query = function == "json_query";
         let make_literal = |text: &str| BoundExpr::constant(SqlValue::text(text), SqlType::Unknown);
+        // A boolean can be cast to `integer`, but the string `true` cannot.
         let make_truth = |truth: bool| {
             if *result == SqlType::Int4 {
                 make_flag(truth)
@@ -245,6 +247,7 @@ impl QueryBinder<'_> {
             Some((JsonBehavior::EmptyArray, _)) if is_query && result.element().is_none() => {
                 make_literal("[]")
             }
+            // `{}` is both an empty JSON object and an empty SQL array.
             Some((JsonBehavior::EmptyArray | JsonBehavior::EmptyObject, _)) if is_query => {
                 make_literal("{}")
             }

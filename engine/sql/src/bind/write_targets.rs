@@ -113,6 +113,7 @@ impl BoundTarget {
 
     /// Computes the columns of the named relation from the `written` rows.
     pub(super) fn project_written(&self, mut written: PlanNode) -> PlanNode {
+        // For a view with triggers, `source` ends by setting the marker. Written rows need it too.
         if let PlanNode::Project(_, present, marker) = &self.source {
             written = PlanNode::Project(Box::new(written), present.clone(), *marker);
         }
@@ -131,6 +132,7 @@ impl BoundTarget {
     /// Replaces fields of the named relation by those of the written one.
     pub(super) fn translate(&self, fields: Vec<TableField>) -> SqlResult<Vec<TableField>> {
         let Some(ViewLayer { view, .. }) = self.layers.last() else { return Ok(fields) };
+        // Two columns of a view can copy the same column, but only one of them can be assigned.
         let mut origins = std::collections::BTreeMap::new();
         let translate = |field: TableField| {
             let TableField::Column(at) = field else { return Ok(field) };
@@ -320,7 +322,8 @@ impl<'a> QueryBinder<'a> {
         });
         let mut inner = PlanNode::Unit;
         for (at, layer) in target.layers[..last].iter().enumerate() {
-            let is_checked = layer.view.definition.has_check_option || Some(at) < cascading;
+            let is_cascaded_to = cascading.is_some_and(|outer| at < outer);
+            let is_checked = layer.view.definition.has_check_option || is_cascaded_to;
             inner = if is_checked { layer.select(inner) } else { layer.project(inner) };
         }
         let subquery = BoundSubquery {

@@ -133,6 +133,7 @@ fn split_at_matches(
     let mut start = 0;
     for groups in call.find_all(context)? {
         let separator = groups[0].clone().unwrap_or_default();
+        // As in PostgreSQL, ignore an empty match at either end or directly after a separator.
         if separator.start < call.text.len() && separator.end > start {
             parts.push(SqlValue::text(&call.text[start..separator.start]));
             start = separator.end;
@@ -182,6 +183,7 @@ fn translate_similar(
                 bracket_depth += 1;
             }
             _ if bracket_depth > 0 => {
+                // A `]` that comes first, as in `[]a]` or `[^]a]`, is an ordinary member.
                 if character == ']' && !matches!(&regex[members_start..], "" | "^") {
                     bracket_depth -= 1;
                 }

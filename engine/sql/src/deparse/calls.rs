@@ -46,6 +46,7 @@ impl CallArguments {
     fn list_parameters(&self, overload: &TypedOverload) -> Option<Vec<ResolvedType>> {
         let inputs = &overload.inputs;
         let count = self.values.len();
+        // Separate variadic arguments each take the element type of the last parameter.
         if overload.is_variadic && !self.is_spread && count >= inputs.len() {
             let mut types: Vec<_> = inputs.iter().map(|it| it.field_type.clone()).collect();
             let array = types.pop()?;
@@ -57,6 +58,7 @@ impl CallArguments {
             types.resize(count, element);
             return self.names.is_empty().then_some(types);
         }
+        // Find the parameter of each argument. Only parameters with defaults can be left out.
         let mut positions: Vec<_> = (0..count - self.names.len()).collect();
         for name in &self.names {
             positions.push(inputs.iter().position(|input| input.name == *name)?);

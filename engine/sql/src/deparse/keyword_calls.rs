@@ -98,6 +98,7 @@ impl DefinitionPrinter<'_> {
         if word.quote_style.is_some() || function.name.0.len() > 1 {
             return Ok(None);
         }
+        // Only the time keywords take an argument here. `current_schema()` is a real call.
         let clock = self.print_value_keyword(word).filter(|it| !it.result.is("name"));
         let is_construct = matches!(
             keyword.as_str(),
@@ -192,11 +193,13 @@ impl DefinitionPrinter<'_> {
             Expr::Extract { field, expr, .. } => self.print_extract(field, expr),
             Expr::Ceil { expr, .. } => self.print_plain_call("ceil", [&**expr]),
             Expr::Floor { expr, .. } => self.print_plain_call("floor", [&**expr]),
+            // The functions behind `POSITION` and `TRIM` take their arguments in reverse order.
             Expr::Position { expr, r#in } => {
                 let mut call = self.call_built_in("position", [&**r#in, &**expr])?;
                 call.arguments.values.reverse();
                 Ok(interleave(call, &["POSITION((", ") IN ("], "))"))
             }
+            // `special` marks the form with commas instead of `FROM` and `FOR`.
             Expr::Substring { expr, substring_from, substring_for, special: false, .. } => {
                 self.print_substring(expr, substring_from.as_deref(), substring_for.as_deref())
             }

@@ -157,6 +157,7 @@ impl PathRun<'_, '_, '_> {
                         _ if found.is_complete() => break,
                         JsonValue::Number(it) if *sign == "-" => JsonValue::Number(it.negate()),
                         JsonValue::Number(_) => item.json.clone(),
+                        // As in PostgreSQL, a lax existence test skips items that are not numbers.
                         _ if found.stops_at_first && rest.is_empty() => continue,
                         _ => bail!(
                             sqlstate::SQL_JSON_NUMBER_NOT_FOUND,
@@ -277,6 +278,7 @@ impl PathRun<'_, '_, '_> {
         found: &mut FoundItems,
     ) -> SqlResult<()> {
         self.charge(item)?;
+        // `.**{last}` selects the scalars at any depth.
         let is_leaf = level > 0 && item.json.is_scalar();
         if levels.contains(&level) || (is_leaf && *levels == (LAST_LEVEL..=LAST_LEVEL)) {
             self.follow(item, rest, scope, found)?;
@@ -336,6 +338,7 @@ impl PathRun<'_, '_, '_> {
             JsonValue::Array(elements) => Some(&elements[..]),
             other => (!self.is_strict).then_some(std::slice::from_ref(other)),
         };
+        // A scalar is its own only element. Reusing the item keeps its date or time value.
         let to_item = |element: &JsonValue| {
             if item.json.is_scalar() { item.clone() } else { element.clone().into() }
         };
@@ -438,6 +441,7 @@ impl PathRun<'_, '_, '_> {
                 let Some(left) = suppress(self.list_items(left, scope, true))? else {
                     return Ok(None);
                 };
+                // The prefix of `starts with` is not unwrapped.
                 let Some(right) = suppress(self.list_items(right, scope, *operator != "starts"))?
                 else {
                     return Ok(None);

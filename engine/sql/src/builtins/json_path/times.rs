@@ -129,6 +129,7 @@ impl PathTime {
             template = reader.read_element(template)?;
         }
         let TimeReader { rest, date, time, is_west } = reader;
+        // An offset needs a time of day.
         let is_complete = time.micros.is_some() || (date.is_some() && time.offset.is_none());
         if !is_complete || !rest.trim_ascii().is_empty() {
             return Err(report_mismatch());
@@ -203,6 +204,7 @@ impl PathTime {
         if self.offset.is_some() != other.offset.is_some() {
             return self.with_offset(zone)?.compare(other.with_offset(zone)?, zone);
         }
+        // Two `timetz` values of the same instant are ordered by offset, from east to west.
         let tie =
             if self.days.is_some() { Ordering::Equal } else { other.offset.cmp(&self.offset) };
         Ok(Some(self.instant().cmp(&other.instant()).then(tie)))
@@ -237,6 +239,7 @@ impl TimeReader<'_> {
     fn read_element<'t>(&mut self, template: &'t str) -> SqlResult<&'t str> {
         let is_next =
             |name: &str| template.get(..name.len()).is_some_and(|it| it.eq_ignore_ascii_case(name));
+        // `SSSS`, the second of the day, is unsupported and must not be read as `SS` twice.
         if let Some((field, width)) = TEMPLATE_FIELDS.into_iter().find(|it| is_next(it.0))
             && !is_next("SSSS")
         {

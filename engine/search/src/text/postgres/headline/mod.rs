@@ -238,6 +238,8 @@ impl<'s> ExcerptSelection<'s> {
         let limit = self.skip_words(start, self.options.words_max).min(cover.end);
         let mut words = self.count_words(start..limit);
         let mut end = cover.end;
+        // If the cover is too long, end at the last match that fits. As in PostgreSQL, the token at
+        // `limit` is examined too, although `words` did not count it.
         if limit + 1 < end {
             end = (start..=limit).rfind(is_match).unwrap_or(start) + 1;
             words -= self.count_words(end..limit + 1);

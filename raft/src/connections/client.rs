@@ -235,7 +235,7 @@ impl LeaderConnection {
             if tokio::time::timeout(RETRY_DELAY, interrupt.wait()).await.is_ok() {
                 return Err(interrupt.to_error());
             }
-            // A long attempt has waited for a lock, not for a leader.
+            // A long attempt has waited for a lock, not for a leader, so cap what it costs.
             let spent = began.elapsed().min(LEADER_WAIT_MAX / 2);
             time_left = time_left.checked_sub(spent).ok_or(Error::NoLeader)?;
         }
@@ -250,6 +250,8 @@ impl LeaderConnection {
         self.read_outcome(response).await
     }
 
+    /// Has the leader check the transaction, and submits the returned ticket as a write. There is
+    /// no ticket if the check fails or the transaction has written nothing.
     async fn prepare_and_commit(
         &mut self,
         mut command: Command,
@@ -325,6 +327,7 @@ impl LeaderConnection {
         }
     }
 
+    /// Numbers and sends `request`, and forwards any interrupt while it awaits the response.
     async fn ask(
         &mut self,
         request: &mut ConnectionRequest,

@@ -4,6 +4,10 @@
 //! A step first waits until the applied state is linearizable. It then alternates between an
 //! attempt on a worker thread and a wait for a lock, until it has an outcome. A large outcome is
 //! returned in pages. Each open transaction occupies a *slot*, which limits their number.
+//!
+//! A *step* is a request that runs a statement. The client's node renews a *lease* to keep this
+//! task alive. To commit, that node has the transaction *prepared*, receives a *ticket* that
+//! identifies it, and submits the ticket as an ordinary write.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -181,6 +185,7 @@ impl HostedConnection {
                 }
                 return Ok(());
             }
+            // `build_response` takes the next page from `unsent`.
             Some(Action::FetchPage(_)) => return Ok(()),
             _ => return Err(ConnectionFailure::Lost),
         };

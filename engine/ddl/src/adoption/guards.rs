@@ -66,6 +66,7 @@ impl SourceDatabase {
 }
 
 impl<'s> GuardSearch<'s> {
+    /// Collects the columns that policies name, directly or in the functions that they call.
     pub(super) fn new(source: &'s SourceDatabase) -> Self {
         let mut trusted = BTreeSet::new();
         for table in &source.tables {
@@ -111,6 +112,7 @@ impl<'s> GuardSearch<'s> {
             for &operation in &trigger.operations {
                 let Some(effect) = self.describe_effect(trigger, operation) else { continue };
                 let reason = format!("{effect}, but it is not migrated");
+                // Operations that one trigger restricts for the same reason share a restriction.
                 match guards.last_mut().filter(|it| it.subject == subject && it.reason == reason) {
                     Some(known) => known.operations.push(operation),
                     None => guards.push(AccessRestriction {
@@ -230,10 +232,12 @@ impl<'s> GuardSearch<'s> {
         let is_time = field
             .is_some_and(|it| matches!(it.kind, ColumnKind::DateTime | ColumnKind::LocalDateTime));
         match assigned.value {
+            // Without the trigger, a client could forge a value that a policy relies on.
             _ if self.is_trusted(table, column) => false,
             AssignedValue::CurrentTime | AssignedValue::Incremented | AssignedValue::Derived => {
                 true
             }
+            // Clearing a timestamp counts as bookkeeping, but clearing another column does not.
             AssignedValue::Null => is_time,
             AssignedValue::Other => false,
         }

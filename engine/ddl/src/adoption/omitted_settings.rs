@@ -27,6 +27,7 @@ pub(super) fn close_unknown_access(source: &mut SourceDatabase, kind: SourceKind
         source.notes.push(describe_unreadable_setting(subject, &name).at(place));
         source.settings.custom_settings.insert(name);
     }
+    // A live database reports its settings, so nothing has to be inferred.
     if kind == SourceKind::Database {
         return;
     }

@@ -141,7 +141,8 @@ impl SourceRoutine {
             self.has_handler = self.outline.as_ref().is_none_or(has_handler);
         }
         self.facts = CodeFacts::of_script(&self.source.text);
-        // The body of a function that the interpreter refuses can still be valid.
+        // If the whole `CREATE FUNCTION` does not parse, analyze its body alone. An unquoted body
+        // (`RETURN ...` or `BEGIN ATOMIC`), which ends the statement, is not a script by itself.
         if self.facts.has(CodeFeature::InvalidSyntax) {
             if let Some(outline) = &self.outline {
                 self.facts = outline.collect_facts();

@@ -133,6 +133,7 @@ impl SourceDatabase {
                         self.lenient.replaced_types.get(&(key.clone(), column.name.clone()))
                     && let Some(written) = read_unsupported_type(written)
                 {
+                    // Restore the unsupported type that the reader has replaced with `text`.
                     column.column_type = written;
                 }
             }
@@ -211,6 +212,8 @@ impl SourceDatabase {
         access.assumes_grants =
             is_key(key, "storage", "objects") || (key.0 == "public" && has_defaults);
         let Some(table) = self.lenient.reader.model.tables.get(&*key) else { return };
+        // Record the missing privileges: all that a built-in client role lacks, and those that were
+        // explicitly revoked from a role that a policy names.
         let named = table.policies.iter().flat_map(|policy| &policy.roles).map(String::as_str);
         let roles: BTreeSet<_> =
             named.filter(|role| *role != "public").chain(CLIENT_ROLES).collect();
@@ -223,6 +226,7 @@ impl SourceDatabase {
                 }
             }
         }
+        // Record the granted privileges.
         for (role, operation) in table.grants.iter().filter(|(role, _)| !is_server_role(role)) {
             if !self.assumes_grants(key, table) || self.is_stated(key, role, operation, true) {
                 access.grant(role, operation);

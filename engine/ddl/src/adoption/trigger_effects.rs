@@ -80,6 +80,7 @@ impl TriggerEffects {
             self.add_overrides(statement, &missing);
             for (position, list) in statement.lists.iter().enumerate() {
                 let condition = read_condition(statement, position);
+                // `None` means that the operation alone does not decide the branch, so it may run.
                 let is_branch_taken =
                     condition.as_ref().and_then(|it| test_operation(it, operation));
                 if is_branch_taken != Some(false) {
@@ -95,6 +96,7 @@ impl TriggerEffects {
         }
     }
 
+    /// Records the assignments of `statement` to `NEW`, except those that only supply a default.
     fn add_overrides(&mut self, statement: &StatementOutline, missing: &[String]) {
         self.has_other_statements |= !statement.targets.contains("new");
         for path in statement.target_paths.iter().filter(|path| path[0] == "new") {
@@ -167,6 +169,7 @@ fn read_operands<'e>(value: &'e Expr, operator: &BinaryOperator) -> Option<[&'e 
     }
 }
 
+/// Whether `RETURN result` cancels the caller's write: `NULL` skips it, and `OLD` undoes an update.
 fn discards_row(result: &Expr, operation: &str) -> bool {
     is_null(result) || (operation == "update" && is_variable(result, "old"))
 }
@@ -186,6 +189,7 @@ fn find_missing_column(condition: &Expr) -> Option<String> {
             if read_string(empty)?.is_empty() { read_column(value, "new") } else { None }
         }
     };
+    // Find a conjunct whose alternatives all test one column: `NEW.a IS NULL OR NEW.a = ''`.
     chain(condition, &BinaryOperator::And).into_iter().find_map(|part| {
         let mut columns = chain(part, &BinaryOperator::Or).into_iter().map(read_test);
         let first = columns.next()??;
@@ -229,6 +233,7 @@ fn classify_value(value: &Expr, column: &str) -> Option<AssignedValue> {
     } else if is_null(value) {
         Some(AssignedValue::Null)
     } else if is_previous(value) {
+        // `NEW.a := OLD.a` makes the column read-only, which is a restriction.
         Some(AssignedValue::Other)
     } else {
         is_current_time(value).then_some(AssignedValue::CurrentTime)

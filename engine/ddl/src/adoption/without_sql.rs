@@ -124,6 +124,7 @@ impl SourceDatabase {
         model.revoked_roles.clear();
         model.exposed_schemas = self.settings.exposed_schemas.iter().cloned().collect();
         model.api_settings.hides_public = !self.settings.is_exposed("public");
+        // The source does not list all grants, so assume that custom roles may use `public`.
         if !self.settings.has_all_grants {
             let groups = self.settings.memberships.iter().map(|(group, _)| group);
             let custom =
@@ -151,9 +152,11 @@ impl SourceDatabase {
 }
 
 impl SourceTranslator<'_> {
+    /// Plans one collection for each of the app's tables.
     fn plan_tables(&self) -> ProjectPlan {
         let mut plan = ProjectPlan::default();
         let defined = &self.source.lenient.reader.model.tables;
+        // Notes that belong to no table go to the plan itself.
         let others = self.omissions.iter().filter(|(key, _)| {
             !defined.contains_key(*key) && self.source.find_table(key).is_none()
         });
@@ -188,6 +191,7 @@ impl SourceTranslator<'_> {
         let mut requests = Vec::new();
         for index in &table.indexes {
             let place = self.source.locate(ObjectKind::Index, &table.key, &index.name);
+            // Only an `EXCLUDE` constraint has operators.
             if !index.operators.is_empty() {
                 let subject = format!("constraint {}", index.name);
                 notes.push(
@@ -207,6 +211,7 @@ impl SourceTranslator<'_> {
         translate_indexes(&self.facts, table, requests, notes)
     }
 
+    /// Returns the native policies of `table`, which deny the operations whose guards are lost.
     fn translate_access(&self, table: &SourceTable, notes: &mut Vec<PlanNote>) -> Vec<Policy> {
         let SourceDatabase { settings, triggers, .. } = self.source;
         let own = self.omissions.iter().filter(|(key, _)| **key == table.key);

@@ -53,7 +53,8 @@ impl DefinitionReader {
         kind: AnnotationKind,
         values: Option<Vec<String>>,
     ) {
-        // Rendered SQL spells values in its own way, which must not look like a change.
+        // Stored definitions and project files are SQL that AeroDB has rendered, and can spell a
+        // value differently from the original statement. Keep the recorded value for them.
         let is_rendered = self.is_loading()
             || (self.is_reading_files && values.as_ref().is_some_and(|it| !it.is_empty()));
         if is_rendered
@@ -133,7 +134,8 @@ impl DefinitionReader {
         cursor: &mut StatementCursor<'_>,
         key: &ObjectKey,
     ) -> SqlResult<bool> {
-        // The owner bypasses row-level security even if it is forced, as in Supabase.
+        // `holder` is the part that gets the annotation, or `None` to remove it. `FORCE ROW LEVEL
+        // SECURITY` has no effect because the owner always bypasses policies, as in Supabase.
         let (kind, holder) = if cursor.eat("force row level security") {
             (AnnotationKind::ForcedRowSecurity, Some(ObjectPart::WHOLE))
         } else if cursor.eat("no force row level security") {
@@ -184,6 +186,7 @@ impl DefinitionReader {
         key: &ObjectKey,
     ) -> SqlResult<()> {
         let kind = cursor.eat_any(&["full", "default", "nothing", "using index"]);
+        // `NOTHING` is recorded on the table, `USING INDEX` on the index, and `FULL` as a flag.
         let holder = match kind {
             Some("nothing") => Some(ObjectPart::WHOLE),
             Some("using index") => Some(ObjectPart::new(PartKind::Index, &cursor.read_name()?)),
@@ -226,6 +229,7 @@ impl DefinitionReader {
                 if before < middle && middle < after {
                     middle
                 } else {
+                    // No `real` lies between the neighbors, so renumber all labels from 1.
                     orders = (1..=orders.len()).map(|number| number as f32).collect();
                     position as f32 + 0.5
                 }

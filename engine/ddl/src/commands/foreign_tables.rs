@@ -27,9 +27,12 @@ impl DefinitionReader {
         &mut self,
         cursor: &mut StatementCursor<'_>,
     ) -> SqlResult<bool> {
+        // Parse with a copy, so that `cursor` stays put for other statements. `take_until(&[])`
+        // discards the rest of the statement.
         let mut ahead = *cursor;
         let verb = ahead.eat_any(&["create", "alter", "drop", "grant", "revoke"]);
         if matches!(verb, Some("grant" | "revoke")) {
+            // Privileges on servers and wrappers are accepted and ignored.
             ahead.take_until(&["on"]);
             if !ahead.is_at("on foreign server") && !ahead.is_at("on foreign data wrapper") {
                 return Ok(false);
@@ -130,6 +133,8 @@ impl DefinitionReader {
             return Err(refuse("a foreign table without its own columns", "List the columns."));
         }
         let stops = [&COLUMN_OPTIONS[..], &["options"][..]].concat();
+        // Keep only the name and type of each column: `id int not null` becomes `null::int as
+        // "id"`.
         let columns = cursor.read_group(|cursor| {
             let name = cursor.read_name()?;
             let written = cursor.take_until(&stops);

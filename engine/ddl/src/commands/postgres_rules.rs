@@ -114,6 +114,7 @@ pub(super) fn read_storage_parameters(
                 change == OptionChange::Set && (!has_value || read_boolean(cursor, &name)?);
         } else if name == COLLECTION {
             let collection = if has_value { cursor.read_string()? } else { String::new() };
+            // `free_name` sanitizes a name, so it returns only valid ones unchanged.
             if change == OptionChange::Set && free_name(&collection, |_| false) != collection {
                 return Err(invalid(format!("invalid collection name \"{collection}\"")));
             }

@@ -144,7 +144,9 @@ impl DefinitionReader {
         let defaults = self.model.list_defaults(&schema).into_iter();
         let roles = defaults.filter(|(_, privilege)| *privilege == "execute").map(|(role, _)| role);
         let grantees = roles.collect();
+        // A function that is defined again loses the tolerance for type errors of earlier releases.
         self.model.lenient_helpers.remove(cursor.text);
+        // A new overload could capture calls in stored SQL, whose meaning `add_objects` preserves.
         let overload = self.find_new_overload(&name, cursor.text)?;
         self.revalidates_all |= overload.is_some();
         self.add_objects(overload.as_slice(), |reader| {
@@ -175,6 +177,7 @@ impl DefinitionReader {
         }
         // An invalid function fails later, when it is defined.
         let Ok(extended) = catalog.with_routine(source) else { return Ok(None) };
+        // An unchanged count means that the statement replaces an existing function.
         if extended.functions().count() == catalog.functions().count() {
             return Ok(None);
         }
@@ -288,6 +291,7 @@ impl DefinitionReader {
 }
 
 /// Reads an option that `ALTER FUNCTION` can change, and returns its kind and its source.
+/// The source is empty for an option that only removes settings, such as `RESET ALL`.
 fn read_option<'t>(cursor: &mut StatementCursor<'t>) -> Option<(OptionKind, &'t str)> {
     let start = *cursor;
     let mut ahead = *cursor;
@@ -343,6 +347,7 @@ fn replace_option(source: &str, kind: &OptionKind, option: &str) -> SqlResult<St
         OptionKind::Appended => false,
         _ => found == kind,
     };
+    // Copy the source without the replaced options. Stop at an unquoted body, which must stay last.
     read_signature(&mut cursor)?;
     while !cursor.is_done() && !cursor.is_at("return") && !cursor.is_at("begin atomic") {
         let start = cursor.offset();

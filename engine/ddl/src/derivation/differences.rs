@@ -32,6 +32,7 @@ impl<'m> TableDifferences<'m> {
         let mut changed = BTreeSet::new();
         let mut sequences = list_different_keys(&before.sequences, &after.sequences);
         let mut changed_primary_keys = BTreeSet::new();
+        // First, find the tables whose own definitions have changed.
         for key in stale.clone() {
             let old = before.tables.get(key);
             let new = after.tables.get(key);
@@ -51,10 +52,12 @@ impl<'m> TableDifferences<'m> {
                 sequences.extend(table.columns.iter().filter_map(|it| it.source.sequence()));
             }
         }
+        // Next, add the tables that own an affected sequence.
         for key in &sequences {
             let versions = before.sequences.get(*key).into_iter().chain(after.sequences.get(*key));
             stale.extend(versions.filter_map(|it| it.owner.as_ref()).map(|(table, _)| table));
         }
+        // Last, add the tables that use a changed primary key, sequence or trigger.
         let mut changed_trigger_collections =
             list_different_keys(&before.triggers, &after.triggers);
         changed_trigger_collections

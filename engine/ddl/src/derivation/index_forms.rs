@@ -78,6 +78,8 @@ pub(super) fn request_forms(
     table: &ModelTable,
     index: &ModelIndex,
 ) -> Vec<IndexRequest> {
+    // Build three candidates in one pass: the index as declared (`plain`), its trigram keys
+    // (`substrings`), and its keys with collated columns replaced by sort keys (`collated`).
     let mut plain = IndexRequest::new(table, index);
     let mut substrings = Vec::new();
     let mut collated = Vec::new();

@@ -182,6 +182,7 @@ impl CatalogDerivation {
                 facts.steps_left.set(POLICY_STEPS_MAX);
             }
         }
+        // The inputs are empty unless `share_unaffected` has reused the policies of files.
         if self.file_inputs.is_empty() {
             self.file_inputs = graph.list_inputs(names::FILES_TABLE, &model.service_triggers);
             self.files = Arc::new(translate_files(&facts));

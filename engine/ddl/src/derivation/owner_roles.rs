@@ -52,6 +52,7 @@ fn restrict_rows(
     let mut policies: Vec<_> = policies.iter().filter(applies).collect();
     policies.sort_by(|left, right| left.name.cmp(&right.name));
     if grant.operation == "insert" {
+        // An insert has no existing row to test.
         "true".clone_into(&mut grant.using);
     } else {
         grant.using = combine_conditions(&policies, |it| it.using.as_ref());
@@ -85,6 +86,7 @@ impl DefinitionModel {
         owners.into_iter().map(|role| self.describe_owner_role(role)).collect()
     }
 
+    /// Lists what `role` may do on each table of the schemas that it can use, and on which rows.
     pub(crate) fn describe_owner_role(&self, role: &str) -> SqlOwnerRole {
         let grantees = self.list_grantees(role);
         let has_policies = !self.bypassing_roles.contains(role);
@@ -98,6 +100,8 @@ impl DefinitionModel {
                 let Some(columns) = find_granted_columns(table, operation, &grantees) else {
                     continue;
                 };
+                // An insert also needs the privilege on the sequence that generates the table's
+                // IDs.
                 if operation == "insert"
                     && self.postgres_rules
                     && !self.can_use_id_counter(key, &grantees)
@@ -116,6 +120,8 @@ impl DefinitionModel {
                 grants.push(grant);
             }
         }
+        // `anon` and `authenticated` can read `storage.objects` by default; other roles need a
+        // grant.
         let reads_files = grantees.iter().any(|&grantee| {
             let grant = (grantee.to_owned(), "select");
             (matches!(grantee, "anon" | "authenticated") && !self.file_revocations.contains(&grant))

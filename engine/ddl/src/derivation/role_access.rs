@@ -102,6 +102,7 @@ pub(super) fn add_grants(model: &DefinitionModel, layout: &mut TableLayout) {
 fn inherit_access(model: &DefinitionModel, role: &str, layout: &mut TableLayout) {
     let TableLayout { key, declaration, access, .. } = layout;
     let grantees = model.list_grantees(role);
+    // An insert also needs the privilege on the sequence that generates the table's IDs.
     let can_insert = model.can_use_id_counter(key, &grantees);
     let table_grants = declaration.grants.iter().filter(|(holder, _)| !is_server_role(holder));
     let table_grants = table_grants.map(|(holder, operation)| (holder.as_str(), *operation, None));

@@ -28,6 +28,7 @@ impl OverlayHost<'_, '_> {
     pub(super) fn run_lock_call(&mut self, call: LockCall<'_>) -> Result<bool, HostError> {
         let locks = &mut self.writer.overlay.locks;
         let is_transaction = locks.is_transaction();
+        // A PostgreSQL connection has sent the statement outside `BEGIN ... COMMIT`.
         let is_autocommit =
             !is_transaction && self.request.is_some_and(|it| it.connection.is_some());
         let taken = match call {
@@ -37,6 +38,7 @@ impl OverlayHost<'_, '_> {
             {
                 Err(require_transaction())
             }
+            // No connection has a transaction or a lock, so nothing can conflict.
             _ if !locks.is_tracked() => Ok(true),
             LockCall::ProbeRow(table, key, mode) => {
                 let row = LockTarget::Row(self.schema.mapped(table)?.id(), key.into());
@@ -91,6 +93,7 @@ impl OverlayHost<'_, '_> {
                 _ => &[Delete],
             };
             let find_access = |operation| self.find_access(table, operation, PolicySide::Before);
+            // `UPDATE` permits every mode. It is checked last, so that its error is reported.
             if sufficient_privileges.iter().all(|operation| find_access(*operation).is_err()) {
                 find_access(Update)?;
             }
@@ -104,6 +107,7 @@ impl OverlayHost<'_, '_> {
     pub(super) fn lock_for_scan(&mut self, request: &ScanRequest<'_>) {
         let overlay = &mut *self.writer.overlay;
         overlay.locks.has_scanned = true;
+        // DDL that validates or rewrites all rows blocks other writers of the table.
         if overlay.locks.locks_scanned_tables
             && let Ok(table) = self.schema.mapped(request.table)
         {
@@ -116,6 +120,7 @@ impl OverlayHost<'_, '_> {
     /// if their searches have the same equality conditions, so those name the lock.
     fn lock_searched_values(&self, request: &ScanRequest<'_>) {
         let Some(constraint) = &self.searched_constraint else { return };
+        // Tests can enable this deliberate bug, to verify that they detect a missing lock.
         if planted!("constraint-unlocked") {
             return;
         }

@@ -102,7 +102,8 @@ impl OverlayHost<'_, '_> {
             (None, None, Some(request)) => request.sent.id.clone(),
             (None, None, None) => self.generate_id(&self.open_table(table)?)?,
         };
-        // Otherwise the row is about to violate `NOT NULL`.
+        // Show the chosen ID in a nullable key column. A `NOT NULL` key stays null, so that the row
+        // fails that constraint.
         if table.id_column().is_some_and(|at| !table.table.definition.columns[at].is_not_null) {
             table.set_id(values, &id)?;
         }
@@ -182,6 +183,7 @@ impl OverlayHost<'_, '_> {
             self.claim_primary_key(table, &target, &row, meter)?;
             values.swap_with_slice(&mut row.values);
             self.stage_proposed(&target, row)?;
+            // While there are only inserts, no later row can resolve a duplicate, so report it now.
             if old.is_none()
                 && self.statement.requested.as_ref().is_none_or(|it| it.has_only_inserts)
             {
@@ -199,8 +201,8 @@ impl OverlayHost<'_, '_> {
         Ok(())
     }
 
-    /// Charges for a write, and checks its old row again. For a native request, the writer has
-    /// done both.
+    /// Charges `meter` for a write, and checks the policies on its old row again. For a native
+    /// request, the writer has already done both.
     fn admit_write(
         &self,
         table: &MappedTable,
@@ -236,6 +238,7 @@ impl OverlayHost<'_, '_> {
         let is_free = request.is_some_and(|request| request.has_found_free(self.writer, id))
             || self.writer.overlay.document(target.id, id)?.is_none();
         if !is_free || self.find_equal_decimal_key(table, &row.values, own_id, meter)?.is_some() {
+            // Wait for any transaction that may be deleting the conflicting row.
             self.writer.overlay.await_row(target.id, id, LockMode::AccessShare);
             return Err(match request {
                 Some(_) => already_exists(&target.name, id).into(),
@@ -254,8 +257,10 @@ impl OverlayHost<'_, '_> {
         target: &TargetCollection,
         row: ProposedRow,
     ) -> Result<(), HostError> {
+        // The code runs with the caller's rights, not those of a `SECURITY DEFINER` owner.
         let is_invoker = self.has_policies() && self.owner_guard.is_none();
         let mut target = target;
+        // Whether the ID counts as chosen by the caller, whose choice of integer IDs is restricted.
         let mut has_callers_id = is_invoker;
         if let Some(request) = &mut self.statement.requested {
             request.record_result(&row);
@@ -265,15 +270,18 @@ impl OverlayHost<'_, '_> {
                 target = &request.target;
             }
         } else if !self.statement.constraints.is_cascading {
+            // Record the collection for its quota check.
             self.writer.overlay.sql.written_collections.insert(target.id);
         }
-        let ProposedRow { document, record, old, is_unchanged: false, .. } = row else {
+        if row.is_unchanged {
             return Ok(());
-        };
+        }
+        let ProposedRow { document, record, old, .. } = row;
 
         let replaced = old.as_ref().filter(|old| old.id == document.id).map(|it| it.record.clone());
         if replaced.is_none() && !has_callers_id {
-            // A default or a `SECURITY DEFINER` function can choose integer IDs as an operator can.
+            // A default or a `SECURITY DEFINER` function may choose any integer ID, so check it
+            // without the caller's policy guard.
             let guard = self.writer.guard.take();
             let counted = self.writer.check_new_id(target, &document.id);
             self.writer.guard = guard;

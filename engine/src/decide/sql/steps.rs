@@ -44,6 +44,7 @@ impl StatementSteps {
         let position = self.position();
         let request = RunSql { statements: step.statements.clone(), ..RunSql::default() };
         let bytes_max = writer.overlay.result_bytes_max().saturating_sub(self.result_bytes);
+        // An internal step runs on a copy of the session, without any identity that SQL has set.
         let mut internal = step.is_internal.then(|| self.session.without_identity());
         let session = internal.as_mut().unwrap_or(&mut self.session);
         writer.overlay.sql.skips_triggers = step.skips_triggers;
@@ -102,6 +103,7 @@ pub(in crate::decide) fn run_step(
     let results = run_request(writer, request, principal, &mut notices, bytes_max, Some(session))?;
     let overlay = &mut *writer.overlay;
     // The query statistics count only the attempt whose result the client gets.
+    // A lock conflict means that the statement will run again, so acquire the locks first.
     overlay.locks.acquire_requested();
     if let Some(mut trace) = overlay.sql.trace.take()
         && let Some(observer) = overlay.index_usage().sql_observer()

@@ -38,6 +38,8 @@ fn has_json_null_key(index: &CompiledIndex, members: &Value) -> bool {
     if !members.iter().any(|(_, value)| is_json_null(value)) {
         return false;
     }
+    // Substitute a non-null value for each JSON `null`. If the index then claims the key, the key
+    // has no SQL `NULL`.
     let mut replaced = members.to_vec();
     for (_, value) in replaced.iter_mut().filter(|(_, value)| is_json_null(value)) {
         *value = Value::Bool(false);
@@ -127,6 +129,7 @@ impl OverlayHost<'_, '_> {
         // index includes the document ID, so the ID can be derived from the row.
         let equal_id = self.find_equal_decimal_key(table, values, None, meter)?;
         let mut conflicting_id = equal_id.or(table.derive_id(values)?);
+        // With a stored index, search that instead. The derived ID is then only a field of the key.
         if let Some(native) = table.native_index(position) {
             let mut fields = table.write_fields(&mut values.to_vec(), None)?;
             fields.expand_verbatim();
@@ -139,6 +142,7 @@ impl OverlayHost<'_, '_> {
             };
             // Values that do not fit the index are refused when they are written.
             let entries = index.entries(&fields).unwrap_or_default();
+            // The row is not stored yet, so `except` is empty and excludes no document.
             for values in entries.keys() {
                 conflicting_id =
                     self.find_equal_key((table.id(), index), values, &fields, "", meter)?;
@@ -154,6 +158,7 @@ impl OverlayHost<'_, '_> {
         })?;
         meter.count_read(0)?;
         if row.is_some() {
+            // Wait for any transaction that may be deleting the conflicting row.
             self.writer.overlay.await_row(table.id(), &id, LockMode::AccessShare);
         }
         let key = &table.table.definition.indexes[position];
@@ -222,7 +227,8 @@ impl OverlayHost<'_, '_> {
             }
         };
         let before = before.and_then(|before| index.entries(&before).ok()).unwrap_or_default();
-        // An entry stays the same if `NULL` becomes JSON `null`.
+        // Check the new keys. Keys with a null are checked even if unchanged, because an entry
+        // stays the same when `NULL` becomes JSON `null`.
         for values in entries.keys().filter(|it| !before.contains_key(*it) || !index.claims(it)) {
             let Some(other) =
                 self.find_equal_key((collection, index), values, &members, id, meter)?
@@ -264,6 +270,7 @@ pub(super) fn describe_key(
         Some(other) => String::from_utf8_lossy(&other.to_bytes()).into_owned(),
         None => "…".to_owned(),
     };
+    // The suffix `.$interval` is an index function, and not part of the column's name.
     let names: Vec<&str> = index
         .definition
         .fields

@@ -27,6 +27,7 @@ const COLLECTIONS: &str = r#"
     number orders
     insert c [{"id":"1","n":10,"code":1},{"id":"2","n":20,"code":2}]
 "#;
+/// Acts as an exclusion constraint: bookings of one room must differ by at least 2 in `n`.
 const OVERLAP_FUNCTION: &str = "create function overlap() returns trigger language plpgsql as $$
     begin
       if (select count(*) from bookings b where b.room = new.room and abs(b.n - new.n) < 2) > 1 then
@@ -139,7 +140,9 @@ impl TestClients {
         }
     }
 
+    /// Performs one action of a script, and returns rows, `ok`, `waits` or `error <code>`.
     fn act(&mut self, client: &str, action: &str) -> String {
+        // The first letter of a client's name is its ID in the lock table.
         let owner = u64::from(client.as_bytes()[0]);
         let change_savepoint = |change| {
             let savepoints = vec![proto::SavepointChange { change: Some(change) }];
@@ -189,6 +192,7 @@ impl TestClients {
             .unwrap()
     }
 
+    /// Runs `step` in the transaction of `owner`, which begins if needed. `None` commits it.
     fn attempt(&mut self, owner: u64, step: Option<TransactionStep>) -> String {
         let mut transaction =
             self.transactions.remove(&owner).unwrap_or_else(|| self.begin(owner).unwrap());
@@ -290,6 +294,7 @@ fn a_step_checks_its_caller_and_survives_cancellation() {
     let transaction = clients.transactions.values_mut().next().unwrap();
     let progress = transaction.step(&step, 0, Arc::new(true.into())).unwrap();
     assert!(matches!(progress, StepProgress::Done(it) if summarize(&it) == "error 57014"));
+    // Neither delete has taken effect, so both rows remain with `n = 1`.
     clients.play("a commit \n http select sum(n) from c => [[2]]");
 }
 

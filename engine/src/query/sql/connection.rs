@@ -149,6 +149,8 @@ impl ConnectionStatement<'_> {
         let (state, context) = session.suspend_connection();
         let is_too_large = result.rows.len() > self.result_bytes_max;
         match mode {
+            // An autocommit result is stored in the log, so it must be small. After `pg_sleep`, the
+            // commit must wait until the connection has slept.
             StatementMode::Autocommit if is_too_large || context.sleep_micros > 0 => {
                 return Err(require_transaction());
             }
@@ -195,6 +197,7 @@ impl ConnectionStatement<'_> {
         result: &mut SqlConnectionResult,
     ) -> SqlResult<u64> {
         let types = unpack_types(&self.call.parameter_types)?;
+        // Large parameters arrive in several requests, of which this is the last.
         let mut values = match &mut *mode {
             StatementMode::Step(transaction) if !transaction.parameter_parts.is_empty() => {
                 let mut packed: Vec<u8> = std::mem::take(&mut transaction.parameter_parts).concat();

@@ -202,6 +202,7 @@ impl RowCodec {
                 if name != ID_FIELD {
                     return Err(self.report_unknown(name));
                 }
+                // The table has no column `id`, so this member is the document ID.
                 id = given.as_str().map(str::to_owned);
                 continue;
             };
@@ -221,9 +222,11 @@ impl RowCodec {
                 fields.push((field.clone(), self.table.write_column(at, &values[at])?));
             }
         }
+        // Refuse a number that storing would round.
         if let Some(message) = self.table.describe_rounding(&values).pop() {
             return Err(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, message));
         }
+        // A complete primary key takes precedence over a given document ID.
         if self.table.layout.primary_key.iter().all(|at| !values[*at].is_null()) {
             id = self.table.derive_id(&values)?.or(id);
         }
@@ -259,7 +262,8 @@ impl RowCodec {
             (Value::String(text), RowForm::Json) => {
                 read().or_else(|_| parse_cell(text, column_type, input.now_ms))
             }
-            // JSON cannot tell the two nulls apart, but such a column can hold only one of them.
+            // `null` can mean SQL `NULL` or JSON `null`. A `NOT NULL` column allows only the
+            // latter.
             (Value::Null, RowForm::Json) if is_json && column.is_not_null => {
                 SqlValue::parse("null", column_type)
             }

@@ -102,6 +102,7 @@ impl BlockNode {
             OutlineKind::Command => node.assigns.extend([FOUND.to_owned()]),
             OutlineKind::Return => node.jumps.extend([BLOCK_END.to_owned()]),
             OutlineKind::Exit(label) => node.jumps.extend([label.clone().unwrap_or_default()]),
+            // Printing a variable does not keep it live; `divide_block` removes such a notice.
             OutlineKind::Notice => node.printed_names = std::mem::take(&mut node.reads),
             _ => {}
         }
@@ -158,8 +159,10 @@ impl<'n> BlockDivider<'n> {
     /// Finds the parts in `list`. `live` has the variables that are read after it, and `is_last`
     /// says that nothing runs after it.
     fn divide_list(&mut self, list: &'n [BlockNode], mut live: NameSet, is_last: bool) {
+        // Scan backward. `list[at + 1..end]` is the current series of deferrable statements.
         let mut end = list.len();
         for (at, node) in list.iter().enumerate().rev() {
+            // A deferred `RETURN` ends only its part, which is correct only if nothing follows it.
             let can_return = is_last && end == list.len();
             let jumps_out = node.jumps.iter().any(|it| !can_return || it != BLOCK_END);
             if !node.needs_planner && !jumps_out && node.assigns.is_disjoint(&live) {
@@ -181,10 +184,12 @@ impl<'n> BlockDivider<'n> {
             let mut live_after = live.clone();
             let parts_before = self.parts.len();
             if node.is_loop {
+                // The next iteration can read what this one assigns.
                 live_after.extend(list_live(list, node.reads.clone()));
                 live_after.extend(node.reads.iter().cloned());
             }
             if node.handlers.is_some() {
+                // An exception handler can read what the body has assigned.
                 for handler in &node.lists[1..] {
                     live_after.extend(list_live(handler, NameSet::new()));
                 }

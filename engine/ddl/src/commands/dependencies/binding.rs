@@ -123,6 +123,7 @@ fn may_mention(source: &str, name: &str) -> bool {
 /// Whether a string literal continues on another line or has `UESCAPE`, which can hide a name.
 fn has_composed_string(source: &str) -> bool {
     let mut quotes = memchr::memchr2_iter(b'\'', b'"', source.as_bytes());
+    // Avoid tokenizing unless a quote follows `&`, as in `U&'...'`, or may continue a string.
     let is_possible = quotes.any(|position| {
         let after = &source[position + 1..];
         source[..position].ends_with('&') || is_string_after_line_break(after)

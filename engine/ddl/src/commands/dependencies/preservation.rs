@@ -78,6 +78,7 @@ impl DefinitionReader {
         let mut preserved = Vec::new();
         for BoundDefinition { definition, names } in self.bind_candidates(&objects)? {
             match names {
+                // The definition already uses the new name, which is meant to resolve afterwards.
                 Ok(names) if names.lacks(rename.to.name()) && !names.depends_on(&rename.from) => {}
                 Ok(names) => {
                     preserved.push(self.prepare_rewrites(
@@ -110,6 +111,7 @@ impl DefinitionReader {
         let mut pinned = names.pin(&plain, &contested)?;
         if let Some(rename) = rename {
             plain = names.rename(&plain, rename)?;
+            // Pinning has moved the names, so bind the pinned source before renaming in it.
             pinned = match self.bind_pinned(&definition, &pinned) {
                 Some(pinned_names) => pinned_names.rename(&pinned, rename)?,
                 None => plain.clone(),

@@ -64,6 +64,7 @@ impl KeyTask {
     }
 
     /// What the action assigns to the referencing row `version`, or `None` if it deletes the row.
+    /// `version` is `None` if no row matches, and statement triggers need only the assigned fields.
     fn list_assignments(
         &self,
         table: &MappedTable,
@@ -73,6 +74,7 @@ impl KeyTask {
         if self.deletes_rows() {
             return Ok(None);
         }
+        // Only `ON UPDATE CASCADE` has a new key to assign.
         let mut new = None;
         if self.action() == SqlKeyAction::Cascade && version.is_some() {
             new = self.key.referenced.read_values(self.change.new.as_ref(), meter)?.pop_first();
@@ -84,6 +86,7 @@ impl KeyTask {
             }
             KeySide::DocumentId { .. } => Vec::new(),
         };
+        // `SET DEFAULT` assigns the same fields, but the interpreter computes their values.
         let has_values = self.action() != SqlKeyAction::SetDefault;
         Ok(Some(values.into_iter().map(|(field, it)| (field, has_values.then_some(it))).collect()))
     }
@@ -97,6 +100,7 @@ impl KeyTask {
         new: Option<KeyValue>,
     ) -> Result<Vec<(TableField, SqlValue)>, SqlError> {
         let Some(KeyValue::Columns(values)) = new else {
+            // `ON DELETE SET NULL (a)` clears only the named columns. An update clears all.
             let named = self.key.assigned_on_delete.as_slice();
             let cleared =
                 if named.is_empty() || self.change.new.is_some() { columns } else { named };
@@ -122,6 +126,7 @@ impl KeyTask {
         version: Option<&DocumentVersion>,
         new: Option<KeyValue>,
     ) -> Result<Vec<(TableField, SqlValue)>, HostError> {
+        // A nested reference such as `meta.author` is changed by assigning all of `meta`.
         let member = index.path().split('.').next().unwrap_or_default();
         let value = match (new, &self.value, version) {
             (Some(KeyValue::Id(id)), ..) => Value::String(id),
@@ -134,6 +139,7 @@ impl KeyTask {
             _ => Value::Null,
         };
         Ok(match table.id_column() {
+            // The reference is the row's own primary key, so convert the ID to that column's type.
             Some(at) if member == ID_FIELD => {
                 let mut row = table.read_values(value.as_str(), &Value::empty_object())?;
                 vec![(TableField::Column(at), row.swap_remove(at))]
@@ -191,6 +197,7 @@ impl<'h> OverlayHost<'h, '_> {
         let task = running.task;
         if running.has_written {
             // The default can be the removed value. PostgreSQL never defers this check.
+            // Keys without a recorded creation order (0) are left to `check_completed_actions`.
             if task.action() == SqlKeyAction::SetDefault
                 && task.key.creation_order > 0
                 && self.has_row(&task.key.referencing, &task.value, meter)?
@@ -224,13 +231,15 @@ impl<'h> OverlayHost<'h, '_> {
         let Some(version) = self.read_matching(side, &task.value, id, meter)? else {
             return Ok(None);
         };
+        // The cascades of a document API (native) request count against its row limit.
         if self.statement.constraints.is_native {
             self.admit_action_row(collection, id, meter)?;
             let catalog = self.writer.overlay.catalog();
             let stored = catalog.by_id(collection);
             let runs_sql =
                 stored.is_some_and(|it| catalog.has_sql_behavior(it, RowOperation::Delete));
-            // As for the request's own deletes, a row that no SQL sees is not decoded.
+            // If deleting the row runs no SQL, such as a trigger, delete it here without decoding
+            // it.
             if task.deletes_rows() && !runs_sql {
                 self.statement.constraints.write_count += 1;
                 self.stage_deletion(collection, version);

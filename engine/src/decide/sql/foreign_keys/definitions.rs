@@ -121,6 +121,7 @@ impl<'h> OverlayHost<'h, '_> {
         let catalog = self.writer.overlay.catalog();
         let table = find_table(catalog, collection);
         let is_outgoing = direction == KeyDirection::Outgoing;
+        // Find the collections that declare the wanted keys.
         let mut referrers = BTreeSet::new();
         if is_outgoing {
             referrers.insert(collection);
@@ -130,6 +131,7 @@ impl<'h> OverlayHost<'h, '_> {
             referrers.extend(names.filter_map(|name| Some(catalog.get(name)?.id)));
         }
 
+        // Collect their native references, and then their SQL keys that have no native reference.
         let mut keys = Vec::new();
         for referrer in referrers {
             for index in catalog.indexes(referrer) {
@@ -213,6 +215,7 @@ impl<'h> OverlayHost<'h, '_> {
             key.on_delete = record.on_delete();
         }
         // Equal numbers can have different IDs, such as `1.5` and `1.50`.
+        // Such a key must therefore compare column values instead of IDs.
         if let Some(id_column) = target.decimal_id_column()
             && matches!(column.column_type, SqlType::Numeric(_))
         {

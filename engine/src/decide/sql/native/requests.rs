@@ -24,6 +24,7 @@ pub(in crate::decide::sql) struct RequestedRow {
     /// The document that the request wants to store, before triggers have changed it.
     pub(in crate::decide::sql) sent: NewDocument,
     pub(in crate::decide::sql) is_id_generated: bool,
+    /// Whether the request only inserts, so that no later operation can free a unique value.
     pub(in crate::decide::sql) has_only_inserts: bool,
     /// The result. It counts as skipped until the row is stored.
     pub(in crate::decide::sql) written: WrittenDocument,
@@ -93,7 +94,8 @@ impl RequestedRow {
                 row.record = old.record.clone();
                 row.is_unchanged = true;
             }
-            // An upsert that conflicts in another key also assigns the primary key.
+            // An upsert that conflicts on another unique key overwrites the existing row's primary
+            // key, so the caller must be allowed to write `id`.
             if old.id != self.sent.id && row.document.id == self.sent.id {
                 writer.find_field_access(&self.target, operation).check("id")?;
             }
@@ -165,6 +167,8 @@ impl OverlayWriter<'_> {
         {
             self.check_not_rewritten(&request.target, &request.sent.id, request.existing.as_ref())?;
         }
+        // Lend the request to the interpreter's host, which fills in `request.written`. If the row
+        // passes the policies but is not stored, the host leaves it in `proposed`.
         self.overlay.sql.budget.rows += 1;
         self.open_statement().host.requested = Some(Box::new(request));
         let result =

@@ -149,6 +149,7 @@ impl OverlayWriter<'_> {
         let Some(statement) = &mut self.overlay.sql.native.statement else { return Ok(()) };
         statement.host.constraints.reopen_operations();
         if statement.has_work() {
+            // The base limits cover the first row.
             let further_rows = statement.host.constraints.write_count.saturating_sub(1);
             self.resume_statement(|session, statement| {
                 raise_row_limits(session.meter(), further_rows as u64);
@@ -167,6 +168,8 @@ impl OverlayWriter<'_> {
         let zone = self.find_request_zone()?;
         let state = &mut self.overlay.sql;
         let mut statement = state.native.statement.take().unwrap_or_else(NativeStatement::create);
+        // Triggers on the auth service's writes run without a caller or its policies. In Supabase,
+        // that service has its own database role.
         let is_auth_service = state.native.writes_user && statement.host.requested.is_none();
         let mut writer = OverlayWriter { overlay: &mut *self.overlay, ..*self };
         if is_auth_service {
@@ -174,6 +177,7 @@ impl OverlayWriter<'_> {
             writer.guard = None;
         }
 
+        // The host lasts only for this call, so the suspended state is swapped in and back out.
         let mut steps = 0;
         let result = with_host(&mut writer, None, |schema, host, limits| {
             std::mem::swap(&mut host.statement, &mut statement.host);

@@ -1,20 +1,25 @@
 //! Tests lock queues, deadlocks, explicit locks, savepoints and sequences.
 //!
-//! A script line is `client action => expected`. `a`, `b` and `c` are connections, and `http`
+//! A script line is `client action => expected`. `a`, `b` and `z` are connections, and `http`
 //! writes outside a transaction. `resume` retries a statement that `waits`. The table `c` starts
-//! with the rows `'1'` and `'2'`, whose `n` is 10 and 20.
+//! with the rows `'1'` and `'2'`, whose `n` is 10 and 20, and has a unique column `code`. The
+//! tables `bookings` and `orders` start empty, and `tickets` is a sequence.
+//!
+//! `undo` rolls back to the first savepoint, and `cancel` abandons a waiting statement. Between
+//! `log lags` and `log catches up`, commits are not applied. `new_term` simulates a failover.
 
 use super::*;
 
 #[test]
 fn transactions_and_commands_wait_in_order() {
+    // Each writer appends a digit to `n`, so 1234 shows the order in which they ran.
     play(
         "
         a update c set n = 1 where id = '1'
         b update c set n = n * 10 + 2 where id = '1' => waits
         http update c set n = 0 where id = '2'
         http update c set n = n * 10 + 3 where id = '1' => waits
-        c update c set n = n * 10 + 4 where id = '1' returning n => waits
+        z update c set n = n * 10 + 4 where id = '1' returning n => waits
         log lags
         a commit
         b resume => waits
@@ -22,14 +27,16 @@ fn transactions_and_commands_wait_in_order() {
         http resume => waits
         b resume
         b commit
-        c resume => waits
+        z resume => waits
         http resume
-        c resume => [[1234]]",
+        z resume => [[1234]]",
     );
 }
 
 #[test]
 fn a_large_command_that_is_blocked_twice_is_no_longer_overtaken() {
+    // With 260 rows, the HTTP update counts as large. Once `a` and `b` have blocked it, `z` must
+    // queue behind it, and so computes (0 + 1) * 10.
     play(
         "
         a insert into c select g::text, 0, g from generate_series(3, 260) g
@@ -39,10 +46,10 @@ fn a_large_command_that_is_blocked_twice_is_no_longer_overtaken() {
         b update c set n = 1 where id = '2'
         a commit
         http resume => waits
-        c update c set n = n * 10 where id = '3' returning n => waits
+        z update c set n = n * 10 where id = '3' returning n => waits
         b commit
         http resume
-        c resume => [[10]]",
+        z resume => [[10]]",
     );
 }
 
@@ -71,15 +78,17 @@ fn a_deadlock_fails_the_last_waiter_but_never_a_command() {
 
 #[test]
 fn a_cycle_through_the_order_of_a_queue_is_no_deadlock() {
+    // `a` waits for `z`, which is queued behind `b`, which waits for `a`. Letting `z` go before `b`
+    // breaks the cycle.
     play(
         "
         a lock c in share mode
         b lock c => waits
-        c select pg_advisory_xact_lock(1)
-        c lock c in share mode => waits
+        z select pg_advisory_xact_lock(1)
+        z lock c in share mode => waits
         a select pg_advisory_xact_lock(1) => waits
-        c resume
-        c commit
+        z resume
+        z commit
         a resume
         a commit
         b resume",
@@ -92,11 +101,11 @@ fn a_repeated_statement_gives_up_the_rows_that_it_no_longer_finds() {
         "
         a update c set n = 30 where id = '1'
         b select id from c order by n limit 1 for update => waits
-        c update c set code = 4 where id = '2'
+        z update c set code = 4 where id = '2'
         a commit
         b resume => waits
-        c update c set code = 3 where id = '1'
-        c commit
+        z update c set code = 3 where id = '1'
+        z commit
         b resume => [[2]]",
     );
 }
@@ -108,11 +117,11 @@ fn locking_clauses_lock_only_the_returned_rows() {
         http select id from c order by n desc limit 1 for update skip locked => [[1]]
         http select id from c for share nowait => error 55P03
         b delete from c where id in (select id from c limit 1 for update skip locked) returning id => [[1]]
-        c select id from c for key share skip locked => []
-        c select exists (select from c where id = '2' order by n for share) => waits
+        z select id from c for key share skip locked => []
+        z select exists (select from c where id = '2' order by n for share) => waits
         a rollback
         b rollback
-        c resume => [[true]]
+        z resume => [[true]]
         a select x.id from c x join c y on x.n > y.n order by y.n for share of x nowait => [[2]]
         b select id from c where id = '1' for no key update of c nowait => [[1]]
         a select c.id from c left join bookings using (n) order by 1 for key share => [[1],[2]]
@@ -135,7 +144,7 @@ fn table_locks_block_writers_but_not_readers() {
         a do $$ begin lock table only c, bookings in exclusive mode; end $$
         b select count(*) from c => [[2]]
         b lock public.c in row exclusive mode nowait => error 55P03
-        c lock missing => error 42P01
+        z lock missing => error 42P01
         http insert into bookings values ('a', 1, 1) => waits
         a commit
         http resume",
@@ -145,6 +154,7 @@ fn table_locks_block_writers_but_not_readers() {
 #[test]
 fn session_locks_are_counted_and_outlast_transactions() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    // While advisory locks are paused, as after a failover, even a free one is not granted.
     clients.leader.decider.locks().pause_advisory_locks(true);
     clients.play("a select pg_advisory_lock(1), pg_advisory_lock(1) => waits");
     clients.leader.decider.locks().pause_advisory_locks(false);
@@ -167,7 +177,7 @@ fn session_locks_are_counted_and_outlast_transactions() {
         a select pg_try_advisory_lock_shared(1), pg_try_advisory_lock(1) => [[true,false]]
         b disconnect
         a select pg_advisory_unlock_all()
-        c select pg_try_advisory_xact_lock(1) => [[true]]",
+        z select pg_try_advisory_xact_lock(1) => [[true]]",
     );
     clients.finish();
 }
@@ -194,6 +204,8 @@ fn a_failed_step_releases_the_locks_since_its_savepoint() {
 
 #[test]
 fn sequences_neither_wait_nor_repeat_values() {
+    // `b` draws 6 before its update blocks and keeps it for the retry, so `a` draws 7. Only
+    // `setval` waits for the transactions that have drawn values.
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     clients.play(
         "
@@ -224,7 +236,7 @@ fn sequences_neither_wait_nor_repeat_values() {
 }
 
 #[test]
-fn the_next_commit_stores_the_values_of_a_rollback() {
+fn the_next_commit_stores_sequence_values_drawn_before_a_rollback() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     for (rollback, value) in [("undo", 1), ("rollback", 2), ("undo", 3)] {
         clients.play(&format!(

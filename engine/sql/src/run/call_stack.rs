@@ -9,6 +9,11 @@ use crate::syntax::definitions::FunctionSyntax;
 use crate::syntax::program::*;
 use crate::{ErrorCause, SqlError, SqlResult, SqlSession, sqlstate};
 
+/// The steps for describing a call, and again for each of its parameters.
+const DESCRIPTION_STEPS: usize = 16;
+/// The bytes of a statement's source that are copied into a description in one step.
+const SOURCE_BYTES_PER_STEP: usize = 8;
+
 /// One running function or `DO` block.
 pub(crate) struct CallFrame {
     /// `None` for a `DO` block.
@@ -56,6 +61,7 @@ impl ActiveStatement {
     }
 }
 
+/// Returns the name by which PostgreSQL's context lines refer to a statement of this kind.
 fn name_activity(kind: &StatementKind) -> &'static str {
     match kind {
         StatementKind::Block(_) => "statement block",
@@ -110,7 +116,7 @@ impl SqlSession<'_> {
         }
     }
 
-    /// Gives a new error the current call stack, if a handler can read that.
+    /// Records the call stack in a new error, if a running function reads `PG_EXCEPTION_CONTEXT`.
     pub(super) fn add_error_context(&mut self, mut error: SqlError) -> SqlError {
         if error.context.is_none() && self.call_stack.iter().any(|it| it.reads_error_context) {
             // If this exceeds the step limit, keep the original error. The next step fails anyway.
@@ -119,6 +125,7 @@ impl SqlSession<'_> {
         error
     }
 
+    /// Formats the name and input types of `function`, as in `pay(integer)`.
     fn write_signature(&self, function: &FunctionSyntax) -> String {
         let inputs = function.parameters.iter().filter(|parameter| parameter.is_input);
         let types =
@@ -134,7 +141,8 @@ impl SqlSession<'_> {
         for frame in self.call_stack.iter().rev() {
             let ActiveStatement { line, number, activity, sql } = &frame.statement;
             let parameters = frame.function.as_ref().map_or(0, |it| it.parameters.len());
-            self.meter.spend(16 * (1 + parameters) + sql.as_deref().map_or(0, str::len) / 8)?;
+            let source_steps = sql.as_deref().map_or(0, str::len) / SOURCE_BYTES_PER_STEP;
+            self.meter.spend(DESCRIPTION_STEPS * (1 + parameters) + source_steps)?;
             lines.extend(sql.as_ref().map(|sql| format!("SQL statement \"{sql}\"")));
             let name = match &frame.function {
                 Some(function) if function.options.is_sql => {

@@ -4,6 +4,9 @@
 //! 1. Choose among the binder's orders by bounded counts (`estimate`).
 //! 2. Estimate all orders from table sizes and index ranges.
 //! 3. Estimate them again with samples, and build the cheapest.
+//!
+//! A *candidate* is a join order that the binder has prepared without seeing any data. A *group*
+//! lists the inputs and conditions of the join, from which any other order can be built.
 
 use std::rc::Rc;
 
@@ -19,15 +22,16 @@ use crate::{SqlResult, SqlSession};
 /// The minimum cost, in rows read, of a join that is planned from data. A cheaper join keeps one of
 /// the binder's orders.
 const LARGE_COST_MIN: usize = 2_000;
-/// That minimum in a call that can write. Planning costs more there, because the host has to count
-/// the keys of each table.
+/// Replaces [`LARGE_COST_MIN`] in a call that can write. Planning costs more there, because the
+/// host has to count the keys of each table.
 const LARGE_WRITING_COST_MIN: usize = 16_000;
 /// The steps that must be left for each input, so that planning cannot exhaust the budget.
 const STEPS_PER_INPUT_MIN: u64 = 500_000;
 /// The steps that are charged for each node of a join that is copied and optimized.
 const STEPS_PER_NODE: usize = 16;
-/// The cost of a join that justifies sampling one row, and the bounds of each table's sample.
+/// The cost of a join that justifies sampling one row.
 const COST_PER_SAMPLED_ROW: usize = 64;
+/// The bounds of the size of each table's sample.
 const SAMPLE_ROWS_MIN: usize = 64;
 const SAMPLE_ROWS_MAX: usize = 512;
 
@@ -36,6 +40,7 @@ const SAMPLE_ROWS_MAX: usize = 512;
 pub(super) enum ChosenJoin {
     /// One of the binder's candidates, by position.
     Candidate(usize),
+    /// A plan that was built from estimates of the data.
     Planned(Rc<PlanNode>),
 }
 
@@ -134,24 +139,30 @@ impl<'a> SqlSession<'a> {
                 return Ok(None);
             }
             let mut costs = JoinCosts::new(&graph, inputs, &context.columns, &self.meter.limits);
-            let known = costs.estimate_order(&candidate.positions);
+            let candidate_order = costs.estimate_order(&candidate.positions);
+            let candidate_cost = get_cost(&candidate_order);
             let is_sampled = context.sample_rows > 0;
-            if !is_sampled && get_cost(&known) < LARGE_COST_MIN as f64 {
+            if !is_sampled && candidate_cost < LARGE_COST_MIN as f64 {
                 return Ok(None);
             }
+
             let best = costs.search(&mut self.meter)?;
             let cost = get_cost(&best) as usize;
             if is_sampled || cost < LARGE_COST_MIN {
                 // The candidate stops at a limit, and a new plan may have to run to its end.
-                let share = limit.zip(known.last()).map(|(limit, all)| limit as f64 / all.rows);
-                if share
-                    .is_some_and(|share| share < 1.0 && get_cost(&known) * share < get_cost(&best))
+                if let Some(limit) = limit
+                    && let Some(whole_join) = candidate_order.last()
                 {
-                    return Ok(None);
+                    let needed_share = limit as f64 / whole_join.rows;
+                    if needed_share < 1.0 && candidate_cost * needed_share < get_cost(&best) {
+                        return Ok(None);
+                    }
                 }
                 let steps = costs.list_steps(&best);
                 return Ok(Some(graph.build_plan(steps)));
             }
+
+            // Prepare the second round, with an effort in proportion to the cost of the join.
             let budget =
                 limit.map_or(cost, |rows| cost.min(rows.saturating_mul(group.inputs.len())));
             self.load_cheap_keys(frame, group, budget / 2)?;

@@ -2,7 +2,8 @@
 //!
 //! A subquery first runs for each outer row. Once that has become costly, its results are memoized
 //! by the outer values. Once it has cost more than reading all its rows would, they are loaded into
-//! the partitions that `bind::decorrelation` has planned.
+//! the partitions that `bind::decorrelation` has planned. A *partition* holds the rows for one
+//! value of the correlation key: for `WHERE item.order_id = orders.id`, the items of one order.
 
 use std::rc::Rc;
 
@@ -38,7 +39,7 @@ pub(super) struct SubqueryState {
     memo_key: Vec<SqlValue>,
     /// Reused for the partition key of each run.
     partition_key: Vec<SqlValue>,
-    /// The memory that is counted for all of this.
+    /// The memory that is counted for the memoized results and the partitions.
     bytes: usize,
 }
 
@@ -107,7 +108,8 @@ impl RowPartition {
     }
 }
 
-/// Whether all values that equal `value` behave like it. `1.0` and `1.00` do not.
+/// Whether `value` can be the key of a memoized result. Equal keys must give identical results,
+/// which rules out types such as `numeric`: `1.0` equals `1.00`, but is printed differently.
 fn can_memoize(value: &SqlValue) -> bool {
     use SqlValue::*;
     match value {
@@ -251,7 +253,7 @@ impl SqlSession<'_> {
         Ok(None)
     }
 
-    /// Returns whether all rows were loaded.
+    /// Reads the rows of `source` into `partitions`. Returns false if memory ran short.
     fn load_partitions(
         &mut self,
         frame: &mut QueryFrame<'_>,

@@ -17,12 +17,14 @@ use crate::{ColumnSource, SqlResult, SqlSession, SqlTable, TableDefinition, sqls
 
 /// The memory that is counted for each column, index and byte of an expression in a definition.
 const DEFINITION_PART_BYTES: usize = 128;
+/// The fixed cost of resolving the name of a temporary table.
+const TABLE_LOOKUP_STEPS: usize = 16;
 
 fn quote_table(table: &SqlTable) -> String {
     quote_key(&(table.definition.schema.clone(), table.definition.name.clone()))
 }
 
-/// New counters for the `serial` columns that `syntax` gives `table`.
+/// Creates a counter, starting at 0, for each `serial` column that `syntax` declares.
 fn list_serials(table: &SqlTable, syntax: &TemporaryTableSyntax) -> SqlResult<SerialValues> {
     let mut serials = SerialValues::new();
     for element in &syntax.elements {
@@ -90,7 +92,7 @@ impl SqlSession<'_> {
         path: SearchPath<'_>,
     ) -> SqlResult<Option<Arc<SqlTable>>> {
         let tables = self.temporary.list();
-        self.meter.spend(16 + tables.len())?;
+        self.meter.spend(TABLE_LOOKUP_STEPS + tables.len())?;
         Ok(self.catalog.find_temporary(&tables, name, path).cloned())
     }
 
@@ -122,7 +124,8 @@ impl SqlSession<'_> {
             if syntax.is_optional {
                 return Ok(0);
             }
-            // Released versions let a transaction repeat this form, so it replaces the table.
+            // For compatibility with released versions, a repeated `ON COMMIT DROP AS query`
+            // replaces the table.
             if !syntax.drops_on_commit || syntax.query.is_none() {
                 bail!(sqlstate::DUPLICATE_TABLE, "relation \"{name}\" already exists");
             }

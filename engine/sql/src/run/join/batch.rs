@@ -183,7 +183,7 @@ impl<'a> SqlSession<'a> {
         Ok(false)
     }
 
-    /// Returns whether all matches were read.
+    /// Reads the matches of the keys that the buffer lacks. Returns false if memory ran short.
     fn read_matches(
         &mut self,
         frame: &mut QueryFrame<'_>,

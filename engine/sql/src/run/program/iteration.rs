@@ -6,11 +6,13 @@ use super::ProgramRun;
 use crate::syntax::program::*;
 use crate::{RowType, SqlError, SqlResult, SqlSession, SqlType, SqlValue, sqlstate};
 
+/// A cursor with the complete result of its query.
 pub(super) struct OpenCursor {
     pub(super) row_type: Arc<RowType>,
     pub(super) rows: Vec<Vec<SqlValue>>,
     /// The current row, counted from 1. It can also be before the first or after the last.
     pub(super) position: i64,
+    /// The memory that is counted for `rows`.
     pub(super) held_bytes: usize,
 }
 
@@ -34,6 +36,7 @@ impl OpenCursor {
             CursorMotion::Backward => start - count,
         };
         self.position = target.clamp(0, end);
+        // `FORWARD n` and `BACKWARD n` also count the rows that they pass over.
         let skipped = match motion {
             CursorMotion::Absolute | CursorMotion::Relative => 0,
             _ => start.abs_diff(self.position).saturating_sub(1),
@@ -43,6 +46,7 @@ impl OpenCursor {
 }
 
 impl SqlSession<'_> {
+    /// Runs `FETCH`, or `MOVE` if there are no targets, and sets `FOUND` and `ROW_COUNT`.
     pub(super) fn run_fetch(
         &mut self,
         run: &mut ProgramRun<'_>,
@@ -70,7 +74,8 @@ impl SqlSession<'_> {
         Ok(())
     }
 
-    /// Lists the parts of `array` that have `slice` dimensions.
+    /// Lists the parts of `array` that have `slice` dimensions, for `FOREACH ... SLICE`. For
+    /// `{{1,2},{3,4}}`, slice 1 gives `{1,2}` and `{3,4}`, and slice 0 gives the four elements.
     pub(super) fn slice_array(
         &mut self,
         array: SqlValue,

@@ -12,6 +12,8 @@ fn is_primary_key(table: &SqlTable, field: &TableField) -> bool {
 }
 
 impl SqlSession<'_> {
+    /// Returns a value for every column: the assigned one, or else its default. Generated columns
+    /// stay null. Schemaless and temporary tables get only their assigned values.
     pub(super) fn eval_in_column_order<'p>(
         &mut self,
         frame: &mut QueryFrame<'_>,

@@ -1,4 +1,7 @@
 //! Finds the existing row that the proposed row of an upsert conflicts with.
+//!
+//! Most unique constraints are checked in their index. A constraint without an index has a *key
+//! search* instead: a generated query that finds the row with the same key.
 
 use crate::expression_keys::KeySearch;
 use crate::plan::ConflictPlan;
@@ -7,7 +10,8 @@ use crate::syntax::program::ProgramSyntax;
 use crate::{SqlResult, SqlSession, SqlTable, SqlType, SqlValue, StoredRow};
 
 impl SqlSession<'_> {
-    /// `base` is the first slot of the table's row.
+    /// Returns the first stored row that conflicts with `proposed` under the constraints of
+    /// `conflict`. `base` is the first slot of the table's row.
     pub(super) fn find_conflicting_row(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -53,6 +57,8 @@ impl SqlSession<'_> {
         Ok(None)
     }
 
+    /// Computes the key of `proposed`, and returns the stored row with the same key. Returns `None`
+    /// if there is none, or if `proposed` is outside a partial constraint.
     fn search_key(
         &mut self,
         table: &SqlTable,
@@ -71,7 +77,7 @@ impl SqlSession<'_> {
         if key.is_null() { Ok(None) } else { self.host.read_row(table, key.str()) }
     }
 
-    /// Evaluates an expression that sees the statement's earlier rows.
+    /// Evaluates an expression that sees the rows that the statement has already written.
     fn evaluate_now(
         &mut self,
         program: &ProgramSyntax,

@@ -33,7 +33,7 @@ fn can_change_updated_row(trigger: &SqlTrigger) -> bool {
 }
 
 impl SqlSession<'_> {
-    /// Adds the generated columns that an update of the fields `assigned` assigns too.
+    /// Extends `assigned`, the fields of an update, by the generated columns to recompute.
     pub(super) fn add_generated_fields<'t>(
         &mut self,
         table: &'t SqlTable,
@@ -49,6 +49,7 @@ impl SqlSession<'_> {
         Ok(())
     }
 
+    /// Whether the generation expression `program` reads one of `fields`.
     fn reads_any_field(
         &mut self,
         table: &SqlTable,

@@ -11,12 +11,14 @@ const OPERATIONS: [RowOperation; 3] =
     [RowOperation::Insert, RowOperation::Update, RowOperation::Delete];
 
 impl MergeClausePlan {
+    /// Returns the write of the clause, or `None` for `DO NOTHING`.
     fn as_write(&self) -> Option<&ModifyPlan> {
         if let PlanNode::Modify(write) = &self.write { Some(write) } else { None }
     }
 }
 
 impl<'a> SqlSession<'a> {
+    /// Runs `MERGE` and its statement triggers, and returns whether `sink` wants more rows.
     pub(in crate::run) fn run_merge(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -26,10 +28,12 @@ impl<'a> SqlSession<'a> {
         frame.rows_wanted = None;
         let writes: Vec<_> = merge.clauses.iter().filter_map(MergeClausePlan::as_write).collect();
         let Some(first) = writes.first() else {
+            // All clauses are `DO NOTHING`, but their conditions can still raise errors.
             return self.run_plan(frame, &merge.input, &mut |session, frame| {
                 session.choose_action(frame, merge).map(|_| true)
             });
         };
+
         let mut operations = OPERATIONS.to_vec();
         operations.retain(|operation| writes.iter().any(|write| write.operation == *operation));
         for operation in &operations {
@@ -38,6 +42,7 @@ impl<'a> SqlSession<'a> {
             let assigned: Vec<_> = rows.flatten().map(|(field, _)| field).collect();
             self.begin_writes((&first.table, *operation), &assigned, &mut frame.events)?;
         }
+
         let mut queue = WriteQueue::new(first, self.write_count);
         self.run_plan(frame, &merge.input, &mut |session, frame| {
             if let Some(write) = session.choose_action(frame, merge)? {
@@ -67,6 +72,8 @@ impl<'a> SqlSession<'a> {
         Ok(None)
     }
 
+    /// Queues `write` for the current row. Fails if an earlier row had the same target, or if the
+    /// caller may not change the target.
     fn queue_action<'p>(
         &mut self,
         frame: &mut QueryFrame<'_>,

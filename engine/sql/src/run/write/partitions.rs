@@ -1,7 +1,8 @@
 //! Row triggers on a partitioned table. They see the name of the row's partition, and an update
 //! that moves a row to another partition fires them as a delete and an insert.
 //!
-//! Released versions knew only the partitioned table, so this needs `aerodb.postgres_rules`.
+//! This applies only with `aerodb.postgres_rules`. Without it, triggers see the partitioned table
+//! itself, as in released versions.
 
 use super::PendingWrite;
 use crate::{SqlResult, SqlSession, SqlTable, SqlType, SqlValue, TablePartition};
@@ -15,6 +16,7 @@ impl PendingWrite<'_> {
 }
 
 impl SqlSession<'_> {
+    /// Returns the partition whose bounds contain `row`, or else the default partition.
     pub(in crate::run) fn find_partition<'t>(
         &mut self,
         table: &'t SqlTable,

@@ -1,7 +1,8 @@
 //! Statements whose rows the host supplies as values, such as the writes of a document API.
 //!
-//! They take the steps of `INSERT`, `UPDATE` and `DELETE`, without parsing or binding. The host has
-//! its own work between two rows, so such a statement stays open from one session to the next.
+//! Defaults, checks and triggers apply as for `INSERT`, `UPDATE` and `DELETE`, but nothing is
+//! parsed or bound. The host does its own work between two rows, and creates a new [`SqlSession`]
+//! afterwards. An [`OpenStatement`] carries the state from one session to the next.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{swap, take};
@@ -112,7 +113,7 @@ impl SqlSession<'_> {
         })
     }
 
-    /// Writes one row of `statement`. The host receives it, unless it is skipped.
+    /// Writes one row of `statement` to the host, unless a trigger or `DO NOTHING` skips it.
     pub fn write_row(
         &mut self,
         statement: &mut OpenStatement,
@@ -132,6 +133,8 @@ impl SqlSession<'_> {
                 let assigned: Vec<_> = update.iter().map(|(field, _)| field).collect();
                 session.begin_writes((table, RowOperation::Update), &assigned, events)?;
             }
+
+            // Complete the new row. Only an insert gives omitted columns their defaults.
             if let Some(id) = generated_id {
                 session.record_generated_id(table, id);
             }
@@ -141,7 +144,9 @@ impl SqlSession<'_> {
                 let needs_default: Vec<_> = table.column_fields.iter().map(is_omitted).collect();
                 session.complete_row(&mut write, values, &needs_default)?;
             }
+
             if let Some(conflict) = &conflict {
+                // The slots hold the existing row, followed by the proposed (`excluded`) row.
                 // There is no query, so make a frame for only the existing and the proposed row.
                 let slots = vec![SqlValue::Null; 2 * conflict.excluded_base];
                 let mut frame = QueryFrame { slots, events: take(events), ..QueryFrame::default() };

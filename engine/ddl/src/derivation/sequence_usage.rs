@@ -16,6 +16,7 @@ const FUNCTIONS: [(&str, &[&str]); 3] =
     [("currval", &["select", "usage"]), ("nextval", NEXT_VALUE), ("setval", &["update"])];
 
 impl DefinitionModel {
+    /// Returns the allowed roles for each sequence and each function that needs a privilege.
     pub(super) fn describe_sequence_usage(&self) -> Vec<SqlSequenceUsage> {
         let mut records = Vec::new();
         if !self.postgres_rules {
@@ -24,17 +25,20 @@ impl DefinitionModel {
         for (key, sequence) in &self.sequences {
             let grants = sequence.list_grants();
             let owner = sequence.owner.as_ref();
-            let owner = owner.and_then(|(table, name)| self.tables.get(table)?.find_column(name));
+            let owning_column =
+                owner.and_then(|(table, name)| self.tables.get(table)?.find_column(name));
             let is_identity =
-                owner.is_some_and(|it| matches!(it.source, ValueSource::Identity { .. }));
+                owning_column.is_some_and(|it| matches!(it.source, ValueSource::Identity { .. }));
             for (function, privileges) in FUNCTIONS {
                 // An identity column needs no privilege.
                 if is_identity && function == "nextval" {
                     continue;
                 }
-                let held = grants.iter().filter(|(_, privilege)| privileges.contains(privilege));
+                let sufficient =
+                    grants.iter().filter(|(_, privilege)| privileges.contains(privilege));
                 // The role of scoped API keys can use every sequence.
-                let grantees = held.map(|(role, _)| role.clone()).chain(["scoped_key".to_owned()]);
+                let grantees =
+                    sufficient.map(|(role, _)| role.clone()).chain(["scoped_key".to_owned()]);
                 records.push(SqlSequenceUsage {
                     sequence: format!("{}.{}", key.0, key.1),
                     function: function.to_owned(),

@@ -87,6 +87,8 @@ pub(super) fn add_needs(
     catalog: &SqlCatalog,
     objects: &mut [SchemaObject],
 ) -> SqlResult<()> {
+    // Collect the names that SQL uses. One object can contain several definitions: a table, for
+    // example, has one for each column default.
     let mut bound = BTreeMap::<_, ObjectNeeds>::new();
     for (definition, names) in bind_definitions(model, catalog, |_| true)? {
         let needs = bound.entry(identify_owner(model, &definition)?).or_default();
@@ -99,6 +101,7 @@ pub(super) fn add_needs(
             Err(error) => needs.failure = Some(error.message.clone()),
         }
     }
+    // Add the dependencies that appear in no expression, such as the base type of a domain.
     for object in objects {
         let identity = (object.kind, object.key.clone(), object.detail.clone());
         object.needs = bound.remove(&identity).unwrap_or_default();
@@ -117,6 +120,7 @@ pub(super) fn add_needs(
 }
 
 /// The kind, key and detail of the object whose statement contains `definition`.
+/// The detail distinguishes objects with the same key, such as the policies of one table.
 fn identify_owner(
     model: &DefinitionModel,
     definition: &Definition,

@@ -37,12 +37,13 @@ pub fn select_definitions<'s>(
     let mut candidates = list_subjects(definitions);
     candidates.retain(|(key, _)| !present.contains(key));
     let mut selected = BTreeSet::new();
+    // Each selected definition joins `statements`, so that its own dependencies are selected too.
     while let Some(statement) = statements.pop() {
         let names = list_spelled_names(statement);
         for (position, ((schema, name), candidate)) in candidates.iter().enumerate() {
-            if names.contains(if name.is_empty() { schema } else { name })
-                && selected.insert(position)
-            {
+            // The key of a schema has an empty name.
+            let identifier = if name.is_empty() { schema } else { name };
+            if names.contains(identifier) && selected.insert(position) {
                 statements.push(*candidate);
             }
         }

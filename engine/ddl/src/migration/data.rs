@@ -35,10 +35,12 @@ impl MigrationPlanner<'_, '_> {
         let CatalogDerivation { model, compiled, .. } = &*derivation;
         for statement in group {
             let text = statement.text;
+            // `TRUNCATE` and the `RESTART` of a sequence become deletions and `setval` calls.
             if statement.is_planned_write() {
                 self.plan_write(model, statement).map_err(|it| statement.locate_error(it))?;
                 continue;
             }
+            // If all steps share one transaction, dividing a statement gains nothing.
             if self.inputs.is_transaction {
                 self.plan_verbatim(statement);
                 continue;
@@ -54,6 +56,8 @@ impl MigrationPlanner<'_, '_> {
             check_statement(compiled, checked).map_err(|error| statement.locate_error(error))?;
             let facts = CodeFacts::of_script(checked);
             self.note_writes(&derivation, text, &facts);
+            // Once a statement, or a function that it calls, may have set the role or JWT claims,
+            // the remaining statements must share its step. `plan_assumed` adds them there.
             let mut with_calls = facts.clone();
             compiled.catalog().add_called_code(&mut with_calls);
             if self.plan_assumed(&with_calls, statement)? {
@@ -149,6 +153,7 @@ fn split_insert(model: &DefinitionModel, text: &str, is_replica: bool) -> Option
     if !cursor.eat("values") || is_recursive {
         return None;
     }
+    // Each part repeats the text before the rows (`head`) and after them (`tail`).
     let head = &text[..cursor.offset()];
     let rows = cursor.read_list(StatementCursor::take_group).ok()?;
     if !cursor.is_done() && !cursor.is_at("on conflict") && !cursor.is_at("returning") {

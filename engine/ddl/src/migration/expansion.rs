@@ -38,6 +38,8 @@ impl MigrationPlanner<'_, '_> {
                 _ => facts.merge(&CodeFacts::of_script(statement.text)),
             }
         }
+        // A data statement may need expansion if it reads the system catalog, or calls a function
+        // that executes DDL. That function can be stored already, or be created by this file.
         if facts.calls.is_empty() {
             return Ok(uses_catalog(&facts));
         }
@@ -61,9 +63,10 @@ impl MigrationPlanner<'_, '_> {
             return Ok(statements.iter().map(keep).collect());
         }
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
+        // The reader applies DDL to a copy of the schema, so each block sees the earlier changes.
         let mut reader = stored.start_reader();
         self.inputs.blocks.written_tables.clear();
-        let before = self.inputs.blocks.buckets.clone();
+        let buckets_before = self.inputs.blocks.buckets.clone();
         let mut expanded = Vec::new();
         let mut expanded_bytes = 0;
         for (index, statement) in statements.iter().enumerate() {
@@ -76,6 +79,7 @@ impl MigrationPlanner<'_, '_> {
             }
             reader.origin = Some(index);
             let result = reader.expand_statement(statement, &mut self.inputs.blocks);
+            // `effects` are the replacement statements. `None` means that no expansion is needed.
             let Some(effects) = result.map_err(|error| statement.locate_error(error))? else {
                 expanded.push(keep(statement));
                 continue;
@@ -89,10 +93,11 @@ impl MigrationPlanner<'_, '_> {
                 return Err(statement
                     .locate_error(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message)));
             }
+            // A `SELECT` without effects has only read, so omitting it is not an expansion.
             self.planned.has_expansions |= statement.command != "SELECT" || !effects.is_empty();
             expanded.extend(effects.into_iter().map(|text| (text, statement.position)));
         }
-        self.planned.buckets = list_changes(&before, &self.inputs.blocks.buckets);
+        self.planned.buckets = list_changes(&buckets_before, &self.inputs.blocks.buckets);
         Ok(expanded)
     }
 }

@@ -1,6 +1,8 @@
 //! Keeps the *identities* of objects (OIDs, column numbers, comments and annotations) correct. They
 //! are stored by name, so a rename must move them, a drop must remove them, and a model that is
 //! read from project files must copy them from the stored one.
+//!
+//! A *part* of an object is a column, constraint, index, policy or trigger, or the whole object.
 
 use std::collections::BTreeMap;
 
@@ -65,6 +67,7 @@ impl DefinitionModel {
         to: &str,
     ) {
         let from = ObjectPart::new(kind, from);
+        // Fix the OID under the old name, as in `move_identity`. A column has a number instead.
         if kind != PartKind::Column {
             self.identities.assign_ids(&[(object.clone(), vec![from.clone()])]);
         }
@@ -120,6 +123,7 @@ impl DefinitionModel {
                 PartKind::Trigger => catalog.is_some(),
                 PartKind::Constraint | PartKind::Index | PartKind::Policy => true,
             };
+            // Look for dropped parts only in types, and where a comment or annotation could remain.
             let mut described = identity
                 .parts
                 .iter()
@@ -164,6 +168,7 @@ impl DefinitionModel {
             let collection = table.name_collection(key);
             let origin = match origins.get(&collection) {
                 Some(origin) => origin,
+                // This is a new table that reuses the old name of a renamed one.
                 None if origins.values().any(|taken| *taken == collection) => continue,
                 None => &collection,
             };
@@ -177,6 +182,7 @@ impl DefinitionModel {
                 identity.inherit_column_numbers(known, table.columns.iter().map(|it| &it.name));
             }
         }
+        // Copy the IDs of all other objects. Tables were handled above.
         for (object, known) in &stored.identities.objects {
             match object {
                 ObjectName::Relation(key)
@@ -223,6 +229,7 @@ impl ObjectIdentity {
                 Some(known) => known.id.max(number + 1),
                 // A column that a revert brings back fills the gap that it left.
                 None if Some(position) < last_known => number + 1,
+                // A column at the end never reuses the number of a dropped one.
                 None => number.max(stored.last_column_number) + 1,
             };
             self.parts.entry(part).or_default().id = number;

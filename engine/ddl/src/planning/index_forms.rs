@@ -11,6 +11,8 @@ use crate::rendering::render_type;
 use crate::translation::indexes::is_json_key;
 
 /// Whether a unique key of `table` has an interval or a JSON path.
+/// Equal values of these kinds can be stored differently, like `1 day` and `24 hours`, so the index
+/// must *normalize* them to detect duplicates.
 fn needs_normalized_keys(model: &DefinitionModel, table: &ModelTable) -> bool {
     let is_interval = |name: &String| {
         let column = table.find_column(name);
@@ -31,7 +33,10 @@ fn choose_normalized_keys(
     is_incremental: bool,
 ) {
     let mut chosen = Vec::new();
+    // A table has an origin only if the current statements define or change it.
     for (key, table) in model.tables.iter().filter(|(_, it)| it.origin.is_some()) {
+        // Find the previous version of the table. `stored_key` is its name before a rename. A table
+        // that was dropped and created again has no previous version.
         let stored = match &table.stored_key {
             Some(stored_key) => old.tables.get(stored_key),
             None if is_incremental && table.is_new => None,
@@ -85,6 +90,7 @@ pub(super) fn choose_forms(
                     None if is_marked(key) => key.operator_class.clear(),
                     None => {}
                 }
+                // Sorting by a linguistic `COLLATE` clause has the same requirements as a form.
                 key.is_collated &= is_supported;
             }
             chosen.push((name.clone(), position, keys));

@@ -58,6 +58,7 @@ impl FunctionCall<'_> {
                     overloads.find(|it| Some(catalog.read_header(it).list_input_types()) == inputs);
                 routine.map(|routine| routine.oid)
             }
+            // Only types and signatures can continue after the name, as in `int[]` or `f(int)`.
             _ if !cursor.is_done() => None,
             (ObjectClass::Function, schema) => {
                 let overloads = catalog.search_routines(schema, &name, self.path);
@@ -96,6 +97,7 @@ impl FunctionCall<'_> {
         }
         match self.look_up(class, written)?[..] {
             [oid] => Ok(oid),
+            // PostgreSQL writes OID 0, which means no object, as `-`.
             [] if written == "-" => Ok(0),
             [] => Err(report_missing(class, written)),
             _ => Err(SqlError::new(
@@ -122,7 +124,8 @@ impl FunctionCall<'_> {
             }
             ObjectClass::Function => catalog.routines().get(oid).map(|routine| {
                 let visible = catalog.search_routines(None, &routine.key.1, path);
-                print_name(&routine.key, matches!(visible[..], [only] if only.oid == oid))
+                let is_unambiguous = matches!(visible[..], [only] if only.oid == oid);
+                print_name(&routine.key, is_unambiguous)
             }),
             ObjectClass::Schema => catalog.find_schema_name(oid).map(quote_name),
             ObjectClass::Role => catalog.find_role_name(oid).map(quote_name),
@@ -138,11 +141,13 @@ impl FunctionCall<'_> {
     }
 }
 
+/// Implements casts such as `'notes'::regclass`, which fail for a missing or ambiguous name.
 fn cast_to_name(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let class = call.result_class();
     Ok(call.name_object(class, call.require_object(class, 0)?).into())
 }
 
+/// Implements `to_regclass` and its relatives, which return null for a missing or ambiguous name.
 fn find_by_name(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let class = call.result_class();
     Ok(match call.look_up(class, call.text(0))?[..] {
@@ -151,6 +156,7 @@ fn find_by_name(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     })
 }
 
+/// Implements `format_type(oid, modifier)`. A null modifier, like -1, means no length or precision.
 fn format_type(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let modifier = call.integer(1).unwrap_or(-1);
     let used = call.arguments[0].as_oid().map(|oid| TypeUse { oid, modifier });

@@ -42,6 +42,8 @@ fn report_unknown_privilege(name: &str) -> SqlError {
 }
 
 impl FunctionCall<'_> {
+    /// Returns the role that an argument names. An unknown name is an error, while an unknown OID
+    /// has only the privileges of `PUBLIC`.
     fn require_role(&self, position: usize) -> SqlResult<&str> {
         if let Some(oid) = self.arguments[position].as_oid() {
             return Ok(self.catalog.find_role_name(oid).unwrap_or("public"));
@@ -119,6 +121,7 @@ fn test_column(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
         .list_columns(relation)
         .iter()
         .find(|it| it.name == name || Some(it.number) == number);
+    // As in PostgreSQL, an unknown column name is an error, but an unknown number yields null.
     if column.is_none() && number.is_none() {
         let table = relation.name();
         let message = format!("column \"{name}\" of relation \"{table}\" does not exist");
@@ -165,7 +168,8 @@ fn test_membership(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
             let mut pending = vec![member];
             while let Some(next) = pending.pop() {
                 if groups.insert(next) {
-                    pending.extend(memberships.iter().filter(|it| it.1 == next).map(|it| it.0));
+                    let direct = memberships.iter().filter(|(_, grantee)| *grantee == next);
+                    pending.extend(direct.map(|(group, _)| *group));
                 }
             }
             groups

@@ -176,12 +176,14 @@ impl CatalogSnapshot {
             written.map_or([""; 3], |it| it.each_ref().map(String::as_str));
         let (class, class_options) = class.split_once(' ').unwrap_or((class, ""));
 
+        // The class that the user wrote takes precedence over the one in the index definition.
         let default = self.name_default_class(table, index, key);
         let name = match (class, key.operator_class.as_str()) {
             // The planner marks keys with these classes, although nobody wrote them.
             ("", "" | "text_ops" | "citext_ops") => default.clone(),
             ("", name) | (name, _) => name.to_owned(),
         };
+        // The type of an expression is unknown here, so `default` may be wrong for such a key.
         let is_default =
             name == default || (key.is_expression && DEFAULT_CLASSES.contains(&name.as_str()));
         KeyOptions {
@@ -208,6 +210,7 @@ impl CatalogSnapshot {
             Some(entry) if entry.kind == "r" => "range",
             Some(entry) if entry.key.1 == "inet" && index.method == "gist" => "gist_inet",
             Some(entry) if entry.key.1 != "varchar" => entry.key.1.as_str(),
+            // `varchar` has no default class of its own. An expression is assumed to be text.
             _ => "text",
         };
         format!("{family}_ops")

@@ -54,6 +54,7 @@ pub(crate) fn print_acl(grants: &BTreeSet<Grant>) -> Vec<String> {
         }
     }
     let mut items: Vec<_> = letters.into_iter().collect();
+    // `PUBLIC` comes first, then the owner, then the other roles by name.
     items.sort_by_key(|(role, _)| (*role != "public", *role != OWNER));
     let print = |(role, letters): (&str, String)| {
         let grantee = if role == "public" { String::new() } else { quote_name(role) };
@@ -67,6 +68,7 @@ fn revoke_from_service(grants: &mut BTreeSet<Grant>, revoked: &[String]) {
 }
 
 impl CatalogSnapshot {
+    /// Returns the grants on a whole relation, including implicit ones such as those of the owner.
     pub(crate) fn list_relation_grants(&self, relation: &RelationEntry) -> BTreeSet<Grant> {
         let key = &relation.key;
         if matches!(relation.kind, RelationKind::Index | RelationKind::CompositeType) {
@@ -133,6 +135,7 @@ impl CatalogSnapshot {
         let mut roles = vec![routine.owner()];
         match routine.function() {
             Some(function) => roles.extend(function.grantees().iter().map(String::as_str)),
+            // A built-in function has no recorded grants, so its schema decides who can call it.
             None if CLOSED_SCHEMAS.contains(&routine.key.0.as_str()) => roles.push(SERVICE_ROLE),
             None => roles.push("public"),
         }
@@ -160,6 +163,7 @@ impl CatalogSnapshot {
         for (role, member) in &model.memberships {
             memberships.insert((role.as_str(), member.as_str()));
         }
+        // As in Supabase, `authenticator` is a member of each role that an API request can assume.
         let assumable = model.assumable_roles.iter().map(String::as_str);
         for role in assumable.chain(CLIENT_ROLES).chain([SERVICE_ROLE]) {
             if !model.revoked_roles.contains(role) {

@@ -120,6 +120,7 @@ impl CatalogSnapshot {
                 format!("{compiled}({size})")
             }
             SqlType::Row(wanted) => {
+                // Recover the name by finding the composite type or table with this very row type.
                 let keys = self.model.composite_types.keys().chain(self.model.tables.keys());
                 let named = keys.map(quote_key).find(|name| {
                     let resolved = self.compiled.parse_type(name);
@@ -145,8 +146,10 @@ impl CatalogSnapshot {
     /// PostgreSQL's `format_type`.
     pub(crate) fn format_type(&self, used: TypeUse, path: SearchPath<'_>) -> String {
         let Some(entry) = self.types().get(used.oid) else {
+            // These are the placeholders that PostgreSQL prints for no type and an unknown type.
             return if used.oid == 0 { "-" } else { "???" }.to_owned();
         };
+        // Only an array has an element type. Its modifier applies to the elements.
         if entry.element != 0 {
             return self.format_type(TypeUse { oid: entry.element, ..used }, path) + "[]";
         }

@@ -44,6 +44,7 @@ impl CatalogPrinter<'_> {
     /// PostgreSQL's `pg_get_ruledef`.
     pub(crate) fn print_rule(&mut self, oid: Oid) -> Option<String> {
         let catalog = self.catalog;
+        // `DO INSTEAD NOTHING` rules are stored as triggers with a prefixed name.
         if let Some(rule) = catalog.triggers().get(&oid).filter(|it| it.is_rule()) {
             let name = quote_name(rule.name.trim_start_matches(RULE_PREFIX));
             let event = rule.list_events().concat();
@@ -51,6 +52,7 @@ impl CatalogPrinter<'_> {
             let head = format!("CREATE RULE {name} AS\n    ON {event} TO {table}");
             return Some(head + " DO INSTEAD NOTHING;");
         }
+        // PostgreSQL also reports the query of each view as a rule, named `_RETURN`.
         let view = catalog.relations().iter().find(|it| !it.is_system && it.rule_oid() == oid)?;
         let name = self.print_target(&view.key);
         let head = format!("CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {name} DO INSTEAD");
@@ -86,6 +88,7 @@ impl CatalogPrinter<'_> {
     fn print_bound(&mut self, bound: &PartitionBound, keys: &[PrintedKey]) -> String {
         let mut print = |values: &[String]| -> String {
             let mut printed = Vec::new();
+            // A range has one value per key. A list has many values for one key, hence `cycle`.
             for (value, key) in values.iter().zip(keys.iter().cycle()) {
                 printed.push(match value.to_uppercase().as_str() {
                     keyword @ ("MINVALUE" | "MAXVALUE") => keyword.to_owned(),

@@ -9,6 +9,7 @@ use crate::system_catalog::snapshot::CatalogSnapshot;
 
 const COLUMN_PRIVILEGES: [&str; 4] = ["insert", "references", "select", "update"];
 
+/// As in Supabase, `authenticator` is the login role of the API, which switches to client roles.
 fn can_log_in(role: &str) -> bool {
     is_superuser(role) || role == "authenticator"
 }
@@ -52,7 +53,7 @@ pub(super) fn add_memberships(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
-/// `PUBLIC` includes all other roles.
+/// Returns the roles of a policy. `PUBLIC` is the default, and replaces any other listed roles.
 fn list_policy_roles(policy: &PolicyStatement) -> Vec<&str> {
     let roles: Vec<_> = policy.roles.iter().map(String::as_str).collect();
     if roles.is_empty() || roles.contains(&"public") { vec!["public"] } else { roles }
@@ -109,7 +110,9 @@ pub(super) fn add_named_policies(
 }
 
 /// Adds a row of `information_schema` for a grant, without its object.
+/// The caller names the object with `set_columns!`, which fills in the row that was added last.
 pub(super) fn add_grant(catalog: &CatalogSnapshot, (role, privilege): &Grant, rows: &mut RowSet) {
+    // Hide the row from roles that neither are the grantee nor inherit from it.
     rows.subject = RowSubject::Grantee(catalog.find_role_oid(role));
     add_row!(rows, {
         grantee: if role == "public" { "PUBLIC" } else { role.as_str() },

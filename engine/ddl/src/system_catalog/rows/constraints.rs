@@ -1,4 +1,6 @@
-//! The rows that describe constraints.
+//! The rows that describe constraints in `pg_constraint` and `information_schema`.
+//!
+//! `add_row!` starts a row, and `set_columns!` fills in more columns of that row. OID 0 means none.
 
 use crate::model::table_parts::ConstraintTiming;
 use crate::model::{AnnotationKind, ObjectPart, PartKind};
@@ -33,6 +35,7 @@ pub(super) fn add_constraints(
     for (position, constraint) in catalog.list_constraints(relation).iter().enumerate() {
         add_constraint(catalog, constraint, rows);
         if let Some(parent) = inherited.get(position) {
+            // PostgreSQL links inherited keys to their parent constraint, but not inherited checks.
             let is_check = matches!(parent.kind, ConstraintKind::Check(_));
             set_columns!(rows, {
                 conislocal: false,
@@ -55,11 +58,12 @@ pub(super) fn add_domain_constraints(catalog: &CatalogSnapshot, rows: &mut RowSe
 fn add_constraint(catalog: &CatalogSnapshot, constraint: &ConstraintEntry, rows: &mut RowSet) {
     let table = catalog.find_relation(&constraint.parent);
     let columns = catalog.list_constrained(constraint);
+    let (kind_letter, _) = constraint.name_kind();
     add_row!(rows, {
         oid: constraint.oid,
         conname: &constraint.name,
         connamespace: catalog.find_schema_oid(&constraint.parent.0),
-        contype: constraint.name_kind().0,
+        contype: kind_letter,
         condeferrable: constraint.timing() != ConstraintTiming::Immediate,
         condeferred: constraint.timing() == ConstraintTiming::Deferred,
         conrelid: table.map_or(0, |table| table.oid),
@@ -115,8 +119,9 @@ pub(super) fn add_standard_constraints(
 ) {
     for constraint in list_standard(catalog, relation) {
         add_named(&constraint, &relation.key, rows);
+        let (_, kind_name) = constraint.name_kind();
         set_columns!(rows, {
-            constraint_type: constraint.name_kind().1,
+            constraint_type: kind_name,
             is_deferrable: constraint.timing() != ConstraintTiming::Immediate,
             initially_deferred: constraint.timing() == ConstraintTiming::Deferred,
         });
@@ -152,6 +157,7 @@ pub(super) fn add_key_columns(
             ConstraintKind::Check(_) => continue,
         };
         for (position, column) in catalog.list_constrained(&constraint).iter().enumerate() {
+            // A foreign key can list its columns in another order than the referenced index.
             let referred = foreign.and_then(|key| {
                 let (_, index) = catalog.find_referred_index(key)?;
                 index.keys.iter().position(|it| Some(&it.source) == key.referred.get(position))

@@ -143,6 +143,25 @@ impl<'a> SqlSession<'a> {
         Ok(())
     }
 
+    /// Switches to a hash join if there is no lookup plan, or if lookups have become too costly.
+    #[inline]
+    fn buffer_if_cheaper(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        run: &mut JoinRun<'_>,
+    ) -> SqlResult<()> {
+        let join = run.join;
+        if run.buffer.is_complete {
+            return Ok(());
+        }
+        if join.lookup.is_none() {
+            self.fill_buffer(frame, run)?;
+        } else if self.compare_with_lookups(frame, &join.sides[1], &mut run.lookups)? {
+            self.try_buffering(frame, |it, frame| it.fill_buffer(frame, run))?;
+        }
+        Ok(())
+    }
+
     /// Runs `right` for the current left row. The result of a unique lookup is cached.
     fn look_up_matches(
         &mut self,
@@ -186,13 +205,7 @@ impl<'a> SqlSession<'a> {
         if join.is_lateral {
             return self.look_up_matches(frame, run, &join.sides[1], consumer);
         }
-        if !run.buffer.is_complete {
-            if join.lookup.is_none() {
-                self.fill_buffer(frame, run)?;
-            } else if self.compare_with_lookups(frame, &join.sides[1], &mut run.lookups)? {
-                self.try_buffering(frame, |it, frame| it.fill_buffer(frame, run))?;
-            }
-        }
+        self.buffer_if_cheaper(frame, run)?;
         run.key.clear();
         self.eval_into(frame, &join.keys[0], &mut run.key)?;
         self.charge_lookup(&run.key)?;

@@ -6,11 +6,11 @@
 
 use std::slice::from_ref;
 
+use super::consumers::ProbeConsumer;
 use super::{JoinBuffer, JoinRun};
 use crate::plan::{BoundExpr, ConditionPlan, JoinPlan, PlanNode, ScanPlan, TestPlan};
-use crate::run::row_batch::RowConsumer;
-use crate::run::row_table::PackedRows;
-use crate::run::{QueryFrame, count_row_bytes};
+use crate::run::QueryFrame;
+use crate::run::row_batch::{RowBatch, RowConsumer};
 use crate::{ScanOperator, SqlMeter, SqlResult, SqlSession, SqlType, SqlValue};
 
 /// The number of left rows that are joined singly first, to measure how many rows a lookup reads.
@@ -26,9 +26,8 @@ const ROWS_PER_KEY_MAX: usize = 32;
 pub(super) struct LookupBatch<'p> {
     /// The condition by which a single lookup finds its key.
     key_test: &'p TestPlan,
-    /// The slots of the left side that the statement uses.
-    slots: Vec<usize>,
-    rows: PackedRows,
+    /// Has a column for each slot of the left side that the statement uses.
+    rows: RowBatch,
     /// The key of each row.
     keys: Vec<SqlValue>,
     bytes: usize,
@@ -80,10 +79,10 @@ impl<'p> LookupBatch<'p> {
         if run.buffer.is_complete || run.lookups.average_rows() > ROWS_PER_KEY_MAX {
             return None;
         }
+        let slots = run.join.slots[0].iter().copied().filter(|slot| frame.is_used(*slot));
         Some(Self {
             key_test: find_key_test(run.join)?,
-            slots: run.join.slots[0].iter().copied().filter(|slot| frame.is_used(*slot)).collect(),
-            rows: PackedRows::default(),
+            rows: RowBatch::new(slots),
             keys: Vec::new(),
             bytes: 0,
         })
@@ -129,8 +128,12 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<bool> {
         let Some(batch) = &mut run.batch else { return self.join_row(frame, run, consumer) };
         let key = self.eval(frame, &batch.key_test.value)?;
-        let number = batch.rows.push(frame.read_slots(&batch.slots));
-        batch.bytes += count_row_bytes(batch.rows.get(number)) + key.measure().0;
+        for column in &mut batch.rows.columns {
+            let value = &frame.slots[column.slot];
+            batch.bytes += SqlValue::count_held_bytes(from_ref(value));
+            column.values.push(value.clone());
+        }
+        batch.bytes += SqlValue::count_bytes(from_ref(&key));
         batch.keys.push(key);
         if batch.keys.len() < BATCH_ROWS_MAX && batch.bytes < BATCH_BYTES_MAX {
             return Ok(true);
@@ -138,7 +141,7 @@ impl<'a> SqlSession<'a> {
         self.join_batch(frame, run, consumer)
     }
 
-    /// Joins the queued rows. The last of them stays in the slots, as the left side expects.
+    /// Joins the queued rows. The slots of the left side keep their values, as that side expects.
     pub(super) fn join_batch(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -146,13 +149,26 @@ impl<'a> SqlSession<'a> {
         consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
         let Some(batch) = run.batch.take() else { return Ok(true) };
+        if batch.keys.is_empty() {
+            return Ok(true);
+        }
         self.meter.retain(batch.bytes)?;
-        let is_fetched = self.prefetch_matches(frame, run, &batch)?;
-        let rows = (0..batch.keys.len()).map(|number| batch.rows.get(number).iter().cloned());
-        let wants_more =
-            self.emit_rows(frame, rows, batch.slots.iter().copied(), &mut |session, frame| {
-                session.join_row(frame, run, consumer)
-            })?;
+        self.buffer_if_cheaper(frame, run)?;
+        let is_fetched = run.buffer.is_complete || self.prefetch_matches(frame, run, &batch)?;
+        let mut rows = batch.rows;
+        rows.select_first(batch.keys.len());
+        self.meter.spend(batch.keys.len() * (1 + rows.columns.len() / 4))?;
+        let current_row = frame.save(rows.columns.iter().map(|column| column.slot));
+
+        let is_batched = is_fetched && frame.allows_batches && consumer.accepts_batches();
+        let mut probe = ProbeConsumer { run, next: consumer, can_queue: false, row_count: 0 };
+        let wants_more = if is_batched && probe.can_probe(rows.columns.len()) {
+            let wants_more = probe.probe_batch(self, frame, &mut rows)?;
+            rows.finish(wants_more)?
+        } else {
+            self.push_each_row(frame, &mut rows, &mut probe)?
+        };
+        frame.restore(rows.columns.iter().map(|column| column.slot), current_row);
         self.meter.release(batch.bytes);
         // After a failed prefetch, the rest of the join runs without batches.
         if is_fetched {

@@ -89,18 +89,45 @@ pub(super) struct ProbeConsumer<'s, 'p, 'a> {
 }
 
 impl<'a> ProbeConsumer<'_, '_, 'a> {
-    /// Whether the hash table is complete, and all of `batch` can probe it at once.
-    fn can_probe(&self, batch: &RowBatch) -> bool {
+    /// Whether [`Self::probe_batch`] supports this join, for a batch of `left_width` columns.
+    pub(super) fn can_probe(&self, left_width: usize) -> bool {
         let join = self.run.join;
         // With conditions, an outer join must finish each left row to know whether it has a match.
         let is_supported = join.kind == JoinKind::Inner
             || (join.kind == JoinKind::Left && join.conditions.is_empty());
         is_supported
-            && self.run.buffer.is_complete
-            && self.run.batch.is_none()
-            && batch.columns.len() + self.run.slots.len() <= BATCH_COLUMNS_MAX
+            && left_width + self.run.slots.len() <= BATCH_COLUMNS_MAX
             && can_batch_keys(&join.keys[0])
             && join.conditions.iter().all(can_eval_batch)
+    }
+
+    /// Joins the selected rows of `batch`. The hash table must contain all of their matches.
+    pub(super) fn probe_batch(
+        &mut self,
+        session: &mut SqlSession<'a>,
+        frame: &mut QueryFrame<'_>,
+        batch: &mut RowBatch,
+    ) -> SqlResult<bool> {
+        let first_matches = self.find_first_matches(session, frame, batch)?;
+        self.run.work.rows_read += first_matches.len() as u64;
+        let keeps_unmatched = self.run.join.kind == JoinKind::Left;
+        let mut pairs = Vec::with_capacity(first_matches.len());
+        for (&left, mut right) in batch.selected.iter().zip(first_matches) {
+            if right == NO_ROW && keeps_unmatched {
+                pairs.push(RowPair { left, right });
+            }
+            while right != NO_ROW {
+                if pairs.len() >= PAGE_ROWS_MAX {
+                    if !self.emit_pairs(session, frame, batch, &pairs)? {
+                        return Ok(false);
+                    }
+                    pairs.clear();
+                }
+                pairs.push(RowPair { left, right });
+                right = self.run.buffer.next_rows[right];
+            }
+        }
+        Ok(pairs.is_empty() || self.emit_pairs(session, frame, batch, &pairs)?)
     }
 
     /// Returns the first match of each selected row, or [`NO_ROW`] if it has none.
@@ -180,28 +207,10 @@ impl<'a> RowConsumer<'a> for ProbeConsumer<'_, '_, 'a> {
         frame: &mut QueryFrame<'_>,
         batch: &mut RowBatch,
     ) -> SqlResult<bool> {
-        if !self.can_probe(batch) {
+        let is_hash_join = self.run.buffer.is_complete && self.run.batch.is_none();
+        if !is_hash_join || !self.can_probe(batch.columns.len()) {
             return session.push_each_row(frame, batch, self);
         }
-        let first_matches = self.find_first_matches(session, frame, batch)?;
-        self.run.work.rows_read += first_matches.len() as u64;
-        let keeps_unmatched = self.run.join.kind == JoinKind::Left;
-        let mut pairs = Vec::with_capacity(first_matches.len());
-        for (&left, mut right) in batch.selected.iter().zip(first_matches) {
-            if right == NO_ROW && keeps_unmatched {
-                pairs.push(RowPair { left, right });
-            }
-            while right != NO_ROW {
-                if pairs.len() >= PAGE_ROWS_MAX {
-                    if !self.emit_pairs(session, frame, batch, &pairs)? {
-                        return Ok(false);
-                    }
-                    pairs.clear();
-                }
-                pairs.push(RowPair { left, right });
-                right = self.run.buffer.next_rows[right];
-            }
-        }
-        Ok(pairs.is_empty() || self.emit_pairs(session, frame, batch, &pairs)?)
+        self.probe_batch(session, frame, batch)
     }
 }

@@ -17,7 +17,8 @@ pub fn is_absent_type(name: &str) -> bool {
     TYPES.split(' ').any(|absent| absent == name)
 }
 
-/// `WHEN OTHERS` catches this error, as it catches that of an unknown name.
+/// Builds the "not supported" error. It is marked as ordinary so that a PL/pgSQL `WHEN OTHERS`
+/// handler catches it, as it catches the error for an unknown name.
 pub(crate) fn report_absent(what: &str, alternative: &str) -> SqlError {
     SqlError::unsupported(what, alternative).with_kind(ErrorKind::Ordinary)
 }

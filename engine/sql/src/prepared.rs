@@ -59,7 +59,8 @@ impl PreparedStatement {
         &self.program_cache.variable_types
     }
 
-    /// Completes [`Self::parameter_types`]. It is empty if no type was inferred.
+    /// Details that [`Self::parameter_types`] omit, such as `varchar` for `text`. The list is empty
+    /// if no type was inferred.
     pub fn declared_parameters(&self) -> &[DeclaredType] {
         &self.declared_parameters
     }
@@ -96,6 +97,7 @@ impl PreparedStatement {
 
     /// The plan, unless the statement is not a query or does not bind.
     fn find_bound_query(&self) -> Option<&BoundQuery> {
+        // The cache is indexed by query and then by plan variant. A statement has one of each.
         let query = self.program_cache.plans.first()?[0].get()?;
         Some(&**query)
     }
@@ -116,6 +118,7 @@ impl PreparedStatement {
             Ok(query) => {
                 self.columns = Ok(query.returns_rows.then(|| query.row_type.clone()));
                 self.bytes += query.estimate_bytes();
+                // Store the plan as the first variant of the only query.
                 self.program_cache.plans.push(Default::default());
                 self.program_cache.plans[0][0] = Box::new(query).into();
             }
@@ -177,6 +180,7 @@ impl SqlCatalog {
             };
             prepared.bind(self);
             let prepared = Arc::new(prepared);
+            // Only queries that have bound successfully are cached.
             if !prepared.program_cache.plans.is_empty() {
                 self.statements.insert(source, declared_types, &prepared);
             }
@@ -213,6 +217,7 @@ impl SqlSession<'_> {
             Some(target) => target,
         };
         let path = prepared.search_path.as_deref();
+        // Look names up with the rights that the statement will run with.
         let was_in_script = std::mem::replace(&mut self.is_in_script, true);
         let parsed = contain_panics(|| self.cast_value(value, &SqlType::Unknown, target, path));
         self.is_in_script = was_in_script;
@@ -240,6 +245,7 @@ impl SqlSession<'_> {
         let TopLevelSyntax::Query(program) = &prepared.statement.0 else {
             return self.execute(&prepared.statement, &[]);
         };
+        // As in `execute`, this gives the service key the rights of the database owner.
         self.is_in_script = true;
         self.enter(|session| {
             let context = prepared.build_context(program, values)?;

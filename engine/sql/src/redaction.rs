@@ -35,6 +35,7 @@ fn redact_code(mut sql: &str, values: RedactedValues, words_before_bodies: &[&st
             && words_before_bodies.iter().any(|word| word.eq_ignore_ascii_case(previous));
         if is_body {
             redacted.push_str(lexeme.opening_quote());
+            // Bodies do not nest: within one, every dollar-quoted string is redacted.
             redacted.push_str(&redact_code(lexeme.content(), values, &[]));
             redacted.push_str(lexeme.opening_quote());
             scanner = BareValueScanner::default();

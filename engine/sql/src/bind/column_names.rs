@@ -100,6 +100,8 @@ fn derive_name(expr: &SyntaxExpr, rules: NamingRules) -> String {
 }
 
 impl QueryBinder<'_> {
+    /// Names an output column. Inside a stored view, expression or SQL-standard function body, the
+    /// old rules apply, because other stored SQL can refer to those names.
     pub(super) fn name_column(&self, expr: &SyntaxExpr) -> String {
         let is_stored = self.view.depth > 0
             || self.program.is_resolved_early

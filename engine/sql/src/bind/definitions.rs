@@ -71,6 +71,7 @@ impl SqlCatalog {
         names.qualify(source)
     }
 
+    /// Binds a read-only query under `path`, and returns the names that the binder resolved.
     fn record_query(
         &self,
         query: &str,
@@ -161,6 +162,9 @@ impl SqlCatalog {
         let mut binder = QueryBinder::new(self, None, &no_program, &new_and_old);
         binder.recorder = Some(NameRecorder::new(RecordedSource::Routine));
         let positions = &syntax.positions;
+
+        // Record the columns of `UPDATE OF`, and those that the arguments of a built-in trigger
+        // function name. The latter are "untracked": they do not block changes of the column.
         for (column, position) in syntax.columns.iter().zip(&positions.columns) {
             binder.note_object(CatalogObject::column(&key, column), NameForm::Word, *position);
         }
@@ -177,6 +181,8 @@ impl SqlCatalog {
             let column = CatalogObject::column(&key, &syntax.arguments[0]);
             binder.note_object(column, NameForm::Untracked, positions.arguments[0]);
         }
+
+        // Record the table, the trigger function and the names in the `WHEN` condition.
         binder.note_object(CatalogObject::Relation(key), NameForm::Qualified, positions.table);
         if let TriggerAction::Function(key) = &trigger.action {
             let function = CatalogObject::Function { key: key.clone(), inputs: Vec::new() };
@@ -192,8 +198,8 @@ impl SqlCatalog {
 }
 
 impl<'a> QueryBinder<'a> {
-    /// Brings the row of the table `key` into scope. Some tables of services have policies although
-    /// queries cannot read them, so an unknown table has any column.
+    /// Brings the row of the table `key` into scope. Some internal tables have policies but are not
+    /// in the SQL catalog. For those, a placeholder accepts every column name.
     pub(super) fn enter_own_table(&mut self, key: &ObjectKey) -> SqlResult<()> {
         let catalog = self.catalog;
         let scope = if let Some(table) = catalog.table(&key.0, &key.1) {
@@ -246,7 +252,8 @@ impl<'a> QueryBinder<'a> {
             self.written_tables.clear();
             results = self.bind_statement(query, true)?.columns;
         }
-        // The conversions give literals their types.
+        // Convert the last statement's columns to the result type. This gives literals their types,
+        // so that a use of an enum label is recorded.
         let result_types = match &function.result {
             SqlType::Row(row) => row.fields.iter().map(|(_, field)| field).collect(),
             scalar => vec![scalar],

@@ -55,7 +55,10 @@ pub(crate) fn is_simple_test(expr: &BoundExpr) -> bool {
     if is_simple {
         with_stack(|| expr.operands.iter().all(is_simple_test))
     } else {
-        !expr.reads(|_| true) && !expr.any(&mut |kind| kind.is_volatile() || *kind == Subject)
+        // Any other expression qualifies if it has the same value for all rows. A `Subject` stands
+        // for a value that an enclosing expression has computed, possibly from the row.
+        let reads_row = expr.reads(|_| true);
+        !reads_row && !expr.any(&mut |kind| kind.is_volatile() || *kind == Subject)
     }
 }
 

@@ -63,7 +63,9 @@ impl ValueTest {
     fn implies(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Compare(given, first), Self::Compare(wanted, second)) => {
-                // Each case is one way in which a value can compare with `first` and `second`.
+                // Each case is one way in which a value can compare with `first` and `second`. If
+                // they are 0 and 10, the value 5 is `(ABOVE, BELOW)`. Booleans have fewer cases,
+                // because no value lies between or beyond `false` and `true`.
                 let cases: &[(usize, usize)] = match (first, first.collate(second)) {
                     (SqlValue::Bool(_), Ordering::Less) => &[(EQUAL, BELOW), (ABOVE, EQUAL)],
                     (SqlValue::Bool(_), Ordering::Greater) => &[(BELOW, EQUAL), (EQUAL, ABOVE)],
@@ -83,6 +85,7 @@ impl ValueTest {
                         (ABOVE, ABOVE),
                     ],
                 };
+                // Every case that `given` accepts must also be accepted by `wanted`.
                 cases.iter().all(|(a, b)| !given[*a] || wanted[*b])
             }
             (Self::Compare(..) | Self::IsNotNull, Self::IsNotNull)

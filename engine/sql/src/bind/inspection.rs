@@ -1,5 +1,8 @@
 //! Describes how bound plans read tables, for the security advisors: with whose rights, under which
 //! filters, and through which views and functions. Nothing is executed.
+//!
+//! A *slot* is the position of a value in the executor's row buffer. The columns of a table occupy
+//! consecutive slots, starting at its `base`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -117,6 +120,7 @@ fn is_same(left: &BoundExpr, left_base: usize, right: &BoundExpr, right_base: us
     let left = unwrap_expr(left);
     let right = unwrap_expr(right);
     if let (Some(left), Some(right)) = (left.as_slot(), right.as_slot()) {
+        // Compares `slot - base` of both sides, rearranged to avoid an underflow.
         return left + right_base == right + left_base;
     }
     let mut pairs = left.operands.iter().zip(&right.operands);
@@ -326,6 +330,8 @@ impl PlanInspector<'_> {
                 base: scan.base,
                 filters: filters.to_vec(),
             }),
+            // A sign-in test calls `auth.uid()` or `auth.role()`, but treats all users alike. It is
+            // not visited, so that it does not count as a filter on identity.
             PlanNode::Filter(_, conditions) => {
                 input_filters = conditions;
                 expr_usage = ValueUse::Filter;
@@ -345,6 +351,7 @@ impl PlanInspector<'_> {
                 });
                 inputs = vec![&join.sides[0]];
             }
+            // A non-recursive `UNION` is only as restricted as its least restricted side.
             PlanNode::SetOperation { operator: SetOperator::Union, work_buffer: None, .. } => {
                 let mut weakest = CallerFilter::Identity;
                 for side in inputs.drain(..) {
@@ -353,7 +360,8 @@ impl PlanInspector<'_> {
                 }
                 self.caller_filter = self.caller_filter.max(weakest);
             }
-            // A lookup and the other join orders repeat the same scans.
+            // Visit each table once. A join's index lookup repeats one of its sides, and a `Choice`
+            // lists the same join in several orders.
             PlanNode::Join(join) => {
                 inputs = join.sides.iter().collect();
                 expr_usage = ValueUse::Filter;
@@ -367,8 +375,10 @@ impl PlanInspector<'_> {
             PlanNode::Aggregate { calls, .. } | PlanNode::Window { calls, .. } => {
                 self.facts.unportable_calls.extend(calls.iter().filter_map(describe_unportable));
             }
-            // Computed rows restrict the tables that they are joined to.
+            // The conditions on a barrier view and the arguments of a set-returning function decide
+            // which rows exist, so they count as filters.
             PlanNode::Barrier(_) | PlanNode::Expand { .. } => expr_usage = ValueUse::Filter,
+            // A query such as `SELECT auth.uid()` is assumed to restrict the tables joined to it.
             PlanNode::Project(input, outputs, _) if matches!(**input, PlanNode::Unit) => {
                 let mut is_identity = |kind: &ExprKind| self.is_identity(kind);
                 if outputs.iter().any(|output| output.any(&mut is_identity)) {
@@ -391,6 +401,7 @@ impl PlanInspector<'_> {
         }
     }
 
+    /// Records the calls and subqueries in `expr`. Returning false makes `any` visit every node.
     fn visit_expr(&mut self, expr: &BoundExpr, usage: ValueUse) {
         expr.any(&mut |kind| {
             if usage == ValueUse::Filter && self.is_identity(kind) {

@@ -16,7 +16,7 @@ use crate::{RowType, SqlResult, SqlType, SqlValue, sqlstate};
 #[derive(Default)]
 struct TableOutline<'s> {
     paths: Vec<&'s SyntaxExpr>,
-    /// The position of each path's parent.
+    /// The index in `paths` of each path's parent. The root path has 0.
     parents: Vec<SqlValue>,
     /// Pairs of a position in `paths` and a column of that path.
     columns: Vec<(usize, &'s CallSyntax)>,
@@ -128,6 +128,8 @@ impl QueryBinder<'_> {
             return Ok(BoundExpr::slot(slot + 1, SqlType::Int4));
         };
         let result = self.bind_returned_type(column)?;
+        // The column's type and clauses choose the function: only `JSON_QUERY` can return an array
+        // or an object.
         let is_nested =
             result.is_some_and(|it| it.is_json() || it.is_row() || it.element().is_some());
         let query_clauses =

@@ -57,12 +57,15 @@ impl SqlCatalog {
         let program = &syntax.program;
         let id = find_only_query(&program.body)?;
         let mut types = syntax.parameters.iter().map(|it| &it.declared).chain(&syntax.returns);
+        // A call of these functions does more than run the query: it resolves polymorphic types,
+        // switches the time zone, or checks the constraints of a domain.
         if function.is_polymorphic
             || syntax.options.zone.as_ref().is_some_and(|zone| !zone.is_utc())
             || types.any(|declared| self.find_domain(declared, None).is_some())
         {
             return None;
         }
+        // A SQL-standard body was resolved at its definition, so it ignores the caller's path.
         let inherited_path = if program.is_resolved_early { None } else { caller_path };
         let path = syntax.options.search_path.as_deref().or(inherited_path);
         let bound = contain_panics(|| {
@@ -160,6 +163,7 @@ impl QueryBinder<'_> {
         let program = self.program;
         let (syntax, variable_scope) = &program.queries[id];
         self.variable_scope = *variable_scope;
+        // A condition already has its own table in scope, as item 0. A function has none.
         let first_item = self.scopes.len();
         let bound = self.bind_statement(syntax, false);
         let names = self.finish_recording();
@@ -167,7 +171,11 @@ impl QueryBinder<'_> {
         let is_resolved =
             !names.uses.iter().any(|used| matches!(used.target, NameTarget::Unresolved(_)));
         let mut uses = self.catalog.list_uses(names, first_item);
+        // The binder allocates a buffer for each subquery.
         uses.has_subquery = self.buffer_count > 0 || !uses.relations.is_empty();
+
+        // Convert the plan if it has exactly one column of the result type. A function's result may
+        // be cast to that type, but a condition must already be boolean.
         let result_type = function.map_or(SqlType::Bool, |function| function.result.clone());
         let mut query = Err(OpaqueQuery::Unbound);
         if is_resolved
@@ -184,6 +192,7 @@ impl QueryBinder<'_> {
             uses.settings = list_settings(&bound.plan);
         }
         if let (Ok(query), Some(function)) = (&mut query, function) {
+            // A function that does not return a set returns only the first row of its query.
             query.is_limited |= !function.returns_set();
         }
         LogicalSource { query, uses, search_path: self.path.map(<[String]>::to_vec) }
@@ -193,7 +202,7 @@ impl QueryBinder<'_> {
         self.logical_rules == Some(TypeRules::Lenient)
     }
 
-    /// Applies [`TypeRules::Lenient`] to values that are compared with each other.
+    /// Under [`TypeRules::Lenient`], casts compared values to `text` if they have no common type.
     pub(super) fn relax_operands(&self, operands: Vec<BoundExpr>) -> SqlResult<Vec<BoundExpr>> {
         if !self.is_lenient() || SqlType::unify(operands.iter().map(|it| &it.result)).is_some() {
             return Ok(operands);

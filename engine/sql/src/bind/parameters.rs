@@ -1,5 +1,8 @@
 //! Infers the types of untyped parameters, as PostgreSQL does: a parameter behaves like a string
 //! literal until its first conversion, and has that type from then on.
+//!
+//! The binder creates a write-once cell for each untyped parameter that it meets. The bound
+//! expression shares that cell as `inferred_type`, and its first conversion fills it.
 
 use std::sync::Arc;
 
@@ -28,7 +31,9 @@ pub(crate) fn infer_parameter_types(
     for (parameter_type, inferred) in types.iter_mut().zip(&binder.inferred_parameters) {
         match inferred.as_ref().map(|cell| cell.get()) {
             Some(Some(target)) => *parameter_type = target.base().or_text(),
+            // The parameter is used but never converted, as in `SELECT $1`.
             Some(None) if outcome.is_ok() => *parameter_type = SqlType::Text,
+            // The parameter is typed or unused, or binding failed before its conversion.
             _ => {}
         }
     }
@@ -44,6 +49,7 @@ pub(super) fn note_assignment(expr: &BoundExpr, target: &SqlType, declared: &Dec
         && *target == SqlType::Text
         && declared.string_type == Some(StringType::Varchar)
     {
+        // The largest length stands for `varchar` without a limit.
         inferred_type.get_or_init(|| SqlType::Varchar(u32::MAX));
     }
 }

@@ -51,6 +51,7 @@ pub(super) fn assign_whole(
 ) -> SqlResult<BoundExpr> {
     let ExprKind::WithPart(steps) = &value.kind else { return assign(value, whole, place) };
     let part_type = whole.find_part(steps)?;
+    // Cast the first two operands, the old value and the new part, and put them back.
     let base = assign_whole(value.operands.remove(0), whole, place)?;
     let part = assign(value.operands.remove(0), part_type, &format!("the part of {place}"))?;
     value.operands.splice(0..0, [base, part]);
@@ -60,6 +61,7 @@ pub(super) fn assign_whole(
 
 /// Casts the subscripts that follow an array in `operands` to integers.
 pub(super) fn convert_subscripts(operands: &mut [BoundExpr]) -> SqlResult<()> {
+    // A slice has two operands, its bounds, for each dimension.
     check_dimension_count(operands.len() / 2)?;
     for subscript in &mut operands[1..] {
         if !subscript.result.is_integer() {
@@ -70,8 +72,9 @@ pub(super) fn convert_subscripts(operands: &mut [BoundExpr]) -> SqlResult<()> {
 }
 
 impl QueryBinder<'_> {
-    /// `TG_ARGV` starts at 0, which a stored array cannot. Triggers of earlier versions could store
-    /// it, so it is renumbered from 1 by a slice without bounds.
+    /// Binds `TG_ARGV` as the value of a column. Its subscripts start at 0, but those of a stored
+    /// array must start at 1. To keep existing triggers working, it is bound as `TG_ARGV[:]`, which
+    /// renumbers the elements.
     fn bind_stored_arguments(&mut self, name: &SyntaxExpr) -> SqlResult<BoundExpr> {
         let arguments = self.bind_expr(name)?;
         if arguments.result.element().is_none() {

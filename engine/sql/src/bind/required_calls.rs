@@ -18,7 +18,8 @@ struct CallSearch {
     functions: Vec<Arc<SqlFunction>>,
     /// The buffers of the subqueries that have been visited.
     subqueries: BTreeSet<usize>,
-    /// Whether variables count as constants. They do, except in an expression without a query.
+    /// Whether PostgreSQL's planner may treat variables as constants. It does in a query, but not
+    /// in a simple PL/pgSQL expression, which has no table or subquery.
     knows_variables: bool,
     /// Whether a constant condition can remove a part of the plan.
     has_constant_filter: bool,
@@ -32,6 +33,7 @@ pub(super) fn list_required_calls(plan: &PlanNode, outputs: &[BoundExpr]) -> Vec
     outputs.iter().for_each(|output| search.add_expr(output));
     search.add_outputs(plan);
     search.add_plan(plan);
+    // A filter such as `WHERE false` could remove any call, so none is certain to remain.
     if search.has_constant_filter { Vec::new() } else { search.functions }
 }
 
@@ -48,6 +50,7 @@ impl CallSearch {
             ExprKind::Slot(_) | ExprKind::Subquery(_) | ExprKind::Call(..) => false,
             ExprKind::BuiltIn(function) if function.is_volatile || reads_session(expr) => false,
             ExprKind::Variable(_) => self.knows_variables,
+            // One constant operand can decide these, as in `true OR x`.
             ExprKind::And | ExprKind::Or | ExprKind::Case | ExprKind::Coalesce => {
                 operands.any(|it| self.can_fold(it))
             }
@@ -59,6 +62,7 @@ impl CallSearch {
     fn add_expr(&mut self, expr: &BoundExpr) {
         match &expr.kind {
             ExprKind::And | ExprKind::Or | ExprKind::Coalesce if self.can_fold(expr) => return,
+            // The operands are pairs of a test and a result. A constant test can remove arms.
             ExprKind::Case
                 if expr
                     .operands
@@ -67,7 +71,7 @@ impl CallSearch {
             {
                 return;
             }
-            // A strict function is not called with a null argument.
+            // A constant argument could be null, which folds a call of a strict function to null.
             ExprKind::Call(function, _)
                 if function.0.is_strict() && expr.operands.iter().any(|it| self.can_fold(it)) =>
             {
@@ -86,7 +90,8 @@ impl CallSearch {
         with_stack(|| expr.operands.iter().for_each(|operand| self.add_expr(operand)));
     }
 
-    /// Adds the outermost select list. The columns of a subquery or view can be unused.
+    /// Adds the calls in the outermost select list. Inner lists are skipped, because PostgreSQL
+    /// removes the unused columns of subqueries and views.
     fn add_outputs(&mut self, plan: &PlanNode) {
         match plan {
             PlanNode::Project(_, outputs, _) => outputs.iter().for_each(|it| self.add_expr(it)),

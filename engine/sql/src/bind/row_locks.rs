@@ -52,6 +52,7 @@ impl QueryBinder<'_> {
             let mut arguments = vec![
                 text(&table.definition.schema),
                 text(&table.definition.name),
+                // The marker slot holds the row's key, or null if an outer join found no row.
                 BoundExpr::slot(relation.marker, SqlType::Text),
                 number(clause.mode as i64),
             ];

@@ -98,6 +98,7 @@ impl QueryBinder<'_> {
         let name = self.print_declared(&argument.result, &argument.declared);
         let name = BoundExpr::constant(SqlValue::text(name), SqlType::Text);
         if argument.is_volatile() {
+            // `Let` evaluates its first operand and returns the second.
             BoundExpr::new(ExprKind::Let, vec![argument, name], SqlType::Text)
         } else {
             name
@@ -139,6 +140,7 @@ impl QueryBinder<'_> {
             ExprKind::BuiltIn(_) if NAME_FUNCTIONS.contains(&name) => StringType::Name.into(),
             ExprKind::Call(function, _) => {
                 let syntax = &function.0.syntax;
+                // A single `OUT` parameter gives the result type. Otherwise `RETURNS` does.
                 let written = match function.0.outputs[..] {
                     [only] => Some(&syntax.parameters[only].declared),
                     _ => syntax.returns.as_ref(),
@@ -175,6 +177,7 @@ impl QueryBinder<'_> {
         match &text.kind {
             ExprKind::Constant(SqlValue::Null) => Ok(text),
             ExprKind::Constant(SqlValue::Text(short)) if short.len() <= bytes_max => Ok(text),
+            // An integer is a character code: `65::"char"` is `A`.
             ExprKind::Cast(SqlType::Int4, _) if target == StringType::Char => {
                 self.call_built_in("chr", text.operands)
             }

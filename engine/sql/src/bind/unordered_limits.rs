@@ -39,7 +39,7 @@ fn skip_wrappers(mut expr: &BoundExpr) -> &BoundExpr {
 struct CandidateRows<'p> {
     scans: Vec<&'p ScanPlan>,
     equalities: Vec<(&'p BoundExpr, &'p BoundExpr)>,
-    /// The boolean columns that are conditions themselves.
+    /// The slots of boolean columns that a condition such as `WHERE is_active` fixes to true.
     flags: Vec<usize>,
 }
 

@@ -28,6 +28,7 @@ fn combine_integers(a: &[SqlValue], combine: fn(i128, i128) -> i128) -> SqlResul
     check_integer(combine(a[0].int().into(), a[1].int().into()).to_i64(), &SqlType::Int8)
 }
 
+/// Applies an integer function to two decimals, by scaling both to whole numbers.
 fn combine_decimals(
     context: &mut CallContext<'_, '_>,
     arguments: &[SqlValue],
@@ -91,7 +92,8 @@ fn find_bucket(arguments: &[SqlValue]) -> SqlResult<SqlValue> {
         );
     }
 
-    // Bucket 0 lies before the first bound, and bucket `count + 1` starts at the last.
+    // Bucket 0 lies before the first bound, and bucket `count + 1` starts at the last. The operand
+    // is "before" a bound if it compares with it as the first bound does with the last.
     Ok(Int(if operand.cmp(first_bound) == direction {
         0
     } else if operand.cmp(last_bound) == direction {

@@ -35,6 +35,8 @@ fn append_value(value: &SqlValue, separator: &str, output: &mut String) -> SqlRe
             output.push(']');
         }
         Row(row_type, values) => {
+            // A schemaless row keeps its extra fields in one hidden JSON column. They become
+            // ordinary members, unless a declared column has the same name.
             let mut members = Vec::with_capacity(values.len());
             for ((name, _), value) in row_type.fields.iter().zip(values.iter()) {
                 if name != UNDECLARED_FIELDS {
@@ -65,13 +67,17 @@ fn append_value(value: &SqlValue, separator: &str, output: &mut String) -> SqlRe
 }
 
 /// Appends a `json` value without its null members, and without white space.
+///
+/// `strips_elements` also removes the nulls in arrays. The size of `json` is charged as memory,
+/// which the caller must release afterwards.
 fn append_stripped(
     context: &mut CallContext<'_, '_>,
     json: &SqlValue,
     strips_elements: bool,
     output: &mut String,
 ) -> SqlResult<()> {
-    context.meter().retain(json.measure().0)?;
+    let (json_bytes, _) = json.measure();
+    context.meter().retain(json_bytes)?;
     let [open, close] = match json.json_type_name() {
         "object" => ['{', '}'],
         "array" => ['[', ']'],
@@ -100,6 +106,7 @@ fn append_stripped(
 }
 
 impl CallContext<'_, '_> {
+    /// Like [`append_value`], but checks the memory limit and uses the session's time zone.
     fn append_json(
         &mut self,
         value: &SqlValue,
@@ -123,6 +130,7 @@ impl CallContext<'_, '_> {
     fn read_object_key(&mut self, key: &SqlValue) -> SqlResult<Arc<str>> {
         match key {
             SqlValue::Text(text) => Ok(text.clone()),
+            // PostgreSQL reports a null key differently for `jsonb` and `json`.
             Null if *self.result == SqlType::Jsonb => {
                 bail!(sqlstate::INVALID_PARAMETER_VALUE, "key must not be null")
             }
@@ -238,6 +246,7 @@ fn build_object_from_arrays(
     build_object(context, &pairs, FUNCTION)
 }
 
+/// Registers the functions. A name with `json*` stands for both its `json` and `jsonb` variants.
 pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("to_jsonb", "any -> jsonb", |c, a| c.convert_to_json(&a[0]).map(Json));
     r.add("to_json", "any -> json", convert_value);

@@ -1,6 +1,7 @@
 //! The functions and operators that read the parts of `json` and `jsonb`, or convert them to rows.
 //!
-//! A name with `json*` registers both the `json` and the `jsonb` function.
+//! A `jsonb` value is a parsed tree (`Json`), and a `json` value keeps its source text
+//! (`JsonText`). A name with `json*` registers both the `json` and the `jsonb` function.
 
 use super::json::resolve_index;
 use super::{CallContext, FunctionRegistry};
@@ -41,6 +42,7 @@ fn return_part(context: &mut CallContext<'_, '_>, found: SqlValue) -> SqlResult<
     if *context.result != SqlType::Text {
         return Ok(found);
     }
+    // A `jsonb` string is shared. Any other value is printed, which takes memory.
     if !matches!(found, Json(JsonValue::String(_))) {
         context.meter().reserve(found.measure().0)?;
     }
@@ -64,6 +66,7 @@ fn extract_path(
     path: &[SqlValue],
 ) -> SqlResult<SqlValue> {
     let mut found = match json {
+        // An empty path selects the whole document, without the white space around it.
         JsonText(text) if path.is_empty() => {
             context.meter().reserve(json.measure().0)?;
             SqlValue::json_text(text.as_str().trim_ascii())?
@@ -119,6 +122,8 @@ fn populate_rows(
     };
     let base = base.clone().cast(&base.natural_type(), target, context.meter())?;
     let zone = context.zone().clone();
+    // A `timestamptz` string without an offset is in the session's zone. Parsing assumes UTC, so
+    // such strings are resolved first.
     let reads_local_times = !zone.is_utc() && target.has_time_zone();
     let rows: Vec<SqlValue> = context.meter().convert(0, |charge| {
         let rows = objects.iter().map(|object| {

@@ -14,6 +14,7 @@ use crate::{
 /// User SQL cannot call this function or [`PROBE_ROW`] by name. It can therefore lock only the rows
 /// that its policies let it update.
 pub(crate) const LOCK_ROW: &str = "pg_catalog.lock_row";
+/// Tests whether a row could be locked, for `SKIP LOCKED`.
 pub(crate) const PROBE_ROW: &str = "pg_catalog.probe_row";
 pub(crate) const LOCK_TABLE: &str = "aerodb_guards.lock_table";
 
@@ -117,7 +118,8 @@ fn lock_table(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlR
     }
     let table = match catalog.find_table(&name, context.path) {
         Ok(table) => table,
-        // Without a transaction that stays open, the call is serializable anyway.
+        // Outside an interactive transaction, the whole request is serializable without the lock,
+        // so a name that is not a table is ignored.
         Err(_) if !context.session.host.is_interactive() => return Ok(SqlValue::Null),
         Err(_) if catalog.find_view(&name, context.path).is_some() => {
             refuse!("locking a view", "Lock its tables.")

@@ -38,7 +38,7 @@ fn draw_bits(context: &mut CallContext<'_, '_>) -> u64 {
     u64::from_le_bytes(bytes)
 }
 
-/// A uniform value in [0, 1).
+/// Draws a uniform value in [0, 1) from the top 52 bits, as many as the fraction of an `f64` has.
 fn draw_fraction(context: &mut CallContext<'_, '_>) -> f64 {
     (draw_bits(context) >> 12) as f64 / (1_u64 << 52) as f64
 }
@@ -68,6 +68,7 @@ fn draw_between(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<
             "the bounds must be finite, and the lower must not exceed the upper"
         );
     }
+    // Draw a whole number of the smallest decimal unit: 0 to 150 hundredths for a width of 1.50.
     let width = high.add(&low.negate())?;
     let drawn =
         low.add(&ExactDecimal::new(draw_up_to(context, &width.units())?, width.scale())?)?;
@@ -98,6 +99,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         c.session.seeded_generator = Some(SeededGenerator::new(seed.cast_unsigned()));
         Ok(Null)
     });
+    // PostgreSQL 15 lacks these "recent" functions, so an app's own definitions take precedence.
     let mut add_recent = |name, signatures, body: ScalarBody| {
         r.register(name, signatures, FunctionBody::Scalar(body), |it| {
             it.is_volatile = true;

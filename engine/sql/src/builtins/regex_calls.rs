@@ -107,6 +107,7 @@ impl<'a> RegexCall<'a> {
                 PATTERN_BYTES_MAX,
             ));
         }
+        // The length prefix keeps the flags apart from the pattern.
         let key = format!("{}:{}{}", self.flags.len(), self.flags, self.pattern);
         context.spend(CALL_STEPS)?;
         // Charge for compiling at a session's first use of the pattern, even if the catalog has

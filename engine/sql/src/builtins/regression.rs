@@ -41,7 +41,8 @@ pub(super) fn check_deviation(sum: f64, inputs: &[SqlValue]) -> SqlResult<f64> {
     Ok(f64::NAN)
 }
 
-/// Applies `formula` to the arguments `[y, x, y, x, ...]`, without the pairs that have a null.
+/// Applies `formula` to the arguments `[y, x, y, x, ...]`. The executor has already dropped the
+/// rows with a null `y`, and those with a null `x` are skipped here.
 fn evaluate(pairs: &[SqlValue], formula: fn(&DeviationSums) -> Option<f64>) -> SqlResult<SqlValue> {
     let mut sums = DeviationSums::default();
     for pair in pairs.chunks(2).filter(|pair| !pair[1].is_null()) {

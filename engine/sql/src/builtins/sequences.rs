@@ -26,8 +26,8 @@ impl SequenceValues {
 }
 
 impl SqlSession<'_> {
-    /// Passes a new row to the host. An integer ID that the host assigns counts as a value of the
-    /// column's sequence.
+    /// Lets the host (the storage layer) fill in a new row. If it assigns an integer ID to a null
+    /// column, `currval` and `lastval` then return that ID.
     pub(crate) fn prepare_insert(
         &mut self,
         table: &SqlTable,

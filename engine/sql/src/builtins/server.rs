@@ -54,6 +54,7 @@ fn find_input_error(
     let target = session.catalog.resolve_type(&written, context.path)?;
     let value = session.cast_value(a[0].clone(), &SqlType::Text, &target, context.path);
     match value.and_then(|value| session.check_domain(&written, &value)) {
+        // Errors such as an exceeded limit say nothing about the input, so they are raised.
         Err(error) if error.kind != ErrorKind::Ordinary => Err(error),
         outcome => Ok(outcome.err()),
     }

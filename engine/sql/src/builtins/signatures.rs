@@ -36,16 +36,19 @@ fn name_type(pattern: &TypePattern) -> String {
 pub fn list_built_in_signatures() -> Vec<BuiltInSignature> {
     let mut signatures = Vec::new();
     for (registered, function) in list_overloads().chain(crate::system::list_overloads()) {
+        // Skip operators, such as `+` and `is null`.
         if !registered.starts_with(char::is_alphabetic) || registered.contains(' ') {
             continue;
         }
-        // An app cannot override this function, although it belongs to an extension.
+        // `is_extension` marks the functions that an app can override. `uuid_generate_v4` lacks
+        // that mark, although it belongs to an extension.
         let is_extension = registered == "uuid_generate_v4"
             || (function.is_extension && !matches!(function.body, FunctionBody::System(_)));
         let default_schema = if is_extension { "extensions" } else { "pg_catalog" };
         let (schema, name) = registered.split_once('.').unwrap_or((default_schema, registered));
         let all = &function.parameters;
-        // Supabase's functions have defaults. In the others, a default stands for an overload.
+        // Supabase's functions, which are registered with a schema, have real defaults. For the
+        // others, a default stands for a shorter overload, so each argument count is listed.
         let count_min = if registered.contains('.') {
             all.len()
         } else {

@@ -32,7 +32,8 @@ impl<'v> QueryArguments<'v> {
         }
     }
 
-    /// Evaluates the path, and passes its items to `convert` if there are any.
+    /// Evaluates the path, passes its items to `convert`, and applies `ON EMPTY` and `ON ERROR`.
+    /// `tests_existence` is set for `JSON_EXISTS`, which also converts an empty list.
     fn run(
         &self,
         context: &mut CallContext<'_, '_>,
@@ -48,6 +49,7 @@ impl<'v> QueryArguments<'v> {
             uses_zone: true,
             tests_existence,
         };
+        // `ON ERROR` covers only data errors of the path, which `suppress` turns into `None`.
         let items = match (query.list_items(context, self.document.json()), self.on_error) {
             (found, None) => found?,
             (found, Some(fallback)) => match suppress(found)? {
@@ -82,6 +84,7 @@ fn require_single(items: &[PathItem]) -> SqlResult<&PathItem> {
     Ok(item)
 }
 
+/// Runs `JSON_VALUE`, which returns one scalar.
 fn find_value(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     QueryArguments::new(a).run(context, false, |context, items| {
         let item = require_single(items)?;
@@ -113,6 +116,7 @@ fn find_json(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<Sql
             ("string", _) if omits_quotes => convert_text(context, &json.unquote_json()?),
             (_, SqlType::Jsonb) => Ok(json),
             _ if omits_quotes => convert_text(context, &json),
+            // `RETURNING` an array or a row type converts as `jsonb_populate_record` does.
             ("array" | "object", SqlType::Array(_) | SqlType::Row(_)) => {
                 context.meter().reserve(json.measure().0)?;
                 let json = Json(context.zone().resolve_json(json.json(), result)?);
@@ -173,6 +177,7 @@ impl TablePaths<'_> {
     }
 }
 
+/// Runs `json_table(document, variables, raises_errors, parents, paths...)`.
 fn list_table_rows(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     let paths = &a[4..];
     let mut table = TablePaths {
@@ -202,7 +207,8 @@ fn test_json(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<Sql
         "scalar" => !matches!(json.type_name(), "array" | "object"),
         kind => json.type_name() == kind,
     };
-    Ok(Bool(has_kind && (!a[2].is_true() || json.list_overridden()?.is_empty())))
+    let requires_unique_keys = a[2].is_true();
+    Ok(Bool(has_kind && (!requires_unique_keys || json.list_overridden()?.is_empty())))
 }
 
 /// The options of a constructor: `ABSENT ON NULL` and `WITH UNIQUE KEYS`.
@@ -225,7 +231,8 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             _ => convert_text(c, &Json(JsonValue::Bool(!items.is_empty()))),
         })
     });
-    // A nested row repeats the item of its parent, of which a column reads only a part.
+    // Do not charge for the whole document on each call. `JSON_TABLE` passes a parent's item again
+    // for every nested row, and each column reads only a part of it.
     for name in ["pg_catalog.json_value", "pg_catalog.json_query", "pg_catalog.json_exists"] {
         r.0.get_mut(name).into_iter().flatten().for_each(|it| it.reads_arguments = false);
     }
@@ -240,13 +247,15 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add_non_strict("pg_catalog.json_object", CONSTRUCTOR, |c, a| {
         build_object(c, &a[2..], read_options(a))
     });
+    // `JSON_ARRAY(SELECT ...)`, which receives the rows as an array.
     r.add("pg_catalog.json_array_query", "T[] -> json", |c, a| {
         let options =
             BuildOptions { is_aggregate: true, skips_nulls: true, has_unique_keys: false };
         if a[0].items().is_empty() { Ok(Null) } else { build_array(c, a[0].items(), options) }
     });
     r.add("pg_catalog.json_serialize", "json, bool -> text", |c, a| {
-        if a[1].is_true()
+        let requires_unique_keys = a[1].is_true();
+        if requires_unique_keys
             && let SqlValue::JsonText(json) = &a[0]
             && !json.list_overridden()?.is_empty()
         {

@@ -51,6 +51,7 @@ fn take_logarithm(arguments: &[SqlValue], function: fn(f64) -> f64) -> SqlResult
 }
 
 fn raise_float(base: f64, exponent: f64) -> SqlResult<SqlValue> {
+    // Zero has no negative power, and a negative base has no fractional power.
     if base == 0.0 && exponent < 0.0 || base < 0.0 && exponent.floor() < exponent {
         return Err(undefined_power());
     }
@@ -67,6 +68,7 @@ fn find_sine(degrees: f64) -> f64 {
     let turn = degrees.abs() % 360.0;
     let acute = (turn % 180.0).min(180.0 - turn % 180.0);
     let sine = if acute == 30.0 { 0.5 } else { acute.to_radians().sin() };
+    // A negative angle and the second half of a turn each flip the sign.
     if (degrees < 0.0) == (turn > 180.0) { sine } else { -sine }
 }
 

@@ -28,8 +28,10 @@ fn normalize(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlRe
 fn fold_case(text: &str) -> String {
     let mut folded = String::with_capacity(text.len());
     for character in text.chars() {
+        // The round trip through upper case expands characters: `ẞ`, `ß`, `SS`, `ss`.
         let upper = character.to_lowercase().flat_map(char::to_uppercase);
         match character {
+            // The Turkish dotless i would come back as a plain `i`.
             'ı' => folded.push(character),
             // Cherokee folds to its capitals.
             '\u{13a0}'..='\u{13fd}' | '\u{ab70}'..='\u{abbf}' => folded.extend(upper),

@@ -32,6 +32,7 @@ impl SqlCatalog {
     /// Whether `called` leads to a volatile function that can read `table`, or a table that the
     /// `BEFORE` triggers of `table` write.
     pub fn can_see_own_writes(&self, called: &[Arc<SqlFunction>], table: &SqlTable) -> bool {
+        // Only volatile functions see the statement's writes. Find those, and then what they read.
         let mut volatile = self.follow_calls(called.iter().map(|it| &**it).collect()).functions;
         volatile.retain(|function| !function.is_stable());
         let read = self.follow_calls(volatile);

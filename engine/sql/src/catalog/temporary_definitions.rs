@@ -150,7 +150,8 @@ impl SqlCatalog {
                 let keys =
                     model.definition.indexes.iter().filter(|it| it.kind == IndexKind::Primary);
                 for (at, column) in columns.iter_mut().enumerate() {
-                    // A key that the host assigns is declared nullable.
+                    // An auto-generated primary key is nullable in the model's definition, so that
+                    // inserts can omit it. The copy generates no values, and must be `NOT NULL`.
                     column.is_not_null |=
                         keys.clone().any(|key| key.fields.contains(&TableField::Column(at)));
                     if !has_defaults || !matches!(column.source, ColumnSource::Default(_)) {

@@ -195,7 +195,8 @@ pub(super) fn find_zone(name: &str) -> Option<SessionZone> {
     named.or_else(|| SessionZone::from_posix(&format!("UTC{name}")))
 }
 
-/// A number counts the hours east of UTC. POSIX counts them in the other direction.
+/// Returns the canonical name of a time zone. A number counts hours east of UTC, and becomes a
+/// POSIX specification, whose offset has the opposite sign: `-7` gives `<-07>+07`.
 fn normalize_zone(value: &str) -> Option<String> {
     if let Ok(zone) = SessionZone::find(value) {
         return Some(zone.name().to_owned());

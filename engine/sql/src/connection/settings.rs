@@ -118,6 +118,7 @@ impl ConnectionSettings {
             return Err(error);
         }
         let value = self.normalize(name, value)?;
+        // `SET SESSION AUTHORIZATION` also undoes `SET ROLE`.
         if name == SESSION_ROLE {
             self.store(ROLE, "none", lifetime);
         }
@@ -130,13 +131,16 @@ impl ConnectionSettings {
         Ok(())
     }
 
+    /// Checks that the parameter may be set to `value`, and returns the form to store.
     fn normalize(&self, name: &str, value: Option<&str>) -> SqlResult<String> {
-        // An app that passes on a missing role must not get the owner's rights.
+        // These values must fail instead of resetting the role. Otherwise an app that sets the role
+        // from a missing claim would run with the owner's rights.
         if let (ROLE | SESSION_ROLE, Some(role @ "")) | (SESSION_ROLE, Some(role @ "none")) =
             (name, value)
         {
             bail!(sqlstate::INVALID_PARAMETER_VALUE, "role \"{role}\" does not exist");
         }
+        // Only `postgres` may switch to another role.
         if name == ROLE
             && let Some(role) = value
             && let Some(login) = self.get(SESSION_ROLE)
@@ -151,12 +155,15 @@ impl ConnectionSettings {
         if name == "aerodb.postgres_rules" || crate::system::read_setting(name).is_some() {
             return Err(parameters::refuse_change(name));
         }
+        // Custom settings, such as `app.tenant`, and PostgreSQL's tuning settings take any value.
         if !name.contains('.') && !is_tuning_setting(name) {
             bail!(sqlstate::UNDEFINED_OBJECT, "unrecognized configuration parameter \"{name}\"");
         }
         Ok(value.unwrap_or_default().to_owned())
     }
 
+    /// Stores a value. The first local change saves the previous value for the commit to restore,
+    /// and a session-wide change discards that saved value.
     fn store(&mut self, name: &str, value: &str, lifetime: SettingLifetime) {
         let outer_key = Arc::<str>::from(format!("{OUTER_PREFIX}{name}"));
         let current = Arc::<str>::from(self.get(name).unwrap_or_default());

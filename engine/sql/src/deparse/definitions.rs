@@ -1,4 +1,5 @@
-//! The entry points of the printer, one for each kind of definition.
+//! The entry points that print stored SQL as PostgreSQL's `pg_get_*def` functions do, one for each
+//! kind of definition. Each falls back to the source text if it cannot print it.
 
 use sqlparser::ast::{SelectItem, SetExpr};
 
@@ -129,6 +130,7 @@ impl DefinitionPrinter<'_> {
         context: RowContext<'_>,
     ) -> String {
         self.print_or_copy(source, |this| {
+            // In a trigger's `WHEN`, PostgreSQL indents further lines, such as those of a `CASE`.
             let indent = if matches!(context, RowContext::Trigger(_)) { QUERY_INDENT } else { 0 };
             Ok(this.print_assigned(source, type_name, context)?.uncast().indent(indent).render())
         })
@@ -177,6 +179,7 @@ impl DefinitionPrinter<'_> {
             {
                 value = super::casts::make_literal(Some(number.trim_matches('\'').to_owned()));
             }
+            // A type such as `numeric(5,2)` or `char(3)` would round or pad the value.
             let is_resized = !target.modifiers.is_empty() && !target.is("varchar");
             match this.convert(value, &target)?.form {
                 ExprForm::Constant(literal) if !is_resized => Ok(literal),

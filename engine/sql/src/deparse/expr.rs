@@ -90,6 +90,7 @@ impl DefinitionPrinter<'_> {
             }
             Expr::TypedString(ast::TypedString { data_type, value, .. }) => {
                 let target = match data_type {
+                    // Unlike a cast to `char`, the literal `char 'abc'` has no implied length of 1.
                     ast::DataType::Char(None) | ast::DataType::Character(None) => {
                         ResolvedType::named("bpchar")
                     }
@@ -158,6 +159,7 @@ impl DefinitionPrinter<'_> {
                 Ok(self.negate(&test))
             }
             Expr::In { expr, target: ast::InTarget::List(list), negated, .. } => {
+                // `x IN ((SELECT ...))` is parsed as a list, but PostgreSQL reads a subquery.
                 if let [only] = &list[..]
                     && let Expr::Subquery(query) = strip_parentheses(only)
                 {
@@ -211,6 +213,8 @@ impl DefinitionPrinter<'_> {
                     right,
                 )
             }
+            // PostgreSQL prints these as operators: `a LIKE b ESCAPE c` becomes `a ~~
+            // like_escape(b, c)`. `SIMILAR TO` always has such a call.
             Expr::Like { negated, expr, pattern, escape_char, .. }
             | Expr::ILike { negated, expr, pattern, escape_char, .. }
             | Expr::SimilarTo { negated, expr, pattern, escape_char } => {
@@ -232,6 +236,7 @@ impl DefinitionPrinter<'_> {
         }
     }
 
+    /// Prints `CASE [subject] WHEN ... END`. A missing `ELSE` is printed as `ELSE NULL`.
     fn print_case(
         &mut self,
         subject: Option<&Expr>,
@@ -239,7 +244,7 @@ impl DefinitionPrinter<'_> {
         otherwise: Option<&Expr>,
     ) -> SqlResult<PrintedExpr> {
         let line = LayoutPiece::Line(0);
-        // The type of `ELSE` has the highest priority.
+        // `ELSE` comes first in `results`, because its type has the highest priority.
         let mut results =
             vec![self.print_all(otherwise)?.pop().unwrap_or_else(|| make_literal(None))];
         results.extend(self.print_all(arms.iter().map(|arm| &arm.result))?);
@@ -249,6 +254,7 @@ impl DefinitionPrinter<'_> {
         for (arm, value) in arms.iter().zip(&results[1..]) {
             let condition = match &subject {
                 Some(subject) => {
+                    // The `WHEN` value is converted as the right operand of `subject = value`.
                     let compared = self.print_expr(&arm.condition)?;
                     let types = [subject.result.clone(), compared.result.clone()];
                     let chosen = self.choose_operator("=", &types)?;

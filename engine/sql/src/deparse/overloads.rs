@@ -76,6 +76,7 @@ impl TypeVariables {
                 _ => return None,
             }
         }
+        // Unlike `anycompatible`, all `anyelement` arguments must have exactly the same type.
         let is_enum = elements.iter().any(|it| !it.is_array && matches!(it.kind, TypeKind::Enum));
         let needs_enum = parameters.iter().any(|it| it.is("anyenum"));
         if (needs_enum && !is_enum) || elements.iter().any(|it| *it != elements[0]) {

@@ -129,6 +129,7 @@ impl<'p> DefinitionPrinter<'p> {
                 self.deviation.get_or_insert(error);
             }
         }
+        // The failure may have happened inside a nested query or view, whose state remains.
         self.outer_levels.clear();
         self.view_depth = 0;
         None

@@ -201,6 +201,9 @@ impl DefinitionPrinter<'_> {
         if let Some(column) = column {
             return Ok(self.print_column(column));
         }
+
+        // No column matches. Try a parameter, which can be written as `function.parameter`. A
+        // relation of the same name takes precedence, and stands for its whole row.
         let local = match path {
             [function, rest @ ..]
                 if !rest.is_empty() && self.function_name.as_ref() == Some(function) =>

@@ -154,6 +154,7 @@ impl DefinitionPrinter<'_> {
         match &select.distinct {
             None | Some(ast::Distinct::All) => Ok(TextLayout::default()),
             Some(ast::Distinct::Distinct) => {
+                // `DISTINCT` compares all outputs, so untyped literals become `text`.
                 for output in outputs {
                     output.value = self.default_to_text(output.value.clone());
                 }
@@ -217,6 +218,8 @@ impl DefinitionPrinter<'_> {
         for item in &select.projection {
             items.extend(self.expand_item(item)?);
         }
+
+        // Record the output names that hide an input column, such as `a` in `SELECT b AS a`.
         for (position, (name, value)) in items.iter().enumerate() {
             let label = labels.names.get(position).unwrap_or(name);
             let is_same_column = match value {
@@ -239,7 +242,8 @@ impl DefinitionPrinter<'_> {
                 ListedValue::Written(expr) => self.print_expr(expr)?,
                 ListedValue::Expanded(column) => self.print_column(column),
             };
-            // A cast to the type that a column already has leaves the plain column.
+            // Only printing reveals that `a::text AS a` is the plain column, if `a` is already
+            // `text`. Such an output hides nothing after all.
             let label = labels.names.get(outputs.len()).unwrap_or(&name);
             if matches!(&value.form, ExprForm::Column(column) if column.field.name == *label) {
                 self.level.shadowing_names.retain(|other| other != label);
@@ -249,7 +253,8 @@ impl DefinitionPrinter<'_> {
         Ok(outputs)
     }
 
-    /// The value of a key that can refer to an output column.
+    /// Prints a sort or grouping key. If it refers to an output column that is an untyped literal,
+    /// that output becomes `text`, as in PostgreSQL.
     fn resolve_key(&mut self, key: &Expr, outputs: &mut [OutputColumn]) -> SqlResult<PrintedExpr> {
         let Some(position) = find_output(key, outputs) else { return self.print_expr(key) };
         let output = &mut outputs[position];
@@ -288,7 +293,7 @@ impl DefinitionPrinter<'_> {
         let mut prefix = "";
         let mut printed = Vec::new();
         let mut has_sets = false;
-        // A single grouping set that has keys is a plain list.
+        // PostgreSQL prints `GROUPING SETS ((a, b))`, a single non-empty set, as `a, b`.
         let unwrapped: Vec<_> = elements.iter().map(unwrap_single_set).collect();
         let is_plain = !unwrapped.iter().any(|it| has_several_sets(it))
             && unwrapped.iter().any(|it| !flatten_keys(it).is_empty());
@@ -338,6 +343,7 @@ impl DefinitionPrinter<'_> {
             [("rollup", "ROLLUP("), ("cube", "CUBE("), (GROUPING_SETS, "GROUPING SETS (")]
         {
             let Some(mut pending) = match_call(element, name) else { continue };
+            // Visit the members in written order, and flatten nested `GROUPING SETS` into them.
             pending.reverse();
             let mut members = Vec::new();
             while let Some(member) = pending.pop() {

@@ -221,6 +221,7 @@ impl DefinitionPrinter<'_> {
             Some(standard) if is_keyword => standard,
             _ => ResolvedType { modifiers, ..self.look_up_type(&name)? },
         };
+        // Only `[]` or `ARRAY` can be left over from the loop above.
         resolved.is_array |= !cursor.is_done();
         Ok(resolved)
     }

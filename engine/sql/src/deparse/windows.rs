@@ -45,6 +45,8 @@ impl DefinitionPrinter<'_> {
             clauses.push(layout!["ORDER BY ", list_sort_keys(&keys)]);
         }
         if let Some(frame) = &window.window_frame {
+            // `ROWS` and `GROUPS` offsets are counts. A `RANGE` offset is a distance between sort
+            // keys: a number for numeric keys, and an interval for dates and times.
             let offset_type = match sorted.first().map(|key| key.result.base()) {
                 _ if frame.units != ast::WindowFrameUnits::Range => ResolvedType::named("int8"),
                 Some(key) if key.is("float4") => ResolvedType::named("float8"),

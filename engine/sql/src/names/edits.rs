@@ -62,6 +62,7 @@ impl BoundNames {
     pub(crate) fn pin_view(&self, source: &str) -> SqlResult<String> {
         let mut editor = SourceEditor::new(self, source)?;
         for (position, pin) in &self.pins {
+            // An alias that cannot be added is skipped. The other pins protect the view's meaning.
             if matches!(pin, NamePin::Alias { .. }) {
                 editor.apply_pin(*position, pin);
             }
@@ -121,6 +122,8 @@ impl<'n> SourceEditor<'n> {
             NameForm::PathPart { parts_after } => {
                 (TokenSpan::single(path.without_parts(*parts_after)?.last), new_name)
             }
+            // In `t.id`, only the table of a policy or check takes the new name. A table in `FROM`
+            // keeps its old name as an alias (see `Unaliased`), so only the schema is removed.
             NameForm::Qualifier { parts_after, is_own_table } => {
                 let name = if *is_own_table { new_name } else { quote_name(old_name) };
                 (path.without_parts(*parts_after)?, name)
@@ -133,11 +136,12 @@ impl<'n> SourceEditor<'n> {
                 (token, quote_string(&replace_label(value, rename).to_string()))
             }
         };
-        // A column list after a table's alias gives its columns other names.
+        // Leave the use alone if it is written under an alias, such as `x` in `FROM t AS u(x)`.
         if self.tokens.name(span.last).is_some_and(|written| written != old_name) {
             return None;
         }
         self.edits.push((self.tokens.bytes(span), text));
+        // Renaming the last part of a name would also rename the output column.
         if span.last == path.last {
             self.keep_output_name(used.position, old_name);
         }

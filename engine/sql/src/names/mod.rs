@@ -57,6 +57,7 @@ pub(crate) struct NameUse {
 /// are numbered in the order in which they are bound.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum NameTarget {
+    /// Nothing beyond [`NameUse::object`].
     Catalog,
     /// The row of this item, or the column of it that [`NameUse::object`] names.
     Item(usize),
@@ -99,7 +100,7 @@ pub(crate) enum NameForm {
     Unaliased,
     /// A string with the name of a relation.
     RelationLiteral,
-    /// A string with this value, which contains a label.
+    /// A string literal with this value, which is an enum label or an array of them.
     ValueLiteral(SqlValue),
 }
 
@@ -126,7 +127,7 @@ impl BoundNames {
 
     /// Whether the definition needs `object`, or one of its columns or labels.
     pub fn depends_on(&self, object: &CatalogObject) -> bool {
-        // An untracked use cannot outlive the table, but allows changes of the column.
+        // An untracked use, such as `t.a%TYPE`, depends on the table but not on the column.
         let is_column = matches!(object, CatalogObject::Column { .. });
         self.uses
             .iter()

@@ -31,7 +31,8 @@ const QUOTED_KEYWORDS: &str = "all analyse analyze and any array as asc asymmetr
     substring symmetric table tablesample then time timestamp to trailing treat trim true union \
     unique user using values varchar variadic verbose when where window with";
 
-/// The keywords that `quote_ident` leaves alone, because stored values depend on its results.
+/// Further keywords that PostgreSQL 18 quotes. `quote_ident` does not, because values that earlier
+/// versions computed with it are stored.
 const FURTHER_KEYWORDS: &str = "json json_array json_arrayagg json_exists json_object \
     json_objectagg json_query json_scalar json_serialize json_table json_value merge_action \
     system_user xmlattributes xmlconcat xmlelement xmlexists xmlforest xmlnamespaces xmlparse \

@@ -62,6 +62,7 @@ impl TokenSpan {
 
     /// A dotted name without its last `count` parts.
     pub(super) fn without_parts(self, count: usize) -> Option<Self> {
+        // Each part takes two tokens: a period and a word.
         let last = self.last.checked_sub(2 * count)?;
         (last >= self.first).then_some(Self { first: self.first, last })
     }
@@ -165,7 +166,9 @@ impl SourceTokens {
         !is_field && words.iter().any(|word| is_token(self.token(index), word))
     }
 
-    /// The last token of the list item that contains `start` inside `depth` brackets.
+    /// Returns the last token of the list item that contains `start`, which lies `depth` brackets
+    /// deep within that item. A separator, the list's closing bracket or a keyword in `ends` ends
+    /// it.
     fn find_item_end(&self, start: usize, mut depth: isize, ends: &[&str]) -> usize {
         for index in start..self.0.len() {
             depth += self.depth_change(index);
@@ -181,6 +184,8 @@ impl SourceTokens {
     /// The last token of the select list's item that contains the token at `start`.
     pub(super) fn find_select_item_end(&self, start: usize) -> Option<usize> {
         // Walk back to the `SELECT` or `RETURNING`, and count the brackets that enclose `start`.
+        // While `depth < enclosing`, the walk is inside an earlier, closed pair of brackets, whose
+        // `SELECT` belongs to another query.
         let mut depth = 0;
         let mut enclosing = 0;
         for index in (0..start).rev() {
@@ -198,6 +203,7 @@ impl SourceTokens {
     pub(super) fn find_operand_item_end(&self, select: usize, number: usize) -> Option<usize> {
         let mut start = select + 1;
         for _ in 0..number {
+            // Skip an earlier item and its comma.
             start = self.find_item_end(start, 0, &[]) + 2;
         }
         let mut depth = 0;

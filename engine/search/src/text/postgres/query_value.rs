@@ -83,10 +83,10 @@ impl TextQuery {
 
     /// The function `querytree`: the part that an index can look up, or `T` if there is none.
     pub fn describe_indexable_part(&self) -> String {
-        match self.0.as_deref().map(QueryNode::without_negations) {
-            None => String::new(),
-            Some(None) => "T".to_owned(),
-            Some(part) => Self(part.map(Arc::new)).to_string(),
+        let Some(root) = self.0.as_deref() else { return String::new() };
+        match root.without_negations() {
+            None => "T".to_owned(),
+            Some(part) => Self(Some(Arc::new(part))).to_string(),
         }
     }
 
@@ -97,6 +97,7 @@ impl TextQuery {
 
     /// The cost of matching a string, as a multiple of the cost of tokenizing it.
     pub fn work_factor(&self) -> usize {
+        // In the units of `estimate_work`, analyzing one token costs 16.
         1 + self.0.as_ref().map_or(0, |root| root.estimate_work(false) / 16)
     }
 
@@ -212,6 +213,8 @@ impl QueryNode {
         }
     }
 
+    /// Appends this node's key. PostgreSQL compares the operator, the right operand, the left
+    /// operand and then the distance, which is inverted because longer distances sort first.
     fn write_sort_key(&self, key: &mut Vec<u8>) {
         match self {
             Self::Pair(connective, sides) => {

@@ -2,7 +2,7 @@
 //! PostgreSQL's results to the last digit, and so its order of rows.
 //!
 //! Positions are pairs of a word position and an index into [`RankOptions::weights`]. The `charge`
-//! callbacks count estimated work against the statement's limit.
+//! callbacks count estimated work against the statement's limit, in steps of a few operations each.
 
 use super::WorkCharge;
 use super::lexemes::{DEFAULT_WEIGHT, POSITION_MAX};
@@ -85,6 +85,7 @@ impl RankOptions {
             }
             _ => self.rank_frequencies(vector, &lexemes, charge)?,
         };
+        // `ts_rank` has no covers, so their mean distance is the neutral divisor 1.
         for divisor in self.list_divisors(vector, f64::log2, 1.0) {
             rank = (f64::from(rank) / divisor) as f32;
         }
@@ -165,6 +166,7 @@ impl RankOptions {
         for (position, weight) in positions_or_default(own) {
             for (other_position, other_weight) in positions_or_default(others) {
                 let distance = (position - other_position).abs();
+                // Two lexemes at one position are not a pair, unless that position is only assumed.
                 if distance == 0 && !own.is_empty() && !others.is_empty() {
                     continue;
                 }
@@ -201,6 +203,7 @@ impl RankOptions {
             rest = &rest[start + 1..];
         }
 
+        // Normalization uses the harmonic mean distance between consecutive covers.
         let gaps = centers.windows(2).map(|pair| pair[1] - pair[0]).filter(|gap| *gap > 0.0);
         let closeness: f64 = gaps.map(f64::recip).sum();
         let distance = if closeness > 0.0 { centers.len() as f64 / closeness } else { 1.0 };

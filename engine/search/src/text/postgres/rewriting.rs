@@ -10,6 +10,7 @@ use super::query::{Connective, QUERY_NODES_MAX, QueryLexeme, QueryNode};
 use super::query_value::{TextQuery, compute_checksum};
 use crate::text::SearchError;
 
+/// The kinds of terms, in the order in which they sort.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum TermKind {
     Phrase,
@@ -142,6 +143,8 @@ impl<'q> QueryRewriter<'q> {
 
         // The target can also match a subset of the operands, as `a & b` does in `a & b & c`.
         if term.is_commutative() && term.kind() == self.target.kind {
+            // Both lists are sorted, so one pass removes the target's operands from `others`. The
+            // target matches if none of its operands is left in `wanted`.
             let mut wanted = self.target.operands.iter().peekable();
             let mut others = term.operands.clone();
             others.retain(|operand| wanted.next_if(|key| **key == operand.build_key()).is_none());

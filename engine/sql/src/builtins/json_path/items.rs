@@ -149,6 +149,7 @@ impl PathItem {
         }
         let Some(number) = self.read_number("number") else { return Ok(None) };
         let rounded = number.round(scale.into(), RoundingMode::HalfAwayFromZero)?;
+        // The magnitude must be below 10^(precision - scale), such as 1000 for `decimal(5, 2)`.
         let end = ExactDecimal::parse(&format!("1e{}", precision - scale)).ok();
         Ok(end.is_none_or(|end| rounded < end && rounded.negate() < end).then_some(rounded))
     }
@@ -162,6 +163,7 @@ impl PathItem {
             Some(SqlValue::parse(text, &SqlType::Float8).ok()?.float()).filter(|it| it.is_finite())
         };
         let JsonValue::Number(number) = &self.json else {
+            // Conversion methods also accept a string, but `abs`, `floor` and `ceiling` do not.
             let text = self.as_string()?;
             return match method {
                 "integer" | "bigint" => parse_integer(text),
@@ -172,6 +174,7 @@ impl PathItem {
         };
         match method {
             "integer" | "bigint" => parse_integer(&number.to_integer()?.to_string()),
+            // `double()` only checks the range of a number, and keeps its digits.
             "double" => parse_float(&number.to_string()).map(|_| number.clone()),
             "floor" => number.round(0, RoundingMode::Floor).ok(),
             "ceiling" => number.round(0, RoundingMode::Ceiling).ok(),

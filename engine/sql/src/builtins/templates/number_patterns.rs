@@ -116,8 +116,10 @@ impl NumberTemplate {
             }
             self.whole_digits += 1;
             self.shifted_digits += usize::from(pattern == Digit && self.has(Shift));
+            // An `S` before this digit leads the number, as in `S99`. In `99S`, it trails.
             self.has_leading_sign = self.has(AnchoredSign);
         } else if pattern == AnchoredSign {
+            // PostgreSQL does not count the digits after `V` here, so the sign of `9V9S` leads.
             self.has_leading_sign = self.shifted_digits > 0;
         }
         if !self.has(pattern) {

@@ -39,6 +39,7 @@ pub(super) fn split_arguments(arguments: &[SqlValue]) -> SqlResult<(TextLanguage
 pub(super) fn read_stored_form(vector: &SqlValue) -> Cow<'_, str> {
     match vector {
         SqlValue::Structured(value) => Cow::Borrowed(&value.text),
+        // Text that is recognizable as one of the two forms needs no change.
         text if text.str().starts_with('\'') || is_source_text(text.str()) => text.str().into(),
         // The line break marks it as source text. Its words would otherwise be taken for lexemes.
         text => format!("{text}\n").into(),

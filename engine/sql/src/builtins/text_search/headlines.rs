@@ -18,6 +18,7 @@ fn is_separator(character: char) -> bool {
 /// Consumes a word, which is quoted or runs until `is_end`. A quote is escaped by doubling it.
 fn read_word(rest: &mut &str, is_end: fn(char) -> bool) -> Option<String> {
     let text = rest.trim_ascii_start();
+    // The `E` of an escape string, as in `E'<b>'`, is ignored.
     let text = text.strip_prefix('E').filter(|it| it.starts_with('\'')).unwrap_or(text);
     let mut characters = text.chars();
     let first = characters.next()?;
@@ -28,6 +29,7 @@ fn read_word(rest: &mut &str, is_end: fn(char) -> bool) -> Option<String> {
     let mut word = String::new();
     loop {
         let next = characters.next()?;
+        // A doubled quote stands for one. Within single quotes, so does a doubled backslash.
         let is_special = next == first || (next == '\\' && first == '\'');
         if is_special && characters.as_str().starts_with(next) {
             characters.next();
@@ -84,6 +86,7 @@ fn parse_options(text: &str) -> SqlResult<HeadlineOptions> {
         (options.short_word_bytes >= 0, "ShortWord must be >= 0"),
         (options.fragments_max >= 0, "MaxFragments must be >= 0"),
     ];
+    // `HighlightAll` returns the whole document, so the sizes are then not validated.
     match rules.iter().find(|(is_met, _)| !is_met) {
         Some((_, rule)) if !options.highlights_all => bail!(INVALID_PARAMETER_VALUE, "{rule}"),
         _ => Ok(options),

@@ -35,7 +35,8 @@ fn build_query(
     } else {
         let search = TextSearch::new(text, syntax, TextAnalysis::load(language, false));
         native = Some(search.map_err(report_query_error)?);
-        // The native syntax is more lenient than PostgreSQL's.
+        // The native syntax is more lenient than PostgreSQL's. If only the native parser accepts
+        // the text, its plain words serve as the `tsquery`.
         query = query.or_else(|_| TextQuery::analyze(language, text, SearchSyntax::Plain));
     }
     let query = query.map_err(report_query_error)?;
@@ -76,6 +77,7 @@ fn test_match(
     if let (Text(text), Some(search)) = (document, &value.native) {
         return Ok(Bool(search.matches([&**text])));
     }
+    // Tokenizing is charged above. Add the further work that a complex query takes.
     context.spend((value.query.work_factor() - 1) * stored.len() / ANALYZED_BYTES_PER_STEP)?;
     Ok(Bool(match document {
         // PostgreSQL converts text with the default configuration, not with that of the query.

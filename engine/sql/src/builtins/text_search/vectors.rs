@@ -42,6 +42,8 @@ fn convert_strings(
     strings: &[&str],
     analyze: fn(TextLanguage, &[&str]) -> TextVector,
 ) -> SqlResult<SqlValue> {
+    // Without rules, the strings are kept as lines. Control characters are blanked, because they
+    // would be read as line breaks or weight marks.
     if *context.result == SqlType::Text {
         let lines = strings.iter().map(|it| it.replace(char::is_control, " ") + "\n");
         return Ok(SqlValue::text(lines.collect::<String>()));
@@ -129,6 +131,7 @@ fn read_lexeme_set(value: &SqlValue) -> BTreeSet<&str> {
 }
 
 /// Rebuilds `vector` from the lexemes for which `edit` returns true, with their edited positions.
+/// Each position is a pair of a word number and an index into `WEIGHT_LABELS`.
 fn edit_vector(
     context: &mut CallContext<'_, '_>,
     vector: &SqlValue,

@@ -3,6 +3,10 @@
 //! They are not real API keys. When the function sends a request, [`CallKeys::take`] removes them
 //! from its headers, and records which role they stood for. If the request calls another function,
 //! [`restore_taken_keys`] puts short-lived *invocation tokens* in their place.
+//!
+//! The temporary service key has one of two origins. Usually it is random, and stands for the
+//! node's service identity. If the client invoked the function with a real service key, the
+//! function sees an invocation token instead of that key, and the same token is its service key.
 
 use std::sync::Arc;
 
@@ -24,9 +28,10 @@ pub(super) const API_KEY: &str = "apikey";
 pub(super) struct CallKeys {
     pub(super) anonymous: String,
     pub(super) service: String,
-    /// The caller's service key, if `service` is its invocation token.
+    /// The identity of the client's real service key, or `None` if `service` is random.
     service_caller: Option<proto::Caller>,
-    /// A developer has deployed the function.
+    /// Whether an admin with the developer role deployed the function. `service` then lacks owner
+    /// permissions, so that deploying code cannot raise that admin's rights.
     pub(super) by_developer: bool,
 }
 
@@ -52,8 +57,8 @@ fn generate_key(role: &str) -> String {
 }
 
 impl CallKeys {
-    /// If the caller has sent a service key, its token is also the function's own service key, so
-    /// that the function can compare the two.
+    /// Creates the keys. Reusing `caller_token` lets a function authenticate its client by
+    /// comparing the `Authorization` header with `SUPABASE_SERVICE_ROLE_KEY`.
     pub(super) fn new(caller_token: Option<&ServiceToken>, by_developer: bool) -> Self {
         Self {
             anonymous: generate_key("anon"),
@@ -132,6 +137,7 @@ mod tests {
             service_caller: None,
             by_developer: false,
         });
+        // Returns whether the request has service rights, and the number of remaining headers.
         let check = |authorization: Option<&'static str>, apikey: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(API_KEY, HeaderValue::from_static(apikey));

@@ -1,5 +1,7 @@
 //! The URLs of the cluster itself. Requests to them are served in this process, so they work behind
 //! a private address or certificate authority. They have only the rights of their credentials.
+//!
+//! There are two such URLs: the configured `public_url`, and the host `aerodb.internal` (`INSIDE`).
 
 use aerodb_engine::StateView;
 use aerodb_engine::credential::SIGN_IN_SETTINGS;
@@ -107,6 +109,7 @@ fn retarget(request: &mut Request, target: Uri) {
     let original = std::mem::replace(request.uri_mut(), target);
     let headers = request.headers_mut();
     headers.remove(HOST);
+    // `Host` must not include the `user:password@` of the URL.
     let authority = original.authority().and_then(|it| it.as_str().rsplit('@').next());
     if original.host() != Some(INSIDE)
         && let Some(Ok(host)) = authority.map(HeaderValue::from_str)

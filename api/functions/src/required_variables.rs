@@ -49,6 +49,7 @@ pub(super) fn find_required_variables(code: &str) -> Vec<String> {
         let mut column = 1;
         let mut counted_bytes = 0;
         for captures in READ.captures_iter(line) {
+            // The whole match comes first, and then the one group that has captured the name.
             let mut groups = captures.iter().flatten();
             let Some(read) = groups.next() else { continue };
             let name = groups.next().map_or("", |name| name.as_str());
@@ -80,14 +81,16 @@ fn starts_comment(text: &str) -> bool {
     text.trim_start().starts_with(['/', '*']) || text.contains(" // ")
 }
 
-/// Whether the code around a read has a fallback for it, or uses it as a switch.
+/// Whether the code `before` and `after` a read has a fallback for it, or uses it as a switch.
 fn is_optional(before: &str, after: &str) -> bool {
     let after = after.trim_start_matches([' ', ')', '\r', '\n']);
+    // The read is itself a fallback, as in `x ?? env.A`, or a test, as in `if (env.A)`.
     if ["??", "||", "if (", "if(", "!!"].iter().any(|operator| before.ends_with(operator)) {
         return true;
     }
     if let Some(fallback) = after.strip_prefix("??").or_else(|| after.strip_prefix("||")) {
-        // An empty string only satisfies the type checker.
+        // Two forms are not real fallbacks: `env.A ?? ""` only satisfies the type checker, and
+        // `!env.A || ...` checks for a missing value.
         let is_empty = ["\"\"", "''"].iter().any(|empty| fallback.trim_start().starts_with(empty));
         return !is_empty && !before.ends_with('!');
     }
@@ -115,6 +118,7 @@ fn is_tested_later(before: &str, after: &str) -> bool {
     if variable.is_empty() {
         return false;
     }
+    // Collect the code to the left and right of each use of the variable.
     let uses: Vec<(&str, &str)> = after
         .match_indices(variable)
         .map(|(at, _)| (&after[..at], &after[at + variable.len()..]))
@@ -154,6 +158,7 @@ mod tests {
 
     #[test]
     fn reads_of_bundled_packages_are_ignored() {
+        // The map attributes only the third line to the project's own source.
         let map = STANDARD.encode(r#"{"sources":["index.ts"],"mappings":";;AAAA"}"#);
         let code = format!(
             "\nprocess.env.PACKAGE;\nprocess.env.OWN;\n\

@@ -2,6 +2,9 @@
 //!
 //! The former leader finishes its calls and saves its position. The new leader waits for that
 //! before it reads the position, so the leadership transfer itself never waits for a receiver.
+//!
+//! A trigger's *position* is the stored record of how far it has read the change feed. The ID of
+//! that record identifies the trigger between nodes.
 
 use std::time::Duration;
 

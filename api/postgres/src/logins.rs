@@ -98,6 +98,7 @@ impl LoginGuard {
     pub(crate) fn is_throttled(&self, address: IpAddr, now_ms: u64) -> bool {
         let failure = [LoginEvent::Failure { network: client_network(address) }];
         let mut buckets = self.0.lock();
+        // Test whether one more failure would fit, and undo it if so.
         buckets.take(&failure, now_ms).map(|()| buckets.give_back(&failure)).is_err()
     }
 

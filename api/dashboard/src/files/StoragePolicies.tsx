@@ -22,6 +22,7 @@ const TABLE = { schema: 'storage', name: 'objects' };
 export function StoragePolicies({ editable }: { editable: boolean }) {
   const defined = useQuery(definitions);
   const history = useQuery(migrations);
+  // Native policies are JSON filters on the collection, which are edited without SQL.
   const [isNative, setNative] = useState(false);
   if (defined.isPending || history.isPending) return null;
   const policies = defined.data?.storage_policies;
@@ -41,6 +42,7 @@ export function StoragePolicies({ editable }: { editable: boolean }) {
 function SqlPolicies({ policies, editable }: { policies: SqlPolicy[]; editable: boolean }) {
   const [form, setForm] = useState<SqlPolicy>();
   const templates = useQuery(buckets).data?.flatMap(({ id }) => listBucketTemplates(id)) ?? [];
+  // Without SQL policies the list is empty, so warn if native policies still grant access.
   const enforced = useQuery(nativePolicies(COLLECTION)).data ?? [];
   const granting = enforced.filter(({ kind, enabled }) => enabled && kind === 'permissive');
   return (

@@ -146,6 +146,7 @@ impl ClientConnection<'_> {
     ) -> SqlResult<(ClientStatement, Arc<RowType>)> {
         let target = quote_table(table);
         let names = self.list_copied_columns(table).await?;
+        // This query never runs. Preparing it resolves the types of the columns.
         let query = self.prepare_text(&format!("select {names} from {target}"), &[]).await?;
         let row_type = require_columns(&query)?.row_type.clone();
         let text = format!(
@@ -167,6 +168,7 @@ impl ClientConnection<'_> {
     ) -> ConnectionResult<u64> {
         let (insert, row_type) = self.prepare_insert(table, condition).await?;
         let format = CopyFormat::new(options, &row_type, CopyDirection::FromClient)?;
+        // Reserve memory for the reader's buffer. The lease grows with each decoded row.
         let memory = self.storage.memory.lease(MESSAGE_BYTES_MAX)?;
         let codes = vec![format.value_format() as i16; row_type.fields().len()];
         self.transport.send(&CopyInResponse::new(

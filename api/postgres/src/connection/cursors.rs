@@ -27,7 +27,8 @@ impl FetchedRange {
     fn new(fetch: &CursorFetch, position: u64) -> SqlResult<Self> {
         use FetchDirection::{Absolute, Forward, Relative};
         Ok(match fetch.direction {
-            // Fetching the current row again would need to go back.
+            // A count of 0 means the current row, which is no longer stored. That works only if no
+            // row is returned: before the first row, or for `MOVE`.
             Forward(0) | Relative(0) if position == 0 || fetch.is_move => {
                 Self { skipped: 0, rows_max: 0 }
             }
@@ -52,6 +53,7 @@ impl ClientConnection<'_> {
         cursor: &CursorDeclaration,
         input: StatementInput,
     ) -> ConnectionResult<()> {
+        // The implicit transaction ends with this statement, which would close the cursor at once.
         if !cursor.is_holdable && input.is_last && !self.is_in_block() {
             let message = "DECLARE CURSOR can only be used in transaction blocks";
             return Err(SqlError::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, message).into());
@@ -103,6 +105,7 @@ impl ClientConnection<'_> {
         let missing = || report_missing("cursor", &fetch.name);
         let range =
             FetchedRange::new(fetch, self.portals.get(&fetch.name).ok_or_else(missing)?.position)?;
+        // The portal is put back only on success, so a failed read closes the cursor.
         let mut portal = self.portals.remove(&fetch.name).ok_or_else(missing)?;
         self.open_cursor(&mut portal).await?;
         portal.skip_rows(range.skipped).await?;

@@ -41,6 +41,7 @@ pub(super) struct StatementResult {
 impl ClientConnection<'_> {
     /// Handles `Query`, whose string can contain several statements. The first error ends it.
     pub(super) async fn run_simple_query(&mut self, text: &str) -> ConnectionResult<()> {
+        // As in PostgreSQL, a simple query discards the unnamed statement and portal.
         self.statements.remove("");
         self.portals.remove("");
         self.entry.begin_statement(text, self.state.now_ms());
@@ -68,6 +69,8 @@ impl ClientConnection<'_> {
             };
             let StatementResult { tag, rows, .. } = self.run_statement(statement, input).await?;
 
+            // `RowDescription` precedes the rows. An unprepared statement's columns are known only
+            // now.
             if let Some(row_type) = &rows.row_type
                 && let Some(source) = &statement.source
             {
@@ -197,6 +200,8 @@ impl ClientConnection<'_> {
             outcome = Box::pin(self.session.execute(run, sink)) => outcome,
             () = disconnected => return Err(ConnectionError::Disconnected),
         };
+        // Record the commit before any error is returned, so that the client does not take a
+        // failure to deliver the rows for a rollback.
         if input.is_last && self.session.has_committed() {
             self.phase = ExchangePhase::Committed;
         }

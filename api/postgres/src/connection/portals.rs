@@ -196,21 +196,25 @@ impl ClientConnection<'_> {
             _ if portal.statement.source.is_none() => {
                 self.transport.send(&EmptyQueryResponse::new())
             }
+            // The first call, with a row limit: keep the result and send its first part.
             Some(parameters) if has_limit => {
                 let result = self.run_portal(&portal, parameters, RowOutput::Packed).await?;
                 portal.keep_result(result);
                 self.send_part(&mut portal, rows_max, output).await?;
             }
+            // The first call, without a limit: send the whole result.
             Some(parameters) => {
                 let result = self.run_portal(&portal, parameters, output).await?;
                 self.send_rows(result.rows.spool).await?;
                 self.transport.send(&CommandComplete::new(result.tag.clone()));
                 portal.tag = result.tag;
             }
+            // A later call continues with the unread rows.
             None if portal.columns.is_some() => {
                 self.session.check_usable()?;
                 self.send_part(&mut portal, rows_max, output).await?;
             }
+            // The statement returns no rows, and must not run twice.
             None => {
                 let message = format!("portal \"{name}\" cannot be run");
                 return Err(
@@ -218,6 +222,7 @@ impl ClientConnection<'_> {
                 );
             }
         }
+        // Put the portal back, unless its statement has declared a cursor with the same name.
         self.portals.entry(name).or_insert(portal);
         self.close_ended_portals();
         Ok(())
@@ -229,7 +234,8 @@ impl ClientConnection<'_> {
         parameters: Vec<SqlValue>,
         output: RowOutput,
     ) -> ConnectionResult<StatementResult> {
-        // The cursor or statement that it names may have been replaced since it was bound.
+        // For `FETCH` and `EXECUTE`, the cursor or prepared statement may have been replaced since
+        // `Bind`.
         if let Some(current) = self.find_columns(&portal.statement)
             && portal.columns.as_ref().is_none_or(|bound| bound.row_type != current.row_type)
         {
@@ -283,9 +289,10 @@ impl ClientConnection<'_> {
             self.portals.retain(|_, portal| portal.savepoint < restored);
         }
         let ended = self.session.count_ended_transactions();
-        if std::mem::replace(&mut self.ended_transactions, ended) == ended {
+        if ended == self.ended_transactions {
             return;
         }
+        self.ended_transactions = ended;
         if self.session.was_rolled_back() {
             self.portals.retain(|_, portal| portal.lifetime == PortalLifetime::Session);
         }

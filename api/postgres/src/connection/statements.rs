@@ -87,6 +87,8 @@ impl ClientConnection<'_> {
             }
             return Err(error);
         }
+        // `Describe` must repeat the OIDs that the client declared, even where several of them map
+        // to one internal type, as `varchar` and `text` do.
         for (parameter, oid) in statement.parameters.iter_mut().zip(message.type_oids) {
             if is_declared(oid) {
                 parameter.oid = oid;
@@ -153,7 +155,8 @@ impl ClientConnection<'_> {
         let mut description = self.session.describe(&source, declared).await?;
         statement.parameters = self.identify_parameters(&description)?;
         let inputs: Vec<_> = statement.parameters.iter().map(|it| it.value_type.clone()).collect();
-        // Bind again if a parameter for a schemaless field has become `text`.
+        // A parameter for a field of a schemaless collection has the type `Dynamic`, which
+        // `identify_parameters` has replaced with `text`. Bind again with that type.
         if inputs != description.parameters {
             let declared: Vec<_> = inputs.into_iter().map(Some).collect();
             description = self.session.describe(&source, &declared).await?;
@@ -329,6 +332,7 @@ impl ClientConnection<'_> {
     /// `DEALLOCATE`. Returns the command tag.
     pub(super) fn deallocate(&mut self, name: Option<&str>) -> SqlResult<&'static str> {
         let Some(name) = name else {
+            // `DEALLOCATE ALL` keeps the protocol's unnamed statement.
             self.statements.retain(|name, _| name.is_empty());
             return Ok("DEALLOCATE ALL");
         };

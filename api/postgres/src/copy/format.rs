@@ -133,7 +133,8 @@ impl CopyFormat {
         let is_input = direction == CopyDirection::FromClient;
         let name = option.name.as_str();
         match name {
-            // Rows need no freezing, and none are skipped.
+            // `new` has read the format. `FREEZE` concerns only PostgreSQL's storage, and
+            // `LOG_VERBOSITY` only skipped rows, of which there are none.
             "format" | "freeze" | "log_verbosity" => {}
             "on_error" if read_string(option)? == "stop" => {}
             "encoding" if read_string(option)?.replace('-', "").eq_ignore_ascii_case("utf8") => {}
@@ -186,6 +187,8 @@ impl CopyFormat {
         let is_csv = self.syntax == CopySyntax::Csv;
         let is_reserved =
             |byte: u8| matches!(byte, b'\r' | b'\n') || (is_csv && byte == self.quote);
+        // The text format escapes a delimiter with a backslash, which for these characters could
+        // have another meaning, as in `\n`.
         let is_escape =
             !is_csv && matches!(self.delimiter, b'\\' | b'.' | b'a'..=b'z' | b'0'..=b'9');
         if is_reserved(self.delimiter) || is_escape {

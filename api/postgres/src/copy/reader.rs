@@ -95,7 +95,7 @@ impl CopyReader {
         let CopyFormat { syntax, quote, escape, .. } = self.format;
         while let Some(&byte) = self.input.get(self.scanned) {
             let next = self.input.get(self.scanned + 1).copied();
-            // The meaning of any other byte can depend on the next one.
+            // Wait for one byte of lookahead, which escapes and `\r\n` need. Only `\n` needs none.
             if next.is_none() && byte != b'\n' && !self.is_complete {
                 return Ok(None);
             }
@@ -155,9 +155,12 @@ impl CopyReader {
             if !row.is_empty() {
                 let missing =
                     || reject_data(format!("missing data for column \"{}\"", column.name));
+                // Skip the delimiter after the previous field.
                 line = line.get(1..).ok_or_else(missing)?;
             }
             let (field, rest) = self.split_field(line);
+            // The null string is compared with the raw input, so quotes or escapes make it an
+            // ordinary value. `FORCE_NOT_NULL` and `FORCE_NULL` override that.
             let written = &line[..line.len() - rest.len()];
             let is_null = if written == self.format.null {
                 !column.is_never_null

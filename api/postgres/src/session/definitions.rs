@@ -117,6 +117,7 @@ impl DatabaseSession {
                 result = self.commit_on_leader().await;
             }
             let Err(error) = result else { return Ok(()) };
+            // Drop the notices of the failed attempt, which a retry would repeat.
             self.notices.truncate(notice_count);
             let limits = [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY];
             // A `DO` block must stay atomic.
@@ -152,11 +153,12 @@ impl DatabaseSession {
         Ok(())
     }
 
-    /// Creates the system collection for automatic snapshots, if it is missing. Otherwise the first
-    /// commit that takes a snapshot would create it. A commit cannot wait for the catalog lock, so
-    /// that change would make the transaction that holds the lock fail.
+    /// Creates the system collection for the snapshots that precede destructive DDL, if it is
+    /// missing. This must happen before the catalog is locked. Otherwise a commit would create the
+    /// collection without waiting for that lock, and the lock's holder would fail.
     async fn create_snapshot_store(&self) -> Result<(), Problem> {
-        // A transaction on the leader may hold that lock already, or have a fixed snapshot.
+        // It is too late once this transaction is on the leader: it may hold the catalog lock, or
+        // read from a fixed snapshot.
         let has_begun = self.transaction.leader.is_some();
         if has_begun || self.state.local()?.system_collection(SNAPSHOTS.name).is_some() {
             return Ok(());

@@ -4,6 +4,10 @@
 //! it, usually a statement. A step returns a nested result: the outer error means that it was
 //! interrupted or the transaction was lost, and the inner one that the leader rejected it, as for a
 //! constraint violation.
+//!
+//! `self.leader` is the session's connection to the leader, and `self.transaction.leader` records
+//! that the transaction has started there. If the record exists but the connection is no longer in
+//! a transaction, the transaction was lost, as in a failover.
 
 use std::time::Duration;
 
@@ -66,6 +70,7 @@ impl DatabaseSession {
         let has_released = leader.is_some_and(|leader| leader.sent_savepoints > kept);
         let mut changes = Vec::new();
         if has_released {
+            // This releases the savepoint at index `kept` and all later ones.
             changes.push(Change::Release(kept as u32));
         }
         changes.extend((kept..depth).map(|_| Change::Create(true)));
@@ -98,6 +103,7 @@ impl DatabaseSession {
             // The leader's savepoints are unknown, so none can be trusted.
             self.transaction.savepoints.clear();
         } else if !had_begun {
+            // The leader has no earlier work to lose, so the next step can start afresh.
             self.roll_back_on_leader().await;
         }
         result
@@ -139,6 +145,7 @@ impl DatabaseSession {
         if !self.leader.is_in_transaction() {
             return Err(self.report_leader_error(&TransactionError::Lost));
         }
+        // The savepoint was never sent, so the leader has run no statement since it was created.
         if depth >= leader.kept_savepoints {
             return Ok(());
         }
@@ -193,6 +200,7 @@ impl DatabaseSession {
         let command = Command {
             caller: Some(self.caller.identity()),
             audit: audit.map_err(|problem| convert_problem(&problem))?,
+            // The leader takes an automatic snapshot if the change is destructive.
             snapshot_first: true,
             ..Command::default()
         };

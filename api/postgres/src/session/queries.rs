@@ -135,6 +135,7 @@ impl DatabaseSession {
     async fn classify(&self, view: &StateView, query: &BoundQuery<'_>) -> SqlResult<QueryEffect> {
         let is_read_only = self.is_read_only();
         let is_login_read_only = !self.caller.is_developer();
+        // These need the leader like writes, but are allowed in a read-only transaction.
         if matches!(query.verb, "NOTIFY" | "SET CONSTRAINTS") {
             if is_login_read_only {
                 return Err(self.refuse_write(query.verb));
@@ -172,6 +173,8 @@ impl DatabaseSession {
     fn reads_on_leader(&self) -> bool {
         let transaction = &self.transaction;
         if transaction.effects.has_written || transaction.effects.definitions.is_some() {
+            // Only a read-only transaction has a local snapshot. It keeps reading from that even
+            // after `NOTIFY`, which counts as a write.
             return transaction.snapshot.is_none();
         }
         self.isolation() != IsolationLevel::ReadCommitted
@@ -195,6 +198,7 @@ impl DatabaseSession {
         mut sink: S,
     ) -> SqlResult<StatementOutcome<S>> {
         self.check_row_security()?;
+        // As in PostgreSQL, the isolation level can still be set after these two statements.
         self.transaction.has_queried |= !matches!(query.verb, "LOCK TABLE" | "SET CONSTRAINTS");
         let is_on_leader = self.transaction.effects.has_written && !self.is_read_only();
         // Whether a `SELECT` can write depends on the functions that it calls, so routing it needs
@@ -208,6 +212,7 @@ impl DatabaseSession {
 
         let is_read = matches!(effect, QueryEffect::Read | QueryEffect::PointLookup);
         let is_local_read = is_read && !self.reads_on_leader();
+        // Above `READ COMMITTED`, the first read fixes the snapshot for all later ones.
         if is_local_read && self.isolation() != IsolationLevel::ReadCommitted {
             self.transaction.snapshot = Some(view.clone());
         }
@@ -267,6 +272,7 @@ impl DatabaseSession {
             }
         }
 
+        // Each attempt starts from the same settings and notices.
         let variables = self.variables.clone();
         let mut retries = FailoverRetries::default();
         loop {
@@ -334,6 +340,7 @@ impl DatabaseSession {
             row_type: query.columns.map(pack_columns).unwrap_or_default(),
             ..SqlConnectionCall::default()
         };
+        // `now()` must be the same for all statements of a transaction, on whichever node they run.
         if let Some(start) = &self.transaction.start
             && !self.transaction.is_autocommit
         {

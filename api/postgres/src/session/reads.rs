@@ -107,6 +107,7 @@ impl DatabaseSession {
 
         // The outcome is `None` if the query times out.
         let work = move |is_cancelled: &(dyn Fn() -> bool + Sync)| {
+            // Set the scheduling priority that this thread has if the query runs for long.
             choose_read_priority(&view.choose_read_limits(&who));
             let context = SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled };
             let inspection = SqlInspection { assumed: None, explain };
@@ -127,15 +128,19 @@ impl DatabaseSession {
         let query_time_max = Duration::from_millis(self.state.live_limits().query_ms_max());
         let time_max = query_time_max.max(TRANSACTION_TIME_MAX);
         let running = self.state.blocking_for(Some(&self.caller), time_max, work);
+        // The statement can be interrupted, the node can fail to run it, or it can exceed
+        // `time_max`.
         let finished = self.interrupt.guard(running).await?;
         let (sink, outcome) = finished.map_err(|problem| self.report_problem(&problem))?;
         let outcome = outcome.ok_or_else(report_timeout)?;
 
+        // The query ran, but may have raised a SQL error.
         let results = outcome.result.map_err(|refusal| {
             self.keep_notices(refusal.sql.as_deref());
             from_refusal(&refusal)
         })?;
         let result = self.accept_results(results).await?;
+        // The query has called `pg_notify`, and only the leader can store notifications.
         if let Some(statement) = &outcome.notifying_statement {
             Box::pin(self.send_notifications(statement)).await?;
         }

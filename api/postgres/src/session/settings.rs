@@ -88,6 +88,9 @@ impl DatabaseSession {
         notices
     }
 
+    /// Applies the settings of the startup message, and keeps the result as the values that `RESET`
+    /// restores. A read-only login (one without developer rights) defaults to read-only
+    /// transactions.
     pub(super) async fn apply_startup_settings(
         &mut self,
         parameters: Vec<(String, String)>,
@@ -129,6 +132,7 @@ impl DatabaseSession {
     async fn change_setting(&mut self, change: &SettingChange) -> SqlResult<()> {
         let name = change.name.as_str();
         let mut settings = self.variables.settings.clone();
+        // `RESET` and `SET ... TO DEFAULT` have no value, and restore the one from startup.
         let value = change.value.as_deref().or_else(|| self.initial_settings.get(name));
         settings.set(name, value, change.lifetime)?;
         if !self.caller.is_developer() && change.value.is_some() {
@@ -137,7 +141,8 @@ impl DatabaseSession {
         if settings.get(name) != self.variables.settings.get(name) {
             self.check_mode_change(name, &settings)?;
         }
-        // Only a role that this node does not know yet needs the current definitions.
+        // Check a new role locally first. If it is unknown, this node may be lagging, so check
+        // again after a linearizable read.
         if settings.assumed_role() != self.variables.settings.assumed_role()
             && settings.check_role(self.view()?.sql_schema().catalog()).is_err()
         {
@@ -187,6 +192,7 @@ impl DatabaseSession {
             return Ok(rows.collect());
         };
         let mut value = self.read_setting(name);
+        // This setting belongs to the database instead of the session.
         if name == "aerodb.postgres_rules" {
             let is_on = self.view()?.sql_definitions().postgres_rules;
             value = Some(if is_on { "on" } else { "off" }.to_owned());

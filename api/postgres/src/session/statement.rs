@@ -73,6 +73,7 @@ impl SessionStatement {
         let lines_before = usize::try_from(position.line).ok()?.checked_sub(1)?;
         let before: usize = lengths.by_ref().take(lines_before).sum();
         let column = usize::try_from(position.column).ok()?;
+        // A position beyond the end of its line cannot refer to this statement's text.
         (column <= lengths.next()? + 1).then_some(self.preceding_characters + before + column)
     }
 }
@@ -93,6 +94,7 @@ fn classify_planned(text: &str) -> SqlResult<StatementAction> {
         "ANALYZE" => StatementAction::Analyze,
         "DO" if !is_definition || is_plain_block(text) => query("DO"),
         "TRUNCATE" => StatementAction::Definition("TRUNCATE TABLE".to_owned()),
+        // Some function calls change the schema, such as `SELECT pgmq.create('jobs')`.
         "SELECT" if split_mixed_statement(text).is_some() => {
             StatementAction::Definition("SELECT 0".to_owned())
         }
@@ -114,6 +116,7 @@ fn split_statements(script: &str) -> SqlResult<Vec<Arc<SessionStatement>>> {
     let mut offset = 0;
     let mut preceding_characters = 0;
     for (text, command) in commands {
+        // `text` is a slice of `script`, so the difference of their addresses is its byte offset.
         let start = text.as_ptr().addr() - script.as_ptr().addr();
         preceding_characters += script[offset..start].chars().count();
         offset = start;

@@ -25,7 +25,8 @@ use super::snapshot::CatalogSnapshot;
 use super::source_access::{authorize_source, redact_value};
 use crate::syntax::cursor::refuse;
 
-/// The steps for checking a client's privileges on the subject of a row.
+/// The cost of checking a client's privileges on the subject of a row. A *step* is the unit in
+/// which a query's work is limited.
 const VISIBILITY_STEPS: usize = 32;
 /// The bytes of source text that are redacted in one step.
 const REDACTED_BYTES_PER_STEP: usize = 2;
@@ -93,6 +94,7 @@ fn list_key_tests<'r>(request: &'r ScanRequest<'_>) -> Vec<KeyTest<'r>> {
     tests
 }
 
+/// Returns the rows of `relation` that describe `subject`, or all of its rows for `None`.
 fn load_rows(
     catalog: &CatalogSnapshot,
     relation: &'static SystemRelation,
@@ -183,6 +185,8 @@ fn authorize_scan(
         if column.is_source && is_read(request, position) {
             authorize_source(access, &format!("{}.{}", relation.name, column.name))?;
         }
+        // PostgreSQL's value of such a column depends on the installation, so a migration that
+        // tests it could take the wrong branch.
         if column.is_unrecorded
             && request.columns.is_some_and(|read| read[position])
             && catalog.is_in_planner
@@ -243,7 +247,8 @@ pub(super) fn read_page(
     Ok(page)
 }
 
-/// Copies the columns that the query reads. The others are null, because they were not authorized.
+/// Copies the columns that the query reads, and redacts SQL source unless the caller has full
+/// access. Unread columns stay null, because `authorize_scan` has not checked them.
 fn copy_row(
     request: &ScanRequest<'_>,
     row: &CatalogRow,
@@ -260,6 +265,8 @@ fn copy_row(
         let column = &columns[position];
         let is_redacted = column.is_source && context.source_access() != SourceAccess::Full;
         values[position] = if is_redacted && column.is_printed && !value.is_null() {
+            // The value is only a reference, which the query later expands into SQL. The mark tells
+            // that expansion to hide the literals.
             SqlValue::text(format!("{value}{REDACTED_MARK}"))
         } else if is_redacted {
             let bytes = SqlValue::count_bytes(std::slice::from_ref(value));

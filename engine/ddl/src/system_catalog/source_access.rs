@@ -24,6 +24,7 @@ pub(super) fn redact_value(column: &str, value: &SqlValue) -> SqlValue {
     match value {
         SqlValue::Text(_) if column == COMMENT_COLUMN => SqlValue::text("?"),
         SqlValue::Text(sql) => SqlValue::text(redact_literals(sql, RedactedValues::Strings)),
+        // The settings of a function (`proconfig`), each in the form `name=value`.
         SqlValue::Array(settings) => {
             let redact = |setting: &SqlValue| {
                 let setting = setting.to_string();

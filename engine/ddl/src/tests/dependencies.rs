@@ -42,6 +42,7 @@ fn expect_error(definition: &str, change: &str, sqlstate: SqlState, dependent: &
 #[test]
 fn a_new_column_captures_no_name() {
     let add = "alter table teams add column team int";
+    // `team` means `tasks.team`. It needs a qualifier only once `sizes` has such a column too.
     let policy = "create policy p on tasks using (exists (select from sizes where size = team))";
     expect_source(policy, add, "where size = team)");
     let widen = "create or replace view sizes as select size, 1 as team from teams";
@@ -57,6 +58,7 @@ fn a_new_column_captures_no_name() {
         add,
         "\"teams\".\"state\" from teams",
     );
+    // `GROUP BY` prefers a column to an output alias, so the alias becomes a position.
     let grouped = "create view v as select size / 2 as team from teams group by team";
     expect_source(grouped, add, "group by 1");
     expect_source(
@@ -73,6 +75,7 @@ fn a_new_overload_captures_no_call() {
     expect_source("create policy p on tasks using (is_big(id))", overload, "is_big((id)::bigint)");
     let check = "alter table tasks add check (is_big(size => team + 1))";
     expect_source(check, overload, "is_big(size => (team + 1)::bigint)");
+    // The rewritten check has the same meaning, so a table with rows can accept it.
     let plan = try_plan(&define(check), overload).unwrap();
     assert_eq!(find_change(&plan, "tasks").requires_empty, None);
     expect_source(
@@ -112,11 +115,13 @@ fn a_pinned_policy_keeps_its_native_filter() {
            using (exists (select * from teams t where t.id = team and lead = auth.uid()))",
     );
     let plan = apply(&mut stored, "alter table teams add column team int");
+    // `$sql` would mean that the policy had fallen back from a JSON filter to the interpreter.
     assert!(!list_policies(&plan, "tasks").contains("$sql"));
     let change = find_change(&plan, "tasks");
     assert_eq!(change.before.as_ref().unwrap().policies, change.after.as_ref().unwrap().policies);
 }
 
+/// The columns `length`, `date` and `status` share their names with a function and two types.
 #[test]
 fn a_dropped_column_takes_only_what_reads_it() {
     let mut stored = define(
@@ -190,6 +195,7 @@ fn renames_reach_every_kind_of_use() {
     );
 }
 
+/// The aliases are positional: `e` is `tasks.id`, but would become the new fifth column of `teams`.
 #[test]
 fn a_new_column_cannot_shift_the_aliases_of_a_join() {
     let stored =

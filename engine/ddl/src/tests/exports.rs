@@ -1,4 +1,5 @@
-//! Diffs and dumps.
+//! Tests the SQL that is generated from catalogs: a diff migrates one schema to another, and a dump
+//! recreates a schema in PostgreSQL.
 
 use super::*;
 use crate::export::{SchemaDiff, describe_remainder, diff_catalogs, plan_dump};
@@ -13,7 +14,7 @@ fn build_catalogs(base: &str, change: &str) -> (StoredCatalog, StoredCatalog) {
     (old, new)
 }
 
-/// The diff for `change`, which must reproduce it.
+/// Returns the diff for `change`, after asserting that its script has the same effect as `change`.
 pub(super) fn diff_change(base: &str, change: &str) -> SchemaDiff {
     let (mut old, new) = build_catalogs(base, change);
     let diff = diff_catalogs(&old, &new).unwrap();
@@ -27,6 +28,8 @@ pub(super) fn diff_change(base: &str, change: &str) -> SchemaDiff {
 fn a_diff_never_truncates_and_warns_about_conversions() {
     let base = "create domain short as varchar(3);
         create table plans (id int primary key, price numeric(8, 2), code varchar(9))";
+    // Each case has a change, the end of its script and the number of warnings. A shorter string
+    // type gets no `USING` cast, because an explicit cast would truncate silently.
     for (change, ending, warnings) in [
         ("code type text", "type text;\n", 0),
         ("code type varchar(3)", "type character varying(3);\n", 1),
@@ -115,6 +118,7 @@ fn a_dump_orders_overloads_by_their_calls() {
 #[test]
 fn a_dump_creates_the_extensions_whose_objects_are_used() {
     let mut stored = StoredCatalog::default();
+    // `unaccent` is only a column name here, and `cron.job` only a string.
     let script = "create table words (id int primary key, word citext, unaccent text);
         create function near(extensions.vector) returns text language sql as $$select 'cron.job'$$";
     apply(&mut stored, script);
@@ -126,6 +130,8 @@ fn a_dump_creates_the_extensions_whose_objects_are_used() {
 #[test]
 fn a_dump_infers_hashids_and_pgjwt_from_calls() {
     let mut stored = StoredCatalog::default();
+    // `id_encode` belongs to `pg_hashids`. `sign` is built in for a number, but belongs to `pgjwt`
+    // with two arguments.
     apply(&mut stored, "create view codes as select id_encode(1) as code, sign(1.5) as direction");
     let script = plan_dump(&stored, &[]).unwrap().before_rows;
     assert!(script.contains("extension pg_hashids") && !script.contains("pgjwt"), "{script}");

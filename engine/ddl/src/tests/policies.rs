@@ -56,11 +56,15 @@ fn conditions_that_a_filter_would_change_become_predicates() {
         create function own_team() returns int language sql stable as
           'select team from members where who = auth.uid()';";
     for condition in [
+        // These two round a `numeric` to an integer.
         "own_level() <> 1",
         "(select level from members where who = auth.uid())::int <> 1",
+        // Without a matching member the function returns null, which is not an empty list.
         "team not in (select own_team())",
         "team in (select team from members where who = auth.uid() for update)",
+        // SQL widens the `real` column, after which a stored 0.1 is greater than 0.1.
         "score <= 0.1",
+        // A UUID prints in lowercase, so this differs from a comparison of UUIDs.
         "owner::text = 'AAAAAAAA-0000-0000-0000-000000000000'",
     ] {
         assert!(translate(functions, condition)["$sql"].is_string(), "{condition}");
@@ -83,16 +87,19 @@ fn strings_of_different_types_stay_comparable() {
 
 #[test]
 fn names_that_resemble_a_table_or_a_hidden_column_deny_nothing() {
+    // This `docs` is the CTE, so the policy is not recursive.
     let shadowed = "exists (with docs as (select 1) select from docs)";
     assert!(translate("", shadowed)["$sql"].is_string());
     let grants = "revoke select on members from authenticated;
         grant select (who, team) on members to authenticated;";
+    // The column `level` is not granted. An alias of that name is allowed, but reading it is not.
     let aliased = "team in (select team as level from members where who = auth.uid())";
     assert_eq!(translate(grants, aliased), look_up_team("members"));
     let hidden = "team in (select team from members where who = auth.uid() and level = 1)";
     assert_eq!(translate(grants, hidden), Value::Null);
 }
 
+/// A different filter would rebuild the index in an upgrade. Null means that it has no filter.
 #[test]
 fn partial_indexes_keep_the_filters_of_released_versions() {
     for (condition, filter) in [

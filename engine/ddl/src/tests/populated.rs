@@ -54,6 +54,8 @@ fn integer_columns_keep_their_stored_form_when_keys_change() {
     assert_eq!(list_verified(&actions, sqlstate::FOREIGN_KEY_VIOLATION), ["public.books"; 2]);
     apply(&mut stored, "alter table books rename editor to reviewer");
     let books = find_record(&stored, "books");
+    // `author` remains a number, and `reviewer` a document ID. A native reference needs an ID, so
+    // SQL enforces the new key on `author`, with the help of an index.
     assert!(!books.columns[1].stores_integer_id && books.columns[2].stores_integer_id);
     assert!(!books.foreign_keys[0].has_reference);
     assert_eq!(find_record(&stored, "authors").referenced_by, ["books"]);
@@ -70,6 +72,7 @@ fn integer_columns_keep_their_stored_form_when_keys_change() {
     expected.declaration.as_mut().unwrap().foreign_keys[0].creation_order = 0;
     assert_eq!(find_change(&restored, "books").table, Some(expected));
 
+    // Resetting the option would change the stored form of the existing rows.
     let reset = "alter table books alter reviewer reset (aerodb.stored_as)";
     assert_eq!(
         migrate(&mut stored, reset).unwrap_err().code,
@@ -96,6 +99,7 @@ fn a_column_is_converted_after_those_that_read_it() {
     }
     assert_eq!(defined, [tax, net].map(|action| format!("alter table bills {action}")));
 
+    // Each conversion reads the other column, so no order works.
     let swap = "alter table bills alter net type int using tax, alter tax type int using net";
     assert_eq!(
         migrate(&mut stored, swap).unwrap_err().code,
@@ -130,6 +134,7 @@ fn a_changed_domain_applies_to_every_table_that_uses_it() {
         "set default 5",
     ] {
         let actions = migrate(&mut stored, &format!("alter domain score {action}")).unwrap();
+        // No row can violate these changes, so the definition is the only step.
         assert_eq!(actions.len(), 1, "{action}");
     }
     let record = find_record(&stored, "a");
@@ -158,6 +163,8 @@ fn truncate_empties_each_table_once_and_a_cycle_in_one_statement() {
     assert!(matches!(actions[0], StepAction::Load(_)), "{actions:?}");
 }
 
+/// A statement trigger fires even if no row is deleted, so the planner must then assume that
+/// `authors` has rows.
 #[test]
 fn a_statement_trigger_of_an_empty_table_can_fill_another() {
     for (level, can_fill) in [("row", false), ("statement", true)] {

@@ -46,11 +46,13 @@ pub(super) fn remove_typed_records(stored: &StoredCatalog) -> StoredCatalog {
 pub(super) fn check_round_trip(stored: &StoredCatalog) {
     let [decoded, imported] = [stored, &remove_typed_records(stored)].map(|catalog| {
         let mut model = run_guarded(|| load_stored(catalog)).unwrap();
+        // Only typed records have these details, so they are excluded from the comparison.
         model.identities.objects.clear();
         model.inherit_key_order(None);
         model.lenient_helpers.clear();
         model
     });
+    // Comparing each table first gives a shorter message on failure.
     for (key, table) in &decoded.tables {
         assert_eq!(Some(table), imported.tables.get(key));
     }

@@ -2,6 +2,10 @@
 //!
 //! Each key becomes a field path: `(data ->> 'city')` becomes `data.city`, and a unique index on
 //! `lower(email)` uses `email.$lower`. An index without an equivalent produces a note.
+//!
+//! Values that are equal in SQL can be stored differently, such as the intervals `1 day` and
+//! `24 hours`. If a table has *normalized keys*, its unique indexes compare them as SQL does, by
+//! adding `$interval`, `$text` (for `->>`) or `$json` (for `->`) to the path.
 
 use aerodb_proto::{Index, IndexField};
 use sqlparser::ast::{
@@ -123,7 +127,8 @@ pub(crate) fn translate_indexes(
     mut requests: Vec<IndexRequest>,
     notes: &mut Vec<PlanNote>,
 ) -> Vec<Index> {
-    // A single column gets an index only if it is an interval: equal ones can have different IDs.
+    // A composite primary key needs a unique index. A single key column is the document ID, so its
+    // request turns out redundant, unless it is an interval: equal ones can have different IDs.
     if table.row_key == RowKey::Several || table.has_normalized_keys {
         let key =
             IndexRequest::on_columns(table, format!("{}_pkey", table.key.1), &table.primary_key);
@@ -160,7 +165,8 @@ pub(crate) fn translate_indexes(
     indexes
 }
 
-/// Adds a plain index for each unique one with `$text` or `$json`, which serve no filter.
+/// Adds a plain index for each unique one with `$text` or `$json`. Queries filter on `data.city`,
+/// and cannot use an index on `data.city.$text`.
 fn add_path_lookups(indexes: &mut Vec<Index>, indexes_max: usize) {
     let to_plain = |field: &IndexField| IndexField {
         path: field.path.replace(".$text", "").replace(".$json", ""),
@@ -189,6 +195,8 @@ fn translate_key(
         RequestedKey::Column { name, functions, is_descending } => {
             let field = table.find_field(name)?;
             let mut path = vec![field.name.as_str()];
+            // Uniqueness must follow the equality of the type: `citext` ignores case, and an
+            // interval ignores its units.
             if index.is_unique && field.name_plain_type() == "citext" && field.name != "id" {
                 path.push("$lower");
             } else if is_normalized
@@ -203,6 +211,7 @@ fn translate_key(
         }
         RequestedKey::Expression(source) => {
             let expression = parse_expression(source).ok()?;
+            // Only unique indexes support functions such as `lower` around the path.
             let path = match find_path(&expression, table) {
                 None if index.is_unique => find_computed_path(&expression, table),
                 Some(path) if is_normalized => match find_json_function(&expression) {
@@ -258,8 +267,8 @@ fn translate_index(
         // Documents are stored by their IDs, which are unique.
         return IndexOutcome::Redundant;
     }
-    if let Some(lost) = reject_unordered_fields(table, index, &fields) {
-        return lost;
+    if let Some(unsupported) = reject_unordered_fields(table, index, &fields) {
+        return unsupported;
     }
     if !index.is_unique
         && index.condition.is_none()
@@ -339,6 +348,7 @@ pub(crate) fn split_computed_column(text: &str) -> Option<(String, Vec<&'static 
     (functions.len() <= KEY_FUNCTIONS_MAX).then(|| (name_of(column), functions))
 }
 
+/// Splits `lower(trim(email))` into `email` and `["$trim", "$lower"]`.
 fn split_key_functions(expression: &Expr) -> (&Expr, Vec<&'static str>) {
     let mut operand = uncast(expression);
     let mut functions = Vec::new();

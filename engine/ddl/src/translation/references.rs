@@ -32,6 +32,7 @@ pub(crate) fn is_sql_key(model: &DefinitionModel, key: &ForeignKey) -> bool {
 pub(crate) fn has_integer_ids(model: &DefinitionModel, key: &ObjectKey) -> bool {
     match model.tables.get(key) {
         Some(table) => model.find_integer_id(table).is_some(),
+        // The map tells, for each collection that SQL did not create, whether it has integer IDs.
         None => key.0 == "public" && model.native_collections.get(&key.1) == Some(&true),
     }
 }
@@ -136,6 +137,8 @@ pub(crate) fn order_collections<P>(
     let plans: Vec<&NativeTable> = collections.iter().map(describe).collect();
     let positions: BTreeMap<&str, usize> =
         plans.iter().map(|plan| plan.name.as_str()).zip(0..).collect();
+    // Kahn's algorithm. For each position, these are the collections that reference it, and the
+    // number of its own targets that are not in the result yet.
     let mut referrers = vec![Vec::new(); plans.len()];
     let mut missing_targets = vec![0_usize; plans.len()];
     for (position, plan) in plans.iter().enumerate() {
@@ -152,6 +155,7 @@ pub(crate) fn order_collections<P>(
     let mut waiting: BTreeMap<usize, P> = collections.into_iter().enumerate().collect();
     let mut ordered = Vec::with_capacity(waiting.len());
     while let Some(next) = ready.pop_first().or_else(|| waiting.keys().next().copied()) {
+        // A collection that was taken early to break a cycle can become ready later.
         let Some(plan) = waiting.remove(&next) else { continue };
         ordered.push(plan);
         for &referrer in &referrers[next] {

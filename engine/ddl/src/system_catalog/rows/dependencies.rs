@@ -20,9 +20,13 @@ use crate::system_catalog::row_set::RowSet;
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
 // The values of `deptype`.
+/// The needed object can be dropped only with `CASCADE`.
 const NORMAL: &str = "n";
+/// The dependent object is dropped with the needed one, as an index is with its table.
 const AUTOMATIC: &str = "a";
+/// The dependent object is part of the needed one, and cannot be dropped by itself.
 const INTERNAL: &str = "i";
+/// The dependent object is a member of an extension.
 const EXTENSION: &str = "e";
 
 struct DependencyGraph<'c> {
@@ -93,7 +97,7 @@ impl DependencyGraph<'_> {
             };
             needed.extend(self.catalog.find_address(&ObjectName::from(object.clone()), &part));
         }
-        // A dependency on a column replaces the one on its relation.
+        // A dependency on a column replaces the one on its whole relation, which has column 0.
         let relations_with_columns: BTreeSet<_> =
             needed.iter().filter(|it| it.column != 0).map(|it| it.oid).collect();
         needed.retain(|it| it.column != 0 || !relations_with_columns.contains(&it.oid));
@@ -113,6 +117,7 @@ impl DependencyGraph<'_> {
             let table = catalog.find_root(relation);
             let mut names: Vec<_> = index.keys.iter().map(|key| key.source.clone()).collect();
             names.extend_from_slice(&index.included);
+            // The index of a constraint depends on that constraint instead; see `add_constraint`.
             if !index.is_constraint {
                 self.link_columns(address, table, &names, AUTOMATIC);
             }
@@ -123,9 +128,11 @@ impl DependencyGraph<'_> {
             return;
         }
         self.link_schema(address, relation.schema());
+        // A partition depends on its partitioned table.
         if let Some(parent) = relation.parent {
             self.link(address, "pg_class", parent, AUTOMATIC);
         }
+        // A sequence depends on the column that owns it.
         if let Some((table, column)) =
             catalog.model.sequences.get(&relation.key).and_then(|it| it.owner.as_ref())
             && let Some(table) = catalog.find_relation(table)
@@ -134,6 +141,7 @@ impl DependencyGraph<'_> {
             let kind = if sequence.is_identity { INTERNAL } else { AUTOMATIC };
             self.link_columns(address, table, std::slice::from_ref(column), kind);
         }
+        // PostgreSQL stores a view's query as a rewrite rule, which has the query's dependencies.
         if let Some(view) = catalog.find_view(relation) {
             let rule = ObjectAddress::new("pg_rewrite", relation.rule_oid());
             self.link(rule, "pg_class", relation.oid, INTERNAL);
@@ -143,6 +151,7 @@ impl DependencyGraph<'_> {
         self.add_policies_and_triggers(relation);
     }
 
+    /// Adds the dependencies of each column, and of its default, which is a separate object.
     fn add_columns(&mut self, relation: &RelationEntry) {
         let catalog = self.catalog;
         for column in catalog.list_columns(relation) {
@@ -194,6 +203,8 @@ impl DependencyGraph<'_> {
     fn add_constraint(&mut self, constraint: &ConstraintEntry) {
         let catalog = self.catalog;
         let address = ObjectAddress::new("pg_constraint", constraint.oid);
+        // The parent is a domain or a table. A table has a type of the same name too, but the
+        // `relation` of that row type is not 0.
         if let Some(domain) = catalog.types().find(&constraint.parent.0, &constraint.parent.1)
             && domain.relation == 0
         {
@@ -228,6 +239,7 @@ impl DependencyGraph<'_> {
         for oid in header.parameters.iter().map(|it| it.type_oid).chain([header.result]) {
             self.link_type(address, oid);
         }
+        // PostgreSQL tracks a `RETURN` or `BEGIN ATOMIC` body, but not a body in a string.
         if header.standard_body.is_some() {
             self.link_names(address, self.catalog.compiled.bind_function_names(function));
         }
@@ -237,6 +249,7 @@ impl DependencyGraph<'_> {
         let catalog = self.catalog;
         let address = ObjectAddress::new("pg_type", entry.oid);
         match catalog.relations().get(entry.relation) {
+            // A type from `CREATE TYPE ... AS (...)` owns the relation that lists its fields.
             Some(relation) if relation.kind == RelationKind::CompositeType => {
                 self.link(
                     ObjectAddress::new("pg_class", relation.oid),
@@ -246,12 +259,15 @@ impl DependencyGraph<'_> {
                 );
                 self.link_schema(address, &entry.key.0);
             }
+            // The row type of a table or view.
             Some(relation) => self.link(address, "pg_class", relation.oid, INTERNAL),
+            // An array type.
             None if entry.element != 0 => self.link(address, "pg_type", entry.element, INTERNAL),
             None if entry.kind == "b" => {
                 // A base type outside `pg_catalog` belongs to the extension of the same name.
                 self.link(address, "pg_extension", find_extension_oid(&entry.key.1), EXTENSION)
             }
+            // An enum or a domain. Only a domain has a base type.
             None => {
                 self.link_schema(address, &entry.key.0);
                 let base = catalog.resolve_domain(TypeUse { oid: entry.oid, modifier: -1 });

@@ -21,7 +21,7 @@ const ACCESS_METHODS: [(&str, Oid); 9] = [
     ("hnsw", 13_010),
     ("ivfflat", 13_011),
 ];
-/// Each operator class of an extension, after that extension and its access method.
+/// The operator classes of extensions, as `(extension, access method, class)`.
 const EXTENSION_CLASSES: [(&str, &str, &str); 5] = [
     ("pg_trgm", "gin", "gin_trgm_ops"),
     ("pg_trgm", "gist", "gist_trgm_ops"),
@@ -43,7 +43,7 @@ pub(super) fn add_access_methods(_: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
-/// Fills `pg_opclass`.
+/// Fills `pg_opclass` with the classes of installed extensions and those that an index uses.
 pub(super) fn add_operator_classes(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     let mut classes = BTreeSet::new();
     for (extension, method, name) in EXTENSION_CLASSES {
@@ -82,6 +82,7 @@ pub(super) fn add_indexes(catalog: &CatalogSnapshot, relation: &RelationEntry, r
         let mut options = Vec::new();
         for (position, key) in index.keys.iter().enumerate() {
             let column = catalog.find_column(relation, &key.source);
+            // A key that is an expression has the column number 0.
             numbers.push(column.map_or(0, |column| column.number));
             collations
                 .push(column.map_or(0, |it| catalog.describe_base_type(it.column_type).collation));

@@ -22,6 +22,7 @@ pub(super) fn is_updatable(catalog: &CatalogSnapshot, relation: &RelationEntry) 
         return relation.kind.is_table();
     }
     let view = catalog.compiled.view(relation.schema(), relation.name());
+    // A view whose columns are all computed has no column to write to.
     if view.is_some_and(|view| view.origins.iter().all(Option::is_none)) {
         return false;
     }
@@ -36,6 +37,7 @@ pub(super) fn is_updatable(catalog: &CatalogSnapshot, relation: &RelationEntry) 
 
 /// Returns `relreplident`: `f` (full), `i` (index), `d` (default) or `n` (nothing).
 fn encode_replica_identity(catalog: &CatalogSnapshot, relation: &RelationEntry) -> &'static str {
+    // The annotation is on the index for `USING INDEX`, and on the whole table for `NOTHING`.
     let has_clause = |part: ObjectPart| {
         catalog.has_annotation(&relation.key, &part, AnnotationKind::ReplicaIdentity)
     };
@@ -113,6 +115,7 @@ pub(super) fn add_partitioning(
 ) {
     if let Some(partitioning) = catalog.find_table(relation).and_then(|it| it.partitioning.as_ref())
     {
+        // The strategy is the first letter of `range`, `list` or `hash`.
         add_row!(rows, { partrelid: relation.oid, partstrat: &partitioning.method[..1] });
     }
 }

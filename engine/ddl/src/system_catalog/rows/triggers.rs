@@ -16,6 +16,7 @@ pub(super) fn add_triggers(catalog: &CatalogSnapshot, relation: &RelationEntry, 
     for trigger in catalog.list_triggers(relation) {
         let part = ObjectPart::new(PartKind::Trigger, &trigger.name);
         let table = &catalog.find_root(relation).key;
+        // The codes of `tgenabled` are `A` (always), `O` (origin, the default) and `D` (disabled).
         let enabled = if catalog.has_annotation(table, &part, AnnotationKind::AlwaysEnabled) {
             "A"
         } else {
@@ -50,6 +51,7 @@ pub(super) fn add_standard_triggers(
 ) {
     let mut triggers = catalog.list_triggers(relation);
     triggers.sort_by(|a, b| a.name.cmp(&b.name));
+    // `action_order` numbers the triggers with the same event, level and timing, by name.
     let mut counts = BTreeMap::new();
     for trigger in &triggers {
         for event in trigger.list_events().into_iter().filter(|event| *event != "TRUNCATE") {
@@ -87,7 +89,8 @@ pub(super) fn add_event_triggers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     }
 }
 
-/// Fills `pg_rewrite`.
+/// Fills `pg_rewrite`. Each view has a rule named `_RETURN`. The codes of `ev_type` are 1 for
+/// `SELECT`, 2 for `UPDATE`, 3 for `INSERT` and 4 for `DELETE`.
 pub(super) fn add_rules(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
     if catalog.find_view(relation).is_some() {
         add_row!(rows, {

@@ -34,9 +34,11 @@ const UNBOUNDED_STRING_BYTES: i32 = 1 << 30;
 /// Fills `pg_type`.
 pub(super) fn add_types(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for entry in catalog.types().iter() {
+        // A domain is stored like its base type. The modifier -1 means that there is none.
         let resolved = catalog.resolve_domain(TypeUse { oid: entry.oid, modifier: -1 });
         let base = catalog.describe_type(resolved.oid);
         let input = derive_oid(&["function", entry.input]);
+        // A `box` value contains commas, so its arrays (`_box`) use another delimiter.
         let is_box = entry.key.0 == PG_CATALOG && entry.key.1.ends_with("box");
         add_row!(rows, {
             oid: entry.oid,
@@ -127,10 +129,12 @@ pub(super) fn set_type_columns(catalog: &CatalogSnapshot, used: TypeUse, rows: &
     let (schema, name) = &entry.key;
     let data_type = name_data_type(catalog, entry);
     set_columns!(rows, { data_type: data_type, udt_schema: schema, udt_name: name });
+    // These are the type's arguments, such as 8 and 2 for `numeric(8, 2)`.
     let numbers = entry.decode_modifier(base.modifier);
     let size = numbers.first().copied();
     match name.as_str() {
         _ if schema != PG_CATALOG => {}
+        // A character takes up to 4 bytes in UTF-8.
         "text" | "varchar" | "bpchar" => set_columns!(rows, {
             character_maximum_length: size,
             character_octet_length: size.map_or(UNBOUNDED_STRING_BYTES, |it| it.saturating_mul(4)),

@@ -3,6 +3,9 @@
 //! If a policy says `USING (EXISTS (SELECT FROM admins))` and `anon` cannot select from `admins`,
 //! PostgreSQL fails the whole statement, whatever the other policies allow. The same happens if a
 //! policy calls a function without `EXECUTE`, or is recursive.
+//!
+//! SQL tables have the interpreter (`has_interpreter`), which raises the errors of function bodies
+//! at run time. The plain collections of `aerodb move` do not, so bodies are searched here too.
 
 use std::collections::BTreeSet;
 
@@ -93,6 +96,7 @@ fn find_failure(
         });
     }
 
+    // The operation is then denied on the table itself, which is not a failure of its policies.
     if !access.has_privilege(role, operation) {
         return None;
     }
@@ -153,6 +157,8 @@ impl DenialSearch<'_> {
         operation: &str,
         depth: usize,
     ) -> Option<(&'t PolicyStatement, MissingPrivilege)> {
+        // An operation evaluates `USING`, `WITH CHECK` or both. Policies with an unknown definition
+        // cannot be searched.
         for is_check in list_sides(operation) {
             let mut conditions = list_conditions(table, self.role, operation, *is_check);
             conditions.retain(|(policy, _)| policy.unknown.is_none());
@@ -227,6 +233,7 @@ impl DenialSearch<'_> {
                 return Some(missing);
             }
         }
+        // The grants of a function are known even if its definition could not be read.
         let calls = source.uses.unknown_calls.iter();
         let mut routines = calls.flat_map(|name| facts.list_unknown_routines(name));
         let denied = routines.find(|it| !facts.may_execute(&it.executors, role))?;
@@ -247,6 +254,7 @@ impl DenialSearch<'_> {
             is_on_function: false,
             reason: format!("the policy reads {read}, which is not granted to `{role}`"),
         };
+        // As in Supabase, the roles of clients cannot read this table.
         if facts.has_interpreter() && key.0 == "auth" && key.1 == "users" {
             return Some(lacks_select("auth.users"));
         }
@@ -260,6 +268,7 @@ impl DenialSearch<'_> {
         if !access.has_privilege(role, "select") {
             return Some(lacks_select(&table.key.1));
         }
+        // The subquery also evaluates the read policies of this table.
         self.search_schema(&table.key.0, kind).or_else(|| {
             if !self.visit(key, depth) {
                 return None;

@@ -140,11 +140,13 @@ impl FilterTranslator<'_> {
         }
         let cast = cast.for_elements();
         match (cast.source.base(), cast.target) {
-            // A field that is not plain text stays incomparable.
+            // These casts lose nothing. A `citext` or `char` field still does not count as plain
+            // text afterwards, so `encode` refuses to compare it.
             (Uuid | Enum(_) | Citext | SqlType::Structured(StructuredType::Char(_)), Text)
             | (Int2 | Int4 | Int8, Int4 | Int8 | Numeric(None))
             | (Float4, Float8) => true,
-            // These casts can fail or round.
+            // These casts can fail or round, so a filter that must match SQL exactly cannot skip
+            // them.
             (Text, Uuid | Enum(_)) | (Numeric(_) | Float4 | Float8, Numeric(None) | Float8) => {
                 !self.is_exact()
             }
@@ -179,8 +181,9 @@ impl FilterTranslator<'_> {
             }
             (ColumnKind::Integer, _) => text.parse::<i64>().ok().map(Value::from),
             (ColumnKind::IntegerId, _) => {
-                // Stored policies are translated again, so a negative constant must remain a
-                // predicate. `~` sorts after every integer ID.
+                // A negative constant returns `None` and is left to the interpreter, so that
+                // existing policies keep their translation. A constant above `i64::MAX` becomes
+                // `~`, which sorts after every integer ID.
                 let id = i64::try_from(text.parse::<u64>().ok()?);
                 Some(id.map_or_else(|_| json!("~"), |id| json!(format_integer_id(id))))
             }
@@ -197,6 +200,7 @@ impl FilterTranslator<'_> {
         let number = serde_json::from_str::<Number>(&text).ok()?;
         let read = |text: &str| aerodb_engine::json::parse(text.as_bytes(), &EXACT).ok();
         let is_kept = match (field.content, constant) {
+            // The constant must not lose digits in its conversion to a JSON number.
             (FieldContent::Decimal, _) => read(&text)?.equals(&read(&number.to_string())?),
             // SQL widens the column, after which a stored 0.1 is greater than the constant 0.1.
             (FieldContent::Real, SqlValue::Float(wide)) if self.is_exact() => {

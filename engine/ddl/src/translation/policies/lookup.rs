@@ -83,6 +83,8 @@ impl FilterTranslator<'_> {
         }
         let table = &*layout;
         let collection = &table.collection;
+        // Both translators have the subquery's table in scope. They differ in the row that they
+        // test.
         let mut outer: FilterTranslator<'_> = self.clone();
         outer.last_row += 1;
         outer.is_negated |= !wanted;
@@ -102,6 +104,8 @@ impl FilterTranslator<'_> {
         let conditions = Formula::all([inner_conditions, visible]);
         let outer_conditions = Formula::all(parts.outer);
         let is_empty = conditions == Formula::NEVER || outer_conditions == Formula::NEVER;
+        // Without the privilege, SQL fails even if no row can match. An inexact translation can
+        // simply admit nothing instead.
         if wanted && is_empty && !self.is_exact() {
             return Ok(Formula::NEVER);
         }
@@ -110,7 +114,8 @@ impl FilterTranslator<'_> {
             return Ok(Formula::constant(!wanted));
         }
         // The size of a lookup's list is limited, unlike the result of a subquery. Only the rows
-        // that belong to one caller are assumed to be few enough.
+        // that belong to one caller are assumed to be few enough. `may_lack` means that the
+        // conditions use a JWT claim which some callers do not have.
         if self.is_exact() && (conditions.may_lack() || !is_callers_own(&conditions)) {
             return Err(FilterObstacle::new(
                 "the lookup could list more values than a filter can have",
@@ -158,6 +163,7 @@ impl LookupSides<'_> {
             parts.can_be_null = output.may_be_null() || test.value.may_be_null();
             self.add_comparison(&mut parts, test.value, test.comparison, &output)?;
         }
+        // The parts from here on come from `WHERE`. Only they decide how many rows the query has.
         let first_link = parts.links.len();
         let first_condition = parts.inner.len();
         for condition in &query.conditions {
@@ -191,6 +197,8 @@ impl LookupSides<'_> {
         Ok(parts)
     }
 
+    /// Adds a comparison as a link if it equates fields of both rows, and otherwise as a condition
+    /// on the row that it reads.
     fn add_comparison(
         &self,
         parts: &mut LookupParts,

@@ -109,6 +109,7 @@ fn translate_policies(
             }
         }
     }
+    // An updated row must also satisfy the read policies.
     for (role, rule) in readable_updates(facts, table, access) {
         add_policy(&mut native_policies, READABLE_POLICY, rule.require(&[role]));
     }
@@ -185,6 +186,7 @@ fn translate_for_each_role(
                 "authenticated" if !facts.model.postgres_rules => about_roles(others, false),
                 _ => Formula::ALWAYS,
             };
+            // Collections have no grants, so each rule is limited to the granted operations.
             let bound = translated.into_iter().flat_map(|rule| access.bound(rule, &role));
             bound.map(|rule| rule.restrict_to(&role_condition)).collect()
         };
@@ -381,6 +383,7 @@ fn build_rules(
         "insert" => (None, Some(check.unwrap_or(neutral))),
         "select" | "delete" => (Some(using.unwrap_or(neutral)), None),
         _ => {
+            // A rule without a check applies `USING` to new rows, so an equal check is redundant.
             let check = check.filter(|check| Some(check) != using.as_ref());
             (Some(using.unwrap_or(neutral)), check)
         }

@@ -6,6 +6,10 @@
 //!
 //! With `wanted` set to false, a function returns the formula for the rows where the operator is
 //! false, which does not include those where it is null.
+//!
+//! A `Variable` is a JWT claim or the current time. `Metadata` is a member of the user's metadata
+//! that is read as JSON, and `Flag` is one that is cast to `boolean`. An *exact* translation must
+//! match the same rows as SQL; on an error, the SQL interpreter evaluates the condition instead.
 
 use aerodb_sql::SqlValue;
 use aerodb_sql::logical::LogicalComparison;
@@ -69,12 +73,14 @@ impl FilterTranslator<'_> {
                 Ok(test_with(&field.path, test, right))
             }
             (Flag(name), Constant(SqlValue::Bool(value))) if is_equality => {
-                // A negated test would also match values that are no booleans.
+                // `flag <> true` becomes `flag = false`, because a negated test would also match
+                // values that are not booleans. The claim can be a JSON boolean or a string.
                 let value = *value == is_equal;
                 let values = json!([value, value.to_string()]);
                 Ok(test_with(name, json!({ "$in": values, "$not": { "$type": "array" } }), left))
             }
-            // A claim that is null, an array or an object differs from every value of a filter.
+            // An optional claim can be null, an array or an object, for which a filter's `<>` does
+            // not agree with SQL.
             (Variable(_), Constant(_)) if self.is_exact() && left.may_lack() && !is_equal => {
                 Err(FilterObstacle::new("the claim may not be a string"))
             }
@@ -163,6 +169,7 @@ impl FilterTranslator<'_> {
         array: &FilterValue,
         wanted: bool,
     ) -> Result<Formula, FilterObstacle> {
+        // The array is either a column, which one test covers, or a list of values.
         let items = match (self.as_tested(array), array) {
             (_, List(items)) => items,
             (_, Null) => return Ok(Formula::NEVER),
@@ -176,6 +183,7 @@ impl FilterTranslator<'_> {
             }
             _ => return Err(FilterObstacle::NO_EQUIVALENT),
         };
+        // A list of constants becomes one `$in`. Other lists need a comparison for each item.
         if let Some(field) = self.as_tested(value)
             && items.iter().all(|item| matches!(item, Constant(_)))
         {
@@ -218,6 +226,7 @@ impl FilterTranslator<'_> {
                 }
                 self.test_pattern(left, right, must_match)
             }
+            // The remaining operators have no negated filter.
             _ if !wanted => Err(UNKNOWN_OPERATOR),
             (Null, "?", _) | (_, "?", Null) => Ok(Formula::NEVER),
             (Metadata(name), "?", Constant(SqlValue::Text(text))) => {

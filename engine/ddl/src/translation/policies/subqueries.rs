@@ -72,7 +72,9 @@ impl<'s> FilterTranslator<'s> {
                 // This is `(SELECT value)` without `FROM`, so the query can only be inside `value`.
                 let Some(found) = self.find_subquery(value)? else { return Ok(None) };
                 match (found.shape, shape) {
+                    // `(SELECT my_teams())` has the same rows as the function.
                     (ResultShape::Set, _) => Ok(Some(OperandQuery { shape, ..found })),
+                    // This would be a list of arrays.
                     (ResultShape::Array, ResultShape::Array) => Err(FilterObstacle::NO_EQUIVALENT),
                     _ => Ok(Some(found)),
                 }

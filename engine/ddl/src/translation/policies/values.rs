@@ -174,7 +174,9 @@ impl FilterTranslator<'_> {
             {
                 Some(FilterValue::Constant(SqlValue::Int(number)))
             }
-            // As in released versions, a role that is no label of an enum differs from all labels.
+            // In `auth.role()::app_role`, the role may not be a label of the enum. As in released
+            // versions, the cast does not fail: the role stays a string, which then equals no
+            // label.
             (FilterValue::Constant(SqlValue::Text(role)), SqlType::Enum(_))
                 if &*role == self.caller.role() =>
             {

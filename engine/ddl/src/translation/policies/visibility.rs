@@ -60,6 +60,8 @@ impl<'s> FilterTranslator<'s> {
         let mut are_all_translated = true;
         let mut is_implied = false;
         for policy in policies {
+            // The rule is `None` if it cannot be translated. A policy without `USING` admits no
+            // rows.
             let rule = match &policy.using {
                 _ if policy.unknown.is_some() => None,
                 Some(using) => translator.translate(table, using).ok(),
@@ -70,6 +72,7 @@ impl<'s> FilterTranslator<'s> {
                 None if self.is_exact() => return Err(UNKNOWN_ROWS),
                 Some(rule) if follows_from(&rule, premise, collection) => is_implied = true,
                 Some(rule) if rule.lists_deep() < LISTS_DEEP_MAX => visible.push(rule),
+                // The policy has no filter, or its lookups are nested too deeply.
                 _ => are_all_translated = false,
             }
             if is_implied && !self.is_exact() {

@@ -15,8 +15,11 @@ pub struct SessionState {
     seeded_generator: Option<SeededGenerator>,
     sequence_values: SequenceValues,
     /// The triggers that the statements of a connection have deferred until the commit.
+    /// They are kept in shared batches. Each entry is a changed row and the position of a trigger
+    /// among those of its table.
     deferred_triggers: Vec<Arc<[(RowChange, usize)]>>,
-    /// The leading parts of the next statement's packed parameters.
+    /// The chunks of the next statement's parameters that have arrived so far. Large parameters
+    /// are sent in several requests.
     pub parameter_parts: Vec<Arc<[u8]>>,
 }
 
@@ -36,7 +39,8 @@ impl SessionState {
 }
 
 impl SqlSession<'_> {
-    /// Returns the state for [`Self::restore_state`].
+    /// Returns the state for [`Self::restore_state`]. Deferred triggers are not included;
+    /// [`Self::postpone_triggers`] adds them.
     pub fn save_state(&self) -> SessionState {
         SessionState {
             settings: self.settings.clone(),
@@ -51,8 +55,11 @@ impl SqlSession<'_> {
     /// Moves the deferred triggers of the last statement into `state`. If that statement made
     /// constraints immediate, first fires their triggers from earlier statements.
     pub fn postpone_triggers(&mut self, state: &mut SessionState) -> SqlResult<()> {
-        if !self.replaced_triggers.is_empty() && state.has_deferred_triggers() {
+        // Each `SET CONSTRAINTS ... IMMEDIATE` leaves an entry in `replaced_triggers`.
+        let made_constraints_immediate = !self.replaced_triggers.is_empty();
+        if made_constraints_immediate && state.has_deferred_triggers() {
             self.deferred_triggers.splice(0..0, state.deferred_triggers.concat());
+            // As in an ordinary statement, the service key has the owner's rights in the triggers.
             self.is_in_script = true;
             self.enter(Self::fire_immediate_triggers)?;
             state.deferred_triggers.clear();
@@ -62,6 +69,7 @@ impl SqlSession<'_> {
             return Ok(());
         }
         // The state is cloned for each statement, so keep the number of batches logarithmic.
+        // Merge until each batch is at least twice as long as the next.
         while let Some(earlier) = state.deferred_triggers.pop_if(|it| it.len() < 2 * batch.len()) {
             batch.splice(0..0, earlier.iter().cloned());
         }

@@ -150,7 +150,7 @@ impl SystemContext<'_, '_> {
     }
 
     /// Charges for building something that the catalog then caches. A call pays once for each
-    /// `key`.
+    /// `key`, which the catalog chooses to identify the cached part.
     pub fn charge_build(&mut self, key: (u32, u32), steps: usize) -> SqlResult<()> {
         let meter = &mut self.session.meter;
         if meter.catalog_builds.insert(key) { meter.spend(steps) } else { Ok(()) }
@@ -264,6 +264,7 @@ impl SqlSession<'_> {
         self.resolve_relative_times(value, target)?.cast(source, target, &mut self.meter)
     }
 
+    /// Casts a name or OID to a type such as `regclass`, by looking it up in the system catalog.
     fn look_up_objects(
         &mut self,
         value: SqlValue,
@@ -280,6 +281,8 @@ impl SqlSession<'_> {
             let argument = value.cast(source, &input, &mut self.meter)?;
             return self.call_system_function(class.type_name(), &[argument], target, path);
         }
+
+        // The target is an array such as `regclass[]`, so look up each element.
         let array = match value {
             SqlValue::Array(_) => value,
             other => other.cast(source, &SqlType::Text.to_array(), &mut self.meter)?,

@@ -27,7 +27,8 @@ pub(crate) type SerialValues = BTreeMap<usize, i64>;
 
 struct RowVersion {
     values: Vec<SqlValue>,
-    /// The times at which it is visible.
+    /// The logical times at which it is visible. The end is `usize::MAX` while the version is
+    /// current, and 0 once its insert has been rolled back.
     lifetime: std::ops::Range<usize>,
 }
 
@@ -247,6 +248,7 @@ impl TemporaryTables {
         let rows = &self.tables[self.locate(request.table)?];
         meter.report_path(ScanPath { access: "temporary table", index: None });
         let mut page = ScanPage::default();
+        // An index lookup returns one page. A full scan is paged, with the next version as cursor.
         let versions = rows.narrow(request.conditions).unwrap_or_else(|| {
             let start = request.cursor.as_deref().and_then(|it| it.downcast_ref::<usize>());
             let start = start.copied().unwrap_or(0);
@@ -318,6 +320,7 @@ impl TemporaryTables {
         }
         if let Some(new) = new {
             let version = rows.versions.len();
+            // The version becomes visible with the log entry below, which advances the clock.
             rows.append(new.to_vec(), self.log.len() + 1, meter)?;
             self.log.push(TableChange::Inserted { table, version });
         }

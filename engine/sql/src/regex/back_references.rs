@@ -15,7 +15,7 @@ use crate::SqlResult;
 /// The maximum number of partial matches. With more, the caller checks every end instead.
 const PARTIAL_MATCHES_MAX: usize = 128;
 
-/// The numbers and ranges of the groups so far.
+/// The capture groups that have matched so far, each as its number and its byte range in the text.
 pub(super) type CaptureTrail = Vec<(usize, Range<usize>)>;
 
 pub(super) fn find_group(trail: &CaptureTrail, number: usize) -> Option<Range<usize>> {
@@ -38,6 +38,7 @@ impl RegexSearch<'_> {
         range: Range<usize>,
         count: RepeatCount,
     ) -> SqlResult<Vec<usize>> {
+        // Any number of copies of an empty string ends where it starts.
         if group.is_empty() {
             return Ok(vec![range.start]);
         }
@@ -69,6 +70,7 @@ impl RegexSearch<'_> {
         before: &PartialMatch,
     ) -> SqlResult<Option<Vec<PartialMatch>>> {
         let rest = before.end..self.text.len();
+        // Compound steps recurse and return. A leaf step yields the positions where it can end.
         let ends = match &plan.step {
             CaptureStep::Group(number, body) => {
                 let mut matches = self.extend_match(body, before)?;
@@ -79,9 +81,9 @@ impl RegexSearch<'_> {
             }
             CaptureStep::Sequence(parts) => {
                 let mut matches = self.extend_match(&parts[0], before)?;
-                for part in parts[1..].chunks(1) {
+                for part in &parts[1..] {
                     let Some(earlier) = &matches else { break };
-                    matches = self.extend_matches(part, earlier)?;
+                    matches = self.extend_matches(std::slice::from_ref(part), earlier)?;
                 }
                 return Ok(matches);
             }
@@ -93,6 +95,8 @@ impl RegexSearch<'_> {
             {
                 self.list_copy_ends(group, rest, *count)?
             }
+            // The automaton handles the rest, including references to groups that are not in the
+            // trail. It does not compare repeated text, which causes the false positives.
             _ => self.list_stops(plan.states, ScanDirection::Forward, rest)?,
         };
         if ends.len() > PARTIAL_MATCHES_MAX {

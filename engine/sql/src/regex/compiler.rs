@@ -150,6 +150,8 @@ impl RegexCompiler {
 
     /// Adds an edge to the forward list of `from`, and to the backward list of `to`.
     fn add_edge(&mut self, from: usize, label: EdgeLabel, to: usize) {
+        // Both are linked lists, and the new edge becomes their head. Index 0 is the forward
+        // direction, and 1 the backward one.
         let id = self.edges.len() as u32;
         let siblings = [self.first_edges[from][0].replace(id), self.first_edges[to][1].replace(id)];
         self.edges.push(RegexEdge { label, targets: [to, from], siblings });
@@ -266,6 +268,7 @@ impl RegexCompiler {
         for (at, item) in items.iter().enumerate() {
             traits = traits.followed_by(item.traits);
             if !traits.is_opaque() || traits.has_mixed_preferences {
+                // This item cannot join the current run. End that run, and give the item its own.
                 runs.extend([&items[run_start..at], &items[at..=at]]);
                 run_start = at + 1;
                 traits = NodeTraits::default();
@@ -289,6 +292,7 @@ impl RegexCompiler {
         Some(CaptureStep::Sequence(plans))
     }
 
+    /// Compiles a repetition whose `body` has capture groups or back references.
     fn plan_repeat(
         &mut self,
         body: &RegexNode,
@@ -300,6 +304,7 @@ impl RegexCompiler {
             return Some(self.plan_node(body, states)?.step);
         }
         // Only the last repetition sets groups, so the earlier ones need not be told apart.
+        // For example, `(a){2,5}` is planned as `(?:a){1,4}(a)`.
         if count.min > 0 && !body.traits.has_back_references {
             let earlier = self.split_span(&mut states, 2);
             let fewer = RepeatCount { min: count.min - 1, max: count.max.map(|max| max - 1) };
@@ -311,6 +316,7 @@ impl RegexCompiler {
         if let NodeKind::BackReference(number, _) = body.kind {
             return Some(CaptureStep::BackReference(number, count));
         }
+        // Compile one more, unconnected copy of `body`, to match the repetitions one at a time.
         let single = self.add_span();
         Some(CaptureStep::Repeat(Box::new(self.plan_node(body, single)?), count))
     }

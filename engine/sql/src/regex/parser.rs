@@ -113,7 +113,8 @@ impl RegexParser<'_> {
         }
     }
 
-    /// Reads `***=`, `***:` and embedded options.
+    /// Reads the optional prefixes: `***=` makes the rest a literal string, `***:` selects the
+    /// default syntax, and embedded options such as `(?i)` set flags.
     fn read_prefixes(&mut self) -> SqlResult<()> {
         const PROBLEM: &str = "invalid embedded option";
         if self.options.is_literal || self.eat("***=") {
@@ -179,6 +180,8 @@ impl RegexParser<'_> {
         }
     }
 
+    /// Reads `*`, `+`, `?` or `{m,n}`, if one is next. A following `?` makes it non-greedy. A fixed
+    /// count, `{m}`, has no length preference.
     fn read_quantifier(&mut self) -> SqlResult<Option<(RepeatCount, Option<LengthPreference>)>> {
         self.skip_comments();
         let before = self.rest;
@@ -250,6 +253,7 @@ impl RegexParser<'_> {
     }
 
     fn read_group(&mut self) -> SqlResult<RegexNode> {
+        // As in PostgreSQL, parentheses inside a lookaround do not capture.
         if self.eat("?:") || self.is_in_lookaround {
             return self.read_group_body();
         }
@@ -323,6 +327,7 @@ impl RegexParser<'_> {
             return Ok(PatternItem::BackReference(number as usize));
         }
         self.rest = digits;
+        // An octal escape is at most `\377`, so it has a third digit only if that fits a byte.
         let digits_max = if digits.starts_with(['0', '1', '2', '3']) { 3 } else { 2 };
         let character = self.take_number(8, 1, digits_max).and_then(char::from_u32);
         character.map(PatternItem::Character).ok_or_else(|| reject(BAD_ESCAPE))
@@ -358,6 +363,8 @@ impl RegexParser<'_> {
         }
     }
 
+    /// Reads one member of a bracket expression: a character, an escape, a class (`[:alpha:]`), a
+    /// collating element (`[.a.]`) or an equivalence class (`[=a=]`).
     fn read_member(&mut self) -> SqlResult<PatternItem> {
         let delimiters = [("[:", ":]"), ("[.", ".]"), ("[=", "=]")];
         let Some((_, closing)) = delimiters.into_iter().find(|it| self.eat(it.0)) else {

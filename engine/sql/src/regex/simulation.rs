@@ -164,6 +164,7 @@ impl<'s> RegexSearch<'s> {
         Ok(matched)
     }
 
+    /// Whether any path of `scan` reaches its goal. This tests the body of a lookaround.
     fn can_finish(&mut self, mut scan: ScanState<'s>) -> SqlResult<bool> {
         self.budget.spend_steps(SCAN_STEPS)?;
         while self.run_round(&mut scan)?.is_none() {
@@ -239,6 +240,7 @@ impl<'s> RegexSearch<'s> {
                 return Ok(best);
             }
             if best.is_none() && !self.regex.is_anchored {
+                // Nothing has matched yet, so also try a match from here, with the lowest priority.
                 scan.pending.insert(0, LivePath { state: states.entry, origin: scan.at });
             } else if scan.pending.is_empty() {
                 return Ok(best);

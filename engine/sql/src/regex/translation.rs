@@ -28,6 +28,7 @@ fn escape(character: char) -> String {
 
 fn translate_set(set: &CharacterSet) -> String {
     match (set.ranges.ranges(), &set.classes[..]) {
+        // The parser represents `.` as a negated set without members.
         ([], []) => return ".".to_owned(),
         ([], [class]) if !set.is_negated => return class.translate(),
         ([only], []) if !set.is_negated && only.len() == 1 => return escape(only.start()),

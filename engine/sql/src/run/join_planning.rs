@@ -86,16 +86,20 @@ impl<'a> SqlSession<'a> {
         candidates: &[JoinCandidate],
         group: Option<&JoinGroup>,
     ) -> SqlResult<ChosenJoin> {
+        // The rows that the consumer is likely to need, as under `LIMIT`. `None` means all.
         let rows_wanted = frame.rows_wanted;
         let CandidateChoice { position, is_final } = self.choose_candidate(frame, candidates)?;
         let candidate = &candidates[position];
         // A limit does not stop a join whose rows must all be read and sorted.
         let is_sorted = !candidate.is_ordered && candidates.iter().any(|it| it.is_ordered);
         let limit = if is_sorted { None } else { rows_wanted };
+        let wants_many_rows = rows_wanted.is_none_or(|rows| rows > SORTED_ROWS_MAX);
+
+        // Keep the candidate if it is known to be good (`is_final`), if a small limit will stop it
+        // early, or if the statement cannot afford planning.
         if let Some(group) = group
             && !is_final
-            && (rows_wanted.is_none_or(|rows| rows > SORTED_ROWS_MAX)
-                || has_late_filter(group, candidate))
+            && (wants_many_rows || has_late_filter(group, candidate))
             && self.meter.remaining_steps() > STEPS_PER_INPUT_MIN * group.inputs.len() as u64
             && self.can_be_large(frame, candidate)?
             && let Some(plan) = self.plan_from_data(frame, group, candidate, limit)?
@@ -114,13 +118,15 @@ impl<'a> SqlSession<'a> {
         candidate: &JoinCandidate,
     ) -> SqlResult<bool> {
         let can_write = self.meter.limits.allows_writes();
+        // If each row of a full scan can have many matches, even a small table can hide a large
+        // join.
         if candidate.can_multiply_table() && !can_write {
             return Ok(true);
         }
         let cost_min = if can_write { LARGE_WRITING_COST_MIN } else { LARGE_COST_MIN };
         let estimate = self.estimate_plan(frame, &candidate.plan, cost_min)?;
-        Ok(estimate.cost >= cost_min
-            || !estimate.is_complete && !can_write && !candidate.start.uses_index())
+        let is_unmeasured_scan = !estimate.is_complete && !candidate.start.uses_index();
+        Ok(estimate.cost >= cost_min || (is_unmeasured_scan && !can_write))
     }
 
     /// Returns the cheapest plan for `group`, or `None` to keep `candidate`. The loop runs at most
@@ -215,6 +221,7 @@ impl<'a> SqlSession<'a> {
         let mut estimates = Vec::new();
         for plan in graph.plan_inputs() {
             let plan = Rc::new(plan);
+            // Values are cached by memory address, so the plan must not be freed yet.
             frame.estimated_plans.push(plan.clone());
             estimates.push(self.estimate_cardinality(frame, &plan, context)?);
         }

@@ -210,12 +210,16 @@ impl SqlSession<'_> {
         state: &mut SubqueryState,
     ) -> SqlResult<Option<RowPartition>> {
         let source = &decorrelated.source;
+        // Try once to load the partitions, as soon as that is cheaper than the runs so far.
         if self.compare_with_lookups(frame, &source.rows, &mut state.cost)? {
             state.cost.stop_comparing();
             state.partitions = self.try_load_partitions(frame, source)?.map(Rc::new);
             state.bytes += state.partitions.as_ref().map_or(0, |it| it.bytes);
         }
         let Some(partitions) = &state.partitions else { return Ok(None) };
+
+        // If evaluating the key fails, use the original plan, which raises the error only if it
+        // needs the value.
         let key = &mut state.partition_key;
         key.clear();
         if self
@@ -267,6 +271,7 @@ impl SqlSession<'_> {
             work.rows_read += 1;
             key.clear();
             session.eval_into(frame, &source.inner_keys, &mut key)?;
+            // A null key equals no outer key, so skip the row and continue.
             if key.iter().any(SqlValue::is_null) {
                 return Ok(true);
             }
@@ -282,6 +287,8 @@ impl SqlSession<'_> {
             partitions.bytes += bytes;
             Ok(session.can_cache_rows())
         })?;
+
+        // A key without matches can still have a result, such as 0 for `count(*)`.
         let unmatched = self.collect_rows(frame, &source.unmatched, |_, frame| {
             Ok(frame.save(source.slots.iter().copied()))
         })?;

@@ -184,6 +184,7 @@ impl<'p> WindowPartition<'p> {
         // The signed number of rows or groups between the current one and the edge.
         let distance = match offset {
             Some(offset) if self.frame.unit != FrameUnit::Range => offset.int() * i64::from(sign),
+            // `RANGE` with an offset finds the edge by value instead of by distance.
             Some(offset) if sign != 0 && !self.range_keys[at.group].is_null() => {
                 let key = &self.range_keys[at.group];
                 meter.spend(RANGE_SEARCH_STEPS + (key.measure().0 + offset.measure().0) / 4)?;
@@ -191,8 +192,10 @@ impl<'p> WindowPartition<'p> {
                     self.group_starts[self.search_range(edge, key, offset, sign, &meter.zone)?]
                 );
             }
+            // `CURRENT ROW`, or `RANGE` from a null key, whose edge is that of its peers.
             _ => 0,
         };
+        // The end is exclusive, so it lies one row or group further.
         let step_from = |index: usize| {
             (index + usize::from(edge == FrameEdge::End)).saturating_add_signed(distance as isize)
         };
@@ -230,6 +233,7 @@ impl<'p> WindowPartition<'p> {
         }
         Ok(match add_offset(zone, key, offset, sign)? {
             Some(sum) => count_before(&|other| other.cmp(&sum)),
+            // The edge is unbounded, so it admits every key except NaN, which sorts above all.
             None => count_before(&|other| {
                 if is_nan(other) { Ordering::Greater } else { Ordering::Equal }
             }),

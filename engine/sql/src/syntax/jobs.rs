@@ -19,11 +19,13 @@ pub fn split_job_command(command: &str) -> SqlResult<Vec<String>> {
     for (position, source) in sources.iter().enumerate() {
         let tokens = tokenize(source)?;
         let mut cursor = TokenCursor::new(&tokens);
+        // The job is one transaction already, so an enclosing `BEGIN` and `COMMIT` are dropped.
         let is_first_begin = position == 0 && tokens.len() == 1 && cursor.is_at("begin");
         let is_last_commit = position + 1 == sources.len() && cursor.is_at("commit");
         if is_full_vacuum(cursor.clone()) {
             refuse!("VACUUM FULL in a job", "Omit FULL, or run it with aerodb sql.");
         } else if cursor.is_at("truncate") {
+            // Wrap it in a `DO` block, so that it runs like a `TRUNCATE` in a function.
             let body = format!("begin execute {}; end", quote_string(source));
             statements.push(format!("do {}", quote_string(&body)));
         } else if SettingSyntax::is_next(&cursor) {
@@ -73,6 +75,7 @@ mod tests {
         let command = "begin; set search_path to public; set statement_timeout = 0; analyze t;
                        truncate \"it's\"; lock t; delete from t; commit";
         let statements = split_job_command(command).unwrap();
+        // The timeout, `truncate`, `lock` and `delete` remain.
         assert_eq!(statements.len(), 4, "{statements:?}");
         for statement in statements {
             SqlStatement::parse(&statement).unwrap();

@@ -39,6 +39,8 @@ impl LockingClause {
         let is_weaker = name
             .as_ref()
             .is_some_and(|name| name.schema.as_deref().unwrap_or(&name.name) == WEAKER_STRENGTH);
+        // Row locks reuse the table lock modes that conflict in the same way. The arms are
+        // `FOR KEY SHARE`, `FOR SHARE`, `FOR NO KEY UPDATE` and `FOR UPDATE`.
         let mode = match clause.lock_type {
             ast::LockType::Share if is_weaker => LockMode::AccessShare,
             ast::LockType::Share => LockMode::RowShare,
@@ -72,6 +74,7 @@ pub(super) fn read_locking_clause(cursor: &mut TokenCursor<'_>) -> Option<Vec<To
         cursor.advance();
     }
     if tables.is_empty() {
+        // Without `OF`, write one clause that names no table.
         tables.push(None);
     }
     let policy = cursor.eat_any(&["nowait", "skip locked"]).unwrap_or_default();

@@ -37,6 +37,7 @@ impl TreeLowering<'_> {
     pub(super) fn lower_grouping(&mut self, elements: &[Expr]) -> SqlResult<GroupingSyntax> {
         let mut grouping = GroupingSyntax::default();
         for element in elements {
+            // `normalize` has turned the keyword of `GROUP BY DISTINCT` into this reserved name.
             if matches!(element, Expr::Identifier(name) if name.value == DISTINCT_SETS) {
                 grouping.is_distinct = true;
                 continue;
@@ -44,6 +45,7 @@ impl TreeLowering<'_> {
             let sets = self.lower_sets(element, &mut grouping.keys)?;
             grouping.sets = match (&mut grouping.sets[..], &sets[..]) {
                 ([], _) => sets,
+                // A plain `GROUP BY a, b` has one set, which grows without counting against limits.
                 ([only], [added]) => {
                     only.extend(added);
                     continue;
@@ -56,6 +58,7 @@ impl TreeLowering<'_> {
 
     /// Enforces the limits before a list of sets is built.
     fn count_sets(&mut self, set_count: usize, key_count: usize) -> SqlResult<()> {
+        // Nodes below feature level 10 cannot run grouping sets.
         self.require_level_10();
         self.grouping_set_keys += set_count + key_count;
         if set_count > GROUPING_SETS_MAX {
@@ -88,6 +91,7 @@ impl TreeLowering<'_> {
             }
             self.count_sets(sets.len(), 0)?;
         } else if let Some(units) = match_call(element, "rollup") {
+            // `ROLLUP (a, b)` gives every prefix, longest first: `(a, b)`, `(a)` and `()`.
             let mut prefix = Vec::new();
             for unit in units {
                 prefix.extend(self.lower_key_list(unit, keys)?);
@@ -96,6 +100,7 @@ impl TreeLowering<'_> {
             }
         } else if let Some(units) = match_call(element, "cube") {
             for unit in units {
+                // `CUBE` gives every subset, so each unit is either included or left out.
                 let choices = [self.lower_key_list(unit, keys)?, Vec::new()];
                 sets = self.multiply_sets(&sets, &choices)?;
             }

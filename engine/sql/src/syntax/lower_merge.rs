@@ -35,6 +35,7 @@ impl TreeLowering<'_> {
             on: self.lower_expr(on)?,
             clauses: self.lower_all(clauses, Self::lower_merge_clause)?,
         };
+        // A clause without `AND` takes all rows of its kind, so none of that kind may follow.
         let mut exhausted = Vec::new();
         for clause in &merge.clauses {
             if exhausted.contains(&clause.rows) {
@@ -66,6 +67,7 @@ impl TreeLowering<'_> {
             MergeAction::DoNothing { do_token: _, nothing_token: _ } => None,
             MergeAction::Insert(insert) => Some(self.lower_merge_insert(insert)?),
             MergeAction::Delete { delete_token: _ } => {
+                // A change without assignments is a delete.
                 Some(ModifyAction::Change { change: self.lower_change(&[], None)?, from: None })
             }
             MergeAction::Update(ast::MergeUpdateExpr {
@@ -106,7 +108,7 @@ impl TreeLowering<'_> {
         let overridden = strip_marker(OVERRIDING_SYSTEM);
         let overrides_identity = overridden.is_some();
         let (targets, mut source) = match strip_marker(DEFAULT_VALUES) {
-            Some(none) => (none, None),
+            Some(other_columns) => (other_columns, None),
             None => (overridden.unwrap_or(columns), Some(self.lower_values(values)?.into())),
         };
         let columns = self.lower_insert_targets(targets, source.as_mut())?;

@@ -114,13 +114,16 @@ impl TreeLowering<'_> {
         };
         let mut part = self.lower_expr(part)?;
         let column = detach_column(&mut part)?;
-        let earlier = assignments.iter().position(|it| it.0 == column && count_parts(&it.1) > 0);
+        let earlier = assignments
+            .iter()
+            .position(|(name, assigned)| *name == column && count_parts(assigned) > 0);
         let at = earlier.unwrap_or(assignments.len());
         match value {
             SyntaxExpr::Default => {
                 bail!(sqlstate::FEATURE_NOT_SUPPORTED, "cannot set a part of a column to DEFAULT")
             }
-            // The values of one row must stay in their order.
+            // The fields of `SET (a[1], b, a[2]) = (SELECT ...)` must stay in their order, but
+            // merging `a[2]` into the assignment of `a[1]` would move it before `b`.
             SyntaxExpr::AssignedField { .. } if at + 1 < assignments.len() => {
                 refuse!("this order of assignments", "List the parts of a column together.")
             }

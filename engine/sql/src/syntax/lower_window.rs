@@ -15,6 +15,8 @@ fn is_marker(expr: &Expr, name: &str) -> bool {
 }
 
 impl TreeLowering<'_> {
+    /// Adds `WITHIN GROUP (ORDER BY keys)` to an ordered-set aggregate such as `percentile_cont`,
+    /// or to a hypothetical-set aggregate such as `rank`.
     pub(super) fn lower_within_group(
         &mut self,
         call: &mut CallSyntax,
@@ -52,6 +54,8 @@ impl TreeLowering<'_> {
         let mut window = WindowSyntax::default();
         if let Some(name) = window_name {
             window = self.lower_named_window(name)?;
+            // PostgreSQL forbids copying a frame, adding `PARTITION BY` and replacing `ORDER BY`.
+            // The binder reports the error.
             window.overrides_base |= window.frame.is_some()
                 || !partition_by.is_empty()
                 || (!order_by.is_empty() && !window.order.is_empty());
@@ -105,6 +109,9 @@ pub(crate) fn read_bound<'e>(
         ast::WindowFrameBound::Following(offset) => (offset, Following, UnboundedFollowing),
     };
     let Some(mut offset) = offset.as_deref() else { return unbounded };
+    // `sqlparser` lacks `EXCLUDE`, so the clause arrives inside the offset, as in
+    // `2 OR "exclude ties" PRECEDING`. `CURRENT ROW` and `UNBOUNDED` have no offset to attach it
+    // to, so they then arrive as reserved names in that position.
     if let Expr::BinaryOp { left, op: ast::BinaryOperator::Or, right } = offset
         && let Some((_, exclusion)) = EXCLUSIONS.iter().find(|it| is_marker(right, it.0))
     {

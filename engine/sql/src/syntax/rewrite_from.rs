@@ -58,11 +58,13 @@ impl GroupState {
         use Keyword::*;
         match keyword {
             SELECT | UPDATE => self.is_statement = true,
+            // `IS DISTINCT FROM` does not start a clause.
             FROM if !is_token(previous, "distinct") => self.is_in_from = self.is_statement,
             WHERE | INTO | GROUP | ORDER | UNION | INTERSECT | EXCEPT | RETURNING | DO => {
                 self.is_in_from = false
             }
             CROSS | NATURAL => self.is_unconditional = true,
+            // Before a comma or `FROM`, the word is a column label.
             JOIN if *next != Token::Comma && !is_token(next, "from") => {
                 if let Some(outer) = self.joins.last_mut() {
                     outer.has_nested_join = true;
@@ -71,6 +73,7 @@ impl GroupState {
                     self.joins.push(OpenJoin { start: output.len() + 1, has_nested_join: false });
                 }
             }
+            // A condition belongs to the innermost open join.
             ON | USING => {
                 if let Some(OpenJoin { start, has_nested_join: true }) = self.joins.pop() {
                     output.insert(start, TokenWithSpan::wrap(Token::LParen));
@@ -108,6 +111,7 @@ pub(super) fn rewrite_from_items(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan>
             Token::LParen | Token::LBracket => outer.push(std::mem::take(&mut group)),
             Token::RParen | Token::RBracket => {
                 group = outer.pop().unwrap_or_default();
+                // Double the call's `)` to close the inserted `ROWS FROM (`.
                 if std::mem::take(&mut group.has_open_call) {
                     output.push(token.clone());
                 }

@@ -11,6 +11,7 @@ use crate::{SettingLifetime, SourcePosition, SqlResult};
 /// The statements about portals, prepared statements and bulk data.
 const PROTOCOL_VERBS: [&str; 8] =
     ["copy", "declare", "fetch", "move", "close", "prepare", "execute", "deallocate"];
+/// The first words of DDL and maintenance statements, which become [`SessionCommand::Planned`].
 const PLANNED_VERBS: [&str; 16] = [
     "create", "alter", "drop", "grant", "revoke", "comment", "truncate", "do", "vacuum", "analyze",
     "reindex", "cluster", "import", "reassign", "security", "load",
@@ -174,6 +175,7 @@ fn read_command(cursor: &mut TokenCursor<'_>, text: &str) -> SqlResult<SessionCo
     cursor.expect_end().map(|()| command)
 }
 
+/// Returns the command tag of the main statement after any CTEs, or `None` if it is no query.
 fn find_query_tag(mut cursor: TokenCursor<'_>) -> Option<&'static str> {
     let has_ctes = cursor.eat_any(&["with recursive", "with"]).is_some();
     let mut is_at_name = has_ctes;
@@ -234,6 +236,7 @@ fn read_parameter_or_all(cursor: &mut TokenCursor<'_>) -> SqlResult<Option<Strin
 
 fn read_set(cursor: &mut TokenCursor<'_>) -> SqlResult<Vec<SettingChange>> {
     let mut lifetime = SettingLifetime::Session;
+    // `session` and `local` can also start the parameter's name, as in `SET local.id = 1`.
     let is_at_name =
         ["session authorization", "session .", "local ."].iter().any(|it| cursor.is_at(it));
     if !is_at_name && cursor.eat_any(&["session", "local"]) == Some("local") {
@@ -268,6 +271,7 @@ fn read_value(cursor: &mut TokenCursor<'_>, name: &str) -> SqlResult<Option<Stri
         return Ok(None);
     }
     if name == "timezone" && cursor.eat("interval") {
+        // The setting takes the offset as a number of hours.
         let offset = crate::TimeInterval::parse(&cursor.read_string()?)?;
         cursor.eat("hour to minute");
         return Ok(Some((offset.micros as f64 / (3_600 * SECOND) as f64).to_string()));
@@ -306,6 +310,7 @@ fn read_explain(cursor: &mut TokenCursor<'_>, text: &str) -> SqlResult<SessionCo
     cursor.advance();
     let mut is_analyzed = cursor.eat_any(&["analyze", "analyse"]).is_some();
     cursor.eat("verbose");
+    // A parenthesis starts either the options or the query itself.
     let mut ahead = cursor.clone();
     if ahead.eat("(") && find_query_tag(ahead).is_none() {
         is_analyzed |= cursor.read_group(read_explain_option)?.contains(&true);

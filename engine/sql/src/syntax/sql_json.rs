@@ -393,6 +393,7 @@ impl<'p, 'a> JsonCallParser<'p, 'a> {
 
     /// Reads a column of `JSON_TABLE`, and returns the function that computes it.
     fn read_column(&mut self) -> ParseResult<&'static str> {
+        // `PATH` is optional after `NESTED`, but `nested int` declares a column with that name.
         let has_type = matches!(self.parser.peek_nth_token_ref(1).token, Token::Word(_));
         if self.eat("nested path") || (!has_type && self.eat("nested")) {
             self.read_operand()?;
@@ -410,6 +411,7 @@ impl<'p, 'a> JsonCallParser<'p, 'a> {
         if self.eat("path") {
             self.read_operand()?;
         } else {
+            // The default path is the member with the column's name, quoted as a JSON string.
             self.operands.push(make_string(format!("$.{}", crate::JsonValue::String(name.into()))));
         }
         self.read_wrapper()?;

@@ -35,6 +35,7 @@ pub(crate) enum TableCommand {
 #[derive(Debug)]
 pub(crate) struct TruncateSyntax {
     pub(crate) tables: Vec<QualifiedName>,
+    /// `RESTART IDENTITY`.
     pub(crate) restarts: bool,
     pub(crate) cascades: bool,
 }
@@ -178,6 +179,7 @@ fn read_creation(
     }
     let mut table =
         TemporaryTableSyntax { name: cursor.read_name()?, is_optional, ..Default::default() };
+    // Names without types belong to `CREATE TABLE t (a, b) AS query`.
     if cursor.clone().read_group(TokenCursor::read_name).is_ok() {
         table.column_names = cursor.read_group(TokenCursor::read_name)?;
     } else if cursor.is_at("(") {
@@ -261,6 +263,7 @@ impl TemporaryTableSyntax {
         let kind = match cursor.eat_any(&["primary key", "unique", "check"]) {
             None => return Ok(false),
             Some("check") => {
+                // The default name is `table_column_check` or `table_check`.
                 let parts = [Some(self.name.as_str()), column, Some("check")];
                 let name = name
                     .unwrap_or_else(|| parts.into_iter().flatten().collect::<Vec<_>>().join("_"));

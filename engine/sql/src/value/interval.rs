@@ -70,14 +70,19 @@ impl TimeInterval {
     }
 
     /// Scales each part. Fractions of months spill into days, and those of days into the time.
+    /// `apply` multiplies or divides by a factor: `'1 month' * 1.5` is `1 mon 15 days`.
     pub(crate) fn scale(self, apply: impl Fn(f64) -> f64) -> SqlResult<Self> {
-        if self.find_infinity() != 0 || apply(0.0).is_nan() {
+        let has_nonfinite_factor = apply(0.0).is_nan();
+        if self.find_infinity() != 0 || has_nonfinite_factor {
+            // Only the sign matters. Undefined cases, such as zero times infinity, give NaN.
             let limit = apply(self.total_micros() as f64 * f64::INFINITY);
             if limit.is_nan() {
                 return Err(out_of_range());
             }
             return Ok(Self::from_infinity(limit as i64));
         }
+
+        // As in PostgreSQL, round to six decimals, so that a float error cannot lose a whole day.
         let round = |number: f64| (number * 1e6).round_ties_even() / 1e6;
         let months = apply(self.months.into());
         let days = apply(self.days.into());
@@ -108,6 +113,7 @@ impl TimeInterval {
 impl fmt::Display for TimeInterval {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut parts = Vec::new();
+        // PostgreSQL writes a plus sign after a negative part: `-1 days +02:00:00`.
         let mut follows_negative = false;
         for (amount, unit) in
             [(self.months / 12, "year"), (self.months % 12, "mon"), (self.days, "day")]

@@ -91,10 +91,12 @@ impl SqlValue {
     ) -> SqlResult<Self> {
         match (self.json_type_name(), target) {
             ("null", _) => Ok(Self::Null),
+            // A `json` field takes the text unchanged, including the quotes of a string.
             (_, SqlType::Json) => Self::parse_within(&self.to_string(), target, charge),
             ("string", _) => self.convert_json(target, charge),
             (_, SqlType::Array(element)) => self.populate_array(element, charge),
             (_, SqlType::Row(row_type)) => self.populate_row(row_type, base, charge),
+            // A number, boolean, array or object is converted through its JSON text.
             (_, SqlType::Text | SqlType::Varchar(_) | SqlType::Citext | SqlType::Bytea) => {
                 Self::parse_within(&self.to_string(), target, charge)
             }
@@ -117,6 +119,7 @@ impl SqlValue {
         }
         charge(self.count_json_entries() * size_of::<Self>() + self.count_scanned_bytes())?;
         let entries = self.list_json_entries()?;
+        // For a vector or a dynamically typed element, an inner array is one value.
         let is_nested = !matches!(element, SqlType::Vector(_) | SqlType::Dynamic)
             && entries.first().is_some_and(|(_, first)| first.json_type_name() == "array");
         let items = entries.iter().map(|(_, item)| {
@@ -178,6 +181,7 @@ impl SqlValue {
         for (at, (name, field_type)) in row_type.fields.iter().enumerate() {
             let fallback = base.items().get(at).unwrap_or(&Self::Null);
             values.push(match members.get(name.as_str()) {
+                // In a schemaless collection, this column collects the members that have no column.
                 _ if name == UNDECLARED_FIELDS => row_type.collect_undeclared(&self.to_json()?),
                 Some(member) => member.populate(field_type, fallback, charge)?,
                 None => fallback.clone(),

@@ -100,6 +100,7 @@ impl JsonText {
         scanner.scan_value(0)?;
         let mut ranges = scanner.overridden.unwrap_or_default();
         ranges.sort_by_key(|range| range.start);
+        // Drop the ranges that are nested inside another overridden member.
         ranges.dedup_by(|inner, outer| inner.start < outer.end);
         Ok(ranges)
     }
@@ -208,7 +209,9 @@ impl<'a> TextScanner<'a> {
             let has_more = self.reader.eat(",");
             let member = start..self.offset();
             match &mut self.overridden {
+                // When listing duplicates, `insert` returns the earlier member with this key.
                 Some(overridden) if is_object => overridden.extend(members.insert(key, member)),
+                // When parsing, index only the top level.
                 None if depth == 1 => self.entries.push(TextEntry { key: key.into(), value }),
                 _ => {}
             }

@@ -42,15 +42,16 @@ pub(crate) fn parse_integer(text: &str) -> Option<SqlResult<ExactDecimal>> {
 pub(crate) fn parse_numeric(text: &str) -> SqlResult<ExactDecimal> {
     ExactDecimal::parse(text).or_else(|error| {
         let word = text.trim_ascii().to_ascii_lowercase();
-        let limit = match word.as_str() {
+        let nonfinite = match word.as_str() {
             "nan" => f64::NAN,
             "inf" | "+inf" | "infinity" | "+infinity" => f64::INFINITY,
             "-inf" | "-infinity" => f64::NEG_INFINITY,
             _ => {
+                // Try `0xff` or `1_000`, and then `1_000.5`. If both fail, keep the first error.
                 let parse_plain = || ExactDecimal::parse(&remove_separators(&word, 10)?).ok();
                 return parse_integer(&word).unwrap_or_else(|| parse_plain().ok_or(error));
             }
         };
-        Ok(ExactDecimal::from_limit(limit))
+        Ok(ExactDecimal::from_limit(nonfinite))
     })
 }

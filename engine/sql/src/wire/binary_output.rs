@@ -66,6 +66,7 @@ impl ValueEncoder<'_> {
                 append_text(value, output);
             }
             SqlValue::Vector(parts) => {
+                // pgvector's header has the number of dimensions and a reserved field.
                 output.extend([parts.len() as u16, 0].into_iter().flat_map(u16::to_be_bytes));
                 output.extend(parts.iter().flat_map(|part| part.to_be_bytes()));
             }
@@ -110,6 +111,7 @@ impl ValueEncoder<'_> {
             StructuredType::Char(_) => append_text(value, output),
             StructuredType::Bits(_) => {
                 output.extend((content.text.len() as u32).to_be_bytes());
+                // Pack the characters `0` and `1` into bytes, and pad the last byte on the right.
                 for digits in content.text.as_bytes().chunks(8) {
                     let bits = digits.iter().fold(0_u8, |bits, digit| (bits << 1) | (digit & 1));
                     output.push(bits << (8 - digits.len()));
@@ -119,6 +121,7 @@ impl ValueEncoder<'_> {
             StructuredType::MacAddress => output.extend_from_slice(content.parts[0].bytes()),
             StructuredType::TimeTz => {
                 output.extend(content.local_time().to_be_bytes());
+                // The format counts seconds west of UTC.
                 output.extend(((-content.offset() / SECOND) as i32).to_be_bytes());
             }
             StructuredType::Point => {
@@ -146,6 +149,7 @@ impl ValueEncoder<'_> {
         Ok(())
     }
 
+    /// Writes a range: one byte of flags, and then each bound that exists.
     fn write_bounds(&self, range: &SqlValue, output: &mut Vec<u8>) -> SqlResult<()> {
         let Some((lower, upper)) = ValueRange::from_value(range).0 else {
             output.push(RANGE_IS_EMPTY);
@@ -161,7 +165,8 @@ impl ValueEncoder<'_> {
                 output[flags_position] |= absent_flag;
                 continue;
             }
-            if bound.side == 0 {
+            let is_inclusive = bound.side == 0;
+            if is_inclusive {
                 output[flags_position] |= included_flag;
             }
             self.encode_field(&bound.value, output)?;

@@ -77,7 +77,7 @@ pub struct WireColumn {
 pub struct ValueEncoder<'a> {
     /// The type of the values.
     pub value_type: &'a SqlType,
-    /// The rest of that type.
+    /// The details that `value_type` omits, such as whether a string is a `name` or `"char"`.
     pub declared: &'a DeclaredType,
     /// Its OIDs, which only the binary format needs.
     pub wire_type: WireType,
@@ -94,6 +94,7 @@ impl ValueEncoder<'_> {
     pub fn encode_field(&self, value: &SqlValue, output: &mut Vec<u8>) -> SqlResult<()> {
         let start = output.len();
         output.extend((-1_i32).to_be_bytes());
+        // `void` is a null internally, but PostgreSQL sends it as an empty value.
         if !value.is_null() || *self.value_type == SqlType::Void {
             self.encode(value, output)?;
             let length = (output.len() - start - size_of::<i32>()) as i32;
@@ -109,6 +110,8 @@ impl ValueEncoder<'_> {
         }
         match value {
             SqlValue::Text(text) => output.extend_from_slice(text.as_bytes()),
+            // An `int2vector` or `oidvector` prints as `1 2`. In a column of an ordinary array
+            // type, it is rebuilt to print as an array.
             SqlValue::Array(items) if value.is_catalog_vector() => {
                 if self.declared.is_catalog_vector {
                     append_text(value, output);
@@ -117,6 +120,7 @@ impl ValueEncoder<'_> {
                 }
             }
             SqlValue::TimestampTz(_) if self.zone.is_utc() => append_text(value, output),
+            // These can contain a `timestamptz`, which is printed in the session's time zone.
             SqlValue::TimestampTz(_)
             | SqlValue::Structured(_)
             | SqlValue::Array(_)

@@ -23,12 +23,16 @@ pub(super) fn write_numeric(number: &ExactDecimal, output: &mut Vec<u8>) {
     let sign = if text.starts_with('-') { NEGATIVE } else { POSITIVE };
     let unsigned = text.trim_start_matches('-');
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+
+    // Pad both sides of the point to whole groups: 12345.60 becomes 0001 2345 6000.
     let whole_width = whole.len().next_multiple_of(GROUP_DIGITS);
     let fraction_width = fraction.len().next_multiple_of(GROUP_DIGITS);
     let padded = format!("{whole:0>whole_width$}{fraction:0<fraction_width$}");
     let add_digit = |sum: u16, digit: &u8| sum * 10 + u16::from(digit - b'0');
     let chunks = padded.as_bytes().chunks(GROUP_DIGITS);
     let groups: Vec<u16> = chunks.map(|digits| digits.iter().fold(0, add_digit)).collect();
+
+    // Leading and trailing groups of zeros are not sent.
     let start = groups.iter().position(|group| *group != 0).unwrap_or(0);
     let end = groups.iter().rposition(|group| *group != 0).map_or(0, |last| last + 1);
     let weight = (whole_width / GROUP_DIGITS) as i16 - 1 - start as i16;
@@ -50,6 +54,8 @@ pub(super) fn read_numeric(reader: &mut ByteReader<'_>) -> SqlResult<String> {
     if !has_valid_digits || !matches!(sign, POSITIVE | NEGATIVE) || scale > SCALE_MAX {
         return Err(report_invalid_format());
     }
+
+    // The groups up to position `weight` precede the point. Those that were not sent are zero.
     let format_group = |position: i32| {
         let group = usize::try_from(position).ok().and_then(|position| groups.get(position));
         format!("{:04}", group.copied().unwrap_or(0))

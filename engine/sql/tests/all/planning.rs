@@ -179,6 +179,8 @@ fn reports_read_few_rows_however_they_are_written() {
     let mut database = create_shop();
     let either = "(i.id = item and label = 'item 7' and cents > 0)
         or (item = i.id and label = 'item 8' and cents < 0)";
+    // Each item has 10 sales, which the index finds after a scan of the 200 items. The 51 IDs from
+    // 150 to 200 match no buyer, and scanning `sales` for each item would read 400,000 rows.
     for (rows, count, examined_max) in [
         ("sales join items i on i.id = item where label = 'item 7'", 10, 300),
         ("items i join sales on i.id = item where label = 'item 7'", 10, 300),
@@ -207,7 +209,7 @@ fn reports_read_few_rows_however_they_are_written() {
 #[test]
 fn rows_that_a_query_does_not_need_cannot_fail_it() {
     let mut database = create_shop();
-    // No item has the ID 0, so no group is divided by it.
+    // Buyer 0 would cause a division by zero, but no item has that ID.
     let divided = "select count((select sum(1 / buyer) from sales where buyer = i.id))
         from items i where id < 6";
     assert_eq!(run_sorted(&mut database, divided), ["(5)"]);
@@ -230,6 +232,7 @@ fn rows_that_a_query_does_not_need_cannot_fail_it() {
 fn equal_constants_are_not_interchangeable() {
     let mut database =
         create_database("create table t (day date); insert into t values ('2026-01-01')");
+    // The two intervals compare as equal, but give different dates, because January has 31 days.
     let either = "select count(*) from t
         where day + interval '30 days' > '2026-01-31' or day + interval '1 month' > '2026-01-31'";
     assert_eq!(run_sorted(&mut database, either), ["(1)"]);

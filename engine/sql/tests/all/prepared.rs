@@ -80,6 +80,7 @@ fn a_cached_plan_costs_the_same_steps_and_checks_privileges() {
     let mut database = create_database();
     database.run("revoke execute on function twice from public, anon").unwrap();
     let source = "select twice(id) from t where day = $1";
+    // The first run builds the plan, and the second finds it in the cache.
     let steps = [(); 2].map(|()| {
         assert_eq!(run_with(&mut database, source, "2026-01-01").unwrap(), "2");
         database.last_steps
@@ -100,6 +101,7 @@ fn the_cache_is_bounded_and_keeps_what_is_used() {
         catalog.prepare(&format!("select {number}, '{padding}'"), &[], None).unwrap();
         assert!(Arc::ptr_eq(&used, &catalog.prepare("select 1", &[], None).unwrap()));
     }
+    // The large statements have filled the cache, but it stays within 32 MiB.
     assert!((16 << 20..=32 << 20).contains(&catalog.count_prepared_bytes()));
 }
 

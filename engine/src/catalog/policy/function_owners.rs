@@ -44,6 +44,7 @@ impl PartialEq for OwnerRole {
 }
 
 /// The policy filter for a stored condition.
+/// An empty condition gives `{}`, which allows every row.
 fn build_template(condition: &str) -> Value {
     if condition.is_empty() {
         return Value::Object(Vec::new());
@@ -109,6 +110,7 @@ impl Principal {
     /// The principal that has the rights of `role`, and the claims of `caller`.
     pub(crate) fn of_custom_role(role: Arc<OwnerRole>, caller: SqlCaller) -> Self {
         let owner = FunctionOwner { role, caller };
+        // The role has no account or session, so those fields are empty. Claims come from `owner`.
         Self::User(SessionUser {
             id: String::new(),
             session_id: String::new(),

@@ -49,6 +49,7 @@ impl CompiledJsonSchema for FunctionSchema {
         let outcome = self.validator.is_valid(&instance, &work);
         let steps = match outcome {
             Ok(_) => work.spent() / STEPS_PER_SQL_STEP,
+            // The validation ran out of steps. Overspend, so that `meter` raises its limit error.
             Err(_) => meter.remaining_steps().saturating_add(1),
         };
         meter.spend(steps as usize)?;
@@ -121,6 +122,7 @@ fn build_validator(schema: &Value) -> SqlResult<BoundedValidator> {
 /// pattern become patterns of their own, because the matcher has none.
 fn prepare_patterns(schema: &mut Value, meter: &mut SqlMeter) -> SqlResult<usize> {
     let mut bytes = 0;
+    // Move each leading lookahead into `allOf`.
     if let Some(mut pattern) = schema[PATTERN_KEYWORD].as_str().map(str::to_owned) {
         let mut tests = schema["allOf"].as_array().cloned().unwrap_or_default();
         while let Some((test, rest)) = split_lookahead(&pattern) {
@@ -167,7 +169,10 @@ fn split_lookahead(pattern: &str) -> Option<(Value, String)> {
             '|' if depth == 0 => return None,
             _ => {}
         }
-        end = end.or((depth == 0).then_some(at));
+        // Remember the lookahead's `)`, but keep scanning for a top-level `|`.
+        if depth == 0 && end.is_none() {
+            end = Some(at);
+        }
     }
     let (ahead, rest) = body.split_at(end?);
     let ahead = format!("^(?:{ahead})");

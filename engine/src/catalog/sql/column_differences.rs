@@ -40,6 +40,8 @@ pub fn compare_columns(
     };
     let mut unmatched: Vec<&SqlColumn> = list_sql_columns(later).iter().collect();
     for column in list_sql_columns(saved) {
+        // Columns are matched by their stored field. Within one table, follow its renames, which
+        // gives `None` after a drop. A recreated table has another ID, so only names can match.
         let field = name_field(column).as_str();
         let field =
             if saved.id == later.id { follow_field(later, field, revision) } else { Some(field) };

@@ -2,6 +2,9 @@
 //!
 //! Any other catalog change conflicts with a run, so the decide task still has the catalog that the
 //! run began with. The log gets the difference between the two, whatever steps led to it.
+//!
+//! The *decide task* orders the leader's writes, and turns them into *effects* for the Raft log. A
+//! run cannot know its commit revision, so it uses a *provisional* one, which is replaced here.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -72,6 +75,8 @@ impl StagedCatalog {
     ) -> Result<Vec<Effect>, DecideError> {
         let mut net_effects = CatalogEffects::default();
         writer.overlay.set_next_collection_id(self.created.end);
+
+        // Take the automatic snapshot that precedes a change which may lose data.
         if let Some(definitions) = &self.definitions {
             let has_drops = !self.dropped.is_empty();
             net_effects.extend(snapshots::before_catalog_change(
@@ -83,6 +88,7 @@ impl StagedCatalog {
             writer.snapshot_first = false;
         }
 
+        // Drop tables. One that a snapshot still needs is kept as a hidden collection.
         if !self.dropped.is_empty() {
             let needed = snapshots::needed_collections(writer.overlay)?;
             for table in &self.dropped {

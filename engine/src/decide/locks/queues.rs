@@ -266,6 +266,7 @@ impl LockState {
 
     /// Records that the latest decided command held `request`.
     pub(super) fn record_release(&mut self, request: &LockRequest) {
+        // A deliberate bug that tests can enable to prove that they detect it.
         if planted!("release-not-journaled") {
             return;
         }

@@ -18,6 +18,8 @@ struct WaitingOwner {
 
 impl Drop for WaitingOwner {
     fn drop(&mut self) {
+        // A command (a write outside an interactive transaction) holds locks only through this
+        // wait. The locks of a connection are released by its transaction.
         if is_command(self.owner) {
             self.table.state().end_work(self.owner);
         }

@@ -28,6 +28,7 @@ impl Overlay {
     /// Whether the current command has created `index`, so that the store has no entries for it.
     #[inline]
     pub(in crate::decide) fn is_new_index(&self, collection: u32, index: &CompiledIndex) -> bool {
+        // Despite its name, `next_index_id` is the last ID that was assigned.
         self.staged_catalog.is_some()
             && self
                 .catalog

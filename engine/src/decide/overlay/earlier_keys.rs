@@ -25,6 +25,7 @@ const LISTING_GROWTH: usize = 4;
 /// Identifies the keys of a collection or index, as one statement sees them.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct KeySpace {
+    /// The position in the undo log at which the statement began.
     pub(super) statement_start: usize,
     collection: u32,
     index: Option<u32>,
@@ -73,6 +74,7 @@ impl Overlay {
         let KeyListing { collection, index, from, to, is_reversed, limit } = *listing;
         let list_latest =
             |limit| self.list_changed_keys((collection, index), (from, to), is_reversed, limit);
+        // The latest keys are correct if the statement cannot have written any in the range.
         if from >= to || !self.may_have_staged(collection) || self.find_statement_write(0).is_none()
         {
             return list_latest(limit);
@@ -117,6 +119,7 @@ impl Overlay {
         listing: &KeyListing<'_>,
         meter: &WorkMeter<'_>,
     ) -> Result<(), Error> {
+        // Each iteration is charged at the start of the next, so a write is never left half added.
         let mut steps = 0;
         while meter.spend(steps).is_ok()
             && let Some((collection, id)) = self.find_statement_write(earlier.write_count)

@@ -72,7 +72,8 @@ impl SqlSession<'_> {
         })
     }
 
-    /// Fills the generated columns of `row`.
+    /// Fills the generated columns of `row`. An update passes the `old` row, whose values are kept
+    /// for the columns that are not in `assigned`.
     pub(super) fn generate_columns(
         &mut self,
         table: &SqlTable,
@@ -86,6 +87,7 @@ impl SqlSession<'_> {
             let stored = old.map(|old| &old.values[at]).filter(|value| !value.is_null());
             row[at] = match stored {
                 Some(stored) if !assigned.contains(&&TableField::Column(at)) => stored.clone(),
+                // Compute in UTC, so that the stored value does not depend on the session.
                 _ => self.with_zone(Some(SessionZone::default()), |session| {
                     session.evaluate_standalone(program, row, types, &types[at])
                 })?,

@@ -25,6 +25,7 @@ impl<'a> SqlSession<'a> {
         merge: &MergePlan,
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
+        // A write reads all its input, whatever limit the consumer has.
         frame.rows_wanted = None;
         let writes: Vec<_> = merge.clauses.iter().filter_map(MergeClausePlan::as_write).collect();
         let Some(first) = writes.first() else {
@@ -34,6 +35,8 @@ impl<'a> SqlSession<'a> {
             });
         };
 
+        // Fire the BEFORE statement triggers of each operation that a clause names, even if no row
+        // uses it. All clauses write the same table.
         let mut operations = OPERATIONS.to_vec();
         operations.retain(|operation| writes.iter().any(|write| write.operation == *operation));
         for operation in &operations {
@@ -43,15 +46,19 @@ impl<'a> SqlSession<'a> {
             self.begin_writes((&first.table, *operation), &assigned, &mut frame.events)?;
         }
 
+        // Write the rows.
         let mut queue = WriteQueue::new(first, self.write_count);
         self.run_plan(frame, &merge.input, &mut |session, frame| {
             if let Some(write) = session.choose_action(frame, merge)? {
+                // This is the value of `merge_action()` in `RETURNING`.
                 frame.slots[merge.action_slot] = SqlValue::text(name_operation(write.operation));
                 session.queue_action(frame, write, &mut queue, sink)?;
             }
             Ok(true)
         })?;
         self.flush_writes(frame, &mut queue, sink)?;
+
+        // Queue the AFTER statement triggers.
         for operation in operations.into_iter().rev() {
             self.end_writes((&first.table, operation), &mut frame.events);
         }
@@ -59,6 +66,7 @@ impl<'a> SqlSession<'a> {
     }
 
     /// The write of the first clause that applies to the current row.
+    /// Returns `None` if no clause applies, or if that clause is `DO NOTHING`.
     fn choose_action<'p>(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -96,7 +104,8 @@ impl<'a> SqlSession<'a> {
         {
             self.host.authorize_conflict(&write.table, write.operation, old, &mut self.meter)?;
         }
-        // The input has one row, which holds the fields of `VALUES (source.*)`.
+        // The clause's own input plan yields exactly one row. It must run, because it computes the
+        // fields that a `*` expands to, as in `INSERT VALUES (source.*)`.
         self.run_plan(frame, &write.input, &mut |session, frame| {
             session.queue_writes(frame, write, old.take(), queue, sink).map(|()| false)
         })?;

@@ -16,7 +16,8 @@ impl PendingWrite<'_> {
 }
 
 impl SqlSession<'_> {
-    /// Returns the partition whose bounds contain `row`, or else the default partition.
+    /// Returns the partition whose bounds contain `row`, or else the `DEFAULT` partition, which has
+    /// no condition. Always returns `None` without the setting `aerodb.postgres_rules`.
     pub(in crate::run) fn find_partition<'t>(
         &mut self,
         table: &'t SqlTable,

@@ -40,6 +40,7 @@ pub(super) fn build_first_argument(arguments: &[FunctionArg]) -> Option<String> 
     }
 }
 
+/// Replaces each specifier of `format()` with the placeholder name, which is quoted for `%L`.
 fn replace_placeholders(format: &str) -> String {
     let mut template = String::new();
     let mut characters = format.chars();
@@ -48,6 +49,7 @@ fn replace_placeholders(format: &str) -> String {
             template.push(character);
             continue;
         }
+        // Skip the position and width, as in `%1$-10s`, to reach the type letter.
         match characters.find(|next| !next.is_ascii_digit() && !matches!(next, '$' | '-' | '*')) {
             Some('%') => template.push('%'),
             Some('L') => template.extend(["'", COMPUTED_NAME, "'"]),

@@ -31,6 +31,7 @@ struct FactCollector<'f> {
 }
 
 impl CodeFacts {
+    /// Adds the tables, calls, strings and features of `statement`.
     pub(in crate::syntax) fn add_tree(&mut self, statement: &Statement) {
         if self.first_value.is_none() {
             let value = find_single_value(statement).and_then(build_template);
@@ -46,6 +47,7 @@ impl CodeFacts {
     }
 }
 
+/// Returns `value` if `statement` has the form `SELECT value`.
 fn find_single_value(statement: &Statement) -> Option<&Expr> {
     let Statement::Query(query) = statement else { return None };
     let SetExpr::Select(select) = &*query.body else { return None };
@@ -79,6 +81,7 @@ fn find_column_path(expr: &Expr) -> Vec<&Ident> {
     }
 }
 
+/// Whether `expr` converts a literal that may depend on the clock, as in `'today'::date`.
 fn is_relative_time(expr: &Expr) -> bool {
     let literal = match expr {
         Expr::Cast { data_type: DataType::Text, .. } => None,
@@ -231,6 +234,8 @@ impl Visitor for FactCollector<'_> {
     }
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+        // Parents are visited first. `'drop ' || name` gives one template, and marks its left
+        // operand as a fragment below, so that `'drop '` does not give a second one.
         if !self.fragments.remove(&ptr::from_ref(expr)) {
             self.facts.templates.extend(build_template(expr));
         }

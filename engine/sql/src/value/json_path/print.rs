@@ -9,6 +9,7 @@ use crate::limits::with_stack;
 /// How tightly an operator binds.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 enum PathPrecedence {
+    /// The context inside brackets or parentheses, where no operator needs further parentheses.
     Enclosed,
     Or,
     And,
@@ -22,6 +23,7 @@ enum PathPrecedence {
 impl fmt::Display for JsonPath {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str(if self.is_strict { "strict " } else { "" })?;
+        // PostgreSQL also encloses the outermost operator: `$.a + 1` prints as `($."a" + 1)`.
         write_expr(f, &self.expr, PathPrecedence::Primary)
     }
 }
@@ -100,6 +102,7 @@ fn write_predicate(
             })
         }
         PathPredicate::Matches(expr, pattern, flags) => {
+            // Print each flag once, in PostgreSQL's order.
             let flags: String = "ismxq".chars().filter(|flag| flags.contains(*flag)).collect();
             write_operation(f, PathPrecedence::Primary, outer, |f, own| {
                 write_expr(f, expr, own)?;

@@ -73,7 +73,8 @@ fn refuse(message: impl Display) -> RestFailure {
 impl CsvBody {
     /// The JSON of each row.
     fn convert(&self, body: &[u8]) -> Result<Vec<Vec<u8>>, RestFailure> {
-        // A blank line is never a row of nulls here.
+        // Declaring all columns `NOT NULL` makes the reader skip blank lines, instead of returning
+        // rows of nulls. Single cells can still be null.
         let columns = self.columns.iter().map(|(name, column_type)| SqlFileColumn {
             name: name.clone(),
             sql_type: column_type.to_string(),
@@ -84,11 +85,15 @@ impl CsvBody {
             skip_lines: Some(0),
             ..TableOptions::default()
         };
+
+        // The first pass matches the header, and detects the formats of numbers and dates.
         let open = |offset| Utf8Reader::at(Cursor::new(body), None, offset);
         let Some(mut analysis) = examine_sql_rows(&open, &options, None).map_err(refuse)? else {
             return Err(refuse("CSV must have the rows of a SQL table; send documents to /api"));
         };
         analysis.layout.nulls = NullSyntax::Word;
+
+        // The second pass returns each row as a JSON object of strings.
         let at = analysis.layout.records.clone();
         let mut source = SqlCsvSource::new(open(at.offset).map_err(refuse)?, at, analysis.layout);
         let refuse_line = |line: u64, why: String| refuse(format!("line {line}: {why}"));
@@ -114,6 +119,7 @@ impl CsvBody {
         Ok(rows)
     }
 
+    /// Parses each cell as its column's type, and returns the row as a JSON object.
     fn render_row(&self, cells: &BTreeMap<String, Option<String>>) -> SqlResult<Vec<u8>> {
         let mut members = Vec::with_capacity(cells.len());
         for (name, cell) in cells {

@@ -6,6 +6,7 @@ use super::*;
 
 async fn list_issues(api: &TestApi, kind: &str) -> Vec<String> {
     let report = api.done("GET", "/admin/advisors", Some(KEY), &Value::Null).await;
+    // The report must never contain the SMTP password.
     assert!(!report.to_string().contains("hush"), "{report}");
     let issues = report["readiness"].as_array().unwrap().iter();
     issues.filter(|issue| issue["kind"] == kind).map(Value::to_string).collect()
@@ -47,6 +48,7 @@ async fn readiness_reports_postgres_rules_and_backups_until_they_are_fixed() {
 
     assert!(list_issues(&api, "backups").await[0].contains("No backups"));
     let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
+    // An old backup is still an issue, and a recent one resolves it.
     for (age_days, count) in [(9, 1), (1, 0)] {
         let time_ms = now_ms - age_days * 86_400_000;
         let backup = json!({ "id": "b", "revision": 1, "time_ms": time_ms, "bytes": 1 });

@@ -40,6 +40,8 @@ async fn a_join_starts_at_the_table_with_the_selective_filter() {
     for tables in ["books, shelves", "shelves, books"] {
         let query = format!("select 1 from {tables} where shelves.id = shelf and label = 's9'");
         let plan = api.run_sql(&format!("explain analyze {query}")).await;
+        // The last row has the totals. Starting at `shelves` reads its 300 rows and the ten
+        // matching books, whereas starting at `books` would read at least 3,000 rows.
         let total = plan.as_array().unwrap().last().unwrap();
         assert!(total[4].as_u64().unwrap() < 600, "{plan}");
         assert_eq!(total[5], 10, "{plan}");

@@ -1,4 +1,8 @@
 //! The upgrade of SQL definitions that an earlier release or translator has stored.
+//!
+//! Each SQL policy is translated into native policies. If it needs several, such as one for each
+//! role, they are named `p`, `p 2` and so on. Older records do not list the generated policies, so
+//! the upgrade has to tell them from those that a user created through the native API.
 
 use aerodb_api_core::caller::{Caller, RouteAccess};
 use aerodb_api_core::catalog_change::{CatalogChangeSet, change_catalog};
@@ -124,8 +128,10 @@ fn open_policy(name: &str, role: &str) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_upgrades_records_and_reports_what_it_finds() {
     let api = TestApi::start().await;
+    // Together, these look like an earlier translation of `p`, so the upgrade replaces them.
     let parts = [open_policy("p", "anon"), open_policy("p 2", "authenticated")];
     api.create_older_table("split", remove_typed_records, &parts).await;
+    // Here only the name of `p 2` looks generated, so it is kept and reported.
     let native = [open_policy("p 2", "anon"), open_policy("q", "anon")];
     api.create_older_table("unclear", remove_typed_records, &native).await;
     api.create_older_table("versioned", lower_version, &[open_policy("any name", "anon")]).await;
@@ -144,6 +150,7 @@ async fn the_leader_upgrades_records_and_reports_what_it_finds() {
     );
     assert!(api.get("/admin/audit").await.json().to_string().contains("sql_upgraded"));
 
+    // DDL that does not affect access keeps even the policy that cannot be translated.
     api.run_sql("alter table unbound add note text; create table other (id int)").await;
     api.run_sql("alter table other rename id to number").await;
     for table in ["split", "versioned", "unbound"] {
@@ -193,6 +200,7 @@ async fn an_upgrade_keeps_native_policies_builds_indexes_and_reports_changed_cal
     let find = |name: &str| api.state.local().unwrap().collection(name).unwrap();
     assert_eq!(find("indexed").indexes[0].name, "by_n");
 
+    // The user's policy keeps the name `p 2`, so the second part of `p` becomes `p 2 2`.
     api.run_sql("alter table contested add note text").await;
     assert_eq!(api.list_policy_names("contested"), ["p", "p 2", "p 2 2"]);
     api.run_sql("drop policy p on contested").await;

@@ -171,6 +171,7 @@ pub struct LockModelState {
     /// The last revision that is committed and applied.
     applied: usize,
     connections: [ModelConnection; CONNECTIONS],
+    /// The connection that holds the lock on each key.
     holders: [Option<usize>; KEYS],
     /// The revision of each key's last write or release.
     journal: [usize; KEYS],
@@ -215,6 +216,7 @@ impl LockModelState {
         rows.any(|(previous, current)| previous.is_some_and(|previous| previous != current))
     }
 
+    /// Applies the next decided revision, and releases its locks. Returns `None` if there is none.
     fn apply(&mut self) -> Option<()> {
         self.applied += 1;
         self.decided.get(self.applied)?;
@@ -294,6 +296,8 @@ impl LockModel {
         }
     }
 
+    /// Requests the lock of a running statement, and stages its write. The statement counts as done
+    /// only if it neither has to wait nor has an outdated snapshot.
     fn execute(self, state: &mut LockModelState, id: usize) -> Option<()> {
         let ConnectionStage::Running(snapshot) = state.connections[id].stage else { return None };
         let statement = state.find_next_statement(id)?;
@@ -321,6 +325,7 @@ impl LockModel {
         Some(())
     }
 
+    /// Adds to `staged` what `statement` writes when it reads the revision `snapshot`.
     fn stage(
         self,
         state: &mut LockModelState,

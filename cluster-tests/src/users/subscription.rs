@@ -1,4 +1,7 @@
 //! A user's realtime subscription to updated rows.
+//!
+//! Messages use the Phoenix format `[join_ref, ref, topic, event, payload]`. Heartbeats and their
+//! replies have the topic `phoenix`.
 
 use futures::{SinkExt, StreamExt};
 use serde_json::{Value, json};

@@ -231,12 +231,14 @@ impl AppUser {
         let mut subscription = match self.subscription.take() {
             Some(open) if open.url == url => open,
             _ => {
+                // Resume just before the oldest write that has not been delivered.
                 let since = self.undelivered.values().next().map(|revision| revision - 1);
                 RowSubscription::open(url, &self.access_token, &self.subscribed_tables, since)
                     .await?
             }
         };
         subscription.renew(&self.access_token).await?;
+        // Waiting for the reply also tests the connection if no write is outstanding.
         let mut is_renewed = false;
         while !is_renewed || !self.undelivered.is_empty() {
             match subscription.next_event().await? {

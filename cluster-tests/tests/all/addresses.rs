@@ -58,6 +58,7 @@ async fn wait_for_reason(cluster: &Cluster, host: NodeId, reason: &str) -> Resul
     .await
 }
 
+/// Waits until `host` exits because its membership has moved to another address.
 async fn wait_fenced(cluster: &Cluster, host: NodeId) -> Result<()> {
     wait_until(SOON, "the former process to exit", || async {
         let code = cluster.node(host).exit_status().and_then(|status| status.code());
@@ -124,6 +125,7 @@ async fn majority_moves_after_the_command_has_run_on_every_node() -> Result<()> 
     wait_for_reason(&cluster, 4, &cluster.node(1).peer_addr()).await?;
     wait_for_reason(&cluster, 4, "aerodb cluster readdress").await?;
 
+    // Hosts 4 and 5 replace nodes 1 and 2. `readdress` expects an exit code and some output.
     let peers = [4, 5, 3].map(|host| cluster.node(host).peer_addr());
     let readdress = async |host: NodeId, peers: &[String], code: i32, output: &str| {
         cluster.node(host).kill()?;

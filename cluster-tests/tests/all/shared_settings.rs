@@ -1,4 +1,6 @@
 //! Nodes and backups report settings that do not match the cluster's.
+//!
+//! `check` runs the CLI, and expects an exit code and some strings in its output.
 
 use std::time::Duration;
 
@@ -46,6 +48,7 @@ async fn wait_for_mismatches(cluster: &Cluster, id: NodeId, names: &[&str]) -> R
 async fn nodes_with_a_wrong_vault_key_are_reported_and_lead_only_as_a_last_resort() -> Result<()> {
     let cluster = start_with_secret(3).await?;
     let wrong_key = write_key_file(&cluster, &"x".repeat(32))?;
+    // Nodes may differ in `query_ms_max`, so only the other limit is reported.
     cluster.node(3).add_args(&["--limit=document_bytes_max=65536", "--limit=query_ms_max=9000"]);
     for id in [2, 3] {
         cluster.node(id).add_args(&[&wrong_key]);

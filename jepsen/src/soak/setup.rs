@@ -32,6 +32,7 @@ pub(super) async fn install_app(args: &AppSoakArgs, cluster: &Cluster) -> Result
     let seeds = (0..args.tasks / TEAM_TASKS).map(|team| {
         Ok(match users.get(team as usize) {
             Some(user) => format!("select seed_team({team}, {team}, '{}')", user.id()),
+            // Every tenth team joins organization 0, which makes it much larger than the others.
             None if team.is_multiple_of(10) => {
                 format!("select seed_team({team}, 0, make_id({team}))")
             }

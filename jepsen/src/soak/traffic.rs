@@ -134,6 +134,7 @@ impl<'a> SoakUser<'a> {
         Ok(self)
     }
 
+    /// Lists the steps of this round: every user action, then the requests in requests.txt.
     fn plan_round(&self) -> Result<Vec<SoakStep>> {
         let Self { team, round, .. } = *self;
         let new_task = (team + 1) * NEW_TASK_NUMBERS + round;
@@ -199,6 +200,7 @@ impl<'a> SoakUser<'a> {
             request = request.json(body);
         }
         let rows = send_user_request(request).await?.body;
+        // An earlier attempt may have deleted the row, although its response was lost.
         let may_be_deleted = method == Method::DELETE && attempt > 0;
         if rows.as_array().is_some_and(Vec::is_empty) && !may_be_deleted {
             return Err(UserFailureKind::Incorrect.because("a row is missing"));
@@ -211,8 +213,11 @@ impl<'a> SoakUser<'a> {
         let Self { team, round, .. } = *self;
         let user = self.account.id();
         let new_tasks = round.min(TASK_LIFETIME_ROUNDS);
+        // Each round sets the position of one seeded task to the round's number, in rotation.
         let positions: u64 = (1..=round).rev().take(TEAM_TASKS as usize).sum();
         let pending = format!("(select count(*) from jobs where user_id = '{user}')");
+        // `seed_team` spreads the tasks over three projects. Every tenth task has a notification,
+        // and every second one a comment. Each new task adds one to all of these counts.
         let checks = [
             (format!("count(*) from tasks where created_by = '{user}'"), TEAM_TASKS + new_tasks),
             (format!("sum(position) from tasks where created_by = '{user}'"), positions),

@@ -58,6 +58,7 @@ impl UsageSample {
         };
         let raft_log_bytes = measure_part("log");
         let telemetry_bytes = measure_part("records") + measure_part("metrics");
+        // The counter skips files that it has seen, so this is the rest of the directory.
         let data_bytes = measure_part(".");
         Ok(Self {
             seconds: elapsed.as_secs_f64(),

@@ -64,6 +64,7 @@ impl BankTransfer {
 
     async fn run(&self, client: &mut Client) -> Result<(), tokio_postgres::Error> {
         let Self { method, from, to, amount, token } = self;
+        // The token shows the checker whether this transfer has committed.
         let record = format!("insert into fee_runs (token) values ('{token}')");
         if matches!(method, TransferMethod::Autocommit) {
             let block =
@@ -154,6 +155,7 @@ impl Workload for ConnectionBankWorkload {
         if worker.chance(50) {
             return self.http.step(worker).await;
         }
+        // 97 % of these operations are transfers, and the others read the total balance.
         let transfer = worker.chance(97).then(|| BankTransfer::draw(worker));
         let op = match &transfer {
             Some(BankTransfer { method, token, .. }) => {
@@ -166,6 +168,7 @@ impl Workload for ConnectionBankWorkload {
         worker.begin(&op, node);
         let response = match timeout(RESPONSE_TIMEOUT, self.take_connection(worker, node)).await {
             Ok(Ok(connection)) => self.send(connection, node, &op, transfer.as_ref()).await,
+            // Without a connection, nothing was sent, so the operation has definitely failed.
             Ok(Err(error)) => JepsenAnswer::broken(&op, node, format!("{error:#}"), false),
             Err(_) => JepsenAnswer::broken(&op, node, "timeout".to_owned(), false),
         };
@@ -208,6 +211,7 @@ impl ConnectionBankWorkload {
             Ok(Ok(body)) => (JepsenEventKind::Ok, body, None),
             Ok(Err(error)) => match find_definite_sqlstate(&error) {
                 Some(code) => (JepsenEventKind::Fail, Value::Null, Some(code.to_owned())),
+                // The request was sent, so it may have committed.
                 None => return JepsenAnswer::broken(op, node, error.to_string(), true),
             },
             Err(_) => return JepsenAnswer::broken(op, node, "timeout".to_owned(), true),

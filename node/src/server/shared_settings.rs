@@ -13,6 +13,7 @@ use crate::shared::secret::Secret;
 /// Returns the fingerprints by setting name. Their encoding must not change between versions.
 pub(super) fn fingerprint_settings(config: &ServerConfig) -> BTreeMap<String, SharedSetting> {
     let limits = &config.limits;
+    // These affect what the leader does on behalf of the whole cluster.
     let leader_settings = [
         ("join_token", config.join_token.as_ref().map_or("", Secret::expose).to_owned()),
         ("peer_names", encode_set(&config.peer_names)),

@@ -44,7 +44,8 @@ impl ReadinessReport {
     }
 }
 
-/// Callers choose the names in a report. With line breaks, these could pass for a recommended fix.
+/// Puts `text` on one line. It can contain untrusted names, which could otherwise use line breaks
+/// to imitate a recommended fix.
 pub(crate) fn join_lines(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }

@@ -1,4 +1,7 @@
 //! Production builds inherit the package overrides of the development build.
+//!
+//! `release` is the development profile, which lowers the optimization level of some packages to
+//! compile faster. Production builds derive from `profiling`, which must override each of them.
 
 #[test]
 fn production_does_not_inherit_a_low_optimization_level() {

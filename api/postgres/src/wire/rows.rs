@@ -55,8 +55,8 @@ pub(crate) struct ResultColumns {
     pub(crate) wire_types: Vec<WireType>,
     /// The table column that each one copies. Empty if none is known.
     origins: Vec<Option<WireColumn>>,
-    /// The composite types inside other rows. The catalog no longer recognizes them in values that
-    /// come from the leader.
+    /// The composite types inside other rows, looked up in advance. The catalog compares row types
+    /// by pointer, so it cannot identify the copies that arrive in a result from the leader.
     nested_types: Vec<(SqlType, WireType)>,
 }
 
@@ -75,7 +75,7 @@ fn identify_nested_types(
     catalog: &dyn SystemCatalog,
 ) -> Vec<(SqlType, WireType)> {
     let mut pending: Vec<_> =
-        columns.fields().iter().filter_map(|it| find_row_type(&it.1)).collect();
+        columns.fields().iter().filter_map(|(_, column_type)| find_row_type(column_type)).collect();
     let mut types = Vec::new();
     while let Some(row_type) = pending.pop() {
         for (_, field_type) in row_type.fields() {
@@ -139,6 +139,7 @@ impl RowEncoder {
         mut write: impl FnMut(usize, &ValueEncoder<'_>, &SqlValue, &mut Vec<u8>) -> SqlResult<()>,
     ) -> SqlResult<()> {
         let binary_types = self.binary_types.as_ref();
+        // The binary format of an array or row contains the type OIDs of its elements.
         let identify = |resolved: &SqlType, declared: &DeclaredType| {
             let Some((columns, catalog)) = binary_types else { return WireType::UNKNOWN };
             let nested = columns.nested_types.iter().find(|(known, _)| known == resolved);

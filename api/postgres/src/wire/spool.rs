@@ -27,6 +27,7 @@ pub(crate) struct ConnectionStorage {
 /// A queue of messages that is written completely, and then read.
 pub(crate) struct ResultSpool {
     directory: Arc<Path>,
+    /// While writing, the messages that are not in the file yet. While reading, the next ones.
     buffer: Vec<u8>,
     /// The bytes of `buffer` that have been read.
     consumed: usize,
@@ -66,6 +67,7 @@ impl ResultSpool {
         write: impl FnOnce(&mut Vec<u8>) -> SqlResult<()>,
     ) -> SqlResult<()> {
         let start = self.buffer.len();
+        // The zeros are replaced by the length, which counts itself but not the one-byte tag.
         self.buffer.extend_from_slice(&[tag, 0, 0, 0, 0]);
         write(&mut self.buffer)?;
         let length = self.buffer.len() - start - 1;

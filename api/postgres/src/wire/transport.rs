@@ -94,6 +94,7 @@ impl ClientTransport {
     async fn fill(&mut self, length: usize) -> ConnectionResult<()> {
         while self.input.len() < length {
             self.flush().await?;
+            // A client may be idle between messages, but must not stall in the middle of one.
             if self.input.is_empty() {
                 self.read_more().await?;
             } else {
@@ -127,11 +128,13 @@ impl ClientTransport {
         self.input.advance(offset + LENGTH_BYTES);
         let body = self.input.split_to(length - LENGTH_BYTES);
         if length > BUFFER_BYTES {
+            // Copy the rest, so that the large allocation is freed together with `body`.
             self.input = BytesMut::from(&self.input[..]);
         }
         Ok(body)
     }
 
+    /// Reads a startup message, which has no tag before its length.
     pub(crate) async fn read_startup(&mut self) -> ConnectionResult<BytesMut> {
         self.read_body(0).await
     }
@@ -151,6 +154,7 @@ impl ClientTransport {
     /// statement then ends its implicit transaction, and can commit without another round trip.
     pub(crate) fn is_sync_next(&self) -> bool {
         let mut rest = &self.input[..];
+        // Skip each such message: its tag, and as many bytes as its four-byte length says.
         while let Some(&[tag::FLUSH | tag::CLOSE, a, b, c, d]) = rest.first_chunk::<HEADER_BYTES>()
         {
             rest = rest.get(1 + u32::from_be_bytes([a, b, c, d]) as usize..).unwrap_or_default();
@@ -165,6 +169,7 @@ impl ClientTransport {
                 return;
             }
         }
+        // The buffer is full, and a disconnect cannot be detected without reading further.
         std::future::pending().await
     }
 

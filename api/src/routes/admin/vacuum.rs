@@ -128,6 +128,7 @@ pub(super) async fn read_progress(
     let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
     let requested = state.fetching(move || view.read_vacuum_record()).await?.requested;
     let mut progress = VacuumProgress::default();
+    // Zero means that no vacuum has ever been requested.
     if requested == 0 {
         return Ok(progress);
     }
@@ -147,6 +148,7 @@ pub(super) async fn request_vacuum(
     caller: &Caller,
     collections: &[String],
 ) -> Result<StartedVacuum, Problem> {
+    // Retry if a concurrent write has changed the vacuum record or deleted one of the snapshots.
     for _ in 1..ATTEMPTS_MAX {
         match write_request(state, caller, collections).await {
             Err(problem)
@@ -160,6 +162,7 @@ pub(super) async fn request_vacuum(
     write_request(state, caller, collections).await
 }
 
+/// Adds the request to the replicated vacuum record, and deletes the expired snapshots.
 async fn write_request(
     state: &ApiState,
     caller: &Caller,
@@ -180,6 +183,7 @@ async fn write_request(
         );
         return Err(Problem::new(Code::TooLarge, detail));
     }
+
     let mut record = view.read_vacuum_record()?;
     record.add_request(&scope, view.revision());
     let now_ms = state.now_ms();

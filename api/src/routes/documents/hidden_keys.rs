@@ -72,6 +72,8 @@ pub(super) async fn insert(
         )
     })?;
     caller.meter().count_sql_write(collection, &[AccessOperation::Insert], rows.len() as u64)?;
+
+    // Empty objects insert the defaults, and an empty column list would be a syntax error.
     let target = if columns.is_empty() { String::new() } else { format!("({columns})") };
     let statement = format!(
         "insert into {table} {target} select {columns} from \

@@ -79,6 +79,7 @@ impl RowExporter {
                 .select(selected.paths().iter().map(FieldPath::to_string))
                 .map_err(convert_error)?;
         } else if form == RowForm::Text {
+            // As in `COPY`, which could not import generated columns again.
             codec.omit_generated();
         }
         Ok(Self { codec, form })
@@ -104,6 +105,7 @@ impl RowExporter {
     pub(super) fn add_columns(&self, page: &[u8]) -> Result<Bytes, Problem> {
         let columns =
             serde_json::to_vec(&describe_columns(&self.codec)).map_err(Problem::internal)?;
+        // `page[1..]` is the object without its opening brace.
         Ok([&b"{\"columns\":"[..], &columns, b",", &page[1..]].concat().into())
     }
 }
@@ -179,7 +181,7 @@ impl RowImporter {
         Ok(fields.to_bytes())
     }
 
-    /// The row of such a document, with only the columns that it has.
+    /// Renders a result of [`Self::preview_document`] as a row, without the columns that it omits.
     pub(super) fn preview_row(&self, document: &[u8]) -> Result<Vec<u8>, Problem> {
         let fields = prepare::body(document, &self.limits)?;
         let mut codec = self.codec.clone();

@@ -34,21 +34,24 @@ fn split_date(text: &str) -> Option<(String, &str)> {
 pub(super) fn normalize_date(text: &str, order: DateOrder) -> Result<String, String> {
     let Some((date, rest)) = split_date(text) else { return Ok(text.to_owned()) };
     let rest = rest.trim_start_matches([',', '.']);
+    // If the time has an unknown format, convert only the date and keep the rest as it is.
     dates::read(&format!("{date}{rest}"), order)
         .or_else(|| Some(dates::read(&date, order)? + rest))
         .ok_or_else(|| format!("'{}' is not a date in the order of this column", shown(text)))
 }
 
 impl DateEvidence {
+    /// Classifies the value `text`, and keeps it if it is the first of its class.
     pub(super) fn add(&mut self, line: u64, text: &str) {
         let Some((date, _)) = split_date(text) else { return };
-        let first = match DateOrder::ALL.map(|order| dates::read(&date, order)) {
+        let example = match DateOrder::ALL.map(|order| dates::read(&date, order)) {
             [Some(_), None] => &mut self.day_first,
             [None, Some(_)] => &mut self.month_first,
             [one, other] if one != other => &mut self.ambiguous,
+            // The date is invalid, or the same in both orders, like `3/3/2026`.
             _ => return,
         };
-        first.get_or_insert_with(|| SampleValue { line, text: shown(text) });
+        example.get_or_insert_with(|| SampleValue { line, text: shown(text) });
     }
 
     /// The order that the values prove, if there is exactly one.
@@ -87,6 +90,7 @@ impl DateEvidence {
                      --dates month-first",
                     describe(value)
                 ),
+                // Without an order, no value depends on it, so either one works.
                 (order, _) => return Ok(order.unwrap_or(DateOrder::DayFirst)),
             },
         };

@@ -14,14 +14,14 @@ pub struct SqlFileColumn {
     pub not_null: bool,
 }
 
-/// The types whose values are spelled alike in files.
+/// A group of SQL types whose CSV cells are normalized in the same way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CellKind {
     Integer,
     Decimal,
     Date,
     Json,
-    /// Another type in which no word such as `NULL` is a value.
+    /// Any other type, such as `uuid` or an array, for which a cell like `N/A` can only mean null.
     Scalar,
     /// A type in which any string may be a value.
     Text,
@@ -61,6 +61,7 @@ pub(super) fn find_column<'c>(
     foldings.into_iter().find_map(|fold| {
         let folded = fold(header);
         let mut similar = columns.iter().filter(|column| fold(&column.name) == folded);
-        similar.next().xor(similar.next())
+        let first = similar.next();
+        if similar.next().is_some() { None } else { first }
     })
 }

@@ -24,6 +24,7 @@ pub(super) fn find_dialect(
     let start = dialect::behind_lines(sample, options.skip_lines.unwrap_or(0));
     let rest = &sample[usize::try_from(start.offset).unwrap_or_default()..];
     let rows_max = if options.skip_lines.is_some() { 1 } else { SEARCHED_ROWS_MAX };
+    // A separator that the user has chosen replaces every candidate.
     let separators = SEPARATORS.map(|(known, _)| options.separator.unwrap_or(known));
     let candidates = separators.into_iter().filter_map(|separator| {
         let mut reader = CsvReader::new(rest, start.clone(), separator);
@@ -79,6 +80,7 @@ pub(super) fn has_documents(names: &[&str], columns: &[SqlFileColumn]) -> bool {
         let is_nested = |it: &SqlFileColumn| matches!(it.kind(), CellKind::Json | CellKind::Text);
         columns.iter().any(|it| Some(it.name.as_str()) == outer && is_nested(it))
     };
+    // A name proves nothing if the table has such a column, as with `address_city`.
     let mut candidates = names.iter().filter(|name| **name == "_revision" || is_path(name));
     candidates
         .any(|name| columns.iter().all(|it| it.name != *name && it.name != name.replace('.', "_")))
@@ -97,6 +99,7 @@ pub(super) fn match_names(
             matched.push(None);
             continue;
         }
+        // The key may be named `id`, `_id` or `id_field` even if the table has no such column.
         let is_key = [Some(ID), Some(foreign::ID), id_field].contains(&Some(name.trim()));
         let Some(column) = find_column(columns, name).or(is_key.then_some(&key)) else {
             let known: Vec<_> = columns.iter().map(|column| column.name.as_str()).collect();

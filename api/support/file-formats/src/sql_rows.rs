@@ -165,6 +165,7 @@ impl SqlCsvAnalysis {
             null_words: vec![None; kinds.len()],
         };
         let mut empty_line = None;
+        // A read error ends the pass, and is kept in `broken` for the caller.
         while let Ok(Some(row)) = rows.next().map_err(|broken| self.broken = Some(broken)) {
             if row.fields.iter().all(|field| !field.quoted && field.bytes.is_empty()) {
                 empty_line.get_or_insert(row.line);
@@ -180,6 +181,7 @@ impl SqlCsvAnalysis {
                     }
                     (_, Some(CellKind::Scalar)) => {}
                     (Ok(text), Some(CellKind::Date)) => evidence.dates[at].add(row.line, text),
+                    // A numeric column, or one without a header, which may number the rows.
                     (Ok(text), _) => {
                         evidence.numbers[at].add(row.line, plain(text), false, field.quoted);
                     }
@@ -202,13 +204,16 @@ impl SqlCsvAnalysis {
     ) -> Result<(), FileFormatError> {
         let separator = self.layout.separator;
         let decimal = options.decimal.or_else(|| common_decimal(&evidence.numbers, separator));
+        // The column type is known, so quotes do not turn a number into a string.
         let format = NumberFormat { decimal, separator, quotes_tell: false };
+        // A column with only ambiguous dates follows the other columns, if these all agree.
         let mut orders = evidence.dates.iter().filter_map(DateEvidence::find_order);
         let common_order = orders.next().filter(|first| orders.all(|other| other == *first));
         for (position, column) in columns.iter().enumerate() {
             let numbers = &evidence.numbers[position];
             let dates = &evidence.dates[position];
             let Some(column) = column else {
+                // A column without a header is skipped if it is empty or numbers the rows.
                 unnamed(position, Some(numbers), &mut self.notes)?;
                 continue;
             };

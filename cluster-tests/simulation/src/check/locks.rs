@@ -108,6 +108,7 @@ impl ObservedLocking {
         let is_reported = match &self.end {
             ObservedWriteEnd::Answered(outcome) => outcome.revision == commit.revision,
             ObservedWriteEnd::Unknown => true,
+            // The client was told that nothing had happened.
             ObservedWriteEnd::Nothing => false,
         };
         is_reported && commit.revision > self.floor && commit.written == self.work.list_written()
@@ -143,6 +144,7 @@ impl LockLedger {
         for &(collection, ref row) in rows {
             let id = row["id"].as_str().unwrap_or_default().to_owned();
             match collection {
+                // The team exists only to be locked, and whoever joins first inserts it.
                 TEAMS => {}
                 TOKENS => tokens.push(id),
                 _ => {

@@ -132,8 +132,11 @@ impl SimClient {
         let statements = self.draw_statements(work, &token);
         let run = proto::RunSql { statements: statements.clone(), ..Default::default() };
         let command = wrap_operation(Op::RunSql(run), None);
+
+        // The highest revision that any client has seen. The commit must come after it.
         let floor = *self.world.floor.lock();
         let end = if self.rng.random_bool(0.3) {
+            // Send all statements as one ordinary command, in a single attempt.
             self.send_command(&command, 1).await.0
         } else {
             let transaction = self.draw_transaction(work, command.caller, statements);
@@ -184,6 +187,7 @@ impl SimClient {
         let reply = self.ask(node, SimRequest::Transact(Box::new(transaction))).await;
         let mut checker = self.world.checker.lock();
         match &reply {
+            // Only the transactions that enqueue a job have a lock timeout.
             Some(SimReply::Aborted(TransactionError::LockTimeout)) => {
                 checker
                     .violate("two transactions contended for the ID of an outbox job".to_owned());

@@ -1,4 +1,7 @@
 //! Copies a running node's disk, and later starts the copy at a new address.
+//!
+//! The copy lacks the entries that were committed in between. The network is then partitioned, to
+//! check that the original (`copy.node`) and the copy (`copy.host`) never both count as voters.
 
 use std::path::Path;
 use std::time::Duration;
@@ -25,6 +28,7 @@ pub(super) enum MovePhase {
 }
 
 impl Nemesis {
+    /// Performs the next phase if it is due: copy the disk, start the copy, or split the network.
     pub(super) fn advance_move(&mut self, sim: &mut Sim<'_>, now: Duration) {
         let Some(copy) = self.world.plan.stale_copy else { return };
         let committed = self.world.checker.lock().committed();
@@ -45,6 +49,7 @@ impl Nemesis {
                     self.crash(sim, now, copy.node, loses_power);
                     self.lives.remove(&copy.node);
                 }
+                // Marking the host as down until now makes the nemesis start it.
                 self.lives.insert(copy.host, SimNodeState::Down(now));
                 MovePhase::BeforeSplit { due: now + self.draw_delay() }
             }

@@ -16,6 +16,7 @@ async fn a_read_only_login_cannot_write_lock_or_change_its_role() -> Result<()> 
     expect(&owner, "create temp table scratch (id int)", "0A000").await?;
     let read_only = cluster.create_login("reader", "read_only").await?;
     let reader = read_only.connect(cluster.node(1)).await?;
+    // 25006 is `read_only_sql_transaction`, and 42501 is `insufficient_privilege`.
     for (script, expected) in [
         ("delete from test", "25006"),
         ("begin read write; delete from test", "25006"),
@@ -75,6 +76,7 @@ async fn assumed_claims_apply_unless_the_email_address_is_unverified() -> Result
         create policy invited on test using (id = 1 and auth.email() = 'a@example.com');
         create policy signed_in on test using (id = 2 and auth.jwt() ->> 'sub' = 'ann')";
     expect(&client, definitions, OK).await?;
+    // The result is the ID of the visible row, or `OK` if the policies hide both rows.
     for (name, value, expected) in [
         ("claims", r#"{"email": "a@example.com"}"#, "1"),
         ("claims", r#"{"email": "a@example.com", "email_verified": false}"#, OK),

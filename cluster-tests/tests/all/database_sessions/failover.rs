@@ -13,6 +13,9 @@ async fn sessions_survive_the_leader_and_open_transactions_fail() -> Result<()> 
     let (cluster, login) = start_cluster(3).await?;
     let leader = cluster.wait_leader(SOON).await?;
     let follower = cluster.node(cluster.ids().find(|id| *id != leader.id).context("a follower")?);
+
+    // When the leader dies, `writer` is running single statements, `holder` has an open
+    // transaction, `waiter` waits for its row lock, and `locker` holds an advisory lock.
     let (listener, mut payloads) = listen(&login.url(follower)).await?;
     let writer = login.connect(follower).await?;
     let holder = login.connect(follower).await?;
@@ -43,12 +46,16 @@ async fn sessions_survive_the_leader_and_open_transactions_fail() -> Result<()> 
     let wait = expect(&waiter, "update test set value = value + 1 where id = 2", OK);
     let (count, (), ()) = tokio::try_join!(write, kill, wait)?;
 
+    // The open transaction is lost (`serialization_failure`), and no savepoint recovers it.
     expect(&holder, "delete from test", "40001").await?;
     expect(&holder, "rollback to s", "40001").await?;
+    // The rows started at 10 and 20. Each increment has taken effect exactly once.
     let values = format!("{} 21", 10 + count);
     expect(&holder, "commit; select value from test order by id", &values).await?;
+    // Closing the connection is the only way to tell a client that its advisory lock is lost.
     wait_until_closed(&cluster, &locker).await?;
     cluster.client(follower.id()).query_rows("select pg_notify('jobs', 'after')").await?;
+    // Equal notifications of one transaction arrive once, and the uncommitted one never does.
     for expected in ["before", "after"] {
         let payload = timeout(SOON, payloads.recv()).await?;
         ensure!(payload.as_deref() == Some(expected), "{payload:?}");

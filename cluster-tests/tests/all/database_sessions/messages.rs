@@ -49,6 +49,7 @@ async fn reads_notify_and_failed_statements_keep_their_notices() -> Result<()> {
     expect(&sender, "begin; select announce('rolled back'); rollback", "1").await?;
     expect(&sender, "begin read only; select announce('read'); commit", "1").await?;
     expect_message(&mut messages, "read").await?;
+    // The failing block is a read, a single write, or a later statement of a transaction.
     for (place, script) in [
         ("local", "do $$ begin raise notice 'local'; raise 'x'; end $$"),
         ("alone", "do $$ begin delete from test; raise notice 'alone'; raise 'x'; end $$"),
@@ -72,9 +73,11 @@ async fn a_large_copy_is_one_statement() -> Result<()> {
     expect(&client, definitions, OK).await?;
     let mut sink = pin!(client.copy_in::<_, Cursor<String>>("copy parts from stdin").await?);
     let note = "x".repeat(10_000);
+    // Each row references the last one, so the foreign key holds only at the end.
     for id in 1..=500 {
         sink.send(Cursor::new(format!("{id}\t500\t{note}\n"))).await?;
     }
     ensure!(sink.finish().await? == 500);
+    // The statement trigger has fired once, on a value that started at 10.
     expect(&client, "select value from test where id = 1", "11").await
 }

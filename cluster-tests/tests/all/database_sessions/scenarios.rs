@@ -2,6 +2,9 @@
 //!
 //! A paragraph is a scenario, and a line is `CONNECTION: SCRIPT [=> RESULT]`. A script whose result
 //! is `waits` must wait for a lock, and the next line with `resumes` has its result.
+//!
+//! A result of the form `A | B | C` has one alternative for each isolation level in `LEVELS`. The
+//! first paragraph of a file is a comment, and the first line of a scenario is its title.
 
 use std::sync::Arc;
 

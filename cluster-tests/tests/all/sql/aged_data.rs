@@ -35,6 +35,7 @@ async fn queues_and_hot_rows_do_not_slow_down_scans() -> Result<()> {
         format!("insert into jobs (payload) select generate_series(1, {DELETED_PER_ROUND})");
     let touch_rooms =
         format!("update rooms set activity = activity + 1000 where id <= {DELETED_PER_ROUND}");
+    // This scan passes the updated rooms and their deleted index entries, and then finds room 500.
     let past_hot_rooms =
         format!("/rest/v1/rooms?select=id&order=activity.desc&offset={DELETED_PER_ROUND}&limit=1");
     for _ in 0..ROUNDS {

@@ -1,5 +1,8 @@
 //! `aerodb deploy` gives a cluster the protection that the project has locally, and the settings of
 //! its `[remotes.*]` section.
+//!
+//! The second argument of `project.run` is the expected exit code. A first deployment switches
+//! `aerodb.postgres_rules` on, unless the cluster appears to serve another app.
 
 use super::supabase_projects::ProjectFixture;
 use super::*;
@@ -61,6 +64,7 @@ async fn test_data_does_not_weaken_a_first_deployment() -> Result<()> {
             .run(&format!("policy create {name} own --operation select --using {{}}"), 0)
             .await?;
     }
+    // The policy on `notes` indicates an app in use. `cities` is test data from the quickstart.
     assert_contains(&project.run("deploy --dry-run", 0).await?, "postgres_rules stays off");
     project.service.delete("/admin/collections/notes/policies/own").await?.ok()?;
 
@@ -106,6 +110,8 @@ async fn default_grants_open_unprotected_objects_only_if_the_key_is_explicit() -
     let granted = format!("{POSTS}{} grant all on tags to anon, authenticated", create("tags"));
     let project = ProjectFixture::start(&[(CONFIG, ""), (FIRST, &granted)]).await?;
     assert_contains(&project.run(DEPLOY, 0).await?, "security is disabled on table tags");
+
+    // These objects would be open only through default grants, so the configuration must decide.
     let exposing = "create view all_posts as select * from posts;
         create function total() returns int language sql security definer as 'select 1';
         revoke execute on function total from public";
@@ -120,6 +126,7 @@ async fn default_grants_open_unprotected_objects_only_if_the_key_is_explicit() -
     assert!(!project.run(DEPLOY, 0).await?.contains("rows are open"));
     assert_eq!(project.count("/rest/v1/ledger").await?, 0);
 
+    // Once the default grants are revoked, setting the key to true does not restore them.
     project.write("supabase/migrations/20261203000000_third.sql", &create("later"))?;
     project.write(CONFIG, "")?;
     project.run("deploy --dry-run", 0).await?;
@@ -208,6 +215,7 @@ async fn a_seed_runs_again_when_it_changes_back() -> Result<()> {
         project.run("migration up --include-seed", 0).await?;
     }
     let rows = project.service.query_rows("select n from runs order by id").await?;
+    // A seed is skipped only if it is unchanged since its last run, like the repeated 1.
     assert_eq!(rows, json!([[0], [1], [2], [1], [2], [1]]));
     Ok(())
 }

@@ -84,9 +84,11 @@ async fn check_large_inserts(client: &TestClient) -> Result<()> {
         let csv = format!("ID,note\n{}{last_row}", rows.concat());
         client.request(Method::POST, "/rest/v1/readings").bytes("text/csv", csv)
     };
+    // Anonymous callers have a lower limit. A duplicate key in the last row must undo all rows.
     insert(&client.with_token(None), "").send().await?.expect_status(413)?;
     expect_sqlstate(&insert(client, "0,again").send().await?, "23505")?;
     insert(client, "").send().await?.ok()?;
+    // An empty cell is an empty string, so this row has the only note that is not null.
     insert(client, "2001,").header("prefer", "resolution=merge-duplicates").send().await?.ok()?;
     expect_rows(client, "select count(*), count(note) from readings", json!([[2_002, 1]])).await
 }
@@ -99,6 +101,7 @@ async fn check_large_messages(client: &TestClient) -> Result<()> {
         select pgmq.send('mail', to_jsonb(repeat('x', bytes)))
         from unnest(array[1000000, 10, 10, 300000]) bytes";
     client.query_rows(script).await?;
+    // The size of a response is limited, so only the two small messages arrive together.
     // A retry gets the messages that its first attempt has hidden.
     for (key, count) in [("first", 1), ("first", 1), ("second", 2), ("third", 1)] {
         let request = client.request(Method::POST, "/rest/v1/rpc/take").json(&json!({}));

@@ -93,6 +93,8 @@ async fn generate_block(postgres: &Client, dice: &mut SeededDice) -> Result<Gene
             Err(error) => {
                 postgres.batch_execute("rollback to s").await?;
                 let code = error.code().context("PostgreSQL has failed")?.code();
+                // Half of the constraint violations (class 23) end the block. Any other failing
+                // statement is replaced by a new one.
                 if !code.starts_with("23") || dice.below(2) == 0 {
                     continue;
                 }
@@ -141,6 +143,7 @@ async fn compare_block(
     let is_committed = response.status.is_success();
     postgres.batch_execute(if is_committed { "commit" } else { "rollback" }).await?;
     let sqlstate = response.body["sql"]["sqlstate"].as_str();
+    // These are `feature_not_supported` and `object_not_in_prerequisite_state`.
     let is_supported = !matches!(sqlstate, Some("0A000" | "55000"));
     if is_supported {
         ensure!(sqlstate == block.violation.as_deref(), "{response}, not {:?}", block.violation);
@@ -150,6 +153,7 @@ async fn compare_block(
     }
     if is_committed {
         for (at, count) in block.row_counts.iter().enumerate() {
+            // The first result belongs to `BEGIN`.
             let result = &response.body["results"][at + 1];
             ensure!(result["row_count"] == *count, "statement {at}: {result}, not {count}");
         }
@@ -231,7 +235,8 @@ async fn a_block_is_atomic_with_other_writers_and_a_killed_leader() -> Result<()
             is_done.set(true);
             response
         };
-        // The first round measures the time within which the others kill the leader.
+        // Round 0 runs concurrent updates, and measures how long the block takes. Each later round
+        // kills the leader at a random time within that duration.
         let disturb = async {
             let mut hits = 0;
             if round > 0 {

@@ -1,4 +1,6 @@
 //! `VACUUM FULL` erases deleted data from the files of every node, and changes nothing readable.
+//!
+//! `check` runs the CLI, and expects an exit code and some strings in its output.
 
 use std::path::Path;
 

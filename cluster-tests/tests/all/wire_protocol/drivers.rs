@@ -56,6 +56,7 @@ async fn any_node_shows_cancels_and_terminates_a_connection() -> Result<()> {
         ensure!(rows == json!([[[holder_id], lock]]), "{rows}");
         Ok(())
     };
+    // Node 3 has neither connection, but shows the wait and cancels it (57014, `query_canceled`).
     let cancel = async {
         cluster.wait_until(SOON, "the wait", is_blocked).await?;
         let list = operator.get("/admin/connections").await?.ok()?.body;
@@ -66,6 +67,7 @@ async fn any_node_shows_cancels_and_terminates_a_connection() -> Result<()> {
     let wait = async { anyhow::Ok(read_sqlstate(waiter.batch_execute(lock).await)) };
     assert_eq!(tokio::try_join!(wait, cancel)?.0, "57014");
 
+    // A read-only login sees queries without their literals, and cannot terminate a connection.
     let reader =
         cluster.create_login("reader", "read_only").await?.connect(cluster.node(3)).await?;
     let query = "select query from pg_stat_activity where pid = $1";

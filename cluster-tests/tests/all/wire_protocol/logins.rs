@@ -1,4 +1,7 @@
 //! Who can connect, and from where.
+//!
+//! Expected SQLSTATEs: 28P01 is a wrong password, 3D000 an unknown database, and 28000 a connection
+//! that is not authorized.
 
 use std::net::Ipv4Addr;
 
@@ -30,6 +33,7 @@ async fn only_a_login_with_its_own_key_connects() -> Result<()> {
     assert_eq!(try_login(login.url(node) + "_test").await, "3D000");
 
     let owner = cluster.client(1);
+    // The name is taken, a scoped key cannot log in, and a name cannot contain a space.
     for (kind, user, status) in
         [("read_only", "app", 409), ("scoped", "job", 400), ("service", "a b", 400)]
     {
@@ -38,6 +42,7 @@ async fn only_a_login_with_its_own_key_connects() -> Result<()> {
     }
     owner.delete(&format!("/admin/api-keys/{}", login.key_id)).await?.ok()?;
     let replacement = cluster.create_login("app", "read_only").await?;
+    // With the three wrong passwords above, the revoked key reaches the limit of ten failures.
     for _ in 0..7 {
         assert_eq!(try_login(login.url(node)).await, "28P01");
     }

@@ -26,6 +26,7 @@ async fn maintenance_lets_transactions_finish_and_refuses_new_connections() -> R
         let (_client, idle) = tokio_postgres::connect(&url, NoTls).await?;
 
         cluster.wait_until(SOON, action, || request(action)).await?;
+        // Idle connections get `admin_shutdown`, and new ones `cannot_connect_now`.
         assert_eq!(read_sqlstate(timeout(SOON, idle).await?), "57P01");
         assert_eq!(read_sqlstate(tokio_postgres::connect(&url, NoTls).await), "57P03");
         writer.batch_execute("commit").await?;

@@ -66,6 +66,7 @@ async fn psql_verifies_the_certificate_and_early_plaintext_is_refused() -> Resul
     psql.env("PGSSLMODE", "verify-full").env("PGSSLROOTCERT", &authority);
     assert_eq!(read_output(&mut psql).await?.trim().len(), 100_000);
 
+    // Bytes between the TLS request and the handshake must cause an `ErrorResponse`.
     let mut stream = TcpStream::connect(postgres.addr()).await?;
     stream.write_all(&[TLS_REQUEST, &b"plaintext"[..]].concat()).await?;
     assert_eq!(timeout(SOON, stream.read_u8()).await??, b'E');

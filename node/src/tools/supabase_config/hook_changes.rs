@@ -66,9 +66,10 @@ impl ConfigChanges<'_> {
                 continue;
             }
 
-            let may_set_function = is_remote
-                || self.rules == PostgresRules::Pending
-                || !hook.name.starts_with("send_");
+            let is_first_deployment = self.rules == PostgresRules::Pending;
+            let may_set_function =
+                is_remote || is_first_deployment || !hook.name.starts_with("send_");
+            // The section may override only the secret of an existing hook.
             let keeps_uri = current.is_object() && !config.values.is_remote(&format!("{key}.uri"));
             let uri = match hook.find_function_name() {
                 _ if keeps_uri => current["uri"].as_str().map(str::to_owned),
@@ -85,7 +86,9 @@ impl ConfigChanges<'_> {
             let mut value = json!({ "uri": uri });
             match config.read_secret(&secret_key, has_same_uri)? {
                 Some(secret) => value["secret"] = secret.into(),
+                // The hook is unchanged, and keeps its stored secret.
                 None if has_same_uri => continue,
+                // An external URL requires a secret. A function of the project works without one.
                 None if hook.find_function_name().is_none() => {
                     return Err(config.describe_missing(&secret_key).into());
                 }

@@ -1,6 +1,8 @@
 //! Handles the auth and bucket settings in which a cluster is stricter than the project's Supabase
 //! configuration. A key in the cluster's `[remotes.NAME]` section relaxes the setting. A top-level
 //! key is meant for development, and only causes a warning.
+//!
+//! A *rule* pairs a key of the file with the cluster's setting, which it names by a JSON pointer.
 
 use serde_json::json;
 
@@ -35,20 +37,23 @@ impl ConfigChanges<'_> {
         let config = self.config;
         let settings = self.read(AUTH_SETTINGS).await?;
         let defaults = list_default_rules(&config.auth).map_err(anyhow::Error::msg)?;
+        let is_first_deployment = self.rules == PostgresRules::Pending;
         for rule in &defaults {
+            // There is a patch only if the cluster is less strict than the default.
             match rule.build_patch(&settings) {
-                Some(patch) if self.rules == PostgresRules::Pending => {
-                    self.add_auth(rule.key, &patch)
-                }
+                Some(patch) if is_first_deployment => self.add_auth(rule.key, &patch),
                 Some(_) => self.warn(rule.key, "the cluster is less strict than the local default"),
                 None => {}
             }
         }
 
+        // Now warn where the cluster is stricter. It requires confirmation whenever it can send
+        // email, unless `autoconfirm` is set.
         let requires_confirmation = settings["autoconfirm"] != true
             && (settings["mail_server"].is_string()
                 || settings["hooks"]["send_email"].is_object()
                 || config.has_remote_smtp());
+        // An overruled rule is a boolean key, which `restrict_auth` reports.
         let rules = config.auth.iter().filter(|rule| !rule.is_overruled(&settings));
         for rule in rules.chain(&defaults).filter(|rule| !config.values.is_remote(rule.key)) {
             if rule.build_relaxing_patch(&settings).is_some() {
@@ -71,6 +76,7 @@ impl ConfigChanges<'_> {
                 continue;
             };
             let definition = wanted.build_definition();
+            // In these fields the file is the stricter one, so there is nothing to relax.
             let tightened = tighten_bucket(wanted, current);
             for field in ["public", "file_size_limit", "allowed_mime_types"] {
                 let key = format!("storage.buckets.{}.{field}", wanted.name);

@@ -1,5 +1,8 @@
 //! Gives a cluster the URLs, email settings and OAuth providers of its `[remotes.*]` section. The
 //! URLs and secrets at the top level are for development, and are never sent.
+//!
+//! A key is *remote* if that section sets it. `add_auth` plans a merge patch of the cluster's auth
+//! settings, and `add_hidden_auth` does so without printing the patch.
 
 use serde_json::json;
 
@@ -42,6 +45,7 @@ impl SupabaseConfig {
         key: &str,
         is_known: bool,
     ) -> Result<Option<String>, UserError> {
+        // A value that still reads `env(NAME)` refers to a variable that is not set.
         if is_known && self.values.get(key).and_then(find_variable_name).is_some() {
             return Ok(None);
         }
@@ -198,6 +202,7 @@ impl ConfigChanges<'_> {
         if let Some(user) = config.read_remote(&key("user"))? {
             let user = segment(&user);
             url = format_url(&format!("{user}@"));
+            // The cluster reports its SMTP URL as `mail_server`, without the password.
             let is_known = settings["mail_server"] == url;
             match config.read_secret(&key("pass"), is_known)? {
                 Some(password) => url = format_url(&format!("{user}:{}@", segment(&password))),
@@ -227,6 +232,8 @@ impl ConfigChanges<'_> {
                     continue;
                 }
             };
+
+            // If the section overrides only the subject, the cluster keeps its template's body.
             let current = &settings["templates"][name];
             if current.is_object()
                 && !is_remote
@@ -298,6 +305,8 @@ impl ConfigChanges<'_> {
                 provider["issuer"] = issuer.into();
             }
             let is_known = current["client_id"] == id;
+            // A new client ID must not silently lose an issuer or secret that only the top level
+            // has.
             if !is_known {
                 config.refuse_inherited(&key("url"))?;
                 config.refuse_inherited(&key("secret"))?;

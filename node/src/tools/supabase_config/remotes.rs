@@ -70,6 +70,7 @@ impl SupabaseConfig {
         output: CommandOutput,
     ) -> anyhow::Result<Option<String>> {
         let requested_name = args.remote.as_deref().filter(|name| !name.is_empty());
+        // No section applies to a local node, such as the one that `aerodb start` runs.
         let started = StateDirectory::of(&self.directory).read_running();
         if requested_name == Some(NO_REMOTE)
             || started.is_some_and(|it| client.urls().contains(&it.url))
@@ -101,6 +102,7 @@ impl SupabaseConfig {
                 return Ok(Some(section.name.clone()));
             }
             ([], Some(name)) => UserError::usage(format!("{file} has no [remotes.{name}]")),
+            // Continue without a section only if none of them could restrict access.
             ([], None) => {
                 let what = format!("{file}: no [remotes.*] section has the URL of this cluster");
                 let found = sections.iter().find_map(|it| Some((&it.name, it.find_restriction()?)));

@@ -63,6 +63,7 @@ impl BlockScript {
     ) -> Result<BlockPlan, Problem> {
         let mut inputs = MigrationInputs { is_transaction: true, ..inputs };
         let mut summary = DefinitionPlan::default();
+        // The planner calls this for each DDL step, to validate it and get the resulting catalog.
         let mut review = |before: &StoredCatalog, plan: &DefinitionPlan| -> SqlResult<_> {
             changes::check_definitions(state, view, before, plan).map_err(|problem| {
                 let code = problem.sql().map(|failure| SqlState::decode(&failure.sqlstate));
@@ -81,6 +82,7 @@ impl BlockScript {
         Ok(BlockPlan { steps: planned.steps, summary })
     }
 
+    /// Makes the line of `error` relative to the start of its statement.
     fn locate_error(&self, mut error: SqlError) -> Problem {
         let (start, position) = self.find_statement(error.position.map_or(1, |at| at.line));
         if let Some(at) = &mut error.position {

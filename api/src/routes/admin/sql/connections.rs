@@ -109,6 +109,8 @@ impl TransactionDefinitions {
             self.statements.push(Arc::new(statement));
         }
 
+        // `populated` lists the tables that may have rows. Uncommitted rows are invisible here, so
+        // after a write that includes every table.
         let mut inputs = migrations::read_inputs(&self.state, &self.caller, &self.view)?;
         if self.has_written {
             inputs.populated.extend(catalog.collections.iter().map(|it| it.name.clone()));
@@ -237,13 +239,16 @@ async fn run_alone(
     let planner_state = state.clone();
     let planner_caller = caller.clone();
     let source = text.clone();
+    let is_read_only = false;
     let check =
-        move || CheckedScript::check(&source, false, &planner_state, &planner_caller, &view);
+        move || CheckedScript::check(&source, is_read_only, &planner_state, &planner_caller, &view);
     let script = match run_planner(&state, &caller, check).await {
         Ok((script, _)) => Arc::new(script),
         Err(problem) if problem.sql().is_none() => return Err(problem),
+        // The script planner refuses DDL that rewrites rows, which a migration supports.
         Err(_) => return rewrite_rows(&state, &caller, &text, mode).await,
     };
+    // `Steps` is the atomic kind of transaction, for which the statement is too large.
     let transaction = match &script.transactions[..] {
         [only] if only.kind != TransactionKind::Steps => only,
         _ => return rewrite_rows(&state, &caller, &text, mode).await,
@@ -258,6 +263,7 @@ async fn run_alone(
         key: None,
         inspection: SqlInspection::default(),
     };
+    // DDL returns no rows, so these result sets are discarded.
     let mut sets = vec![proto::SqlResultSet::default(); script.statements.len()];
     let mut response = SqlScriptResults::default();
     let result = runner.run_transaction(transaction, &mut sets, &mut response).await;

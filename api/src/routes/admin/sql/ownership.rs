@@ -46,6 +46,8 @@ pub(super) fn infer_unrecorded(
     if live.policies.iter().all(is_derived) || find_record(view, collection).is_some() {
         return Ok(InferredOwners::default());
     }
+
+    // The inference needs only this table and the definitions outside tables.
     let table = live.sql_table.as_deref().map(|table| StoredCollection {
         name: live.name.clone(),
         table: Some(table.clone()),
@@ -67,6 +69,8 @@ fn list_owned_policies(
     collection: &str,
     derived: &[Policy],
 ) -> Result<Vec<Policy>, Problem> {
+    // `former` names the policies of the earlier release. `contested` names users' policies that
+    // have the same name as a derived one, and which SQL therefore does not own.
     let InferredOwners { former, contested, .. } = infer_unrecorded(view, collection, derived)?;
     let former = former.into_iter().map(|name| Policy { name, ..Policy::default() });
     Ok(derived.iter().filter(|it| !contested.contains(&it.name)).cloned().chain(former).collect())
@@ -97,6 +101,9 @@ pub(super) fn changes_file_policies(
     if *derived != plan.file_policies_after {
         return Ok(true);
     }
+
+    // This release derives the same policies before and after the plan. Check whether each policy
+    // of an earlier release still has a SQL definition afterwards.
     let Some(definitions) = &plan.definitions else { return Ok(false) };
     let former = infer_unrecorded(view, OBJECTS, derived)?.former;
     if former.is_empty() {

@@ -98,18 +98,21 @@ impl<'a> TransactionBuilder<'a> {
                     .add_definitions(&definitions, step.line)
                     .map_err(|problem| clear_position(problem).with(STEP_LINE, step.line));
             }
+            // `Load` is like `Run`, but fires no triggers.
             StepAction::Run(statements) | StepAction::Load(statements) => SqlStatementStep {
                 statements: statements.clone(),
                 skips_triggers: matches!(step.action, StepAction::Load(_)),
                 is_internal: step.is_internal,
                 ..Default::default()
             },
+            // `head` is a write without its `WHERE` clause. It runs here without batches.
             StepAction::Write { rows, head, fires_triggers } => SqlStatementStep {
                 statements: vec![format!("{head} where ({})", rows.filter)],
                 skips_triggers: !fires_triggers,
                 is_internal: !fires_triggers,
                 ..Default::default()
             },
+            // The leader fails with this error if the query finds a violating row.
             StepAction::Verify { rows, sqlstate, message } => {
                 let RowSelection { table, alias, key, filter, .. } = rows;
                 let key = key.as_deref().unwrap_or("'unknown'");
@@ -163,6 +166,7 @@ impl<'a> TransactionBuilder<'a> {
 
         let mut documents = SystemWrite::new();
         if catalog_changes.iter().any(changes::references_users) {
+            // A foreign key to `auth.users` needs that collection, which is created on demand.
             documents = documents.create(&USERS)?;
         }
         let plain_indexes = catalog_changes.iter().filter(|change| {
@@ -229,6 +233,7 @@ impl PlannedTransaction {
     ) -> Result<CommittedTransaction, Problem> {
         let Self { operation, origins, plain_indexes } = self;
         if origins.iter().any(|origin| !origin.is_internal) {
+            // The caller's own writes are refused early if the node is overloaded.
             state.acquire_write()?;
         }
         let command = proto::Command {

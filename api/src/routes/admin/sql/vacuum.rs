@@ -31,6 +31,7 @@ pub(super) async fn run_vacuum(
     let collections = resolve_tables(&view, vacuum)?;
     // The vacuum waits until earlier views are closed.
     drop(view);
+    // The named tables store nothing, and an empty list would vacuum the whole database.
     if collections.is_empty() && !vacuum.tables.is_empty() {
         return Ok(());
     }

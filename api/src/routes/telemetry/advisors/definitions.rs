@@ -67,6 +67,7 @@ fn describe_table(table: SchemaFinding) -> AdvisorFinding {
 }
 
 fn describe_definer(function: SchemaFinding) -> AdvisorFinding {
+    // If a policy or view calls the function, revoking the privilege would break it.
     let severity = if function.needed_by.is_some() { Info } else { Warning };
     let remedy = match &function.needed_by {
         Some(dependent) => format!(
@@ -115,6 +116,7 @@ fn list_native_predicates(view: &StateView) -> Vec<NativePredicate> {
         for policy in collection.policies.iter().filter(|policy| !policy.disabled) {
             let filters = [&policy.using, &policy.check]
                 .map(|json| serde_json::from_slice::<Value>(json).unwrap_or_default());
+            // Search both JSON filters, including nested `$and` and `$or` lists.
             let mut pending = Vec::from_iter(&filters);
             while let Some(filter) = pending.pop() {
                 for operator in ["$and", "$or"] {

@@ -25,6 +25,7 @@ pub(super) fn list_issues(
         issues.extend(check_tls(state, view, nodes)?);
         issues.extend(check_builds(nodes));
     }
+    // `ReadinessKind` declares its variants in order of importance.
     issues.sort_by_key(|issue| issue.kind);
     Ok(issues)
 }

@@ -7,7 +7,7 @@ use aerodb_proto::SqlParameter;
 /// The values of a query. The default writes them as literals, which every leader can run.
 #[derive(Debug, Default)]
 pub struct QueryParameters {
-    /// The number of the first parameter.
+    /// The number of the first parameter, or `None` to write literals instead.
     first_number: Option<usize>,
     values: Vec<SqlParameter>,
 }

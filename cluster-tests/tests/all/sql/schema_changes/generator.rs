@@ -128,6 +128,7 @@ impl StatementGenerator {
                 Some(("new", rest)) => name_object(self.step) + rest,
                 Some(("old", rest)) => name_object(self.dice.below(self.step + 1)) + rest,
                 Some((symbol, rest)) => self.choose(list_choices(symbol)).to_owned() + rest,
+                // This `<` is part of a SQL operator.
                 None => format!("<{part}"),
             };
         }

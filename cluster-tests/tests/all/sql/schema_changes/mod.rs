@@ -96,6 +96,8 @@ impl Comparison {
 
     /// Applies a statement to both systems. Returns false if it is not meaningful in PostgreSQL.
     async fn try_step(&mut self, statement: &str) -> Result<bool> {
+        // PostgreSQL's transaction stays open until AeroDB has accepted or refused the statement.
+        // If a dependent object blocks the change there, AeroDB must refuse it too.
         let outcome = self.query(&format!("begin; {statement}")).await;
         let is_blocked = outcome.as_ref().is_err_and(|error| {
             error.code() == Some(&SqlState::DEPENDENT_OBJECTS_STILL_EXIST)
@@ -177,6 +179,7 @@ impl Comparison {
             );
             let mut row = json!({ "id": 101 + generator.step });
             for column in self.query(&columns).await? {
+                // The first letter is the type category: `N` for numbers and `E` for enums.
                 let (category, name) = column.split_at(1);
                 row[name] = match category {
                     "N" => json!(1 + generator.dice.below(4)),

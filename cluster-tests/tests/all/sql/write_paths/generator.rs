@@ -8,6 +8,7 @@ pub(super) const TABLE_COUNT: u64 = 3;
 const ROW_COUNT: u64 = 5;
 const KEY_MAX: u64 = 8;
 
+/// The referential actions. Here and in other lists, repeated entries are drawn more often.
 const ACTIONS: &[&str] = &[
     "cascade",
     "cascade",
@@ -170,6 +171,7 @@ impl WriteGenerator {
     /// Generates the insert of a table's initial rows, all of which satisfy the foreign keys.
     pub(super) fn generate_rows(&mut self, table_number: u64) -> GeneratedWrite {
         let rows = (1..=ROW_COUNT).map(|id| {
+            // The first table references itself, so its first rows are roots without a parent.
             let parent = if table_number == 1 && id < 4 { None } else { Some(self.draw(id)) };
             json!({ "id": id, "code": id, "a": parent, "b": self.draw(ROW_COUNT) })
         });
@@ -208,10 +210,12 @@ impl WriteGenerator {
                 key: self.choose(&["id", "id", "code"]),
                 is_ignored: self.draw(4) == 1,
             },
+            // Change a referenced key of one row, which runs the `ON UPDATE` actions.
             3 | 4 => {
                 let column = self.choose(&["id", "code"]);
                 WriteKind::Update { first, last: first, values: self.generate_row(&[column]) }
             }
+            // Change foreign keys or `n` in a range of rows.
             5 => {
                 let columns = [self.choose(&["a", "b", "n"]), self.choose(&["a", "n"])];
                 WriteKind::Update { first, last, values: self.generate_row(&columns) }

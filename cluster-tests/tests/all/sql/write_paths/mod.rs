@@ -73,6 +73,7 @@ fn read_sqlstate(response: &TestAnswer) -> Option<&str> {
     })
 }
 
+/// Returns the document ID of the row with the integer key `id`.
 fn format_id(id: u64) -> String {
     format!("{id:016}")
 }
@@ -80,7 +81,7 @@ fn format_id(id: u64) -> String {
 async fn send_rest(client: &TestClient, table: &str, kind: &WriteKind) -> Result<TestAnswer> {
     let request =
         |method, query: String| client.request(method, &format!("/rest/v1/{table}?{query}"));
-    // With an order, the leader selects the rows by SQL.
+    // A request with `order` selects its rows by SQL. Only some get it, to test both code paths.
     let filter = |first: &u64, last: &u64| {
         format!("id=gte.{first}&id=lte.{last}{}", if *first > 3 { "&order=id" } else { "" })
     };

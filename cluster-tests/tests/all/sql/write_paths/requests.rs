@@ -52,6 +52,7 @@ async fn write_one_row_concurrently(cluster: &Cluster) -> Result<()> {
     let mut writers = JoinSet::new();
     for number in 0..CLIENT_COUNT {
         let client = cluster.client(1 + number % 3);
+        // Upserts, limited updates and plain updates must each get a version of their own.
         let (method, query) = match number % 4 {
             0 => (Method::POST, "on_conflict=id"),
             1 => (Method::PATCH, "id=eq.1&order=id&limit=1"),
@@ -90,6 +91,8 @@ async fn retry_a_limited_delete(service: &TestClient) -> Result<()> {
 }
 
 async fn enforce_keys_after_the_last_operation(service: &TestClient) -> Result<()> {
+    // In between, member `y` has no team and two teams are named `B`. Only the final state counts,
+    // so deleting and reinserting team `a` does not cascade to its member either.
     let operations = json!([
         { "op": "insert", "collection": "members", "document": { "id": "y", "team": "c" } },
         { "op": "delete", "collection": "teams", "id": "a" },
@@ -114,6 +117,8 @@ async fn enforce_keys_after_the_last_operation(service: &TestClient) -> Result<(
     expect_rows(service, "select team from members order by id", json!([["a"], ["c"]])).await
 }
 
+/// A user cannot reuse the ID of a deleted row (428C9, `generated_always`), but the service key
+/// can.
 async fn refuse_a_used_identity(service: &TestClient) -> Result<()> {
     let user = TestAccount::sign_up(service, "ann").await?.client;
     let id = user.post("/api/projects", &json!({})).await?.ok()?.body["id"].take();

@@ -16,6 +16,7 @@ use aerodb_ddl::{LostChecks, NativeFallback, SourceDatabase};
 
 use collection::FieldDefinitions;
 
+/// Returns the plan, with the `CHECK` constraints that no JSON Schema expresses (`lost_checks`).
 pub(super) fn plan_fallback(source: &SourceDatabase) -> NativeFallback {
     let mut definitions = BTreeMap::new();
     let mut lost_checks = LostChecks::new();

@@ -91,6 +91,7 @@ pub(super) fn add_code(source: &SourceDatabase, plan: &mut ProjectPlan) {
     let mut reported_locations: BTreeSet<_> =
         plan.notes.iter().map(|note| note.place.clone()).collect();
     reported_locations.remove("");
+    // The functions that policies call get a different note.
     let conditions = source.tables.iter().flat_map(|table| table.list_policy_facts());
     let policy_calls = conditions.flat_map(|facts| facts.calls).collect();
 

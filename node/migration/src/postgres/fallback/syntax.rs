@@ -89,6 +89,7 @@ fn parse_body_query(text: &str, language: Option<&str>) -> Option<Query> {
         Ok(block) => (block, OutlineKind::Return),
         Err(_) => (parse(true).ok()?, OutlineKind::Other),
     };
+    // The block must have no exception handlers, and one statement with one query.
     let [body] = &block.lists[..] else { return None };
     let [statement] = &body[..] else { return None };
     let [query] = &statement.queries[..] else { return None };

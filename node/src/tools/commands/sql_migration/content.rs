@@ -51,6 +51,7 @@ impl ScriptContent {
                     return Ok(Self::Streamed(Arc::new(script)));
                 }
                 Err(error) if file.bytes > WHOLE_BYTES_MAX => return Err(file.refuse(&error)),
+                // The file fits one migration, or cannot be split but is small enough to send.
                 _ => {}
             }
         }

@@ -38,6 +38,7 @@ pub(super) async fn guard_exposure(
     mut files: Vec<MigrationFile>,
     checked: &mut MigrationStatus,
 ) -> anyhow::Result<Option<String>> {
+    // `unprotected` lists the grants on objects that no policy protects. Older clusters omit it.
     if guard == ExposureGuard::Allow || checked.unprotected.as_ref().is_some_and(Vec::is_empty) {
         return Ok(None);
     }

@@ -61,7 +61,8 @@ impl MigrationSession<'_> {
         Err(UserError::failed(what).why(why).remedy(remedy).into())
     }
 
-    /// Applies the parts that have not run, and then records the file.
+    /// Applies the parts that have not run, and then records the file. Returns the first part that
+    /// the cluster refuses, or `None` on success.
     pub(super) async fn apply_parts(
         &self,
         file: &MigrationFile,
@@ -86,6 +87,7 @@ impl MigrationSession<'_> {
                 resume_after.take_if(|last| *last == version);
                 continue;
             }
+            // A new part before the end of the earlier run means that applied SQL was edited.
             if resume_after.take().is_some() {
                 self.output.note(format!(
                     "WARNING:  {} differs from what an unfinished run applied, so it runs from \
@@ -101,6 +103,7 @@ impl MigrationSession<'_> {
                 Ok(status) => status,
                 Err(error) => return Ok(Some(PartFailure::new(error, part.line_offset, None))),
             };
+            // An atomic part is applied by now. Any other part must be advanced step by step.
             if !status.is_applied(&migration.version)
                 && let Some(error) = self.run_steps(&migration.version).await?
             {

@@ -52,6 +52,7 @@ impl ReplayedProject {
                 break;
             }
         }
+        // Report the planning error only if no refused statement explains it.
         if let Err(error) = planned
             && report.refused.is_empty()
         {
@@ -92,6 +93,7 @@ async fn replay_file(
     file: &MigrationFile,
     report: &mut CheckReport,
 ) -> anyhow::Result<()> {
+    // A file that is too large for one migration is checked only up to its first failure.
     if let Some(script) = &file.streamed {
         if let Some(failure) = session.apply_parts(file, script).await? {
             let refusal =
@@ -110,9 +112,11 @@ async fn replay_file(
         }
     };
 
+    // The version of a duplicate is taken, so it runs as a plain script.
     let whole = if file.is_duplicate { &MigrationFile::of_script(&file.sql) } else { file };
     if let Some(file_error) = attempt(session, whole).await? {
         let known_count = report.refused.len();
+        // Each part is a range of statements. `divide` isolates the one on the failing line.
         let mut parts = outline.divide(outline.span(), file_error.line);
         while !parts.is_empty() {
             if report.refused.len() >= REFUSALS_MAX {
@@ -128,6 +132,7 @@ async fn replay_file(
                 Some(error) => parts = [outline.divide(part, error.line), parts].concat(),
             }
         }
+        // Every part has succeeded separately, so the error belongs to the file as a whole.
         if report.refused.len() == known_count {
             report.refuse_file(&file.file_name, file_error);
         }
@@ -136,6 +141,7 @@ async fn replay_file(
     Ok(())
 }
 
+/// Applies `file`. Returns the node's refusal, or `None` on success.
 async fn attempt(
     session: &MigrationSession<'_>,
     file: &MigrationFile,

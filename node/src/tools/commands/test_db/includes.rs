@@ -48,7 +48,8 @@ impl ExpandedScript {
                 "a test can include at most {INCLUDES_MAX} files: check whether {} includes itself",
                 include.path
             );
-            // The Supabase CLI runs psql in the directory of the tests.
+            // `\ir` is relative to the including file, and `\i` to the working directory. The
+            // Supabase CLI runs psql beside the tests, so `\i` also falls back to that directory.
             let named = Path::new(&include.path);
             let directory = path.parent().context("the test is not a file")?;
             if include.is_relative || !named.exists() {

@@ -37,6 +37,7 @@ impl SimpleFile {
                 // Such a step only suspends or restores client access between other steps.
                 StepAction::Define { statements, temporary: None, .. } if statements.is_empty() => {
                 }
+                // The one catalog change, which must come before all data statements.
                 StepAction::Define { statements, is_rewrite: false, .. }
                     if file.definitions.is_empty() && file.statements.is_empty() =>
                 {
@@ -45,11 +46,13 @@ impl SimpleFile {
                 StepAction::Run(statements) if can_write => {
                     file.statements.extend_from_slice(statements)
                 }
+                // `head` is an `UPDATE` or `DELETE` without its `WHERE` clause.
                 StepAction::Write { rows, head, fires_triggers: true } if can_write => {
                     file.statements.push(format!("{head} where ({})", rows.filter))
                 }
                 _ => return Err(format!("below feature level 10, line {} is a step", step.line)),
             }
+            // The statements that this step has added get its line.
             file.lines.resize(file.statements.len(), step.line);
         }
         Ok(file)
@@ -106,6 +109,7 @@ impl MigrationRunner<'_> {
         self.commit((catalog_changes, record), migration, "sql_migration_applied", progress)
             .await
             .map_err(|problem| {
+                // Convert the index of the failing statement to its line in the file.
                 let index = problem.member(STATEMENT).and_then(Value::as_u64);
                 let line = index.and_then(|index| lines.get(usize::try_from(index).ok()?));
                 problem.with(STEP_LINE, line.copied().unwrap_or(1))

@@ -34,9 +34,11 @@ pub(in crate::routes::admin::sql) async fn run_in_steps(
         name: "connection".to_owned(),
         sql: format!("{statement}\n;\n{NO_TRANSACTION}\n"),
     };
+
     let runner = MigrationRunner { state, caller };
     let result = runner.run_to_end(file, snapshot.clone()).await;
     if let Err(problem) = &result {
+        // If the migration cannot be abandoned, keep its snapshot so that it can be reverted.
         runner.abandon(&version).await?;
         if runner.read_current(&version).await?.is_some() {
             return Err(report_unfinished(problem));

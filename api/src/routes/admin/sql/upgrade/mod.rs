@@ -44,6 +44,7 @@ async fn watch_catalog(state: ApiState) {
         let is_due = state.handle().is_leader()
             && has_outdated_records(&state)
             && state.local().is_ok_and(|view| can_upgrade(&view));
+        // A conflict only means that the catalog has changed meanwhile, so it causes no backoff.
         if is_due
             && let Err(problem) = upgrade_catalog(&state).await
             && problem.code() != Code::Conflict
@@ -87,6 +88,7 @@ async fn upgrade_catalog(state: &ApiState) -> Result<(), Problem> {
     let planning = state.clone();
     for step in run_planner(state, &caller, move || steps::plan_steps(&planning, &view)).await? {
         let mut result = submit(state, &caller, step.command, revision).await;
+        // While the command is refused permanently, try alternatives that change less.
         for fallback in step.fallbacks {
             if result.as_ref().is_err_and(|problem| !is_temporary(problem)) {
                 result = submit(state, &caller, fallback, revision).await;

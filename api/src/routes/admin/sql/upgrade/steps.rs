@@ -112,6 +112,9 @@ fn plan_step(
     let live = find_collection(view, name)?;
     let owners = CurrentOwners::find(view, &live, new)?;
     let old = owners.translation;
+
+    // Every command records the translation that it leaves in force. It also reports policies of
+    // unknown origin (`Ambiguous`), and calls that now resolve to another function (`Rebound`).
     let build_command = |table: &NativeTable, mut findings: Vec<SqlUpgradeFinding>, changes| {
         findings.extend(list_findings(SqlUpgradeOutcome::Ambiguous, &owners.ambiguous_names));
         findings.extend(list_findings(SqlUpgradeOutcome::Rebound, &new.rebound));
@@ -233,6 +236,7 @@ fn list_rebuilds(
         }
         rest
     };
+    // Remove the objects that only `before` has, and add those that only `after` has.
     let kept = CollectionDefinition::of(live).without_table(&subtract(before, after));
     kept.with_table(&subtract(after, before), state)?.changes_from(&CollectionDefinition::of(live))
 }

@@ -11,6 +11,7 @@ Deno.serve(async () => {
   await sql`create table if not exists visits (id int primary key)`
   await sql`begin`
   const [{ id }] = await sql`insert into visits values (${1}) returning id`
+  // Only the host in SUPABASE_DB_URL must accept a connection.
   const hosts = [url.hostname, "guessed.db.aerodb.internal", "database.invalid"]
   return Response.json([id, ...(await Promise.all(hosts.map(connect)))])
 })

@@ -105,6 +105,9 @@ impl SqlSession<'_> {
             PlanNode::Buffered { buffer, .. } if let Some(rows) = &frame.buffers[*buffer] => {
                 RowEstimate::new(rows.len() as f64, 0.0)
             }
+            PlanNode::Buffered { buffer, .. } if let Some(rows) = frame.partitions.get(buffer) => {
+                RowEstimate::new(rows.count_rows() as f64, 0.0)
+            }
             PlanNode::Buffered { cte: Some(cte), base, .. } => {
                 let copies = cte.slots.iter().copied().zip(*base..).collect();
                 self.estimate_copies(frame, &cte.plan, copies, context)?

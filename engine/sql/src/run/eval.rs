@@ -399,7 +399,12 @@ impl SqlSession<'_> {
         if function.is_strict && arguments.iter().any(SqlValue::is_null) {
             return self.meter.spend(1).map(|()| SqlValue::Null);
         }
-        let bytes = arguments.iter().map(|it| it.measure().0).sum();
+        // Measuring a structured value takes linear time, which only a reader is charged for.
+        let bytes = if function.reads_arguments {
+            arguments.iter().map(|it| it.measure().0).sum()
+        } else {
+            0
+        };
         self.meter.spend(count_call_steps(function, bytes))?;
         self.poll_interrupt()?;
         let value = match function.body {

@@ -98,6 +98,10 @@ pub(super) struct RowPartition {
 }
 
 impl RowPartition {
+    pub(super) fn count_rows(&self) -> usize {
+        self.chain.row_count
+    }
+
     pub(super) fn list_rows(&self) -> impl Iterator<Item = &[SqlValue]> {
         let mut next = self.chain.first;
         (0..self.chain.row_count).map(move |_| {

@@ -24,6 +24,8 @@ pub(super) fn erase_dropped_values(
 ) -> Result<OperationDecision, DecideError> {
     overlay.require_level(proto::FEATURE_LEVEL_10, "VACUUM FULL")?;
     let collection_id = step.collection_id;
+
+    // The pins are the revisions at which snapshots still read this collection.
     let pins = list_pins(overlay, collection_id)?;
     let changes = overlay.catalog().column_changes(collection_id);
     let dropped = DroppedValues { changes, pins: &pins, up_to_revision: step.up_to_revision };
@@ -45,6 +47,7 @@ pub(super) fn erase_dropped_values(
         }
     }
     if effects.is_empty() {
+        // Nothing is written, so report the revision before the one reserved for this command.
         return Ok(OperationDecision::Noop { revision: stamp.revision - 1, result: DONE });
     }
     Ok(OperationDecision::Change { effects, result: DONE })

@@ -1,4 +1,7 @@
 //! The phase of a [vacuum](crate::vacuum) that each node runs on its own files.
+//!
+//! The node deletes expired data, waits until the older *views* (read snapshots) are closed,
+//! compacts its files, and records the number of the completed request.
 
 use std::ops::Range;
 use std::sync::{Arc, Weak};
@@ -42,7 +45,12 @@ impl Engine {
         let store = Arc::downgrade(&self.current().store);
         while self.collect_step()? {}
         let current = self.current();
+
+        // Each view holds a clone of `view_token`. Give later views a new token, so that the old
+        // one's reference count falls to zero when the last earlier view closes.
         let token = Arc::downgrade(&current.view_token.swap(Arc::default()));
+
+        // The cached view that readers share holds the old token too.
         current.forget_view();
         Ok(OpenViews { token, store })
     }
@@ -52,7 +60,8 @@ impl Engine {
     /// # Errors
     /// When the storage fails.
     pub fn compact(&self, scope: &VacuumScope) -> Result<(), Error> {
-        // Holding the whole state would keep its shared view open.
+        // Keep only the store and `generation`, the guard that keeps its directory from being
+        // deleted. Holding the whole state would keep its shared view open.
         let current = self.current();
         let _generation = current.generation.clone();
         let store = current.store.clone();

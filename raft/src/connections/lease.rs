@@ -56,6 +56,8 @@ impl LeaderLink {
     pub(super) fn encode(&self, request: &mut ConnectionRequest) -> Bytes {
         request.lease_id = self.lease_id;
         request.term = self.term;
+
+        // Report this node's vote, which helps the leader to confirm that it still has a quorum.
         request.supported_term = self.node.consensus.voter.find_supported_term(self.leader);
         request.encode_to_vec().into()
     }
@@ -120,7 +122,7 @@ impl LeaderLink {
 /// A lease that a background task renews. Dropping it releases everything on the leader.
 pub(super) struct ConnectionLease {
     pub(super) link: LeaderLink,
-    /// The number of the last ordered request.
+    /// The sequence number of the last step or other request that the leader must run in order.
     pub(super) number: u64,
     /// Cancelled when the lease is lost or dropped.
     pub(super) ended: CancellationToken,

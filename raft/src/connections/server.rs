@@ -1,4 +1,7 @@
 //! Receives the requests of connections on the leader, and grants, renews and ends their leases.
+//!
+//! A *lease* keeps a connection's transaction and locks alive on the leader while the connection's
+//! node renews it. An *epoch* is an uninterrupted period in which this node is the leader.
 
 use std::sync::Arc;
 
@@ -50,6 +53,8 @@ fn dispatch(node: &Arc<RaftNode>, message: Message) {
     let build_context =
         |ended| LeaseContext { node: node.clone(), registry: registry.clone(), key, ended };
     let mut leases = registry.leases.lock();
+
+    // The first request of a connection creates its lease.
     if request.number == 1 && request.begin.is_some() {
         if leases.len() >= LEASES_MAX {
             return respond(message, ConnectionFailure::TooManyTransactions);
@@ -63,6 +68,7 @@ fn dispatch(node: &Arc<RaftNode>, message: Message) {
     };
     match request.action {
         Some(Action::Cancel(_)) if request.number == lease.number => lease.cancel.cancel(),
+        // The cancellation is for another request than the current one.
         Some(Action::Cancel(_)) => {}
         Some(Action::EndLease(_)) => lease.ended.cancel(),
         Some(Action::RenewLease(_)) => {
@@ -74,7 +80,8 @@ fn dispatch(node: &Arc<RaftNode>, message: Message) {
             lease.number = request.number;
             lease.cancel = lease.ended.child_token();
             let cancel = lease.cancel.clone();
-            // A dropped request makes its node abandon the lease.
+            // If the task cannot take the request, it gets no response, and its node abandons the
+            // lease.
             drop(lease.requests.try_send(HostedRequest { request, message, cancel }));
         }
         _ => respond(message, ConnectionFailure::Lost),
@@ -86,7 +93,8 @@ fn respond(message: Message, failure: ConnectionFailure) {
     message.answer(response.encode_to_vec());
 }
 
-/// Grants no session-level locks while another node may rely on those of an earlier epoch.
+/// Pauses advisory locks until the leases of earlier epochs have expired, because their nodes may
+/// still rely on such locks. Only the first call of an epoch has an effect, and none blocks.
 fn await_earlier_leases(node: &RaftNode, registry: &ConnectionRegistry) {
     let Some(end) = registry.earlier_leases_end.lock().take() else { return };
     if end <= Instant::now() || node.network.peers.others().is_empty() {

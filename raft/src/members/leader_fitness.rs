@@ -100,7 +100,8 @@ impl RaftNode {
 pub(super) fn defer_elections(node: &RaftNode, settings: &SettingsComparison) {
     let leader = node.consensus.leadership.borrow().leader;
     let fitter = node.list_fitter_voters(settings, node.options.node_id);
-    // A node that is relearning decides for itself when it may stand.
+
+    // A node that is recovering lost data (`relearning`) decides for itself when it may stand.
     let should_defer = fitter.iter().any(|id| Some(*id) != leader)
         && node.has_quorum()
         && !*node.consensus.relearning.borrow();

@@ -5,6 +5,9 @@
 //! different members to Raft: this module raises the member's *generation* in `_nodes`, and the
 //! reconciler removes the former generation before it adds the new one as a learner. The new
 //! process starts Raft only after that is committed (`start/moving.rs`).
+//!
+//! `_nodes` is the system collection with the desired state of each member, its *record*. The
+//! *reconciler* is the leader's task that changes the Raft membership to match those records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,11 +61,13 @@ impl RaftNode {
             return Ok(self.report_move_progress(id, &record));
         }
 
+        // Take the member's newest address from either the Raft membership or its record.
         let latest = match listed {
             Some(listed) if listed.generation >= record.generation => listed,
             _ => record.peer(),
         };
-        // A fenced process that restarts at yet another address must not displace its successor.
+
+        // A process of an older generation must not displace a successor that is still running.
         if sender.generation < latest.generation
             && let Some(successor) = self.network.peers.probe_address(&latest.peer_addr).await
             && successor.node_id == id
@@ -121,6 +126,8 @@ impl RaftNode {
                 && members.get(id).is_some_and(|listed| listed.generation >= record.generation);
             record.wanted == DesiredRole::Voter && record.generation > 0 && !has_arrived
         });
+
+        // A voter that no longer responds at its old address (`serves` is `None`) need not wait.
         if let Some((other, _)) = unfinished
             && voters.contains(&sender.from)
             && self.serves(sender.from).is_some()

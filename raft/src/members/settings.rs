@@ -91,6 +91,8 @@ impl SettingsComparison {
     fn can_decrypt(&self, member: &MemberSettings) -> Option<bool> {
         let infer_from = |other: &MemberSettings| {
             let is_same_key = other.vault_fingerprint == member.vault_fingerprint;
+            // If the other key works, only that key is right. If it fails, the same key fails too,
+            // and nothing follows for a different one.
             if other.decrypts_secrets? { Some(is_same_key) } else { is_same_key.then_some(false) }
         };
         member.decrypts_secrets.or_else(|| self.members.values().find_map(infer_from))

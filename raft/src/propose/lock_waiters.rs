@@ -37,6 +37,7 @@ struct LockWaiter {
 impl LockWaiter {
     /// When the attempt is returned to its node undecided.
     fn abandoned_at(&self) -> Instant {
+        // Session 0 marks a command that the cluster itself has submitted.
         let is_internal = self.task.attempt_id.session == 0;
         self.task.arrived + if is_internal { INTERNAL_WAIT_MAX } else { ATTEMPT_WAIT_MAX }
     }
@@ -77,7 +78,9 @@ impl LockWaiters {
         None
     }
 
+    /// Whether a command of `bytes` fits both the whole queue and the share of `caller`.
     fn has_capacity(&self, caller: Option<&str>, bytes: usize) -> bool {
+        // Counts the waiters of `only`, or all for `None`. The first one fits whatever its size.
         let fits = |only: Option<&str>, fraction: usize| {
             let counted =
                 self.waiters.iter().filter(|it| only.is_none() || it.caller.as_deref() == only);

@@ -3,6 +3,9 @@
 //! Its directory may be a stale copy of a node that is still running. It therefore takes no part in
 //! Raft until the cluster has committed the move (`members/rejoin.rs`), and then abstains until it
 //! has caught up, like a node that lost log entries.
+//!
+//! An *incarnation* is a random ID of a data directory. A member's *generation* rises with each
+//! move, so that the cluster can reject the process at the former address.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -36,6 +39,8 @@ pub(super) struct PendingMove {
 /// The outcome of asking all known members once.
 enum RejoinRound {
     Admitted(proto::RejoinAdmission),
+    /// The leader has accepted the move, but not committed it yet. The string describes its
+    /// progress.
     Started(String),
     NotAccepted(String),
 }
@@ -138,6 +143,8 @@ impl StartingNode {
         }
         let statuses = join_all(contacts.iter().map(|addr| self.peers.probe_address(addr))).await;
         contacts.iter().zip(statuses).all(|(addr, status)| match status {
+            // A node of another cluster is irrelevant. One of this cluster must know no other
+            // voter.
             Some(status) => {
                 *status.cluster_id != *self.identity.cluster_id()
                     || status.membership.iter().all(lists_only_this_node)
@@ -188,6 +195,7 @@ impl StartingNode {
 
     async fn send_rejoin(&self, pending: &PendingMove, addr: &str) -> Result<RejoinResult, String> {
         let request = proto::RejoinRequest {
+            // The ID of the node at `addr` is unknown, so the recipient is 0.
             target: Some(self.identity.target(0)),
             incarnation: pending.incarnation,
             http_addr: self.options.http_addr.clone(),
@@ -212,11 +220,14 @@ impl StartingNode {
         pending: &PendingMove,
         admission: proto::RejoinAdmission,
     ) -> io::Result<()> {
-        // Leaders of earlier terms may still count this node as its former process.
+        // Leaders of earlier terms may still count this node as its former process. Reject them by
+        // advancing to the admission's term, with a vote for no real node (ID 0).
         if self.storage.log.vote().is_none_or(|vote| vote.leader_id.term < admission.term) {
             self.storage.log.save_vote(&Vote::new(admission.term, 0)).await?;
         }
         let store = &*self.storage.log_db;
+
+        // The marker makes the node abstain until it has caught up.
         loss_marker::write(store, LossMarker { loss: LogLoss::Moved, has_vote: true })?;
         self.own = StoredNodeIdentity::update(store, |record| {
             record.peer_addr.clone_from(&self.options.peer_addr);

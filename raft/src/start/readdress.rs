@@ -5,6 +5,9 @@
 //! stored as overrides with the members' next generations, which fences the former processes. The
 //! next leader commits them. A node that has moved waits until all voters have the overrides, and
 //! votes only for the most up-to-date log, because the directories may be copies of different ages.
+//!
+//! A member's *generation* rises with each move. Nodes reject (*fence*) a process with an older
+//! one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -79,6 +82,7 @@ pub fn readdress(
     record.peer_addr.clone_from(own_addr);
     record.generation = record.address_overrides.get(&id).unwrap_or(own_entry).generation;
     if own_entry.peer_addr != *own_addr {
+        // Mark the log as possibly stale, which restricts this node's votes as described above.
         loss_marker::add_loss(&*store, LogLoss::Moved)?;
     }
     log::write_node_record(&*store, &record)?;

@@ -167,6 +167,8 @@ async fn no_transaction_fails_across_promotions() {
         promoted.cancel();
     };
     let (commits, ()) = tokio::join!(futures::future::join_all(clients), promoting);
+
+    // `n` starts at 1, and the final statement increments it once more.
     let expected = format!("[[{}]]", commits.iter().sum::<u64>() + 2);
     assert_eq!(increment_inline(group.node(1), PATIENCE).await.unwrap(), expected);
 }

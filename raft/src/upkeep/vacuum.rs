@@ -1,4 +1,8 @@
 //! Runs the two phases of [vacuums](aerodb_engine::vacuum): the leader's, and that of every node.
+//!
+//! A vacuum (`VACUUM FULL`) erases deleted data from disk. Requests are numbered, and three
+//! counters track them: `requested` is the latest request, `rewritten` the latest whose leader
+//! phase is done, and `completed` the latest for which this node has compacted its files.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -112,6 +116,8 @@ async fn rewrite_rows(node: &Arc<RaftNode>, mut record: VacuumRecord) -> Result<
             after = Some(last_id);
         }
     }
+
+    // A collection's watermark is the revision up to which its history has expired.
     let now_ms = node.upkeep.time.now_ms();
     let watermarks = read_state(node, move |engine| engine.view()?.watermarks_due(now_ms)).await?;
     propose(node, Op::AdvanceWatermarks(proto::AdvanceWatermarks { watermarks })).await?;

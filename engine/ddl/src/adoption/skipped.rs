@@ -38,7 +38,9 @@ pub(super) fn is_skipped(lenient: &LenientReader, subject: &StatementSubject) ->
         other.key == subject.key
             && match other.action {
                 StatementAction::Grant | StatementAction::Revoke => false,
+                // A standalone object, such as a view, is identified by its key alone.
                 _ if subject.kind.is_whole() => true,
+                // For a part of a table, such as a trigger, the key names only the table.
                 action => action == StatementAction::Create && other.name == subject.name,
             }
     })

@@ -40,6 +40,7 @@ impl SourceCatalog {
         }
         let mut unknown_functions = Vec::new();
         for routine in &source.routines {
+            // `define` grants `EXECUTE` on the new function to the default grantees.
             catalog.set_default_grantees(routine.executors.iter().cloned().collect());
             let is_defined = !routine.is_skipped
                 && SqlStatement::parse(&routine.source.text)

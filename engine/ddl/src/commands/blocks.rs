@@ -54,7 +54,7 @@ impl DefinitionReader {
     }
 
     /// Applies a statement of a migration. If the planner has to run it, returns the plain
-    /// statements that replace it.
+    /// statements that replace it. Returns `None` if it stays in the migration unchanged.
     pub(crate) fn expand_statement(
         &mut self,
         statement: &ScriptStatement<'_>,
@@ -66,15 +66,21 @@ impl DefinitionReader {
         let has_calls = !facts.calls.is_empty();
         let defines =
             is_definition || (has_calls && calls_defining(&facts, self.compile()?.catalog()));
+
+        // Run a `DO` block that executes DDL. The host collects its statements in `effects`.
         if defines && let Some(range) = find_block_body(text) {
             let origin = advance_position(START, &text[..range.start]);
             let mut host = BlockHost::new(self, Some(context));
             host.run_body(&text[range]).map_err(|error| shift_error(error, origin))?;
             return Ok(Some(host.effects));
         }
+
+        // Apply plain DDL to the model, so that later blocks see it.
         if is_definition {
             return self.apply(text).map(|()| None);
         }
+
+        // An ordinary data statement runs later, with the migration.
         if !defines && !uses_catalog(&facts) {
             context.written_tables.extend(facts.writes);
             return Ok(None);

@@ -154,9 +154,12 @@ impl DefinitionReader {
     /// Whether the target exists, and has a catalog record that can hold its comment.
     fn can_store_comment(&mut self, object: &ObjectName, part: &ObjectPart) -> SqlResult<bool> {
         if let ObjectName::Relation(key) = object {
+            // A collection that SQL did not create has no SQL record for comments.
             if self.model.is_native(key) {
                 return Ok(false);
             }
+            // The model does not list the columns and constraints of partitions and built-in
+            // tables, so any name is accepted.
             if self.model.has_implied_parts(key)
                 && matches!(part.kind, PartKind::Column | PartKind::Constraint)
             {

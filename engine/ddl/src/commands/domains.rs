@@ -102,11 +102,15 @@ impl DefinitionReader {
             );
             domain.checks[position].name = name;
         } else if cursor.eat("validate constraint") {
+            // Domain checks are always validated, so only the name is checked.
             domain.find_check(&key, &cursor.read_name()?)?;
         } else {
             return self.change_type(cursor, &key);
         }
         self.model.domains.insert(key, domain);
+
+        // Recompile the catalog and validate all tables again, because any of them may use the
+        // domain.
         self.is_stale = true;
         self.revalidates_all = true;
         Ok(())

@@ -33,6 +33,7 @@ impl<'c> IndexClauses<'c> {
         let (source, is_expression) = if cursor.is_at("(") {
             (cursor.read_enclosed()?, true)
         } else if is_call {
+            // Parse only the call's tokens, so that the options after it are left unread.
             ahead.take_group()?;
             let length = cursor.tokens.0.len() - ahead.tokens.0.len();
             let mut call = StatementCursor::new(cursor.text, &cursor.tokens.0[..length]);
@@ -44,9 +45,13 @@ impl<'c> IndexClauses<'c> {
         // These options only decide which queries use the index.
         let collation = if cursor.eat("collate") { cursor.read_key()?.1 } else { String::new() };
         let is_collated = is_linguistic(&collation);
+
+        // Any other word at this position names an operator class, such as `gin_trgm_ops`.
         let has_class =
             ![",", ")", "asc", "desc", "nulls", "with"].iter().any(|word| cursor.is_at(word));
         let operator_class = if has_class { cursor.read_key()?.1 } else { String::new() };
+
+        // Record the class with its normalized parameters, as in `gist_trgm_ops siglen=32`.
         let mut class_clause = operator_class.clone();
         if cursor.is_at("(") {
             class_clause +=

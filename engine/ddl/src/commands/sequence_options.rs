@@ -148,6 +148,7 @@ impl SequenceOptions {
         history: SequenceHistory,
         is_strict: bool,
     ) -> SqlResult<()> {
+        // Merge the options with the old bounds, which an unbounded sequence does not store.
         let old_bounds = sequence.bounds.unwrap_or(SqlSequenceBounds {
             minimum: sequence.start.min(history.minimum.unwrap_or(DEFAULT_MINIMUM)),
             maximum: i64::MAX,
@@ -169,13 +170,17 @@ impl SequenceOptions {
         } else {
             bounds.maximum = bounds.maximum.min(integer_type.maximum);
         }
+
+        // Without `START`, a new sequence starts at its minimum, and an old start is raised to it.
         let start = match (self.start, self.minimum) {
             (Some(start), _) => start,
             (None, BoundOption::Value(minimum)) if history.is_new => minimum,
             (None, BoundOption::Value(minimum)) => sequence.start.max(minimum),
             (None, _) => sequence.start,
         };
-        // `aerodb move` states the start and the maximum of a sequence, but not its minimum.
+
+        // The importer, `aerodb move`, states the start and the maximum of a sequence, but not its
+        // minimum. Lower the minimum, so that a start below 1 stays valid.
         let states_minimum = matches!(self.minimum, BoundOption::Value(_));
         if !states_minimum && !bounds.cycles && is_type_maximum(bounds.maximum) {
             bounds.minimum = bounds.minimum.min(start);

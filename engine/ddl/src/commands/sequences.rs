@@ -2,6 +2,9 @@
 //!
 //! The model holds what `nextval` needs. The type, the cache size and the declared minimum are
 //! kept as annotations, for the system catalog and for later `ALTER SEQUENCE` statements.
+//!
+//! A statement is *strict* unless it comes from stored definitions or project files, which can
+//! contain what only an earlier release accepted. `aerodb move` imports a PostgreSQL database.
 
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
@@ -160,6 +163,7 @@ impl DefinitionReader {
             return Err(refuse("adding CYCLE without bounds", "State MINVALUE and MAXVALUE too."));
         }
         if let Some((table, _)) = &sequence.owner {
+            // An owned sequence is stored with its table, so mark the table as changed.
             self.edit_table(table, USE_COLLECTION_API)?;
         }
         self.remove_implied_bounds(&mut sequence);

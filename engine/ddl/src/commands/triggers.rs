@@ -91,6 +91,7 @@ impl DefinitionReader {
         key: &ObjectKey,
         mut edit: impl FnMut(&str, &TriggerParts) -> SqlResult<Option<String>>,
     ) -> SqlResult<()> {
+        // Copy new triggers into the model first, and have the catalog recompiled after the edit.
         self.collect_routines();
         self.is_stale = true;
         let sources = if self.has_shared_triggers(key) {

@@ -1,5 +1,8 @@
 //! Translates one SQL table into its *native* form: the JSON Schema, references, indexes and
 //! policies of its collection. Defaults, checks and triggers are left to the SQL interpreter.
+//!
+//! A table's *layout* maps its columns to document fields. A *reference* is the document store's
+//! own kind of foreign key, which can point only to a document ID.
 
 use std::sync::Arc;
 
@@ -62,18 +65,24 @@ pub(super) fn translate_files(facts: &DatabaseFacts<'_>) -> TableTranslation {
     translation
 }
 
+/// Translates the table's grants and row-level security into native policies, and records the
+/// operations that they leave closed.
 fn add_policies(
     facts: &DatabaseFacts<'_>,
     table: &TableLayout,
     translation: &mut TableTranslation,
 ) {
     let TableTranslation { native, notes, closed_access, .. } = translation;
-    // The list of served schemas only selects the wording of a note.
+
+    // An empty list of served schemas says that the API hides `public`, and `None` is the default.
+    // The list only selects the wording of a note.
     let served = facts.model.api_settings.hides_public.then(Vec::new);
     let (access, restrictions) = restrict_access(facts, table, served.as_deref(), Vec::new());
     notes.extend(restrictions);
     native.policies = translate_access(facts, table, &access, notes);
-    // `storage.objects` is the only table here without a collection name.
+
+    // The native policies are not passed on for `storage.objects`, which is the only table here
+    // without a collection name.
     let granting_policies: &[_] = if table.collection.is_empty() { &[] } else { &native.policies };
     *closed_access = list_closed_access(facts, table, &native.name, &access, granting_policies);
     if facts.model.postgres_rules {
@@ -127,7 +136,8 @@ fn describe_documents(table: &TableLayout) -> String {
     json!({ "type": "object", "properties": properties }).to_string()
 }
 
-/// Whether SQL enforces `key` by searching for the referencing rows.
+/// Whether `key` cannot be a native reference, because it does not point to a document ID or is
+/// stored as a number. SQL then enforces it by searching for the referencing rows.
 fn needs_lookup(model: &DefinitionModel, table: &ModelTable, key: &ForeignKey) -> bool {
     is_sql_key(model, key) || stores_numbers(model, table, key)
 }
@@ -144,6 +154,8 @@ fn request_indexes(model: &DefinitionModel, layout: &TableLayout) -> Vec<IndexRe
         let serves = |index: &IndexRequest| {
             index.condition.is_none() && index.keys.starts_with(&lookup.keys)
         };
+
+        // No extra index is needed if the primary key or a declared index starts with the columns.
         if !table.primary_key.starts_with(&key.columns)
             && !requests[..declared_count].iter().any(serves)
         {

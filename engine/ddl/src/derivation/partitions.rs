@@ -67,6 +67,8 @@ fn evaluate_bound(compiled: &SqlSchema, source: &str, key: &SqlType) -> SqlResul
         SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => format!("select ({source})::{key}::text"),
         _ => format!("select ({source})::text"),
     };
+
+    // Evaluate at two different times. `None` means an error, a table read or a random value.
     let text = evaluate_constant(compiled, &query, 0);
     if text.is_none() || text != evaluate_constant(compiled, &query, LATER_MICROS) {
         return Err(refuse("a partition bound that is not constant", "Use a literal."));
@@ -131,6 +133,8 @@ pub(super) fn check_new_bounds(
         }
         ranges.extend(partition_ranges.into_iter().map(|range| (range, name)));
     }
+
+    // Compare neighboring ranges. An overlap is an error only if it involves a new partition.
     ranges.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start));
     for ((earlier, first), (later, second)) in ranges.iter().zip(ranges.iter().skip(1)) {
         if first != second

@@ -30,6 +30,8 @@ pub(super) fn add_search_indexes(
         let Some(built) = describe_index(model, table, index) else { continue };
         translation.notes.retain(|note| note.subject != NoteSubject::Index(index.name.clone()));
         let indexes = &mut translation.native.indexes;
+
+        // SQL indexes with the same definition share one native index.
         if indexes.iter().all(|known| known.text != built.text || known.vector != built.vector) {
             add_index(indexes, &index.name, built);
         }
@@ -58,6 +60,7 @@ fn describe_index(
         "gin" | "gist" if key.is_expression => {
             let expression = parse_expression(&key.source).ok()?;
             let column = table.find_column(&find_searched_column(&expression)?)?;
+            // Skip the columns that are not stored in a field of their own name.
             let is_plain = column.name != "id" && table.primary_key != [column.name.as_str()];
             is_plain.then_some(describe_text(column, find_language(&key.source)?))
         }

@@ -115,6 +115,8 @@ impl<'s> SchemaAdvisor<'s> {
 
     /// The tables without row-level security that anonymous callers or all users can access.
     pub fn list_unprotected_tables(&self) -> Vec<SchemaFinding> {
+        // For each table, find a policy that reads it. Enabling row-level security would hide the
+        // table's rows from that policy, so no fix is suggested for such a table.
         let mut readers = BTreeMap::new();
         for condition in &self.usage.conditions {
             let tables = self.usage.list_read_tables(condition);
@@ -157,6 +159,7 @@ impl<'s> SchemaAdvisor<'s> {
             if !function.is_definer() || function.is_trigger() || !is_open(function) {
                 continue;
             }
+            // Skip procedures. For a function, `described.detail` is its signature.
             let ("function", described) = describe_function(function.source())? else { continue };
             let needed_by = dependents.remove(function.source());
             if needed_by.is_some() && is_harmless(function) {
@@ -184,6 +187,7 @@ impl<'s> SchemaAdvisor<'s> {
         };
         for condition in self.usage.conditions.iter().filter(|it| it.applies_to("anon")) {
             add(&condition.facts, condition.describe());
+            // A write that the policy allows also needs the functions that the table calls.
             if condition.is_for_writes
                 && let Some(table) = catalog.table(&condition.table.0, &condition.table.1)
             {
@@ -207,6 +211,7 @@ impl<'s> SchemaAdvisor<'s> {
         for (key, table) in &self.model.tables {
             let collection = self.model.name_collection(key);
             for index in table.indexes.iter().filter(|index| !index.restricts_rows()) {
+                // The storage-level (*native*) name is the SQL name without invalid characters.
                 let native_name = free_name(&index.name, |_| false);
                 let native_key = (collection.clone(), native_name.clone());
                 // A SQL index can have further native indexes, such as a collated one. Their names

@@ -1,5 +1,8 @@
 //! Generates the migration script that turns one catalog into another. Objects are matched by name,
 //! so a rename becomes a drop and a creation. Only renamed enums are detected.
+//!
+//! `ObjectKind` is ordered by creation: roles, schemas, types, sequences, tables, functions and
+//! views, followed by their parts, such as constraints, indexes, policies and privileges.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,6 +29,8 @@ pub struct SchemaDiff {
     pub warnings: Vec<String>,
 }
 
+/// An object's kind, its schema and name, and its *detail*. For a part of a table, the name is the
+/// table's, and the detail is the part's own name. For a function, the detail is its signature.
 type ObjectIdentity<'o> = (ObjectKind, &'o ObjectKey, &'o str);
 
 /// What happens to an object that both catalogs have.
@@ -72,6 +77,8 @@ pub fn diff_catalogs(from: &StoredCatalog, to: &StoredCatalog) -> SqlResult<Sche
     let new_objects = list_objects(new, compiled.catalog())?;
     statements.extend(pair.list_statements(&old_objects, &new_objects));
     statements.extend(diff_comments(old, new, compiled.catalog(), &pair.replaced)?);
+
+    // A function's body can use objects that the script creates later.
     let mut functions = new_objects.iter().filter(|object| object.kind == ObjectKind::Function);
     if functions.any(|function| statements.contains(&function.create[0])) {
         statements.insert(0, "set check_function_bodies = off".to_owned());
@@ -114,6 +121,7 @@ impl CatalogPair<'_> {
     /// dependency order, and finally the drops of types and sequences that columns used until then.
     /// Both lists are sorted by dependency, and so are the variants of `ObjectKind`.
     fn list_statements(&mut self, old: &[SchemaObject], new: &[SchemaObject]) -> Vec<String> {
+        // Decide for each old object whether it is altered in place or dropped.
         let wanted: BTreeMap<_, _> = new.iter().map(|it| (it.identity(), it)).collect();
         let mut alterations = BTreeMap::<ObjectIdentity<'_>, _>::new();
         let mut dropped: Vec<&SchemaObject> = Vec::new();
@@ -127,6 +135,7 @@ impl CatalogPair<'_> {
             }
         }
 
+        // Emit the drops, dependents first.
         let mut statements = Vec::new();
         let mut final_drops = Vec::new();
         let dropped_tables = dropped.iter().filter(|it| matches!(it.kind, ObjectKind::Table));
@@ -147,13 +156,22 @@ impl CatalogPair<'_> {
                 statements.extend(object.drop.clone());
             }
         }
+
+        // Alter the objects that have stayed, and create the others.
         for object in new {
             let altered = alterations.remove(&object.identity());
             statements.extend(altered.unwrap_or_else(|| object.create.clone()));
         }
         statements.extend(final_drops);
 
-        // Warn about the data that the script deletes or changes.
+        self.warn_about_lost_data(&dropped_tables);
+        self.warn_about_values();
+        self.note_replaced(&dropped);
+        statements
+    }
+
+    /// Warns of each table and column that the script drops.
+    fn warn_about_lost_data(&mut self, dropped_tables: &BTreeSet<&ObjectKey>) {
         let columns = self.tables.iter().flat_map(|(key, table)| {
             table.dropped.iter().map(move |name| format!("column {name} of {}", describe_key(key)))
         });
@@ -162,9 +180,6 @@ impl CatalogPair<'_> {
         self.warnings.extend(lost.map(|what| {
             format!("{what} is dropped with its data; if it was renamed, use RENAME instead")
         }));
-        self.warn_about_values();
-        self.note_replaced(&dropped);
-        statements
     }
 
     /// Records the objects and columns that are dropped, whose comments must be set again.
@@ -213,10 +228,14 @@ impl CatalogPair<'_> {
     /// statements.
     fn compare(&mut self, old: &SchemaObject, new: &SchemaObject) -> ObjectChange {
         let key = &new.key;
+
+        // `None` means that the object cannot be altered in place.
         let statements = match new.kind {
             ObjectKind::Table => self.tables.get(key).map(|table| table.changes.clone()),
             _ if list_lines(old).eq(list_lines(new)) => Some(Vec::new()),
             ObjectKind::Function => {
+                // `CREATE OR REPLACE` works only if the result type and the number of defaults
+                // stay.
                 let is_alike = list_fixed_parts(&old.create[0]) == list_fixed_parts(&new.create[0]);
                 is_alike.then(|| new.create.clone())
             }
@@ -240,7 +259,7 @@ impl CatalogPair<'_> {
                 vec![format!("alter sequence {name} start with {start} increment by {step}")]
             }),
             ObjectKind::Type if self.old.composite_types.contains_key(key) => None,
-            // Dropping it would drop columns.
+            // An enum or a domain is never replaced, because that would drop its columns.
             ObjectKind::Type => Some(self.add_labels(key).unwrap_or_else(|| {
                 let what = new.describe();
                 self.warnings.push(format!("{what} has changed; add the statements for it"));
@@ -273,11 +292,13 @@ impl CatalogPair<'_> {
 
     /// Whether `object` must be recreated, usually because one of its dependencies is dropped.
     fn is_dependent(&self, object: &SchemaObject, dropped: &[&SchemaObject]) -> bool {
+        // Tables, and the kinds that precede them, are never recreated for a dependency.
         if object.kind <= ObjectKind::Table {
             return false;
         }
         if object.kind == ObjectKind::EventTrigger {
-            // It must not enable row-level security on a new table that should have none.
+            // An event trigger may enable row-level security on new tables. If one of them should
+            // have none, the trigger is dropped first and created again at the end.
             let mut tables = self.new.tables.iter();
             return tables
                 .any(|(key, it)| !it.has_row_security && !self.old.tables.contains_key(key));

@@ -67,6 +67,8 @@ fn list_used_names(model: &DefinitionModel) -> BTreeSet<QualifiedName> {
 
 /// The statements that create the extensions which `model` declares or uses.
 pub(super) fn render_extensions(model: &DefinitionModel) -> Vec<String> {
+    // Map each extension to the schema with which a definition qualifies its objects. `None` means
+    // that no use has named a schema.
     let names = model.extensions.iter().cloned().chain(PREINSTALLED.map(str::to_owned));
     let mut schemas: BTreeMap<String, Option<String>> = names.map(|name| (name, None)).collect();
     for QualifiedName { schema, name } in list_used_names(model) {
@@ -74,6 +76,8 @@ pub(super) fn render_extensions(model: &DefinitionModel) -> Vec<String> {
         if name == "sign" && schema.as_deref() != Some("extensions") {
             continue;
         }
+
+        // `cron.schedule()` identifies its extension by the schema, and `unaccent()` by the name.
         let by_schema =
             schema.as_deref().and_then(find_extension).filter(|it| SCHEMA_OWNERS.contains(it));
         let by_name = find_extension(&name).filter(|it| !SCHEMA_OWNERS.contains(it));
@@ -83,6 +87,8 @@ pub(super) fn render_extensions(model: &DefinitionModel) -> Vec<String> {
             *known = schema;
         }
     }
+
+    // Only known extensions without a schema of their own get a `SCHEMA` clause.
     let render = |(name, schema): (String, Option<String>)| {
         let is_movable = EXTENSIONS.iter().any(|it| it.0 == name);
         let schema = match schema.as_deref() {

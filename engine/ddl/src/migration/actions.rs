@@ -63,6 +63,8 @@ fn order_actions(actions: Vec<String>, table: &str) -> Option<Vec<String>> {
     let is_ready = |conversion: &Conversion, waiting: &[Conversion]| {
         !waiting.iter().any(|other| other.must_precede(conversion))
     };
+
+    // Keep the written order if no conversion reads a column that an earlier one has converted.
     if pending.iter().enumerate().all(|(at, conversion)| is_ready(conversion, &pending[at..])) {
         return Some(actions);
     }
@@ -76,7 +78,8 @@ fn order_actions(actions: Vec<String>, table: &str) -> Option<Vec<String>> {
     Some(ordered)
 }
 
-/// The value of [`Conversion::inputs`] for an expression on `table`.
+/// Returns the names that `expression` reads. Returns `None` if it cannot be parsed, or reads the
+/// whole row, as in `to_jsonb(t)` or `to_jsonb(t.*)`.
 fn list_inputs(expression: &str, table: &str) -> Option<Vec<String>> {
     let mut inputs = Vec::new();
     let flow = visit_expressions(&parse_expression(expression).ok()?, |part| {

@@ -3,6 +3,9 @@
 //! - An `UPDATE` or `DELETE` that treats each row independently runs in batches.
 //! - A long `INSERT ... VALUES` is divided into shorter ones.
 //! - Other statements run unchanged, and consecutive short ones share a transaction.
+//!
+//! A *batched* step repeats one statement for successive ranges of the primary key. [`CodeFacts`]
+//! list the tables and functions that a statement uses.
 
 use std::collections::BTreeSet;
 
@@ -29,6 +32,7 @@ const CHECKED_BYTES_MAX: usize = 512 << 10;
 const INSERT_ROWS_MAX: usize = 100;
 
 impl MigrationPlanner<'_, '_> {
+    /// Checks consecutive data statements, and adds the steps that run them.
     pub(super) fn plan_data(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
         let derivation = stored.derivation;
@@ -69,9 +73,12 @@ impl MigrationPlanner<'_, '_> {
             }
             for text in parts.unwrap_or_else(|| vec![text.to_owned()]) {
                 // Join the previous step if it has the same trigger mode and enough space.
-                if let Some(last) = self.planned.steps.last_mut()
-                    && let (StepAction::Run(earlier), false) | (StepAction::Load(earlier), true) =
-                        (&mut last.action, is_replica)
+                let previous = match self.planned.steps.last_mut().map(|step| &mut step.action) {
+                    Some(StepAction::Run(statements)) if !is_replica => Some(statements),
+                    Some(StepAction::Load(statements)) if is_replica => Some(statements),
+                    _ => None,
+                };
+                if let Some(earlier) = previous
                     && earlier.iter().map(String::len).sum::<usize>() + text.len()
                         <= TRANSACTION_BYTES_MAX
                 {
@@ -135,17 +142,23 @@ impl MigrationPlanner<'_, '_> {
 /// Divides a long `INSERT ... VALUES` into statements that each fit into a transaction. Returns
 /// `None` if it is short, or if dividing it could change its result.
 fn split_insert(model: &DefinitionModel, text: &str, is_replica: bool) -> Option<Vec<String>> {
-    let tokens = (text.len() > TRANSACTION_BYTES_MAX).then(|| tokenize(text))?;
+    if text.len() <= TRANSACTION_BYTES_MAX {
+        return None;
+    }
+    let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
     if !cursor.eat("insert into") {
         return None;
     }
     let key = cursor.read_key().ok()?;
-    // A row must not see, or depend on, other rows of the same statement.
+
+    // A table that SQL did not create, such as `auth.users`, is divided only in replica mode.
     let table = model.tables.get(&key);
     if table.is_none() && !is_replica {
         return None;
     }
+
+    // With a foreign key to its own table, a row could reference one in a later part.
     let is_recursive = table.is_some_and(|it| it.foreign_keys.iter().any(|it| it.table == key));
     if !cursor.is_at("values") {
         cursor.take_until(&["values", "select", "with"]);
@@ -200,6 +213,8 @@ fn read_batched_write(
     {
         return None;
     }
+
+    // Split the statement at `WHERE`, so that each batch can add its key range to the filter.
     let has_alias =
         !cursor.is_done() && !["set", "using", "where"].iter().any(|it| cursor.is_at(it));
     cursor.eat("as");

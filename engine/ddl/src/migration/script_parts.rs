@@ -96,6 +96,8 @@ impl ScriptSplitter {
     /// Takes the next bytes, and returns the parts that they complete.
     pub fn push(&mut self, mut bytes: &[u8]) -> SqlResult<Vec<ScriptPart>> {
         while !bytes.is_empty() {
+            // Cut after each byte at which a statement or a row can start or end. In `COPY` data
+            // and in a `--` comment, only the line break matters.
             let end = if self.copy_head.is_some() || self.scanner.has_line_comment {
                 memchr::memchr(b'\n', bytes)
             } else {
@@ -199,12 +201,13 @@ impl ScriptSplitter {
         }
     }
 
-    /// Reads `segment`, which is the end of `text`.
+    /// Scans `segment`, which was just appended to `text`, for the start or end of a statement or
+    /// of a `VALUES` row.
     fn read_code(&mut self, segment: &str) -> SqlResult<()> {
         let mut at = 0;
         if self.statement.is_none() {
             at = self.scanner.skip_blanks(segment.as_bytes(), 0);
-            // A command of psql ends with its line.
+            // A psql command such as `\connect` ends with its line, so skip it like a comment.
             self.scanner.has_line_comment |= segment[at..].starts_with('\\');
             if at == segment.len() || self.scanner.has_line_comment {
                 return Ok(());
@@ -243,6 +246,8 @@ impl ScriptSplitter {
             && let Some(head) = &statement.insert_head
             && tokenize(&self.text[statement.row_end..]).first().is_some_and(|it| it.is(","))
         {
+            // The number of divided inserts so far is this one's index. The first pass knows no
+            // tails yet, but its parts are discarded.
             let tail = self.known_tails.get(self.summary.insert_tails.len());
             self.text.replace_range(statement.row_end.., tail.map_or(";", String::as_str));
             self.end_part(head);
@@ -251,6 +256,8 @@ impl ScriptSplitter {
         }
     }
 
+    /// Handles the semicolon of `statement`: saves the tail of a divided `INSERT`, starts reading
+    /// the rows of a `COPY`, or records any other statement.
     fn end_statement(&mut self, statement: &OpenStatement) -> SqlResult<()> {
         if statement.is_divided {
             let tail = &self.text[statement.row_end..];
@@ -287,7 +294,7 @@ impl ScriptSplitter {
                 return Err(refuse("ROLLBACK in a large file", "Remove it."));
             }
             StatementKind::Begin => self.summary.has_transaction = true,
-            // `COMMIT` ends the local settings before it.
+            // `COMMIT` is repeated with the settings, because it ends the `SET LOCAL`s before it.
             kind if kind == StatementKind::Commit || is_setting => {
                 if is_computed_setting(&facts) {
                     return Err(refuse(
@@ -352,6 +359,8 @@ mod tests {
         let script = format!("set a = 1;\ninsert into t values {rows} on conflict (a) do nothing");
         let parts = split(&script).unwrap();
         let counts: Vec<_> = parts.iter().map(|part| part.sql.matches(&row).count()).collect();
+
+        // Five rows of 100 kB exceed `PART_BYTES`.
         assert_eq!(counts, [5, 5, 2]);
         for part in &parts {
             let statements = classify_script(&part.sql).unwrap();

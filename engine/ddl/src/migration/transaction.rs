@@ -57,11 +57,13 @@ impl MigrationPlanner<'_, '_> {
     /// Adds a step for each `RESET` in `definitions`, to undo a `set_config` call that an earlier
     /// step may have made. A `SET` in `definitions` can only assign the default, so it resets too.
     pub(super) fn plan_resets(&mut self, definitions: &[ScriptStatement<'_>]) {
+        // If only DDL has run so far, no setting has changed.
         if self.planned.steps.iter().all(|it| matches!(it.action, StepAction::Define { .. })) {
             return;
         }
         for statement in definitions {
             let Some(name) = read_setting_name(statement) else { continue };
+            // The default value of each setting that a data statement can change.
             let value = match name.as_str() {
                 // A file that sets an identity has no data statements after its next definition.
                 name if is_identity_setting(name) && !self.inputs.is_transaction => continue,

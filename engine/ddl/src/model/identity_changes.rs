@@ -201,6 +201,7 @@ impl DefinitionModel {
 }
 
 impl ObjectIdentity {
+    /// Copies the OIDs of `stored`, and those of its annotations that this identity lacks.
     fn inherit_ids(&mut self, stored: &Self) {
         // Rendered files omit the clauses that have no effect.
         for (part, known) in &stored.parts {
@@ -222,6 +223,8 @@ impl ObjectIdentity {
         columns: impl Iterator<Item = &'c String>,
     ) {
         let parts: Vec<_> = columns.map(|name| ObjectPart::new(PartKind::Column, name)).collect();
+
+        // The position of the last column that already has a stored number.
         let last_known = parts.iter().rposition(|part| stored.parts.contains_key(part));
         let mut number = 0;
         for (position, part) in parts.into_iter().enumerate() {

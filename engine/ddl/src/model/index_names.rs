@@ -17,10 +17,12 @@ impl ModelIndex {
             _ => "expr".to_owned(),
         };
         let parts: Vec<_> = self.keys.iter().map(name_key).collect();
-        let label = match (self.is_constraint, self.is_unique) {
-            (false, _) => "idx",
-            (true, true) => "key",
-            (true, false) => "excl",
+        let label = if !self.is_constraint {
+            "idx"
+        } else if self.is_unique {
+            "key"
+        } else {
+            "excl"
         };
         (parts.join("_"), label)
     }

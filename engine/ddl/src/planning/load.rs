@@ -51,6 +51,9 @@ pub(crate) fn apply_files(
 ) -> Result<Vec<usize>, DefinitionError> {
     reader.is_reading_files = true;
     let mut order = Vec::new();
+
+    // The `CREATE TYPE` statements that are postponed to the next phase, and the error to report if
+    // they never succeed.
     let mut waiting_types = Vec::new();
     let mut type_failure = None;
     let numbered: Vec<_> = statements.iter().map(|(_, statement)| statement).enumerate().collect();
@@ -194,6 +197,9 @@ pub(super) fn find_table_key(collection: &str, record: &SqlTableSchema) -> Optio
     let name = if record.name.is_empty() { collection } else { &record.name };
     let key = (schema.to_owned(), name.to_owned());
     let is_implied = || imply_collection(&key) == collection;
+
+    // The record belongs to this collection if it names the collection, or if the table's name
+    // implies the collection's name.
     let is_own = match &record.declaration {
         Some(declaration) => {
             declaration.collection.as_ref().map_or_else(is_implied, |it| it == collection)
@@ -230,6 +236,9 @@ pub(crate) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, Def
     let untyped: Vec<_> = tables.iter().filter(|(_, it)| it.declaration.is_none()).collect();
     if !untyped.is_empty() || has_untyped_definitions(stored) {
         let imported = import_sources(stored, &untyped)?;
+
+        // The *shared* definitions belong to no table. If they are untyped too, the parsed model
+        // replaces the empty one. Otherwise only its tables and sequences are needed.
         if definitions.declaration.is_none() {
             model = DefinitionModel { triggers: model.triggers, ..imported };
         } else {
@@ -258,6 +267,9 @@ pub(super) fn load_similar(
         identities: known.identities.clone(),
         ..start_model(stored)?
     };
+
+    // Remove the changed and dropped tables. Also remove their identities (OIDs and comments) and
+    // the shared ones, which `complete_model` decodes again.
     let mut identities: Vec<_> = earlier.stored.definitions.identities.iter().collect();
     for collection in removed {
         model.native_collections.remove(&collection.name);
@@ -270,6 +282,8 @@ pub(super) fn load_similar(
     for identity in identities {
         model.identities.objects.remove(&decode_object(identity)?);
     }
+
+    // An owned sequence is stored with its table, so keep those of the unchanged tables.
     for (key, sequence) in &known.sequences {
         if sequence.owner.as_ref().is_some_and(|(table, _)| model.tables.contains_key(table)) {
             model.sequences.insert(key.clone(), sequence.clone());
@@ -292,6 +306,8 @@ fn has_independent_records(stored: &StoredCatalog, model: &DefinitionModel) -> b
         }
         objects += record.identities.len();
     }
+
+    // Duplicates collapse into one entry of the model, which makes the counts differ.
     objects == model.identities.objects.len() && !has_untyped_definitions(stored)
 }
 
@@ -316,6 +332,8 @@ fn add_collection<'c>(
         model.native_collections.insert(collection.name.clone(), collection.has_integer_ids);
     }
     let record = collection.table.as_ref()?;
+
+    // A record with columns but without a key was copied from another table, as were its triggers.
     if key.is_some() || record.columns.is_empty() {
         let triggers = record.triggers.iter().filter(|source| !is_generated(source));
         model.triggers.insert(collection.name.clone(), triggers.cloned().collect());
@@ -331,6 +349,8 @@ fn complete_model(
 ) -> Result<DefinitionModel, DefinitionError> {
     let definitions = &stored.definitions;
     add_routines(&mut model, stored);
+
+    // An earlier release accepted these functions, so exempt them from strict type checks.
     if definitions.declaration.is_none() && !model.postgres_rules {
         model.lenient_helpers = model.functions.iter().map(|it| it.source.clone()).collect();
     }

@@ -9,6 +9,10 @@
 //!
 //! A record from below feature level 10 gets its first translation from the
 //! [upgrade](super::upgrade).
+//!
+//! The *derived* translation is what this release generates, and the *recorded* one is what is
+//! stored. A *finding* is a note that the upgrade has left in the recorded one, for example that it
+//! kept a policy. *File policies* are those of `storage.objects`.
 
 use std::collections::BTreeMap;
 
@@ -48,6 +52,7 @@ pub(crate) struct OwnedDefinitions {
 pub(crate) struct RecordedChange<'c> {
     pub(crate) old: &'c StoredState<'c>,
     pub(crate) wanted: &'c CatalogDerivation,
+    /// Maps the new collection name of each renamed table to its stored name.
     pub(crate) origins: &'c CollectionOrigins,
 }
 
@@ -89,11 +94,14 @@ impl RecordedChange<'_> {
             }
         }
         encoder.complete_definitions(definitions)?;
+
+        // Do the same for the file policies, unless they still await their upgrade.
         let recorded = old.stored.definitions.file_translation.as_deref();
         if recorded.is_some() || !has_shared_objects(&old.stored.definitions) {
             let derived = wanted.files.native.clone();
             let translation = self.update_translation(&derived, OBJECTS, recorded, &mut owned);
             definitions.file_translation = has_shared_objects(definitions).then_some(translation);
+            // `update_translation` has listed them like a table, but they have their own fields.
             owned.file_policies_before = owned.before.remove(OBJECTS).unwrap_or_default().policies;
             owned.file_policies_after = owned.kept.remove(OBJECTS).unwrap_or(derived).policies;
         }
@@ -121,6 +129,8 @@ impl RecordedChange<'_> {
     /// Whether the change cannot affect what the policies of `collection` mean.
     fn can_keep(&self, collection: &str) -> bool {
         let table = self.old.find_table(collection);
+
+        // A translation is shared between two derivations only if none of its inputs has changed.
         table.is_some_and(|(key, _)| self.old.shares_table(self.wanted, key))
             || has_same_access(&self.old.model, &self.wanted.model)
     }
@@ -205,7 +215,8 @@ fn warn_of_untranslated(collection: &str) -> String {
 }
 
 /// Marks the unchanged, untranslatable policies in project files as already stored, by clearing
-/// their place. As new policies they would be refused, and block deploys, restores and reverts.
+/// their `place` (source location), which only new policies have. As new policies they would be
+/// refused, and block deploys, restores and reverts.
 pub(super) fn accept_kept_policies(old: &StoredState<'_>, model: &mut DefinitionModel) {
     let accept =
         |policies: &mut [PolicyStatement], stored: &[PolicyStatement], notes: &[PlanNote]| {

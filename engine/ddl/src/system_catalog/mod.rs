@@ -37,13 +37,15 @@ pub fn uses_buckets(facts: &CodeFacts) -> bool {
     facts.relations().any(|it| it.schema.as_deref() == Some("storage") && it.name == "buckets")
 }
 
-/// Whether a statement of a migration runs in the planner, because it uses a system relation, a
-/// function that reads one, or `storage.buckets`. The leader has the same catalog.
+/// Whether code uses a system relation, a function that reads one, or `storage.buckets`. A
+/// migration runs such a statement during planning.
 pub(crate) fn uses_catalog(facts: &CodeFacts) -> bool {
     let mut relations = facts.relations().filter_map(find_system_relation);
     let reads_definitions = |call: &QualifiedName| {
         call.can_mean(PG_CATALOG, &call.name) && functions::reads_definitions(&call.name)
     };
+
+    // A relation has no `table` if AeroDB knows its name but does not support it.
     relations.any(|it| it.table.is_some() || it.schema == INFORMATION_SCHEMA)
         || facts.calls.iter().any(reads_definitions)
         || uses_buckets(facts)

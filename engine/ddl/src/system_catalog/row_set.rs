@@ -8,7 +8,7 @@ use aerodb_sql::{SqlType, SqlValue};
 use super::declarations::{Oid, SystemRelation};
 use super::printing::TextReference;
 
-/// The bytes of source text that are copied in one step.
+/// Copying this many bytes of SQL source costs one *step*, the unit of a query's work budget.
 const COPIED_BYTES_PER_STEP: usize = 32;
 
 /// The value of a column, or the result of a function.

@@ -1,5 +1,9 @@
 //! Finds documents by their index entries, including those that are not applied yet. The lookups
 //! bypass policies.
+//!
+//! The leader's *overlay* holds the writes that are not in the store yet. Each lookup searches it
+//! first, and then ignores the stored entries of the documents that it has changed. *Steps* are the
+//! unit of a statement's work budget.
 
 use std::sync::Arc;
 
@@ -36,8 +40,13 @@ impl OverlayHost<'_, '_> {
         // range.
         let end = [key, &[u8::MAX]].concat();
         let overlay = &*self.writer.overlay;
-        let found =
-            overlay.list_changed_keys((collection, Some(index)), (key, &end), false, limit)?;
+        let is_reversed = false;
+        let found = overlay.list_changed_keys(
+            (collection, Some(index)),
+            (key, &end),
+            is_reversed,
+            limit,
+        )?;
         found.iter().map(|found| parse_id(&found[key.len()..])).collect()
     }
 
@@ -58,6 +67,8 @@ impl OverlayHost<'_, '_> {
             return Ok(Some(conflicting_id));
         }
         let overlay = &*self.writer.overlay;
+
+        // `owner` returns the document that has the value, which is outdated if it has changed.
         Ok(overlay.owner(&key)?.filter(|id| !overlay.is_changed(collection, id)))
     }
 

@@ -1,4 +1,7 @@
 //! Transactions that mix catalog changes and SQL statements.
+//!
+//! `race(leader, command, others)` runs `command` on a snapshot, lets `others` write meanwhile, and
+//! then tries to commit it. `build` advances the background builds of indexes.
 
 use proto::sql_transaction_step::Action;
 
@@ -129,11 +132,14 @@ fn random_transactions_equal_their_steps_and_keep_indexes_exact() {
 
 #[test]
 fn writes_that_could_violate_a_new_constraint_conflict() {
+    // A duplicate of `a`, the deletion of a referenced row, and a change of the catalog.
     for other in [put("c", "9", r#"{"a":1}"#), delete("d", "1"), create("e")] {
         let mut leader = open_tables(Limits::default());
         let transaction = join(&leader, &[create_index("c", UNIQUE), relate("c", REFERENCE)]);
         let verdict = race(&mut leader, &transaction, &[other]);
         assert!(matches!(verdict, Err(CommandDeferral::Conflict(_))), "{verdict:?}");
+
+        // The concurrent change has made the transaction invalid, so a retry is refused.
         assert!(is_refused(&outcome(race(&mut leader, &transaction, &[]).unwrap())));
     }
 }
@@ -141,6 +147,8 @@ fn writes_that_could_violate_a_new_constraint_conflict() {
 #[test]
 fn a_large_table_refuses_constraints_and_builds_other_indexes_later() {
     let mut leader = open_tables(Limits { large_documents_max: 2_001, ..Limits::default() });
+
+    // These 2,000 rows fit into one transaction, but the table's 2,003 rows exceed the limit.
     let fill = "insert into c (id, a) select n::text, n from generate_series(10, 2009) n";
     assert!(outcome(race(&mut leader, &script(&[fill]), &[]).unwrap()).changed);
     let transaction = join(&leader, &[create_index("c", UNIQUE)]);

@@ -44,6 +44,9 @@ impl PendingNotifications {
     /// A statement that sends them when it runs on the leader. `None` if there are none.
     pub(crate) fn render_statement(&self) -> Option<String> {
         let rows = self.rows.strip_suffix(',')?;
+
+        // The filter only serves to call `pg_notify` for each row, and `count` keeps the result
+        // small.
         Some(format!(
             "select pg_catalog.count(*) from (values {rows}) as sent (channel, payload) \
              where pg_catalog.pg_notify(sent.channel, sent.payload) is null"

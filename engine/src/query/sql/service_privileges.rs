@@ -19,6 +19,9 @@ pub fn check_service_revocation(
     operation: AccessOperation,
 ) -> SqlResult<()> {
     let operation = operation.name();
+
+    // `service_denials` has all operations for which the role lacks a privilege. Only those that
+    // were explicitly revoked are refused here.
     if let Some(table) = catalog.get(collection).and_then(|found| found.sql_table.as_ref())
         && table.service_denials.iter().any(|denied| denied == operation)
         && let Some(declaration) = &table.declaration

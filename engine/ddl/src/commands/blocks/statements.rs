@@ -48,6 +48,8 @@ pub(super) fn insert_parameters(source: &str, variables: &BlockVariables<'_>) ->
 pub(super) fn render_scan(request: &ScanRequest<'_>, conditions: &[ScanCondition<'_>]) -> String {
     let table = &request.table.definition;
     let name_column = |at: usize| format!("aerodb_scan.{}", quote_always(&table.columns[at].name));
+
+    // The constant keeps the select list from being empty if the scan reads no column.
     let mut columns = vec!["1 as aerodb_present".to_owned()];
     let is_read = |at: &usize| request.columns.is_none_or(|read| read[*at]);
     columns.extend((0..table.columns.len()).filter(is_read).map(name_column));
@@ -82,6 +84,7 @@ pub(super) fn quote_block(body: &str) -> String {
 
 /// The variables that `body` reads or assigns, or all of them if that is unknown.
 fn list_used_variables<'v>(body: &str, variables: &BlockVariables<'v>) -> BTreeSet<&'v str> {
+    // The body parses only if its variables are declared. Their types do not matter here.
     let parse = |names: &BTreeSet<&str>| {
         let declarations: Vec<_> = names.iter().map(|it| quote_always(it) + " record;").collect();
         StatementOutline::parse_block(&format!(
@@ -92,6 +95,8 @@ fn list_used_variables<'v>(body: &str, variables: &BlockVariables<'v>) -> BTreeS
     let all: BTreeSet<&'v str> =
         variables.iter().map(|it| it.0).filter(|it| !it.is_empty()).collect();
     let Ok(block) = parse(&all) else { return all };
+
+    // Walk the statement tree. `lists` has the nested statements, such as the branches of an `IF`.
     let mut used = BTreeSet::new();
     let mut pending: Vec<&StatementOutline> = block.lists.iter().flatten().collect();
     while let Some(statement) = pending.pop() {
@@ -120,10 +125,12 @@ pub(super) fn render_statements(
         }
         let quoted = quote_always(name);
         match value_type {
+            // PL/pgSQL declares `FOUND` itself, so it is only assigned.
             SqlType::Bool if *name == "found" => {
                 assignments += &format!("found := {};", render_value(value, value_type));
             }
             SqlType::Record => declarations += &format!("{quoted} record;"),
+            // A row type may have no name, so rebuild the value by selecting its fields.
             SqlType::Row(row_type) => {
                 let values = if let SqlValue::Row(_, values) = value { &values[..] } else { &[] };
                 let fields =

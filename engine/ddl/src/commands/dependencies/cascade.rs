@@ -52,6 +52,8 @@ impl DefinitionReader {
                 self.add_dependent(definition, &object, &mut set)?;
             }
         }
+
+        // Fail if there is any blocker, as if the statement had no `CASCADE`.
         self.report_dependents(subject, set.blockers, false)?;
         for definition in &set.definitions {
             self.model.remove_definition(definition);

@@ -1,4 +1,7 @@
 //! Finds views and materialized views that show clients rows which row-level security hides.
+//!
+//! A view normally reads its tables with its owner's rights (`as_owner`), which bypasses their
+//! policies. The [`PlanFacts`] of a view list its table scans, and the filters on each.
 
 use std::collections::BTreeSet;
 
@@ -67,9 +70,13 @@ impl SchemaAdvisor<'_> {
     /// Returns the tables whose hidden rows `role` can read through the view that has `facts`.
     fn list_revealed_tables(&self, facts: &PlanFacts, role: &str) -> BTreeSet<ObjectKey> {
         let mut revealed = BTreeSet::new();
+
+        // The queries of the materialized views that this view reads.
         let mut pending = Vec::new();
+
         // A scan is safe if it requires a signed-in caller (for `anon`) or filters by the caller's
-        // identity. A scan that is only part of a filter returns no rows to the client.
+        // identity; `CallerFilter` is ordered from weakest to strongest. A scan that is only part
+        // of a filter returns no rows to the client.
         let sufficient =
             if role == "anon" { CallerFilter::SignedIn } else { CallerFilter::Identity };
         for scan in
@@ -107,6 +114,7 @@ impl SchemaAdvisor<'_> {
         let key = build_key(&scan.table);
         let has_row_security = match self.model.tables.get(&key) {
             Some(table) => table.has_row_security,
+            // Of the tables that SQL did not create, only built-in ones such as `auth.users` count.
             None => self.find_kind(&key) != Some(TableKind::Collection),
         };
         if !has_row_security {
@@ -119,6 +127,9 @@ impl SchemaAdvisor<'_> {
         let is_satisfied = |condition: &PolicyCondition| {
             scan.implies(&condition.facts, &assumed) || repeats_lookups(view, &condition.facts)
         };
+
+        // Nothing is hidden if the view's own filters satisfy one permissive policy and all
+        // restrictive ones.
         let conditions = self.usage.list_read_conditions(&key, role);
         let is_open = conditions.iter().any(|it| !it.is_restrictive && is_satisfied(it))
             && conditions.iter().all(|it| !it.is_restrictive || is_satisfied(it));

@@ -122,6 +122,7 @@ fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
         let mut new = NewTranslation::new(&derived.translation, model.list_policies_on(key));
         match &record.translation {
             Some(recorded) => keep_constraints(&mut new.plan, decode_translation(name, recorded)),
+            // This is the upgrade to level 10, the only one that changes how calls resolve.
             None => new.rebound.extend(rebound.remove(name).unwrap_or_default()),
         }
         tables.push((record, new));

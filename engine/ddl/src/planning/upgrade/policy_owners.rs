@@ -58,6 +58,9 @@ pub fn infer_policy_owners(
             continue;
         }
         let mut sources = declared.iter().filter(|source| can_generate(source, policy)).peekable();
+
+        // Decide between former (true) and ambiguous (false). A policy that does not look generated
+        // is the user's, and is not listed.
         let is_former = if sources.peek().is_some() {
             sources.any(|source| is_former_part(source, policy, derived, live))
         } else if is_table_rule(policy) {
@@ -89,6 +92,8 @@ fn is_contested(
         .iter()
         .filter(|it| it.name == policy.name)
         .any(|it| it.operation() == PolicyOperation::Unknown || is_same_rule(policy, it));
+
+    // Part 1 has the SQL policy's own name, so only a name such as `p 2` can be contested.
     let number = declared.iter().filter_map(|it| find_part_number(&it.name, &policy.name)).min();
     let mut sources = declared.iter().filter(|source| can_generate(source, policy));
     !is_generated
@@ -116,7 +121,8 @@ fn find_part_number(base: &str, name: &str) -> Option<u8> {
     (name.strip_suffix(&suffix)? == shorten(base, NAME_BYTES_MAX - suffix.len())).then_some(number)
 }
 
-/// Whether the generated policy `name` can be derived from the SQL policy `source`.
+/// Whether the generated policy `name` can depend on the SQL policy `source`: it is one of its
+/// parts, or a part of the table-wide `READABLE_POLICY`.
 pub(super) fn depends_on(name: &str, source: &str) -> bool {
     [source, READABLE_POLICY].iter().any(|base| find_part_number(base, name).is_some())
 }
@@ -162,6 +168,7 @@ fn is_former_part(
             .iter()
             .all(|part| preceding_parts.iter().any(|known| is_same_rule(known, part)));
 
+    // An *alternative* is a further part for the same operation and role.
     let is_alternative = preceding_parts.iter().any(|other| {
         other.operation == policy.operation
             && other.roles.iter().any(|it| policy.roles.contains(it))

@@ -10,16 +10,19 @@ use crate::system_catalog::row_set::CatalogCell;
 
 const UTF8_ENCODING: i32 = 6;
 
+/// Implements `current_schemas(include_implicit)`: the existing schemas of the search path.
 fn list_current_schemas(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let mut schemas = list_search_schemas(call.path);
-    // The first one is implicit.
-    if !matches!(call.arguments[0], SqlValue::Bool(true)) || schemas[1..].contains(&PG_CATALOG) {
+    let includes_implicit = matches!(call.arguments[0], SqlValue::Bool(true));
+    // The list starts with an implicit `pg_catalog`, which the path may also name explicitly.
+    if !includes_implicit || schemas[1..].contains(&PG_CATALOG) {
         schemas.remove(0);
     }
     schemas.retain(|schema| call.catalog.schemas().contains_key(*schema));
     Ok(SqlValue::array(schemas.into_iter().map(SqlValue::text).collect()).into())
 }
 
+/// Implements `pg_options_to_table`: returns a row for each `name=value` string.
 fn split_options(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let split = |option: &SqlValue| match option.to_string().split_once('=') {
         Some((name, value)) => vec![SqlValue::text(name), SqlValue::text(value)],
@@ -28,6 +31,7 @@ fn split_options(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     call.return_rows(call.items(0).iter().map(split).collect())
 }
 
+/// Implements `_pg_expandarray`: returns each element with its position, counted from 1.
 fn expand_array(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let numbered = call.items(0).iter().zip(1..);
     call.return_rows(

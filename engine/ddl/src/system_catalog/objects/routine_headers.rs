@@ -80,7 +80,7 @@ pub(crate) struct RoutineParameter {
 
 #[derive(Default)]
 pub(crate) struct RoutineHeader {
-    /// The value of `prokind`.
+    /// The value of `prokind`, such as `f` for a function or `p` for a procedure.
     pub(crate) kind: &'static str,
     pub(crate) parameters: Vec<RoutineParameter>,
     pub(crate) result: Oid,
@@ -120,6 +120,7 @@ impl RoutineHeader {
         self.parameters.iter().filter(|it| it.mode.is_input()).map(|it| it.type_oid).collect()
     }
 
+    /// Reads one clause of `CREATE FUNCTION`, such as `LANGUAGE sql`, `STRICT` or the body.
     fn read_option(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         if cursor.eat("as") {
             self.body = read_value(cursor)?;
@@ -155,6 +156,7 @@ impl RoutineHeader {
                 return Ok(());
             }
             let values = if cursor.eat("from current") {
+                // `FROM CURRENT` captures the session's value, which is the default here.
                 match name.as_str() {
                     "search_path" => vec!["public".to_owned()],
                     "row_security" => vec!["on".to_owned()],
@@ -217,6 +219,8 @@ impl CatalogSnapshot {
                 header.read_option(&mut cursor)?;
             }
         }
+
+        // Without a declared result type, the output parameters determine it.
         let is_output = |it: &&RoutineParameter| {
             !matches!(it.mode, ParameterMode::In | ParameterMode::Variadic)
         };
@@ -230,11 +234,14 @@ impl CatalogSnapshot {
         Ok(header)
     }
 
+    /// Reads `[mode] [name] type [DEFAULT value]`. The mode can also follow the name.
     fn read_parameter(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<RoutineParameter> {
         const ENDS: [&str; 3] = [",", "default", "="];
         let mut mode = ParameterMode::read(cursor);
         let mut ahead = *cursor;
         let rest = ahead.take_until(&ENDS);
+
+        // Only a type lookup can tell `double precision` from a name and a type, such as `n int`.
         let is_unnamed =
             self.parse_type(rest, None).is_some() || self.compiled.parse_type(rest).is_ok();
         let name = if is_unnamed { String::new() } else { cursor.read_name()? };

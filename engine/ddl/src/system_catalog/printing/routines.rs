@@ -34,6 +34,8 @@ impl RoutineHeader {
         self.settings.iter().map(print).collect()
     }
 
+    /// Prints the options that differ from PostgreSQL's defaults, which include `VOLATILE`,
+    /// `PARALLEL UNSAFE`, `COST 100` and `ROWS 1000`.
     fn print_options(&self) -> String {
         let mut text = String::new();
         if self.volatility != "volatile" {
@@ -73,6 +75,7 @@ impl CatalogPrinter<'_> {
         let header = self.catalog.read_header(routine);
         let mut arguments = Vec::new();
         for parameter in &header.parameters {
+            // The columns of `RETURNS TABLE` are stored as parameters, but printed separately.
             if (parameter.mode == ParameterMode::Table) != (list == ArgumentList::Columns) {
                 continue;
             }
@@ -143,6 +146,8 @@ impl CatalogPrinter<'_> {
         if let Some(body) = &header.standard_body {
             return format!("{text}{}\n", self.print_standard_body(routine, body));
         }
+
+        // Quote the body with `$function$` or `$procedure$`, extended until the body lacks the tag.
         let mut tag = format!("${}", kind.to_lowercase());
         while header.body.contains(&tag) {
             tag.push('x');

@@ -1,5 +1,8 @@
 //! The two sides of a foreign key: how to read a row's value, and how to find the rows with a
 //! value.
+//!
+//! The referencing and the referenced table each have a [`KeySide`]. A native reference of the
+//! document store pairs `Reference` with `DocumentId`. Other SQL keys compare `Columns`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -87,7 +90,8 @@ impl KeySide {
                 Ok(found.ids.into_iter().map(KeyValue::Id).chain(invalid).collect())
             }
             Self::Columns { table, columns, members } => {
-                // The table of a service computes columns from other fields.
+                // Parse only the key's fields, except in a built-in table such as `auth.users`,
+                // which computes columns from other fields.
                 let fields = if table.kind == TableKind::Collection {
                     parse_members(record, members)?
                 } else {
@@ -124,6 +128,7 @@ impl OverlayHost<'_, '_> {
             (KeySide::Columns { table, columns, .. }, KeyValue::Columns(values)) => {
                 self.scan_columns(table, columns, values, rows_max, meter)
             }
+            // A value of another form, such as `Invalid`, matches no row.
             _ => Ok(Vec::new()),
         }
     }

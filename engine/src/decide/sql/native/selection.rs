@@ -10,8 +10,8 @@ use crate::decide::writer::OverlayWriter;
 use crate::query::sql::{PARSE_STEPS_PER_BYTE, trace_session};
 
 impl OverlayWriter<'_> {
-    /// The document IDs that `query` returns. Its `FOR UPDATE` applies the policies of `operation`.
-    /// If it reads too many rows, the command is decided again as a detached run.
+    /// Runs `query`, a `SELECT ... FOR UPDATE`, and returns the document IDs that it selects. If it
+    /// reads too many rows, the leader retries the whole command on a worker thread.
     pub(in crate::decide) fn select_row_ids(
         &mut self,
         target: &TargetCollection,
@@ -20,11 +20,14 @@ impl OverlayWriter<'_> {
     ) -> Result<Vec<String>, DecideError> {
         let zone = self.find_request_zone()?;
         with_host(self, None, |schema, host, limits| {
+            // `FOR UPDATE` normally applies the update policies. Use the delete policies instead if
+            // the rows are about to be deleted.
             host.locked_for_delete = (operation == AccessOperation::Delete).then_some(target.id);
             let mut session = SqlSession::new(schema.catalog(), host, limits);
             session.set_zone(zone.unwrap_or_default());
             let ids = run_query(&mut session, query);
             trace_session(session.meter());
+            // `with_host` charges the steps to the caller, even if the query has failed.
             (ids, session.meter().steps())
         })
     }

@@ -1,8 +1,11 @@
 //! Fires SQL triggers when the auth or storage service writes a document that SQL sees as a row of
 //! `auth.users`, `storage.objects` or `storage.buckets`.
 //!
-//! The interpreter writes their rows too, but the host only hands each one back, because a document
-//! holds more than its row. A user's document also holds the rows of `auth.identities` and
+//! The document is converted to a row, which the SQL interpreter passes through the triggers. The
+//! resulting row is captured in a [`ServiceRow`] instead of being stored, because the document has
+//! more fields than the row. It is then merged back into the document.
+//!
+//! A user's document also holds the rows of `auth.identities` and
 //! `auth.mfa_factors`, called its *parts*, whose writes are found by comparing two versions.
 
 use aerodb_proto::NewDocument;
@@ -59,6 +62,8 @@ fn split_confirmation(table: &MappedTable, inserted: &mut [SqlValue]) -> Option<
     let email = find("email_confirmed_at").filter(|at| !inserted[*at].is_null())?;
     let key = inserted[table.id_column()?].to_string().into();
     let confirmed = inserted.to_vec();
+
+    // Without the email confirmation, only a phone confirmation can set `confirmed_at`.
     inserted[find("confirmed_at")?] = confirmed[find("phone_confirmed_at")?].clone();
     inserted[email] = SqlValue::Null;
     Some(RowWrite {
@@ -102,6 +107,7 @@ impl OverlayWriter<'_> {
             body = body::render(&document, created_ms, stamp.time_ms, stamp.revision);
         }
 
+        // Check the caller's policies against the final document.
         if !matches!(origin, WriteOrigin::Internal) {
             let operation =
                 if existing.is_some() { AccessOperation::Update } else { AccessOperation::Insert };
@@ -181,6 +187,8 @@ impl OverlayWriter<'_> {
         let row =
             ServiceRow { old: write.old.clone(), splits_confirmation, ..ServiceRow::default() };
         self.overlay.sql.budget.rows += 1;
+
+        // While `service_row` is set, the interpreter's write ends in `ServiceRow::accept`.
         self.open_statement().host.service_row = Some(Box::new(row));
         self.resume_statement(|session, statement| session.write_row(statement, write, None))?;
         let row = self.open_statement().host.service_row.take();

@@ -1,6 +1,9 @@
 //! Tests DDL inside interactive transactions, and concurrent with them.
 //!
 //! A script line is `client action => expected`; the parent module describes the format.
+//!
+//! `a`, `b` and `c` are connections, and `http` writes outside a transaction. `resume` continues an
+//! action that `waits`. The tables are `c`, with the rows `1` and `2`, and the empty `loose`.
 
 use super::*;
 use crate::decide::tests::sql_transactions::{check_indexes, draw_step, join, open_tables};
@@ -21,6 +24,8 @@ fn a_definition_waits_for_writers_and_then_blocks_them() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     clients.play("a insert into loose (id, n) values ('x', 1)");
     assert_eq!(clients.define(b'b', &[create_index("loose", UNIQUE)]), "waits");
+
+    // Other DDL, sent as `http`, waits too. A write to an unrelated table does not.
     assert_eq!(clients.submit(create("other"), WorkGrant::Whole), "waits");
     clients.play(
         "
@@ -40,6 +45,8 @@ fn a_definition_waits_for_writers_and_then_blocks_them() {
 fn a_truncation_waits_for_the_rows_that_it_cannot_see_yet() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     clients.play("a insert into loose (id) values ('x')");
+
+    // The planner turns `TRUNCATE` into an internal `DELETE` like this one.
     let action = proto::sql_transaction_step::Action::Run(proto::SqlStatementStep {
         statements: vec!["delete from loose".to_owned()],
         is_internal: true,
@@ -66,6 +73,8 @@ fn commits_are_checked_against_indexes_that_were_built_meanwhile() {
         b delete from c where id = '1'
         c update loose set n = 3 where id = 'z'",
     );
+
+    // Build the new constraints. `a` has duplicated `n = 1`, and `b` has deleted a referenced row.
     clients.leader.build(1);
     clients.play("a commit => error unique_violation \n b commit => error 40001 \n c commit");
     clients.finish();
@@ -91,6 +100,7 @@ fn random_transactions_with_savepoints_equal_their_surviving_steps() {
                 kept.extend(steps);
             }
             if random.once_in(8) {
+                // Roll back to the transaction's first savepoint.
                 clients.play("a undo");
                 kept.clear();
             }

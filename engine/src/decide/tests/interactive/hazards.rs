@@ -3,10 +3,15 @@
 //! A script line is `client action => expected`. `a`, `b` and `c` are connections, and `http`
 //! writes outside a transaction. `log lags` delays applying commits. The main table is also named
 //! `c`.
+//!
+//! `resume` continues an action that `waits`. The table `c (id, n, code)` starts with the rows
+//! `('1', 10, 1)` and `('2', 20, 2)`, and `code` is unique. `children.parent` references it, and
+//! `loose` has no constraints. The *outbox* queues the requests of `net.http_post`.
 
 use super::*;
 use crate::testing::{create_index, delete};
 
+/// The planner samples `c` to plan the join, but the join itself matches none of its rows.
 #[test]
 fn rows_that_only_an_estimate_has_read_cause_no_conflict() {
     let mut clients = TestClients::new(IsolationLevel::Serializable);
@@ -21,6 +26,8 @@ fn rows_that_only_an_estimate_has_read_cause_no_conflict() {
     clients.finish();
 }
 
+/// In `bookings (id, room, n)`, the rows of one room must differ by at least 2 in `n`. So only the
+/// inserts for room 1 wait, and then fail with an exclusion violation.
 #[test]
 fn a_constraint_that_searches_its_table_locks_its_equal_columns() {
     play(
@@ -59,6 +66,7 @@ fn a_statement_sees_what_the_previous_holder_of_its_lock_wrote() {
     }
 }
 
+/// A write from before any transaction has taken no locks, so it must be applied first.
 #[test]
 fn the_first_transaction_waits_for_untracked_writes() {
     play(
@@ -76,6 +84,8 @@ fn a_commit_is_validated_even_if_a_write_has_bypassed_its_locks() {
     for (id, expected) in [("1", "error 40001"), ("2", "error unique_violation")] {
         let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
         clients.play("a update c set code = 5 where id = '1'");
+
+        // Swap in an empty lock table, so that the next write does not see the locks of `a`.
         let locks = &mut clients.leader.decider.overlay.locks;
         let table = std::mem::replace(&mut locks.table, LockTable::new(0));
         clients.play(&format!("http update c set code = 5 where id = '{id}'"));
@@ -95,6 +105,8 @@ fn transactions_on_one_snapshot_queue_distinct_requests() {
     clients.play(&format!("a {post} \n b {post} \n a commit \n b commit"));
     let overlay = &clients.leader.decider.overlay;
     let outbox = overlay.catalog().get(SQL_OUTBOX.name).unwrap().id;
+
+    // Both connections have posted three times.
     assert_eq!(overlay.count_applied(outbox).unwrap(), 6);
     clients.finish();
 }
@@ -144,6 +156,7 @@ fn a_new_child_blocks_only_the_removal_of_its_parent() {
     clients.finish();
 }
 
+/// A *detached* command runs on a worker thread, and is committed afterwards.
 #[test]
 fn a_detached_run_waits_for_locks_at_its_commit() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);

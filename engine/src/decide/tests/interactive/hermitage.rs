@@ -3,6 +3,10 @@
 //!
 //! A script line is `client action => expected`. Results that are separated by `|` belong to the
 //! three isolation levels, in that order; the last one also applies to the remaining levels.
+//!
+//! `a`, `b` and `c` are connections, and `http` writes outside a transaction. The table is also
+//! named `c`. `resume` continues an action that `waits`. Error 40001 is a serialization failure,
+//! and 25P02 means that the transaction has already failed.
 
 use super::*;
 
@@ -56,7 +60,8 @@ const PREDICATE_MANY_PRECEDERS: &str = "
     b commit
     a select id from c where n % 3 = 0 => [[3]] | []";
 
-/// At read committed, PostgreSQL deletes nothing, because it rechecks only the row that it found.
+/// At read committed, AeroDB runs the `DELETE` again, and finds that row 1 now has `n = 20`.
+/// PostgreSQL deletes nothing, because it rechecks only the row that it found first.
 const WRITE_PREDICATE: &str = "
     a update c set n = n + 10
     b delete from c where n = 20 returning id => waits

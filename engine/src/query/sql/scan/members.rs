@@ -42,8 +42,8 @@ impl ColumnLocator {
         self.expected = 0;
     }
 
-    /// The JSON of the column `at` in `body`, which is empty if the document lacks it. Returns
-    /// `None` if the document needs the parser.
+    /// Returns the JSON of the column with the index `at`, or an empty slice if `body` lacks it.
+    /// Returns `None` if this shortcut cannot read the document, and the caller must parse it.
     pub(super) fn find_value<'b>(
         &mut self,
         table: &MappedTable,
@@ -55,6 +55,8 @@ impl ColumnLocator {
             self.skip_header(table, body)?;
         }
         let spans = &mut self.spans[..];
+
+        // Read members until the wanted column has a span for this document.
         while spans[at].document != self.document {
             if matches!(self.id_column, Some(id) if id == self.expected) {
                 self.expected += 1;
@@ -81,6 +83,7 @@ impl ColumnLocator {
                 false
             })?;
             let Some(member) = next else { return Some(&[]) };
+            // Skip the comma and the member.
             self.position += 1 + member.text.len();
             if let Some(found) = columns.iter().position(|it| it.field.as_bytes() == member.name) {
                 let start = self.position - member.value.len();

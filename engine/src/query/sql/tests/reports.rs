@@ -37,6 +37,8 @@ fn add_sales(leader: &mut TestLeader, numbers: Range<usize>) {
 fn create_sales(limits: Limits) -> TestLeader {
     let mut leader = TestLeader::with(limits);
     add_sales(&mut leader, 0..ROWS);
+
+    // `!` marks a column as `NOT NULL`.
     let columns = [
         ("id", "text"),
         ("n", "int!"),
@@ -89,6 +91,9 @@ fn filters_joins_and_aggregates_do_not_allocate_for_each_row() {
 #[test]
 fn batches_give_the_results_and_errors_of_single_rows() {
     let leader = create_sales(Limits::default());
+
+    // Each query comes with the start of its JSON result, or with its SQLSTATE: 22003 for an
+    // overflow, and 22012 for a division by zero.
     let cases = [
         ("select flag, sum(price * (1 - price)), min(note) from c group by rollup (1)", "[["),
         ("select count(distinct note), sum(n) filter (where price > 3) from c", "[["),
@@ -124,7 +129,9 @@ fn batched_lookups_find_the_rows_of_a_hash_join() {
     let mut leader = create_sales(Limits::default());
     accept(&mut leader, &create_index("c", r#"{"name":"by_n","fields":["n"]}"#));
     leader.build(ROWS);
-    // The keys repeat, and some are null or have no match.
+
+    // `hidden` equals the indexed column, but cannot use the index, and so forces a hash join. The
+    // keys repeat, and some are null or have no match.
     for (indexed, hidden, key) in [
         ("c.n", "c.n + 0", "nullif(g / 16 * 23, 230)"),
         ("c.id", "c.id || ''", "'r' || lpad(nullif(g / 16 * 23, 230)::text, 5, '0')"),
@@ -148,6 +155,8 @@ fn a_scan_of_many_ranges_resumes_between_pages() {
     leader.build(ROWS);
     let prices: Vec<_> = (-50..100).map(|price: i32| price.to_string()).collect();
     let source = format!("select count(*), sum(n) from c where price in ({})", prices.join(","));
+
+    // Every fourth row has a whole price: those with `n` = 0, 4, ..., 1496.
     assert_eq!(query(&leader, &source), "[[375,280500]]");
 }
 
@@ -184,6 +193,7 @@ fn invalid_utf8_never_reaches_a_reused_string() {
 
 #[test]
 fn long_lists_are_sorted_in_parts() {
+    // Multiplying by a prime shuffles 0..20000. Sorted in descending order, `n` has rank 20000 - n.
     let source = "select count(*) from (select n, row_number() over (order by -n) as place
         from (select g * 7919 % 20000 as n from generate_series(1, 20000) g group by 1) grouped
         ) ranked where n + place = 20000";
@@ -213,6 +223,8 @@ fn only_trusted_callers_read_without_a_step_limit() {
 #[test]
 fn timed_reads_stop_at_their_deadline_and_their_memory_limit() {
     let leader = create_sales(Limits { query_bytes_max: 1 << 20, ..Limits::default() });
+
+    // Both queries build 6 kB for each row, but only `DISTINCT` keeps the strings in memory.
     let passing = "select count(*) from c where repeat(id, 1000) <> ''";
     assert_eq!(query(&leader, passing), format!("[[{ROWS}]]"));
     assert_eq!(query(&leader, "select count(distinct repeat(id, 1000)) from c"), "53200");

@@ -75,9 +75,14 @@ impl StateView {
         };
 
         let mut snapshots = self.snapshot_summaries()?.to_vec();
+
+        // Keep the snapshots that overlap the scope. ID 0 marks a collection that did not exist
+        // yet.
         snapshots.retain(|snapshot| {
             snapshot.collections.iter().any(|it| it.id != 0 && scope.covers(it.id))
         });
+
+        // Only automatic snapshots that no running restore uses can be deleted.
         let evictable = sort_for_eviction(snapshots.clone(), &self.restore_jobs()?);
         let mut retention = VacuumRetention::default();
         for snapshot in snapshots {

@@ -201,6 +201,8 @@ impl SnapshotRanges {
         if own.replayed_keys > REPLAYED_KEYS_MAX {
             return;
         }
+
+        // Share the range with the store, without the keys that were put after this snapshot.
         let mut still_empty = EmptyRanges::default();
         still_empty.insert(from, to);
         let mut store = self.tracker.state.lock();

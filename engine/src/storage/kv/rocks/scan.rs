@@ -57,6 +57,7 @@ impl<'a> RangeScan<'a> {
         self.position.pair()
     }
 
+    /// Moves to the next live pair, or to the end of the range.
     fn advance(&mut self) -> Result<()> {
         let (from, to) = &self.rest;
         match &mut self.position {
@@ -65,6 +66,7 @@ impl<'a> RangeScan<'a> {
                 ScanOrder::Descending => iterator.prev(),
             },
             ScanPosition::Failed(error) => return Err(error.clone()),
+            // There is no iterator over the whole rest of the range, so open one.
             ScanPosition::Start | ScanPosition::AfterTombstones(_) if from < to => {
                 let mut options = self.snapshot.options();
                 options.set_max_skippable_internal_keys(STEPPED_OVER_KEYS_MAX);
@@ -77,7 +79,8 @@ impl<'a> RangeScan<'a> {
         {
             self.position = match iterator.status() {
                 Ok(()) => ScanPosition::End,
-                // In a memory-only scan this can also be a cache miss, which the search reports.
+                // `Incomplete` means that the iterator gave up on a run of tombstones. In a
+                // memory-only scan it can also be a cache miss, which the search reports.
                 Err(error) if error.kind() == ErrorKind::Incomplete => self.cross_tombstones()?,
                 Err(error) => return Err(self.snapshot.error("scanning", &error)),
             };
@@ -101,6 +104,8 @@ impl<'a> RangeScan<'a> {
         let tracked = self.snapshot.shared.empty_ranges.as_ref();
         let known = tracked.map(|ranges| ranges.known(self.cf)).unwrap_or_default();
         let (mut from, mut to) = self.rest.clone();
+
+        // Search each gap between the known empty ranges, until one has a live key.
         let position = loop {
             let unknown = match self.order {
                 ScanOrder::Ascending => known.first_unknown(&from, &to),
@@ -119,6 +124,7 @@ impl<'a> RangeScan<'a> {
             }
         };
 
+        // Everything up to that key is empty. Record this, unless it is already known.
         let (mut empty_from, mut empty_to) = self.rest.clone();
         if let Some((key, _)) = position.pair() {
             match self.order {
@@ -151,6 +157,8 @@ impl KvScan for RangeScan<'_> {
             return Err(error);
         }
         let Some((key, value)) = self.position.pair() else { return Ok(None) };
+
+        // Remove the returned key from `rest`. Appending a zero byte gives the next possible key.
         let (from, to) = &mut self.rest;
         match self.order {
             ScanOrder::Ascending => {

@@ -1,4 +1,6 @@
 //! Scans over deleted keys: their results, and their cost in skipped keys.
+//!
+//! `A` and `B` are column families.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -60,6 +62,8 @@ fn polling_a_queue_does_not_pay_for_finished_jobs() {
             delete(&*store, jobs);
             assert!(scan(&*store.snapshot(), ALL, Ascending).is_empty());
             let skipped = store.take_skipped_keys();
+            // The first scan skips 200 tombstones and their 200 values. Later ones know that the
+            // range is empty, and seek past it.
             let expected = if round == 0 { 400..500 } else { 0..50 };
             assert!(expected.contains(&skipped), "round {round} skipped {skipped} keys");
         }
@@ -97,6 +101,7 @@ fn scans_of_any_snapshot_equal_a_model() {
             for _ in 0..random.random_range(1..5) {
                 let first = random.random_range(0..KEYS);
                 let end = first + [1, 2, 150][random.random_range(0..3)];
+                // Sparse puts and dense deletes leave long runs of tombstones between live keys.
                 match random.random_range(0..10) {
                     0..4 => (first..end).step_by(45).for_each(|number| {
                         batch.put(A, key(number), "value");
@@ -175,6 +180,8 @@ fn key_of_a_write_in_progress_is_not_known_to_be_absent() {
         Ok(())
     };
     tracker.track_write(&batch, write).unwrap();
+
+    // A snapshot from during the write may lack the key, but must not hide it from later ones.
     during.unwrap().record_empty(A, b"a", b"z");
     assert!(may_have_key());
 }
@@ -183,6 +190,8 @@ fn key_of_a_write_in_progress_is_not_known_to_be_absent() {
 fn old_snapshot_hides_neither_forgotten_puts_nor_loaded_keys() {
     let put_and_forget: fn(&dyn KvStore) = |store| {
         put(store, [70]);
+
+        // Overflow the tracker's list of recent puts, so that it forgets key 70.
         put(store, 1_000..120_000);
     };
     let load: fn(&dyn KvStore) = |target| {

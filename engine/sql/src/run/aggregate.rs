@@ -13,7 +13,7 @@ use std::iter::repeat_n;
 use self::consumer::GroupConsumer;
 use super::row_table::{KeyTable, PackedRows};
 use super::rows::{compare_rows, count_collation_steps};
-use super::{QueryFrame, RowList, RowSink, count_row_bytes};
+use super::{QueryFrame, RowSink, count_row_bytes};
 use crate::builtins::{AggregateKind, CallContext, FunctionBody, WindowKind, add_values};
 use crate::limits::BYTES_PER_STEP;
 use crate::plan::{AggregateCall, BoundExpr, GroupingSet, PlanNode};
@@ -64,8 +64,8 @@ pub(super) struct AggregateState {
 struct AggregateBuffers {
     /// The arguments of all rows, for aggregates that build one value from them.
     collected: Vec<SqlValue>,
-    /// Inputs that must be sorted before they are accumulated.
-    deferred: RowList,
+    /// Inputs that must be sorted before they are accumulated, one after the other.
+    deferred: Vec<SqlValue>,
 }
 
 impl AggregateState {
@@ -164,7 +164,7 @@ impl GroupTable {
 fn rank_hypothetical_row(
     kind: WindowKind,
     call: &AggregateCall,
-    inputs: &[Vec<SqlValue>],
+    inputs: &[&[SqlValue]],
 ) -> SqlValue {
     let key_count = call.order.len();
     let compare =
@@ -233,8 +233,8 @@ impl<'a> SqlSession<'a> {
         if is_count || !call.is_distinct && call.order.is_empty() {
             return self.accumulate(call, state, input);
         }
-        let input = self.retain_row(input.to_vec())?;
-        state.open_buffers(&mut self.meter)?.deferred.push(input);
+        self.meter.retain(count_row_bytes(input))?;
+        state.open_buffers(&mut self.meter)?.deferred.extend_from_slice(input);
         Ok(())
     }
 
@@ -262,8 +262,10 @@ impl<'a> SqlSession<'a> {
         call: &AggregateCall,
         state: &mut AggregateState,
     ) -> SqlResult<SqlValue> {
-        let mut inputs =
+        let deferred =
             state.buffers.as_mut().map(|it| std::mem::take(&mut it.deferred)).unwrap_or_default();
+        let input_width = call.order.len() + 1 + call.arguments.len();
+        let mut inputs: Vec<&[SqlValue]> = deferred.chunks(input_width).collect();
         self.charge_sort(inputs.len(), inputs.iter().map(|input| count_row_bytes(input)).sum())?;
         if call.is_distinct {
             // PostgreSQL removes duplicates by sorting, so the inputs are ordered by their

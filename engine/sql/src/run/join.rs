@@ -21,6 +21,7 @@ use super::estimate::LookupCost;
 use super::row_batch::RowConsumer;
 use super::row_table::{KeyTable, PackedRows};
 use super::{QueryFrame, count_row_bytes};
+use crate::limits::BYTES_PER_STEP;
 use crate::plan::{JoinPlan, PlanNode};
 use crate::syntax::tree::JoinKind;
 use crate::{OperatorWork, SqlMeter, SqlResult, SqlSession, SqlValue};
@@ -49,42 +50,35 @@ struct JoinBuffer {
     /// Whether the whole right side is buffered. Otherwise the buffer only caches the results of
     /// earlier lookups.
     is_complete: bool,
+    /// The memory that the meter counts for the buffer.
     bytes: usize,
+    /// The memory and work of the additions since the last call of [`Self::charge_additions`].
+    unpaid_bytes: usize,
+    unpaid_steps: usize,
 }
 
 impl JoinBuffer {
     /// Finds or adds `key`, and returns its number.
-    fn add_key(&mut self, key: &[SqlValue], meter: &mut SqlMeter) -> SqlResult<usize> {
-        let mut bytes = count_row_bytes(key);
+    fn add_key(&mut self, key: &[SqlValue]) -> usize {
+        let bytes = count_row_bytes(key);
         if let Some(number) = self.keys.find(key) {
-            return meter.reserve(bytes).map(|()| number);
+            self.unpaid_steps += bytes / BYTES_PER_STEP;
+            return number;
         }
-        bytes += size_of::<RowChain>();
-        meter.retain(bytes)?;
-        self.bytes += bytes;
+        self.record_addition(bytes + size_of::<RowChain>());
         self.chains.push(RowChain { first: NO_ROW, last: NO_ROW });
-        Ok(self.keys.insert(key))
+        self.keys.insert(key)
     }
 
     /// Adds a row with `key`. A key that contains a null matches nothing.
-    fn add_keyed_row(
-        &mut self,
-        key: &[SqlValue],
-        row: impl ExactSizeIterator<Item = SqlValue>,
-        meter: &mut SqlMeter,
-    ) -> SqlResult<()> {
+    fn add_keyed_row(&mut self, key: &[SqlValue], row: impl ExactSizeIterator<Item = SqlValue>) {
         let has_null = key.iter().any(SqlValue::is_null);
-        let number = if has_null { None } else { Some(self.add_key(key, meter)?) };
-        self.add_row(number, row, meter)
+        let number = if has_null { None } else { Some(self.add_key(key)) };
+        self.add_row(number, row);
     }
 
     /// Adds a row with the key of this number. A row without a key matches nothing.
-    fn add_row(
-        &mut self,
-        key: Option<usize>,
-        row: impl ExactSizeIterator<Item = SqlValue>,
-        meter: &mut SqlMeter,
-    ) -> SqlResult<()> {
+    fn add_row(&mut self, key: Option<usize>, row: impl ExactSizeIterator<Item = SqlValue>) {
         let at = self.rows.push(row);
         self.next_rows.push(NO_ROW);
         self.is_matched.push(false);
@@ -95,8 +89,20 @@ impl JoinBuffer {
                 previous => self.next_rows[previous] = at,
             }
         }
-        let bytes = count_row_bytes(self.rows.get(at));
-        meter.retain(bytes)?;
+        self.record_addition(count_row_bytes(self.rows.get(at)));
+    }
+
+    fn record_addition(&mut self, bytes: usize) {
+        self.unpaid_bytes += bytes;
+        self.unpaid_steps += bytes / BYTES_PER_STEP;
+    }
+
+    /// Charges for the keys and rows that were added. It must follow each added row or batch.
+    fn charge_additions(&mut self, meter: &mut SqlMeter) -> SqlResult<()> {
+        let bytes = std::mem::take(&mut self.unpaid_bytes);
+        meter.check_memory(bytes)?;
+        meter.spend(std::mem::take(&mut self.unpaid_steps))?;
+        meter.statement_bytes += bytes;
         self.bytes += bytes;
         Ok(())
     }
@@ -172,14 +178,15 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<bool> {
         let join = run.join;
         let is_cached = join.is_unique && !join.is_lateral && self.can_cache_rows();
-        let cached_key =
-            if is_cached { Some(run.buffer.add_key(&run.key, &mut self.meter)?) } else { None };
+        let cached_key = if is_cached { Some(run.buffer.add_key(&run.key)) } else { None };
+        run.buffer.charge_additions(&mut self.meter)?;
         // Rows that were read earlier, or that `consumer` reads, are not this lookup's cost.
         let mut read_elsewhere = self.meter.read_rows();
         frame.rows_wanted = run.rows_wanted;
         let wants_more = self.run_plan(frame, right, &mut |session, frame| {
             if is_cached {
-                run.buffer.add_row(cached_key, frame.read_slots(&run.slots), &mut session.meter)?;
+                run.buffer.add_row(cached_key, frame.read_slots(&run.slots));
+                run.buffer.charge_additions(&mut session.meter)?;
             }
             if !session.test_all(frame, &join.conditions)? {
                 return Ok(true);

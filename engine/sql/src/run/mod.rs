@@ -11,6 +11,7 @@ mod batch_eval;
 pub(crate) mod call_stack;
 mod cardinality;
 pub(crate) mod condition;
+mod cte;
 mod domain;
 pub(crate) mod dynamic;
 mod estimate;
@@ -28,6 +29,7 @@ pub(crate) mod scalar;
 mod scan;
 mod search;
 mod semi_join;
+mod set_operations;
 mod sort;
 pub(crate) mod stream;
 mod subquery;
@@ -277,7 +279,8 @@ impl SqlSession<'_> {
             let mut result =
                 QueryResult { row_type: query.row_type.clone(), rows: Vec::new(), row_count: 0 };
             frame.rows_wanted = (1..usize::MAX).contains(&rows_max).then_some(rows_max);
-            session.run_plan(frame, &query.plan, &mut |session, frame| {
+            let reads_all = frame.rows_wanted.is_none();
+            session.feed_sink(frame, &query.plan, reads_all, &mut |session, frame| {
                 let row = session.eval_all(frame, &query.outputs)?;
                 result.row_count += 1;
                 if query.returns_rows && result.rows.len() < rows_max {

@@ -85,7 +85,7 @@ impl RowBatch {
     }
 
     /// Adds a column that has `values` in the selected rows.
-    fn add_column(&mut self, slot: usize, values: &BatchValues) {
+    pub(super) fn add_column(&mut self, slot: usize, values: &BatchValues) {
         let row_count = self.selected.last().map_or(0, |last| last + 1);
         let mut column = vec![SqlValue::Null; row_count];
         for (position, row) in self.selected.iter().enumerate() {
@@ -248,6 +248,21 @@ impl<'a> SqlSession<'a> {
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
         self.feed_consumer(frame, plan, &mut SinkConsumer { sink, reads_all: true })
+    }
+
+    /// Calls [`Self::drain_plan`] if `reads_all` is set, and [`Self::run_plan`] otherwise.
+    pub(super) fn feed_sink(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        plan: &PlanNode,
+        reads_all: bool,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        if reads_all {
+            self.drain_plan(frame, plan, sink)
+        } else {
+            self.run_plan(frame, plan, sink)
+        }
     }
 
     /// Moves each selected row of `batch` into the slots, and sends it to `consumer`.

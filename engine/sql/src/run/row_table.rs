@@ -10,7 +10,7 @@ use std::ops::Range;
 use hashbrown::{DefaultHashBuilder, HashTable};
 
 use super::count_row_bytes;
-use crate::{SqlResult, SqlSession, SqlValue};
+use crate::{SqlMeter, SqlResult, SqlSession, SqlValue};
 
 /// The maximum size of a segment, unless one row is larger.
 const SEGMENT_BYTES_MAX: usize = 32 << 10;
@@ -83,7 +83,7 @@ pub(super) struct KeyTable {
     keys: PackedRows,
     index: HashTable<HashedKey>,
     hasher: DefaultHashBuilder,
-    /// The memory that [`SqlSession::add_key`] has retained.
+    /// The memory that [`Self::find_or_add`] has retained.
     pub(super) bytes: usize,
 }
 
@@ -106,6 +106,28 @@ impl KeyTable {
         self.index.find(widen_hash(hash), is_match).map(|it| it.number as usize)
     }
 
+    /// Finds or adds `key`, and returns its number. It counts the memory of a new key, and the
+    /// caller charges for the lookup.
+    pub(super) fn find_or_add(
+        &mut self,
+        key: &[SqlValue],
+        meter: &mut SqlMeter,
+    ) -> SqlResult<usize> {
+        if let Some(number) = self.find(key) {
+            return Ok(number);
+        }
+        let bytes = count_row_bytes(key);
+        meter.retain(bytes)?;
+        self.bytes += bytes;
+        Ok(self.insert(key))
+    }
+
+    /// Like [`Self::find_or_add`], but returns whether the key is new.
+    pub(super) fn add_if_new(&mut self, key: &[SqlValue], meter: &mut SqlMeter) -> SqlResult<bool> {
+        let count = self.count();
+        Ok(self.find_or_add(key, meter)? == count)
+    }
+
     /// Adds a key that is not in the table, and returns its number.
     pub(super) fn insert(&mut self, key: &[SqlValue]) -> usize {
         let hash = self.hasher.hash_one(key) as u32;
@@ -120,13 +142,7 @@ impl SqlSession<'_> {
     /// Finds or adds `key`, charges for that, and returns its number.
     pub(super) fn add_key(&mut self, table: &mut KeyTable, key: &[SqlValue]) -> SqlResult<usize> {
         self.charge_lookup(key)?;
-        if let Some(number) = table.find(key) {
-            return Ok(number);
-        }
-        let bytes = count_row_bytes(key);
-        self.meter.retain(bytes)?;
-        table.bytes += bytes;
-        Ok(table.insert(key))
+        table.find_or_add(key, &mut self.meter)
     }
 
     /// Like [`Self::add_key`], but returns whether the key is new.
@@ -135,7 +151,7 @@ impl SqlSession<'_> {
         table: &mut KeyTable,
         key: &[SqlValue],
     ) -> SqlResult<bool> {
-        let count = table.count();
-        Ok(self.add_key(table, key)? == count)
+        self.charge_lookup(key)?;
+        table.add_if_new(key, &mut self.meter)
     }
 }

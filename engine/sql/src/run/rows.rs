@@ -1,19 +1,16 @@
 //! The dispatch over plan nodes ([`SqlSession::run_plan`]), and the simple operators:
-//! set-returning calls, limits, set operations and CTEs.
+//! set-returning calls and limits.
 //!
 //! An operator writes each row into the frame's slots and calls `sink`. It returns false if the
 //! sink asked it to stop.
 
 use std::cmp::Ordering;
-use std::rc::Rc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use super::row_batch::{FilterConsumer, ProjectionConsumer, RowConsumer, SinkConsumer};
-use super::row_table::KeyTable;
+use super::set_operations::SetOperationRun;
 use super::{QueryFrame, RowList, RowSink};
 use crate::limits::{BYTES_PER_STEP, with_stack};
 use crate::plan::*;
-use crate::syntax::tree::SetOperator;
 use crate::value::collation::COLLATED_BYTES_MAX;
 use crate::{SortDirection, SqlResult, SqlSession, SqlState, SqlType, SqlValue, sqlstate};
 
@@ -86,6 +83,21 @@ impl<'a> SqlSession<'a> {
             PlanNode::Choice(candidates, group) => {
                 self.run_choice(frame, candidates, group.as_deref(), consumer)
             }
+            PlanNode::Distinct(input, slots) => self.run_distinct(frame, input, slots, consumer),
+            PlanNode::SetOperation { operator, is_all, sides, slots, work_buffer } => {
+                let run = SetOperationRun {
+                    operator: *operator,
+                    is_all: *is_all,
+                    sides,
+                    slots: slots.clone(),
+                    work_buffer: *work_buffer,
+                };
+                self.run_set_operation(frame, &run, consumer)
+            }
+            PlanNode::With(ctes, input) => self.run_with_ctes(frame, ctes, input, consumer),
+            PlanNode::Buffered { buffer, cte, base } => {
+                self.run_buffered(frame, *buffer, cte.as_deref(), *base, consumer)
+            }
             _ => self.run_row_operator(frame, plan, &mut |session, frame| {
                 consumer.push_row(session, frame)
             }),
@@ -104,6 +116,10 @@ impl<'a> SqlSession<'a> {
             | PlanNode::Scan(_)
             | PlanNode::Filter(..)
             | PlanNode::Project(..)
+            | PlanNode::Distinct(..)
+            | PlanNode::SetOperation { .. }
+            | PlanNode::With(..)
+            | PlanNode::Buffered { .. }
             | PlanNode::Join(_)
             | PlanNode::Choice(..) => unreachable!("`feed_consumer` runs this operator"),
             PlanNode::Values(rows, base) => {
@@ -128,55 +144,8 @@ impl<'a> SqlSession<'a> {
                 self.run_window(frame, input, calls, carried, sink)
             }
             PlanNode::Sort(sort) => self.run_sort(frame, sort, None, sink),
-            PlanNode::Distinct(input, slots) => self.run_distinct(frame, input, slots, sink),
             PlanNode::Limit { input, limit, offset, ties } => {
                 self.run_limit(frame, input, limit.as_deref(), offset.as_deref(), ties, sink)
-            }
-            PlanNode::SetOperation { operator, is_all, sides, slots, work_buffer } => {
-                match operator {
-                    SetOperator::Union => {
-                        self.run_union(frame, sides, *is_all, slots, *work_buffer, sink)
-                    }
-                    _ => self.run_intersect_or_except(
-                        frame,
-                        sides,
-                        *operator == SetOperator::Intersect,
-                        *is_all,
-                        slots,
-                        sink,
-                    ),
-                }
-            }
-            PlanNode::With(ctes, input) => {
-                ctes.iter().for_each(|cte| frame.buffers[cte.buffer] = None);
-                // A write whose rows are read runs before any scan is open. As in PostgreSQL, the
-                // other writes follow the main statement, in reverse order.
-                let writes = ctes.iter().filter(|cte| cte.is_write);
-                for cte in writes.clone().filter(|cte| cte.reader_count.load(Relaxed) > 0) {
-                    self.load_cte(frame, cte)?;
-                }
-                let wants_more = self.run_plan(frame, input, sink)?;
-                for cte in writes.rev() {
-                    self.load_cte(frame, cte)?;
-                }
-                Ok(wants_more)
-            }
-            PlanNode::Buffered { cte: Some(cte), base, .. } if cte.is_streamed.load(Relaxed) => {
-                frame.rows_wanted = None;
-                let mut row = Vec::new();
-                self.run_plan(frame, &cte.plan, &mut |session, frame| {
-                    row.extend(frame.read_slots(&cte.slots));
-                    session.emit_rows(frame, [row.drain(..)], *base.., sink)
-                })
-            }
-            PlanNode::Buffered { buffer, cte, base } => {
-                if let Some(partition) = frame.partitions.get(buffer).cloned() {
-                    let rows = partition.list_rows().map(|row| row.iter().cloned());
-                    return self.emit_rows(frame, rows, *base.., sink);
-                }
-                cte.as_ref().map(|cte| self.load_cte(frame, cte)).transpose()?;
-                let rows = frame.buffers[*buffer].clone().unwrap_or_default();
-                self.emit_rows(frame, rows.iter().map(|row| row.iter().cloned()), *base.., sink)
             }
             PlanNode::Modify(modify) => self.run_modify(frame, modify, sink),
             PlanNode::Merge(merge) => self.run_merge(frame, merge, sink),
@@ -261,41 +230,14 @@ impl<'a> SqlSession<'a> {
     pub(super) fn charge_collation(
         &mut self,
         keys: &[(usize, SortDirection)],
-        rows: &[Vec<SqlValue>],
+        rows: &[impl AsRef<[SqlValue]>],
     ) -> SqlResult<()> {
-        let values =
-            rows.iter().flat_map(|row| keys.iter().filter_map(move |(at, _)| row.get(*at)));
+        let values = rows
+            .iter()
+            .flat_map(|row| keys.iter().filter_map(move |(at, _)| row.as_ref().get(*at)));
         let steps: usize = values.map(count_collation_steps).sum();
         self.poll_interrupt()?;
         self.meter.spend(steps * rows.len().max(1).ilog2() as usize)
-    }
-
-    fn run_distinct(
-        &mut self,
-        frame: &mut QueryFrame<'_>,
-        input: &PlanNode,
-        slots: &[usize],
-        sink: RowSink<'_, 'a>,
-    ) -> SqlResult<bool> {
-        let mut seen = KeyTable::default();
-        let mut key = Vec::new();
-        let wants_more = self.run_plan(frame, input, &mut |session, frame| {
-            key.clear();
-            key.extend(frame.read_slots(slots));
-            if session.insert_if_new(&mut seen, &key)? { sink(session, frame) } else { Ok(true) }
-        })?;
-        self.meter.release(seen.bytes);
-        Ok(wants_more)
-    }
-
-    fn load_cte(&mut self, frame: &mut QueryFrame<'_>, cte: &BoundCte) -> SqlResult<()> {
-        if frame.buffers[cte.buffer].is_none() {
-            let rows = self.collect_rows(frame, &cte.plan, |_, frame| {
-                Ok(frame.save(cte.slots.iter().copied()))
-            })?;
-            frame.buffers[cte.buffer] = Some(Rc::new(rows));
-        }
-        Ok(())
     }
 
     /// Emits the results of set-returning calls side by side. Shorter results are padded with
@@ -380,86 +322,6 @@ impl<'a> SqlSession<'a> {
             PlanNode::Sort(sort) if ties.is_empty() => self.run_sort(frame, sort, end, limited)?,
             _ => self.run_plan(frame, input, limited)?,
         };
-        Ok(wants_more)
-    }
-
-    /// Runs both sides in turn. With a `work_buffer`, this is a recursive CTE: the right side
-    /// repeats on the rows of the previous iteration until it produces none.
-    fn run_union(
-        &mut self,
-        frame: &mut QueryFrame<'_>,
-        sides: &[PlanNode; 2],
-        is_all: bool,
-        slots: &std::ops::Range<usize>,
-        work_buffer: Option<usize>,
-        sink: RowSink<'_, 'a>,
-    ) -> SqlResult<bool> {
-        let mut seen = KeyTable::default();
-        let mut side = 0;
-        loop {
-            let mut produced = Vec::new();
-            let is_complete = self.run_plan(frame, &sides[side], &mut |session, frame| {
-                if !is_all && !session.insert_if_new(&mut seen, &frame.slots[slots.clone()])? {
-                    return Ok(true);
-                }
-                if work_buffer.is_some() {
-                    produced.push(session.retain_row(frame.save(slots.clone()))?);
-                }
-                sink(session, frame)
-            })?;
-            match work_buffer {
-                // Feed the new rows to the next iteration of the recursive term.
-                Some(buffer) if is_complete && !produced.is_empty() => {
-                    frame.buffers[buffer] = Some(Rc::new(produced))
-                }
-                // A plain union continues with its right side.
-                None if is_complete && side == 0 => {}
-                _ => {
-                    self.meter.release(seen.bytes);
-                    return Ok(is_complete);
-                }
-            }
-            side = 1;
-        }
-    }
-
-    /// Runs `INTERSECT` if `keeps_common` is set, and `EXCEPT` otherwise.
-    fn run_intersect_or_except(
-        &mut self,
-        frame: &mut QueryFrame<'_>,
-        sides: &[PlanNode; 2],
-        keeps_common: bool,
-        is_all: bool,
-        slots: &std::ops::Range<usize>,
-        sink: RowSink<'_, 'a>,
-    ) -> SqlResult<bool> {
-        let mut right = KeyTable::default();
-        let mut counts: Vec<usize> = Vec::new();
-        frame.rows_wanted = None;
-        self.run_plan(frame, &sides[1], &mut |session, frame| {
-            let number = session.add_key(&mut right, &frame.slots[slots.clone()])?;
-            counts.resize(right.count(), 0);
-            counts[number] += 1;
-            Ok(true)
-        })?;
-        let mut seen = KeyTable::default();
-        let wants_more = self.run_plan(frame, &sides[0], &mut |session, frame| {
-            let row = &frame.slots[slots.clone()];
-            session.charge_lookup(row)?;
-            let common = right.find(row).filter(|number| counts[*number] > 0);
-            // With `ALL`, each right row matches only one left row.
-            if is_all && let Some(number) = common {
-                counts[number] -= 1;
-            }
-            if common.is_some() == keeps_common
-                && (is_all || session.insert_if_new(&mut seen, row)?)
-            {
-                sink(session, frame)
-            } else {
-                Ok(true)
-            }
-        })?;
-        self.meter.release(right.bytes + seen.bytes);
         Ok(wants_more)
     }
 }

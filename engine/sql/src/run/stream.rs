@@ -1,5 +1,5 @@
 //! Sends the rows of a statement to a [`ResultSink`] as they are computed, so that a result of any
-//! size needs only the memory of one row.
+//! size needs only the memory of one batch of rows.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ impl SqlSession<'_> {
             let mut wants_more = query.returns_rows;
             let mut row = Vec::with_capacity(query.outputs.len());
             let mut row_count = 0;
-            session.run_plan(frame, &query.plan, &mut |session, frame| {
+            session.drain_plan(frame, &query.plan, &mut |session, frame| {
                 session.eval_into(frame, &query.outputs, &mut row)?;
                 row_count += 1;
                 if wants_more {

@@ -98,10 +98,11 @@ impl<'p> LookupBatch<'p> {
         for key in &self.keys {
             // `add_key` returns the key's number, and only a new key gets the next unused one.
             let next_number = buffer.keys.count();
-            if !key.is_null() && buffer.add_key(from_ref(key), meter)? == next_number {
+            if !key.is_null() && buffer.add_key(from_ref(key)) == next_number {
                 missing.push(key.clone());
             }
         }
+        buffer.charge_additions(meter)?;
         Ok(missing)
     }
 
@@ -222,11 +223,8 @@ impl<'a> SqlSession<'a> {
             if let Some(number) = run.buffer.keys.find(from_ref(&key))
                 && number >= first_new_key
             {
-                run.buffer.add_row(
-                    Some(number),
-                    frame.read_slots(&run.slots),
-                    &mut session.meter,
-                )?;
+                run.buffer.add_row(Some(number), frame.read_slots(&run.slots));
+                run.buffer.charge_additions(&mut session.meter)?;
             }
             Ok(session.can_cache_rows())
         })?;

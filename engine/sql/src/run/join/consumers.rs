@@ -41,7 +41,8 @@ impl<'a> RowConsumer<'a> for BuildConsumer<'_> {
     ) -> SqlResult<bool> {
         self.key.clear();
         session.eval_into(frame, &self.join.keys[1], &mut self.key)?;
-        self.buffer.add_keyed_row(&self.key, frame.read_slots(self.slots), &mut session.meter)?;
+        self.buffer.add_keyed_row(&self.key, frame.read_slots(self.slots));
+        self.buffer.charge_additions(&mut session.meter)?;
         Ok(self.wants_more(session))
     }
 
@@ -57,16 +58,14 @@ impl<'a> RowConsumer<'a> for BuildConsumer<'_> {
         let keys = session.eval_batch_all(frame, batch, &self.join.keys[1])?;
         let columns: Vec<_> =
             self.slots.iter().map(|slot| BatchValues::of_slot(*slot, batch, frame)).collect();
-        for position in 0..batch.selected.len() {
+        session.visit_batch(batch, |_, batch, position| {
             let key = gather_values(&keys, batch, position, &mut self.key);
             let row = columns.iter().map(|column| column.get(batch, position).clone());
-            self.buffer.add_keyed_row(key, row, &mut session.meter)?;
-            session.poll_interrupt()?;
-            if !self.wants_more(session) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+            self.buffer.add_keyed_row(key, row);
+            Ok(std::mem::take(&mut self.buffer.unpaid_steps))
+        })?;
+        self.buffer.charge_additions(&mut session.meter)?;
+        Ok(self.wants_more(session))
     }
 }
 

@@ -46,7 +46,7 @@ pub(crate) fn list_collections(
             ..Collection::default()
         }));
     }
-    separate_ids(&mut collections);
+    resolve_id_collisions(&mut collections);
     collections
 }
 
@@ -54,6 +54,7 @@ impl CatalogDerivation {
     /// Whether compiling `model` would give the catalog that this derivation already has.
     pub(crate) fn has_compiled(&self, model: &DefinitionModel) -> bool {
         let Some(differences) = TableDifferences::find(&self.model, model) else { return false };
+        // `stale` has the tables that the change may affect. Check whether it really does.
         let is_same = |key: &ObjectKey| {
             let wanted = model.tables.get(key).map(|table| describe_collection(model, key, table));
             wanted.as_ref() == self.tables.get(key).map(|known| &known.collection)
@@ -75,6 +76,7 @@ pub(super) fn describe_collection(
         id: choose_id(&name),
         name,
         integer_ids: model.find_integer_id(table).is_some(),
+        // A single-column primary key is the document ID. An empty name stands for `id`.
         id_name: match &table.primary_key[..] {
             [name] if name != "id" => name.clone(),
             _ => String::new(),
@@ -91,7 +93,7 @@ fn choose_id(collection: &str) -> u32 {
 }
 
 /// Resolves hash collisions by taking the next free ID.
-fn separate_ids(collections: &mut [Arc<Collection>]) {
+fn resolve_id_collisions(collections: &mut [Arc<Collection>]) {
     let mut taken = BTreeSet::new();
     for collection in collections {
         while !taken.insert(collection.id) {

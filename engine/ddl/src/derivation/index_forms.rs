@@ -38,6 +38,7 @@ pub(crate) fn find_form(
     index: &ModelIndex,
     key: &IndexKey,
 ) -> Option<(&'static str, RequestedKey)> {
+    // Unique and exclusion indexes never get one of these forms.
     if index.restricts_rows() {
         return None;
     }
@@ -48,7 +49,8 @@ pub(crate) fn find_form(
     };
     let type_name = find_type(model, table, &column).filter(|it| is_text(it) || it == "citext")?;
     let (class, functions) = match index.method.as_str() {
-        // With `btree_gin` or `btree_gist`, such a key is for equality.
+        // Without a trigram class, only an index on a single `text` key is taken for a trigram
+        // index. Others serve equality, through the extensions `btree_gin` and `btree_gist`.
         "gin" | "gist" if (index.keys.len() > 1 || type_name != "text") && !is_trigram(key) => {
             return None;
         }
@@ -141,17 +143,17 @@ pub(super) fn note_unused(
     // A partial index can serve a query by its condition alone.
     for index in table.indexes.iter().filter(|it| !it.restricts_rows() && it.condition.is_none()) {
         let Some(first) = index.keys.first().filter(|it| !it.is_expression) else { continue };
-        let Some(name) = find_type(model, table, &first.source) else { continue };
+        let Some(type_name) = find_type(model, table, &first.source) else { continue };
         let is_built = translation
             .native
             .indexes
             .iter()
             .filter_map(|it| it.fields.first())
             .any(|field| field.path == first.source);
-        if is_built && catalog.parse_type(&name).is_ok_and(|it| !is_indexable(&it)) {
+        if is_built && catalog.parse_type(&type_name).is_ok_and(|it| !is_indexable(&it)) {
             let text = format!(
-                "{SERVES_NO_QUERY}, because values of type {name} cannot be looked up; index a \
-                     generated column of another type"
+                "{SERVES_NO_QUERY}, because values of type {type_name} cannot be looked up; index \
+                 a generated column of another type"
             );
             let subject = NoteSubject::Index(index.name.clone());
             let note = PlanNote::new(NoteKind::Differs, subject, text);

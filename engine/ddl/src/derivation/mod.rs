@@ -60,7 +60,8 @@ pub(crate) struct CatalogDerivation {
     file_inputs: BTreeSet<NameHash>,
     /// The custom roles. They affect all tables, because policies for `authenticated` exclude them.
     user_roles: BTreeSet<String>,
-    /// Whether a shared limit was exceeded. Results then depend on each other, and are not reused.
+    /// Whether `REFERRERS_MAX` or `POLICY_STEPS_MAX` was exceeded. One table's result can then
+    /// depend on unrelated tables, so no result is reused.
     has_reached_limit: bool,
 }
 
@@ -82,7 +83,7 @@ impl CatalogDerivation {
         compiled: CopyOnWrite<SqlSchema>,
         earlier: Option<&Self>,
     ) -> Self {
-        let excess = list_excess_references(&model);
+        let excess_references = list_excess_references(&model);
         let mut derivation = Self {
             user_roles: model.list_user_roles(),
             model,
@@ -91,15 +92,16 @@ impl CatalogDerivation {
             files: Arc::default(),
             notes: Vec::new(),
             file_inputs: BTreeSet::new(),
-            has_reached_limit: !excess.is_empty(),
+            has_reached_limit: !excess_references.is_empty(),
         };
+        // Without `aerodb.postgres_rules`, note that `authenticated` policies skip custom roles.
         if !derivation.model.postgres_rules {
             derivation.notes.extend(derivation.user_roles.iter().map(|it| describe_user_role(it)));
         }
         if let Some(earlier) = earlier {
             derivation.share_unaffected(earlier);
         }
-        derivation.derive_missing(excess);
+        derivation.derive_missing(excess_references);
         derivation
     }
 
@@ -143,6 +145,7 @@ impl CatalogDerivation {
         let mut changed = differences::list_changed_code(earlier, self);
         changed.extend(differences.changed.iter().map(|(_, name)| NameHash::of(name)));
         self.tables.clone_from(&earlier.tables);
+        // Keep a table unless the change affects it directly (`stale`) or through a name it uses.
         self.tables.retain(|key, table| {
             !differences.stale.contains(key) && !changed.iter().any(|it| table.inputs.contains(it))
         });
@@ -152,8 +155,9 @@ impl CatalogDerivation {
         }
     }
 
-    /// Derives whatever was not reused. `excess` comes from [`list_excess_references`].
-    fn derive_missing(&mut self, mut excess: BTreeMap<ObjectKey, Vec<PlanNote>>) {
+    /// Derives whatever was not reused. `excess_references` has the notes to add to each table for
+    /// foreign keys that exceed the limit.
+    fn derive_missing(&mut self, mut excess_references: BTreeMap<ObjectKey, Vec<PlanNote>>) {
         let model = &self.model;
         let graph = NameGraph::new(model, &self.compiled);
         let facts = DatabaseFacts {
@@ -173,7 +177,7 @@ impl CatalogDerivation {
             let collection = collections::describe_collection(model, key, &model.tables[key]);
             let Some(layout) = facts.find_table(key) else { continue };
             let mut translation = translate_table(&facts, &layout);
-            translation.notes.extend(excess.remove(key).unwrap_or_default());
+            translation.notes.extend(excess_references.remove(key).unwrap_or_default());
             let inputs = graph.list_inputs(&key.1, list_triggers(model, &collection.name));
             self.tables
                 .insert(key.clone(), Arc::new(DerivedTable { collection, translation, inputs }));
@@ -199,9 +203,9 @@ impl CatalogDerivation {
 /// Returns a note for each foreign key whose target already has `REFERRERS_MAX` references. The
 /// notes are grouped by referencing table.
 fn list_excess_references(model: &DefinitionModel) -> BTreeMap<ObjectKey, Vec<PlanNote>> {
-    let mut excess = BTreeMap::<_, Vec<_>>::new();
+    let mut excess_references = BTreeMap::<_, Vec<_>>::new();
     if model.tables.values().map(|table| table.foreign_keys.len()).sum::<usize>() <= REFERRERS_MAX {
-        return excess;
+        return excess_references;
     }
     let mut counts = BTreeMap::<&ObjectKey, usize>::new();
     for (key, table) in &model.tables {
@@ -211,9 +215,9 @@ fn list_excess_references(model: &DefinitionModel) -> BTreeMap<ObjectKey, Vec<Pl
             *count += 1;
             if *count > REFERRERS_MAX {
                 let note = report_too_many(foreign_key).at(&format_origin(table.origin));
-                excess.entry(key.clone()).or_default().push(note);
+                excess_references.entry(key.clone()).or_default().push(note);
             }
         }
     }
-    excess
+    excess_references
 }

@@ -77,14 +77,18 @@ fn add_policies(
     // An empty list of served schemas says that the API hides `public`, and `None` is the default.
     // The list only selects the wording of a note.
     let served = facts.model.api_settings.hides_public.then(Vec::new);
-    let (access, restrictions) = restrict_access(facts, table, served.as_deref(), Vec::new());
-    notes.extend(restrictions);
+    let extra_restrictions = Vec::new();
+    let (access, restriction_notes) =
+        restrict_access(facts, table, served.as_deref(), extra_restrictions);
+    notes.extend(restriction_notes);
     native.policies = translate_access(facts, table, &access, notes);
 
-    // The native policies are not passed on for `storage.objects`, which is the only table here
-    // without a collection name.
-    let granting_policies: &[_] = if table.collection.is_empty() { &[] } else { &native.policies };
+    // A write that a role has the privilege for, but that no policy opens, is recorded as
+    // admitting no rows. For `storage.objects`, that entry does not depend on the policies.
+    let is_storage_objects = table.collection.is_empty();
+    let granting_policies: &[_] = if is_storage_objects { &[] } else { &native.policies };
     *closed_access = list_closed_access(facts, table, &native.name, &access, granting_policies);
+    // In PostgreSQL, `authenticated` does not include the users with custom roles.
     if facts.model.postgres_rules {
         exclude_custom_roles(&mut native.policies);
     }

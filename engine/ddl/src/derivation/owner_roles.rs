@@ -69,17 +69,18 @@ fn find_granted_columns(
     operation: &str,
     grantees: &BTreeSet<&str>,
 ) -> Option<Vec<String>> {
-    let is_held = |role: &str, granted: &str| granted == operation && grantees.contains(role);
-    if table.grants.iter().any(|(role, granted)| is_held(role, granted)) {
+    let applies = |role: &str, granted: &str| granted == operation && grantees.contains(role);
+    if table.grants.iter().any(|(role, granted)| applies(role, granted)) {
         return Some(Vec::new());
     }
     let entries = table.column_grants.list_entries();
-    let held = entries.filter(|(role, granted, _)| is_held(role, granted));
-    let columns: Vec<_> = held.map(|(_, _, column)| column.to_owned()).collect();
+    let applicable = entries.filter(|(role, granted, _)| applies(role, granted));
+    let columns: Vec<_> = applicable.map(|(_, _, column)| column.to_owned()).collect();
     (!columns.is_empty()).then_some(columns)
 }
 
 impl DefinitionModel {
+    /// Describes each custom role that owns a function.
     pub(super) fn describe_owner_roles(&self) -> Vec<SqlOwnerRole> {
         let owners: BTreeSet<_> =
             self.functions.iter().filter_map(|it| it.owner.as_deref()).collect();
@@ -89,7 +90,7 @@ impl DefinitionModel {
     /// Lists what `role` may do on each table of the schemas that it can use, and on which rows.
     pub(crate) fn describe_owner_role(&self, role: &str) -> SqlOwnerRole {
         let grantees = self.list_grantees(role);
-        let has_policies = !self.bypassing_roles.contains(role);
+        let is_subject_to_policies = !self.bypassing_roles.contains(role);
         let usage =
             self.schema_usage.iter().filter(|(_, holder)| grantees.contains(holder.as_str()));
         let schemas: BTreeSet<_> =
@@ -114,7 +115,7 @@ impl DefinitionModel {
                     columns,
                     ..SqlOwnerGrant::default()
                 };
-                if has_policies && table.has_row_security {
+                if is_subject_to_policies && table.has_row_security {
                     restrict_rows(&mut grant, &table.policies, &grantees);
                 }
                 grants.push(grant);
@@ -133,7 +134,7 @@ impl DefinitionModel {
                 operation: "select".to_owned(),
                 ..SqlOwnerGrant::default()
             };
-            if has_policies {
+            if is_subject_to_policies {
                 restrict_rows(&mut grant, &self.file_policies, &grantees);
             }
             grants.push(grant);

@@ -13,12 +13,14 @@ use crate::syntax::cursor::refuse;
 use crate::syntax::names::ObjectKey;
 
 pub(crate) const USE_PARENT: &str = "Use the partitioned table instead.";
+const EPOCH_MICROS: i64 = 0;
 /// A time that differs from the epoch in every field, to detect bounds that read the clock.
 const LATER_MICROS: i64 = 1_000_000_000_123_456;
 
 impl ModelTable {
     /// Whether the table cannot have rows yet, because the current statements created it.
     pub(crate) fn is_unstored(&self) -> bool {
+        // `stored_key` would be the name under which a renamed table is stored.
         self.is_new && self.stored_key.is_none()
     }
 
@@ -69,7 +71,7 @@ fn evaluate_bound(compiled: &SqlSchema, source: &str, key: &SqlType) -> SqlResul
     };
 
     // Evaluate at two different times. `None` means an error, a table read or a random value.
-    let text = evaluate_constant(compiled, &query, 0);
+    let text = evaluate_constant(compiled, &query, EPOCH_MICROS);
     if text.is_none() || text != evaluate_constant(compiled, &query, LATER_MICROS) {
         return Err(refuse("a partition bound that is not constant", "Use a literal."));
     }

@@ -58,7 +58,10 @@ impl DefinitionModel {
         let Some(grants) = self.sequences.get(key).map(ModelSequence::list_grants) else {
             return true;
         };
-        grants.iter().any(|(role, it)| grantees.contains(role.as_str()) && NEXT_VALUE.contains(it))
-            || !is_id_counter(self, key)
+        let can_advance = grants.iter().any(|(role, privilege)| {
+            grantees.contains(role.as_str()) && NEXT_VALUE.contains(privilege)
+        });
+        // A sequence that is not the collection's counter is checked by `nextval` itself.
+        can_advance || !is_id_counter(self, key)
     }
 }

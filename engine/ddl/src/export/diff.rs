@@ -35,12 +35,13 @@ type ObjectIdentity<'o> = (ObjectKind, &'o ObjectKey, &'o str);
 
 /// What happens to an object that both catalogs have.
 enum ObjectChange {
-    /// These statements take the place of its creation.
+    /// The object stays, and these statements update it. They are empty if it is unchanged.
     Alter(Vec<String>),
     /// The object is dropped and created again.
     Replace,
 }
 
+/// The two catalogs that are compared, and the results so far.
 struct CatalogPair<'m> {
     old: &'m DefinitionModel,
     new: &'m DefinitionModel,
@@ -57,6 +58,7 @@ pub fn diff_catalogs(from: &StoredCatalog, to: &StoredCatalog) -> SqlResult<Sche
     let mut statements = list_enum_renames(&load_model(from)?, new);
     let from = &apply_renames(from, &statements)?;
     let old = &load_model(from)?;
+    // A materialized view is listed as both a table and a view, and is compared as a view.
     let tables = old.tables.iter().filter(|(key, _)| !old.views.contains_key(*key));
     let tables = tables.filter_map(|(key, table)| {
         Some((key, diff_columns(new, key, table, new.tables.get(key)?)))
@@ -128,7 +130,7 @@ impl CatalogPair<'_> {
         for object in old {
             let change = wanted.get(&object.identity()).map(|new| self.compare(object, new));
             match change {
-                Some(ObjectChange::Alter(statements)) if !self.is_dependent(object, &dropped) => {
+                Some(ObjectChange::Alter(statements)) if !self.must_recreate(object, &dropped) => {
                     alterations.insert(object.identity(), statements);
                 }
                 _ => dropped.push(object),
@@ -150,7 +152,7 @@ impl CatalogPair<'_> {
             } else if object.kind <= ObjectKind::Sequence
                 && !wanted.contains_key(&object.identity())
             {
-                // Columns can use these until they are altered.
+                // Roles, schemas, types and sequences can be in use until tables are altered.
                 final_drops.extend(object.drop.clone());
             } else if !dropped_tables.contains(&object.key) || !is_dropped_with_table(object) {
                 statements.extend(object.drop.clone());
@@ -185,6 +187,7 @@ impl CatalogPair<'_> {
     /// Records the objects and columns that are dropped, whose comments must be set again.
     fn note_replaced(&mut self, dropped: &[&SchemaObject]) {
         for object in dropped {
+            // The kinds up to `View` are whole objects. The later ones are parts of an object.
             if object.kind <= ObjectKind::View {
                 self.replaced.insert((object.key.clone(), None));
             } else if !object.detail.is_empty() {
@@ -260,7 +263,7 @@ impl CatalogPair<'_> {
             }),
             ObjectKind::Type if self.old.composite_types.contains_key(key) => None,
             // An enum or a domain is never replaced, because that would drop its columns.
-            ObjectKind::Type => Some(self.add_labels(key).unwrap_or_else(|| {
+            ObjectKind::Type => Some(self.render_added_labels(key).unwrap_or_else(|| {
                 let what = new.describe();
                 self.warnings.push(format!("{what} has changed; add the statements for it"));
                 Vec::new()
@@ -272,7 +275,7 @@ impl CatalogPair<'_> {
 
     /// Returns `ALTER TYPE ... ADD VALUE` statements, or `None` unless the type is an enum that has
     /// only gained labels.
-    fn add_labels(&self, key: &ObjectKey) -> Option<Vec<String>> {
+    fn render_added_labels(&self, key: &ObjectKey) -> Option<Vec<String>> {
         let old = self.old.enums.get(key)?;
         let new = self.new.enums.get(key)?;
         let keeps_old_labels = new.iter().filter(|label| old.contains(label)).eq(old);
@@ -291,7 +294,7 @@ impl CatalogPair<'_> {
     }
 
     /// Whether `object` must be recreated, usually because one of its dependencies is dropped.
-    fn is_dependent(&self, object: &SchemaObject, dropped: &[&SchemaObject]) -> bool {
+    fn must_recreate(&self, object: &SchemaObject, dropped: &[&SchemaObject]) -> bool {
         // Tables, and the kinds that precede them, are never recreated for a dependency.
         if object.kind <= ObjectKind::Table {
             return false;
@@ -312,6 +315,7 @@ impl CatalogPair<'_> {
         }
         let needs_dropped = dropped.iter().any(|other| {
             if object.kind == ObjectKind::Privileges {
+                // Dropping a whole object, rather than a part of it, removes its privileges.
                 other.kind <= ObjectKind::View && other.key == object.key
             } else {
                 object.needs.contains(other)

@@ -81,8 +81,10 @@ fn remove_incidental_parts(model: &mut DefinitionModel) {
     for table in model.tables.values_mut() {
         table.is_published = false;
         table.collection = None;
-        // It depends on whether the table had rows when a key changed.
+        // Whether an integer is stored as a number or as a document ID depends on whether the table
+        // had rows when its foreign key changed.
         table.columns.iter_mut().for_each(|column| column.stored_form = None);
+        // Ignore the operator classes that the planner adds to new indexes.
         table.indexes = table.indexes.iter().map(remove_form_marks).collect();
     }
 }

@@ -41,7 +41,8 @@ impl MigrationPlanner<'_, '_> {
             let text = statement.text;
             // `TRUNCATE` and the `RESTART` of a sequence become deletions and `setval` calls.
             if statement.is_planned_write() {
-                self.plan_write(model, statement).map_err(|it| statement.locate_error(it))?;
+                self.plan_truncate_or_restart(model, statement)
+                    .map_err(|it| statement.locate_error(it))?;
                 continue;
             }
             // If all steps share one transaction, dividing a statement gains nothing.
@@ -59,12 +60,12 @@ impl MigrationPlanner<'_, '_> {
             };
             check_statement(compiled, checked).map_err(|error| statement.locate_error(error))?;
             let facts = CodeFacts::of_script(checked);
-            self.note_writes(&derivation, text, &facts);
+            self.update_populated_tables(&derivation, text, &facts);
             // Once a statement, or a function that it calls, may have set the role or JWT claims,
-            // the remaining statements must share its step. `plan_assumed` adds them there.
+            // the remaining statements must share its step.
             let mut with_calls = facts.clone();
             compiled.catalog().add_called_code(&mut with_calls);
-            if self.plan_assumed(&with_calls, statement)? {
+            if self.try_add_to_identity_step(&with_calls, statement)? {
                 continue;
             }
             if !is_replica && let Some(action) = read_batched_write(model, text, &facts) {
@@ -94,7 +95,12 @@ impl MigrationPlanner<'_, '_> {
 
     /// Updates which tables may have rows (`populated`) and which of those may also be empty
     /// (`uncertain`). That decides whether later schema changes must rewrite rows.
-    fn note_writes(&mut self, derivation: &CatalogDerivation, text: &str, facts: &CodeFacts) {
+    fn update_populated_tables(
+        &mut self,
+        derivation: &CatalogDerivation,
+        text: &str,
+        facts: &CodeFacts,
+    ) {
         let CatalogDerivation { model, compiled, .. } = derivation;
         let tokens = tokenize(text);
         let mut cursor = StatementCursor::new(text, &tokens);
@@ -117,7 +123,7 @@ impl MigrationPlanner<'_, '_> {
         }
         // Any function may run, through a call or a trigger.
         let functions = catalog.functions();
-        let indirect: BTreeSet<_> =
+        let written_by_functions: BTreeSet<_> =
             functions.flat_map(|it| &it.facts().writes).map(|it| &it.name).collect();
         for key in model.tables.keys() {
             let collection = model.name_collection(key);
@@ -127,7 +133,7 @@ impl MigrationPlanner<'_, '_> {
                 // After `INSERT ... VALUES`, the table certainly has rows.
                 inputs.uncertain.remove(&collection);
                 inputs.populated.insert(collection);
-            } else if is_direct || indirect.contains(&key.1) {
+            } else if is_direct || written_by_functions.contains(&key.1) {
                 let was_empty = inputs.populated.insert(collection.clone());
                 let may_delete = is_direct && !matches!(verb, Some("insert into" | "update"));
                 // An empty table may have gained rows, or a populated one may have lost them.
@@ -173,8 +179,8 @@ fn split_insert(model: &DefinitionModel, text: &str, is_replica: bool) -> Option
         return None;
     }
     let tail = &text[cursor.offset()..];
-    let bytes = cursor.offset() - head.len();
-    let rows_per_part = (TRANSACTION_BYTES_MAX * rows.len() / bytes).clamp(1, INSERT_ROWS_MAX);
+    let rows_bytes = cursor.offset() - head.len();
+    let rows_per_part = (TRANSACTION_BYTES_MAX * rows.len() / rows_bytes).clamp(1, INSERT_ROWS_MAX);
     let parts: Vec<_> = rows
         .chunks(rows_per_part)
         .map(|rows| format!("{head}({}) {tail}", rows.join("), (")))

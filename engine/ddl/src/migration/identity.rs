@@ -30,7 +30,7 @@ fn may_change_identity(facts: &CodeFacts) -> bool {
 impl MigrationPlanner<'_, '_> {
     /// Adds a data statement to the shared step, if it or an earlier statement may change the
     /// identity. Returns whether it was added. `facts` include the functions that it calls.
-    pub(super) fn plan_assumed(
+    pub(super) fn try_add_to_identity_step(
         &mut self,
         facts: &CodeFacts,
         statement: &ScriptStatement<'_>,
@@ -56,6 +56,7 @@ impl MigrationPlanner<'_, '_> {
             Some(StepAction::Run(statements)) if is_last && !is_replica => statements,
             Some(StepAction::Load(statements)) if is_last && is_replica => statements,
             _ => {
+                // A switch to or from replica mode also ends the step, and gets the same error.
                 let what = "a definition between setting the role or claims and a data statement";
                 let error = refuse(what, "Move the definition, or split the file.");
                 return Err(statement.locate_error(error));

@@ -65,7 +65,8 @@ impl MigrationPlanner<'_, '_> {
             let Some(name) = read_setting_name(statement) else { continue };
             // The default value of each setting that a data statement can change.
             let value = match name.as_str() {
-                // A file that sets an identity has no data statements after its next definition.
+                // A migration file needs no reset of the role or claims: once it has set them,
+                // any data statement that follows a definition is refused.
                 name if is_identity_setting(name) && !self.inputs.is_transaction => continue,
                 "role" => "none",
                 "timezone" => "UTC",
@@ -80,6 +81,7 @@ impl MigrationPlanner<'_, '_> {
     /// Adds `statement` unchanged as a step of its own. Through functions and triggers it can fill
     /// or empty any table, so all tables are marked as possibly having rows.
     pub(super) fn plan_verbatim(&mut self, statement: &ScriptStatement<'_>) {
+        // A table that is in both sets may or may not have rows.
         for collection in &self.catalog.collections {
             if !self.inputs.uncertain.contains(&collection.name)
                 || !self.inputs.populated.contains(&collection.name)
@@ -89,6 +91,7 @@ impl MigrationPlanner<'_, '_> {
             }
         }
         let statements = vec![statement.text.to_owned()];
+        // Under `session_replication_role = replica`, use a `Load` step, which fires no triggers.
         let action = if self.replica_sections.contains(statement.position) {
             StepAction::Load(statements)
         } else {

@@ -41,7 +41,7 @@ fn is_deletion_blocked(model: &DefinitionModel, key: &ObjectKey, tables: &[Objec
 }
 
 /// Empties `tables` in one statement. This works even if they reference each other, because
-/// foreign keys are checked when the statement ends.
+/// foreign keys are checked when the statement ends. A `Load` step fires no triggers.
 fn delete_together(tables: &[ObjectKey]) -> StepAction {
     let deletions = tables.iter().enumerate();
     let deletions: Vec<_> = deletions
@@ -137,7 +137,7 @@ fn find_restarted<'m>(
 
 impl MigrationPlanner<'_, '_> {
     /// Plans `TRUNCATE` or `RESTART`.
-    pub(super) fn plan_write(
+    pub(super) fn plan_truncate_or_restart(
         &mut self,
         model: &DefinitionModel,
         statement: &ScriptStatement<'_>,
@@ -173,6 +173,8 @@ impl MigrationPlanner<'_, '_> {
             let key = self.take_next_table(model, &mut pending, statement.position);
             let table = self.require_truncatable(model, &key)?;
             let collection = model.name_collection(&key);
+            // `populated` lists the tables that may have rows, and `uncertain` those among them
+            // that may also be empty.
             if self.inputs.populated.contains(&collection) {
                 if restarts_identity {
                     self.check_restart_is_safe(model, table)?;

@@ -67,7 +67,7 @@ impl DefinitionModel {
         to: &str,
     ) {
         let from = ObjectPart::new(kind, from);
-        // Fix the OID under the old name, as in `move_identity`. A column has a number instead.
+        // Assign the OID under the old name, as in `move_identity`. Columns have no OIDs.
         if kind != PartKind::Column {
             self.identities.assign_ids(&[(object.clone(), vec![from.clone()])]);
         }
@@ -93,6 +93,7 @@ impl DefinitionModel {
     pub(crate) fn forget_column(&mut self, table: &ObjectKey, column: &str) {
         let table = ObjectName::Relation(table.clone());
         let parts = self.list_parts(&table, None);
+        // Number all columns first, so that the dropped one leaves a gap, as in PostgreSQL.
         self.identities.assign_ids(&[(table.clone(), parts)]);
         self.identities.edit(&table).parts.remove(&ObjectPart::new(PartKind::Column, column));
     }
@@ -117,20 +118,21 @@ impl DefinitionModel {
             }
             let is_type = matches!(object, ObjectName::Type(_));
             // Table columns are handled by `forget_column`.
-            let is_checked = |part: &ObjectPart| match part.kind {
+            let can_prune = |part: &ObjectPart| match part.kind {
                 PartKind::Whole => false,
                 PartKind::Column => is_type,
                 PartKind::Trigger => catalog.is_some(),
                 PartKind::Constraint | PartKind::Index | PartKind::Policy => true,
             };
-            // Look for dropped parts only in types, and where a comment or annotation could remain.
+            // Listing the existing parts is needed only if a dropped one could pass something on:
+            // the number of a type's field, a comment or an annotation.
             let mut described = identity
                 .parts
                 .iter()
                 .filter(|(_, known)| !known.comment.is_empty() || !known.annotations.is_empty());
-            if is_type || described.any(|(part, _)| is_checked(part)) {
+            if is_type || described.any(|(part, _)| can_prune(part)) {
                 let existing = self.list_parts(object, catalog);
-                let is_kept = |part: &ObjectPart| !is_checked(part) || existing.contains(part);
+                let is_kept = |part: &ObjectPart| !can_prune(part) || existing.contains(part);
                 if !identity.parts.keys().all(is_kept) {
                     self.identities.edit(object).parts.retain(|part, _| is_kept(part));
                 }

@@ -34,20 +34,24 @@ impl DefinitionModel {
     }
 
     /// For each table whose changes or history clients can read, the published operations and the
-    /// columns of the old row that an event includes.
+    /// columns of the old row that an event includes. Empty without `aerodb.postgres_rules`.
     pub(crate) fn describe_client_rules(&self) -> Vec<SqlClientRules> {
         let tables = self.tables.iter().filter(|(key, table)| {
             self.postgres_rules && (table.has_client_history || self.is_published(key))
         });
         let records = tables.map(|(key, table)| {
-            let list_columns = |is_whole: bool| {
+            let list_columns = |includes_all_columns: bool| {
                 let names = table.columns.iter().map(|column| &column.name);
-                names.filter(|it| is_whole || table.primary_key.contains(it)).cloned().collect()
+                names
+                    .filter(|it| includes_all_columns || table.primary_key.contains(it))
+                    .cloned()
+                    .collect()
             };
             SqlClientRules {
                 collection: table.name_collection(key),
                 has_history: table.has_client_history,
                 published: self.publication.list_operations(),
+                // An event has only the old primary key, unless `REPLICA IDENTITY FULL` is set.
                 update_columns: list_columns(table.has_full_identity),
                 // Supabase cannot check policies for a deleted row, and so sends only its key.
                 delete_columns: list_columns(table.has_full_identity && !table.has_row_security),

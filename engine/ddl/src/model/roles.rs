@@ -7,7 +7,7 @@ pub(crate) fn is_internal_role(role: &str) -> bool {
     role.starts_with("supabase_") || ["postgres", "authenticator", "dashboard_user"].contains(&role)
 }
 
-/// Whether grants to `role` give an app's clients nothing.
+/// Whether only servers and administrators use `role`, and never an app's users.
 pub(crate) fn is_server_role(role: &str) -> bool {
     role == "service_role" || is_internal_role(role)
 }

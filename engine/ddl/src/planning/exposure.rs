@@ -26,7 +26,10 @@ impl CatalogExposure {
     pub fn list_table_warnings(&self) -> BTreeSet<String> {
         let model = &self.0;
         let notices = model.tables.iter().flat_map(|(key, table)| {
-            list_table_notices(key, None, (table, model.is_exposed(&key.0)), model.postgres_rules)
+            let (schema, _) = key;
+            let old_version = None;
+            let new_version = (table, model.is_exposed(schema));
+            list_table_notices(key, old_version, new_version, model.postgres_rules)
         });
         notices.filter(|(level, _)| *level == "warning").map(|(_, message)| message).collect()
     }
@@ -39,12 +42,16 @@ impl CatalogExposure {
     /// The privileges of clients in `public` that no policy limits, such as `table notes: select
     /// for anon`. `schema` is the compiled catalog. Each overload of a function has its own entry.
     pub fn list_unprotected(&self, schema: &SqlSchema) -> Vec<String> {
-        let mut found = Vec::new();
+        let mut unprotected = Vec::new();
+        // Each grant is a pair of a grantee and a privilege.
         let mut add = |object: String, grants: Vec<(&str, &str)>| {
             for role in CLIENT_ROLES {
-                let held = grants.iter().filter(|(grantee, _)| [role, "public"].contains(grantee));
-                let privileges: BTreeSet<&str> = held.map(|(_, privilege)| *privilege).collect();
-                found.extend(privileges.iter().map(|it| format!("{object}: {it} for {role}")));
+                let applicable =
+                    grants.iter().filter(|(grantee, _)| [role, "public"].contains(grantee));
+                let privileges: BTreeSet<&str> =
+                    applicable.map(|(_, privilege)| *privilege).collect();
+                unprotected
+                    .extend(privileges.iter().map(|it| format!("{object}: {it} for {role}")));
             }
         };
         for (key, table) in &self.0.tables {
@@ -54,8 +61,10 @@ impl CatalogExposure {
             }
         }
         for (key, view) in &self.0.views {
+            // Without `security_invoker`, a view bypasses the policies of its tables.
             if key.0 == "public" && !view.is_invoker {
                 let reads = view.grantees.iter().map(|role| (role.as_str(), "select"));
+                // A write grant is stored as a string such as `insert anon`.
                 let writes = view.write_grants.iter().filter_map(|grant| grant.split_once(' '));
                 let writes = writes.map(|(privilege, role)| (role, privilege));
                 add(format!("view {}", describe_key(key)), reads.chain(writes).collect());
@@ -68,6 +77,6 @@ impl CatalogExposure {
                 add(format!("function {name}"), grants.collect());
             }
         }
-        found
+        unprotected
     }
 }

@@ -65,6 +65,7 @@ pub(crate) fn apply_files(
             let count = pending.len();
             let mut first_failure = None;
             for (index, statement) in std::mem::take(&mut pending) {
+                // Objects record the statement that changed them, so that later errors can name it.
                 reader.origin = Some(index);
                 let Err(error) = reader.apply(statement.text) else {
                     order.push(index);
@@ -333,7 +334,8 @@ fn add_collection<'c>(
     }
     let record = collection.table.as_ref()?;
 
-    // A record with columns but without a key was copied from another table, as were its triggers.
+    // A record that has columns but does not describe this collection was copied from another
+    // table. Its triggers belong to that table too, so they are ignored.
     if key.is_some() || record.columns.is_empty() {
         let triggers = record.triggers.iter().filter(|source| !is_generated(source));
         model.triggers.insert(collection.name.clone(), triggers.cloned().collect());
@@ -387,6 +389,7 @@ fn import_sources(
     let mut model = load_native(stored);
     add_routines(&mut model, stored);
     let mut model = read_sources(model, &files)?;
+    // SQL source does not record the order in which foreign keys were created; mark it unknown.
     model.inherit_key_order(None);
     for (key, record) in tables {
         let Some(table) = model.tables.get_mut(key) else { continue };

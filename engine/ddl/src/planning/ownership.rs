@@ -68,7 +68,7 @@ impl RecordedChange<'_> {
         let mut owned = OwnedDefinitions {
             before: BTreeMap::new(),
             kept: BTreeMap::new(),
-            warnings: self.list_unrecorded_losses(),
+            warnings: self.list_pre_upgrade_warnings(),
             file_policies_before: old.files.native.policies.clone(),
             file_policies_after: wanted.files.native.policies.clone(),
         };
@@ -110,8 +110,9 @@ impl RecordedChange<'_> {
 
     /// Warns of the changed tables that await their upgrade and have an untranslatable policy. They
     /// have no recorded translation that could be kept.
-    fn list_unrecorded_losses(&self) -> Vec<String> {
+    fn list_pre_upgrade_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
+        // A table has an `origin` only if one of the statements being planned changes it.
         for (key, table) in self.wanted.model.tables.iter().filter(|(_, it)| it.origin.is_some()) {
             if let Some(derived) = self.wanted.tables.get(key)
                 && table.policies.iter().any(|it| is_untranslated(it, &derived.translation.notes))
@@ -120,14 +121,14 @@ impl RecordedChange<'_> {
                     .find_record(&derived.collection.name)
                     .is_some_and(|it| it.translation.is_none())
             {
-                warnings.push(warn_of_untranslated(&derived.collection.name));
+                warnings.push(format_untranslated_warning(&derived.collection.name));
             }
         }
         warnings
     }
 
     /// Whether the change cannot affect what the policies of `collection` mean.
-    fn can_keep(&self, collection: &str) -> bool {
+    fn can_keep_policies(&self, collection: &str) -> bool {
         let table = self.old.find_table(collection);
 
         // A translation is shared between two derivations only if none of its inputs has changed.
@@ -150,17 +151,19 @@ impl RecordedChange<'_> {
         let before = decode_translation(stored_name, recorded);
         let mut findings = recorded.findings.clone();
         let mut after = derived.clone();
-        if is_kept(recorded) && self.can_keep(stored_name) {
+        if has_kept_policies(recorded) && self.can_keep_policies(stored_name) {
             after.policies.clone_from(&before.policies);
         } else {
-            if is_kept(recorded) {
-                owned.warnings.push(warn_of_untranslated(stored_name));
+            if has_kept_policies(recorded) {
+                owned.warnings.push(format_untranslated_warning(stored_name));
             }
             // A policy of ambiguous origin may be the user's, so its name must not be reused.
             let ambiguous =
                 findings.iter().filter(|it| it.outcome() == SqlUpgradeOutcome::Ambiguous);
             let user_policies: Vec<_> = ambiguous.map(|it| it.policy.clone()).collect();
             avoid_names(&mut after.policies, &user_policies);
+            // The calls that resolve to a different function since feature level 10. A `Rebound`
+            // finding describes such a call in its field `policy`.
             let rebound = std::cell::LazyCell::new(|| list_rebound(self.wanted));
             // An upgrade's finding stays only while what it describes is unchanged.
             findings.retain(|finding| match finding.outcome() {
@@ -194,7 +197,7 @@ pub(super) fn avoid_names(policies: &mut [Policy], native: &[String]) {
 }
 
 /// Whether `translation` keeps an earlier release's policies, which this release cannot translate.
-fn is_kept(translation: &SqlTranslation) -> bool {
+fn has_kept_policies(translation: &SqlTranslation) -> bool {
     translation.findings.iter().any(|finding| finding.outcome() == SqlUpgradeOutcome::Kept)
 }
 
@@ -207,7 +210,7 @@ pub(super) fn is_untranslated(policy: &PolicyStatement, notes: &[PlanNote]) -> b
     })
 }
 
-fn warn_of_untranslated(collection: &str) -> String {
+fn format_untranslated_warning(collection: &str) -> String {
     format!(
         "the policies of {collection} no longer keep the translation of an earlier release; those \
          that this release cannot translate admit no rows"

@@ -43,8 +43,8 @@ use crate::syntax::names::ObjectKey;
 /// The first OID that comes from a hash. All stored IDs are lower.
 const FIRST_DERIVED_OID: Oid = 1 << 30;
 
-/// The OID of an object without a stored ID. Like a stored ID, it leaves
-/// three numbers for related objects such as its row type and array type.
+/// Hashes `names` into the OID of an object without a stored ID. Like a stored ID, it is a multiple
+/// of 4, which reserves three OIDs for related objects such as its row type and array type.
 pub(super) fn derive_oid(names: &[&str]) -> Oid {
     let digest = Sha256::digest(names.join("\0").as_bytes());
     let hash = u32::from_le_bytes([digest[0], digest[1], digest[2], digest[3]]);
@@ -113,7 +113,10 @@ impl<T> ObjectDirectory<T> {
     pub(super) fn resolve(&self, name: &QualifiedName) -> Option<&T> {
         match &name.schema {
             Some(schema) => self.find(schema, &name.name),
-            None => self.search(&name.name, None),
+            None => {
+                let default_path = None;
+                self.search(&name.name, default_path)
+            }
         }
     }
 

@@ -49,7 +49,7 @@ pub(crate) fn encode_table(
         column_grants: ColumnGrants(column_grants),
         // Stored with each column.
         inexact_columns: _,
-        // These describe the current statements.
+        // Not stored: these track what the statements being planned do to the table.
         origin: _,
         is_new: _,
         stored_key: _,
@@ -331,7 +331,8 @@ pub(crate) fn decode_index(record: &SqlIndexDeclaration) -> ModelIndex {
 }
 
 fn encode_index_key(mut key: IndexKey) -> SqlIndexKey {
-    // Project files omit other classes, and deploying them must change nothing.
+    // Project files omit operator classes that have no effect. Omit them here too, so that
+    // deploying those files does not change the record.
     if !has_meaningful_class(&key) {
         key.operator_class.clear();
     }

@@ -57,6 +57,7 @@ impl SchemaAdvisor<'_> {
                 conditions.into_iter().partition(|it| it.is_restrictive);
             // One permissive policy suffices, so only a table that all of them read is unavoidable.
             let common = permissive.into_iter().map(list_reads).reduce(|a, b| &a & &b);
+            // Without a permissive policy, no row is readable, so the recursion ends here.
             let Some(common) = common else { continue };
             let reads = restrictive.into_iter().flat_map(list_reads).chain(common);
             pending.extend(reads.filter(|read| reached.insert(read.clone())));
@@ -67,22 +68,25 @@ impl SchemaAdvisor<'_> {
     /// The policies, and the functions that they call, with a `LIMIT 1` that picks any of several
     /// rows.
     pub fn list_unordered_limits(&self) -> SqlResult<Vec<SchemaFinding>> {
-        let mut collections = BTreeMap::new();
+        // Only a policy on one of the app's SQL tables is reported with a collection.
+        let mut collection_by_object = BTreeMap::new();
         for condition in &self.usage.conditions {
             if condition.facts.has_unordered_limit {
                 let is_table = self.model.tables.contains_key(&condition.table);
                 let collection = is_table.then(|| self.model.name_collection(&condition.table));
-                collections.insert(condition.describe(), collection);
+                collection_by_object.insert(condition.describe(), collection);
             }
             let reached = self.usage.expand(&condition.facts, FollowedCalls::All);
             for function in reached.into_iter().flat_map(|facts| &facts.functions) {
                 if self.usage.find_body(function).is_some_and(|body| body.has_unordered_limit) {
-                    collections.insert(describe_function(function.source())?.1.detail, None);
+                    let (_, described) = describe_function(function.source())?;
+                    let signature = described.detail;
+                    collection_by_object.insert(signature, None);
                 }
             }
         }
         let describe =
             |(object, collection)| SchemaFinding { object, collection, ..SchemaFinding::default() };
-        Ok(collections.into_iter().map(describe).collect())
+        Ok(collection_by_object.into_iter().map(describe).collect())
     }
 }

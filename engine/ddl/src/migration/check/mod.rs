@@ -173,6 +173,7 @@ impl CheckReport {
             }
         };
         let file = statement.map_or("", |it| &it.file);
+        // The error's line is counted from the start of the statement, beginning at 1.
         let line = statement.map_or(1, |it| it.line + error.line.unwrap_or(1).saturating_sub(1));
         Some(SqlDiagnostic { caused_by, ..SqlDiagnostic::new(file, line, object, error) })
     }

@@ -86,6 +86,7 @@ pub fn qualify_definition(
     }
     let qualified = run_guarded(|| {
         let state = StoredState::load(stored)?;
+        // As in PostgreSQL, ignore missing schemas. `public` and the built-in ones always exist.
         path.retain(|it| it == "public" || !is_app_schema(it) || state.model.schemas.contains(it));
         let tokens = tokenize(text);
         let mut qualifier = NameQualifier {
@@ -103,9 +104,10 @@ pub fn qualify_definition(
 }
 
 impl NameQualifier<'_> {
-    fn has_object(&self, class: NameClass, key: &ObjectKey) -> bool {
+    fn can_resolve_to(&self, class: NameClass, key: &ObjectKey) -> bool {
         let model = self.model;
         match class {
+            // Any schema can take a new object, so the first one on the path matches.
             NameClass::Created => true,
             NameClass::Relation => {
                 self.table.as_ref() == Some(key)
@@ -125,7 +127,7 @@ impl NameQualifier<'_> {
 
     fn find_object(&self, class: NameClass, name: &str) -> Option<ObjectKey> {
         let mut keys = self.path.iter().map(|schema| (schema.clone(), name.to_owned()));
-        keys.find(|key| self.has_object(class, key))
+        keys.find(|key| self.can_resolve_to(class, key))
     }
 
     /// A missing object is placed in the first schema, so that it is not found in `public`.
@@ -171,6 +173,7 @@ impl NameQualifier<'_> {
     /// Reads `table.column` or `schema.table.column`.
     fn read_column(&mut self) -> SqlResult<()> {
         let offset = self.cursor.offset();
+        // Read two names. They are `table.column`, unless a third follows.
         let (table, _) = self.cursor.read_key()?;
         if !self.cursor.is_at(".") {
             let key = self.resolve_name(NameClass::Relation, &table)?;
@@ -192,7 +195,7 @@ impl NameQualifier<'_> {
                 && schemas.any(|schema| {
                     let key = (schema.clone(), name.to_owned());
                     let classes = [NameClass::Relation, NameClass::Type, NameClass::Function];
-                    classes.into_iter().any(|class| self.has_object(class, &key))
+                    classes.into_iter().any(|class| self.can_resolve_to(class, &key))
                 })
         })
     }

@@ -59,22 +59,22 @@ pub fn infer_policy_owners(
         }
         let mut sources = declared.iter().filter(|source| can_generate(source, policy)).peekable();
 
-        // Decide between former (true) and ambiguous (false). A policy that does not look generated
-        // is the user's, and is not listed.
-        let is_former = if sources.peek().is_some() {
-            sources.any(|source| is_former_part(source, policy, derived, live))
+        // A policy that does not look generated is the user's, and is not listed.
+        let group = if sources.peek().is_some() {
+            let is_former = sources.any(|source| is_former_part(source, policy, derived, live));
+            if is_former { &mut owners.former } else { &mut owners.ambiguous }
         } else if is_table_rule(policy) {
             // On `_objects`, such a name can also come from `aerodb move`, without any SQL.
-            table.is_some()
+            if table.is_some() { &mut owners.former } else { &mut owners.ambiguous }
         } else if !policy.restrictive && live.iter().any(|it| it.name == HIDDEN_KEY_POLICY) {
-            // Release 0.2.0 derives fewer policies for such a table, so `DROP POLICY` on one of its
-            // nodes leaves those behind that an upgraded node has written.
-            false
+            // For a table with `HIDDEN_KEY_POLICY`, release 0.2.0 generates fewer policies than
+            // this release. During a rolling upgrade, `DROP POLICY` on an old node can therefore
+            // leave behind policies that an upgraded node has generated.
+            &mut owners.ambiguous
         } else {
             continue;
         };
-        let names = if is_former { &mut owners.former } else { &mut owners.ambiguous };
-        names.push(policy.name.clone());
+        group.push(policy.name.clone());
     }
     Ok(owners)
 }
@@ -176,6 +176,7 @@ fn is_former_part(
     // Only a condition on optional claims was split into alternatives.
     let has_claims = reads_claims(policy) || preceding_parts.iter().copied().any(reads_claims);
     let admits_all_rows = policy.using[..] == *b"{}" && policy.check.is_empty();
+    // Without current parts there is nothing to compare with, so any alternative is accepted.
     let is_plausible =
         !is_alternative || current_parts.is_empty() || (has_claims && !admits_all_rows);
     policy.roles.iter().all(applies_to_role) && !is_surplus && is_plausible

@@ -77,6 +77,8 @@ fn find_comment(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     if call.arguments.len() > 1 {
         return Ok(comments.get(&ObjectAddress::new(call.text(1), oid)).into());
     }
+    // Addresses sort by OID, then column, then class, and column 0 is the whole object. So this
+    // range has the comments on whole objects with this OID, in every class.
     let first = ObjectAddress { oid, column: 0, class: 0 };
     let mut any_class = comments.range(first..ObjectAddress { column: 1, ..first });
     Ok(any_class.next().map(|(_, comment)| comment).into())

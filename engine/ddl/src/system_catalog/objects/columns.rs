@@ -10,6 +10,8 @@ use crate::rendering::render_type;
 use crate::system_catalog::declarations::{Oid, find_declaration};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
+/// The value of `atttypmod` for a type without a length or precision.
+const NO_MODIFIER: i32 = -1;
 const SEQUENCE_COLUMNS: [(&str, SqlType); 3] =
     [("last_value", SqlType::Int8), ("log_cnt", SqlType::Int8), ("is_called", SqlType::Bool)];
 const MESSAGE_COLUMNS: [(&str, SqlType); 8] = [
@@ -41,6 +43,7 @@ impl ColumnEntry {
         matches!(self.source, ValueSource::Generated(_))
     }
 
+    /// Returns the OID of the column's default expression in `pg_attrdef`.
     pub(crate) fn default_oid(&self, relation: &RelationEntry) -> Oid {
         derive_oid(&["default", &relation.oid.to_string(), &self.number.to_string()])
     }
@@ -70,7 +73,7 @@ impl CatalogSnapshot {
         self.list_columns(relation).iter().find(|column| column.name == name)
     }
 
-    /// The numbers of columns. Anything else, such as an expression, is 0.
+    /// Returns the column number of each name, or 0 for a non-column such as an index expression.
     pub(crate) fn list_numbers(&self, relation: &RelationEntry, names: &[String]) -> Vec<i32> {
         names
             .iter()
@@ -80,6 +83,7 @@ impl CatalogSnapshot {
 
     fn collect_columns(&self, relation: &RelationEntry) -> Vec<ColumnEntry> {
         let key = &relation.key;
+        // An index or a partition takes its columns from its table. Others are their own root.
         let root = self.find_root(relation);
         if let Some(index) = &relation.index {
             self.collect_index_columns(root, index)
@@ -147,15 +151,17 @@ impl CatalogSnapshot {
         columns
     }
 
+    /// Converts the fields of a compiled row type to columns, numbered from 1. Each reports its
+    /// declared type, such as a domain, instead of the type that the interpreter resolved it to.
     fn number_fields(&self, row_type: &RowType) -> Vec<ColumnEntry> {
         let fields = row_type.fields().iter().zip(row_type.declared_types());
         number_columns(fields.map(|((name, resolved), declared)| {
             let domain = declared.domain.as_ref().and_then(|key| self.types().find(&key.0, &key.1));
             let used = match domain {
                 Some(domain) if declared.is_domain_array => {
-                    TypeUse { oid: domain.array, modifier: -1 }
+                    TypeUse { oid: domain.array, modifier: NO_MODIFIER }
                 }
-                Some(domain) => TypeUse { oid: domain.oid, modifier: -1 },
+                Some(domain) => TypeUse { oid: domain.oid, modifier: NO_MODIFIER },
                 None => {
                     let wire_type = self.find_wire_type(resolved, declared);
                     TypeUse { oid: wire_type.oid, modifier: wire_type.modifier }

@@ -18,7 +18,7 @@ pub(crate) enum ConstraintKind {
         index_oid: Oid,
         index: ModelIndex,
     },
-    /// Its `referred` is never empty.
+    /// A foreign key. `referred` lists the referenced columns, even if the SQL omitted them.
     Foreign(ForeignKey),
     Check(ModelCheck),
 }
@@ -112,6 +112,7 @@ impl CatalogSnapshot {
                 add(&index.name, ConstraintKind::Key { index_oid, index: index.clone() });
             }
         }
+        // A partition reports the foreign keys and checks of its partitioned table.
         let defining = if relation.is_partition() { self.find_root(relation) } else { relation };
         if let Some(table) = self.find_table(defining) {
             for declared in &table.foreign_keys {
@@ -123,6 +124,7 @@ impl CatalogSnapshot {
                 }
                 add(&declared.name, ConstraintKind::Foreign(key));
             }
+            // `BOUNDS_CHECK` implements partition bounds, and has no counterpart in PostgreSQL.
             for check in table.checks.iter().filter(|check| check.name != BOUNDS_CHECK) {
                 add(&check.name, ConstraintKind::Check(check.clone()));
             }
@@ -133,6 +135,7 @@ impl CatalogSnapshot {
     /// The unique index to which a foreign key refers.
     pub(crate) fn find_referred_index(&self, key: &ForeignKey) -> Option<(Oid, &ModelIndex)> {
         self.list_indexes(self.find_relation(&key.table)?).into_iter().find(|(_, index)| {
+            // `REFERENCES t` without a column list means the primary key.
             if key.referred.is_empty() {
                 return index.is_primary;
             }

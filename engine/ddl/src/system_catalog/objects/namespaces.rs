@@ -12,7 +12,7 @@ use crate::system_catalog::declarations::{INFORMATION_SCHEMA, Oid, PG_CATALOG};
 use crate::system_catalog::quoting::{quote_key, quote_name};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
-/// The schemas that a function sets, or `None` for the default.
+/// The schemas of `search_path`, or `None` for the default path.
 pub(crate) type SearchPath<'p> = Option<&'p [String]>;
 
 pub(crate) const OWNER: &str = "postgres";
@@ -22,6 +22,7 @@ const FIXED_SCHEMAS: [(&str, Oid); 3] =
 /// The schemas that clients can use in every project, besides `public`.
 pub(super) const OPEN_SCHEMAS: [&str; 6] =
     ["auth", "extensions", INFORMATION_SCHEMA, PG_CATALOG, "realtime", "storage"];
+/// The schemas that every project has, but that clients cannot use.
 pub(super) const CLOSED_SCHEMAS: [&str; 2] = ["supabase_migrations", "vault"];
 /// Extensions, with the schemas that they create.
 const EXTENSION_SCHEMAS: [(&str, &str); 2] = [("pg_cron", "cron"), ("pg_net", "net")];
@@ -103,7 +104,8 @@ impl CatalogSnapshot {
         })
     }
 
-    /// 0 stands for `PUBLIC`. Without PostgreSQL's rules, a grantee need not have been created.
+    /// Returns the OID of a role, or 0 for `PUBLIC`. An unknown role gets a hash of its name,
+    /// because without `aerodb.postgres_rules`, a grant can name a role that was never created.
     pub(crate) fn find_role_oid(&self, name: &str) -> Oid {
         if name == "public" {
             return 0;

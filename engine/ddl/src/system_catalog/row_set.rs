@@ -88,14 +88,15 @@ pub(super) struct CatalogRow {
     pub(super) subject: RowSubject,
 }
 
+/// The cached rows of one system relation: either all rows, or those about one table.
 pub(super) struct RowSet {
     relation: &'static SystemRelation,
     pub(super) rows: Vec<CatalogRow>,
-    /// The OID of the relation that the rows describe, or 0 if they are all rows.
+    /// The OID of the one relation that the rows describe, or 0 if the set has all rows.
     pub(super) described: Oid,
     /// The work of building the rows.
     pub(super) build_steps: usize,
-    /// The subject of the rows that are added next.
+    /// The subject that `add_defaults` gives to each new row, which decides who can see that row.
     pub(super) subject: RowSubject,
     /// For each column, the positions of the rows with each value.
     indexes: Vec<OnceLock<BTreeMap<SqlValue, Vec<usize>>>>,

@@ -53,20 +53,21 @@ impl KeyTest<'_> {
 /// The rows that a scan examines, each as a position in its set.
 type Candidates = Vec<(Arc<RowSet>, usize)>;
 
+/// The cursor from which the next page resumes.
 #[derive(Clone)]
 struct ScanPosition {
     candidates: Rc<Candidates>,
     next: usize,
 }
 
-fn find_scanned(request: &ScanRequest<'_>) -> &'static SystemRelation {
+fn find_scanned_relation(request: &ScanRequest<'_>) -> &'static SystemRelation {
     find_declaration(&request.table.definition.name).expect("a declared relation")
 }
 
 /// Returns the `=` and `IN` conditions that can narrow the scan. Conditions on source text are left
 /// out, because their effect could reveal a redacted literal.
 fn list_key_tests<'r>(request: &'r ScanRequest<'_>) -> Vec<KeyTest<'r>> {
-    let relation = find_scanned(request);
+    let relation = find_scanned_relation(request);
     let mut tests = Vec::new();
     for condition in request.conditions {
         let ScanCondition::Test(ScanTest {
@@ -86,6 +87,7 @@ fn list_key_tests<'r>(request: &'r ScanRequest<'_>) -> Vec<KeyTest<'r>> {
         let is_key = |value: &&SqlValue| {
             matches!(value, SqlValue::Text(_) | SqlValue::Int(_) | SqlValue::Structured(_))
         };
+        // Of a time zone, only the name in column 0 is cached and can be looked up.
         let is_cached = relation.name != TIME_ZONES || *column == 0;
         if is_cached && !relation.columns[*column].is_source && values.iter().all(is_key) {
             tests.push(KeyTest { column: *column, values });
@@ -136,7 +138,7 @@ fn count_matches(rows: &RowSet, test: &KeyTest<'_>) -> usize {
 
 pub(super) fn estimate_rows(catalog: &CatalogSnapshot, request: &ScanRequest<'_>) -> usize {
     let tests = list_key_tests(request);
-    let relation = find_scanned(request);
+    let relation = find_scanned_relation(request);
     // Do not build the rows of all tables for a join order that is unlikely to be chosen.
     if relation.columns.iter().any(|column| column.is_subject)
         && !tests.iter().any(|test| test.selects_subjects(relation))
@@ -167,6 +169,7 @@ fn list_candidates(sets: Vec<Arc<RowSet>>, tests: &[KeyTest<'_>]) -> Candidates 
     candidates
 }
 
+/// Whether the query reads `column`. A request without a column mask reads all columns.
 fn is_read(request: &ScanRequest<'_>, column: usize) -> bool {
     request.columns.is_none_or(|read| read[column])
 }
@@ -177,7 +180,7 @@ fn authorize_scan(
     request: &ScanRequest<'_>,
     access: SourceAccess,
 ) -> SqlResult<()> {
-    let relation = find_scanned(request);
+    let relation = find_scanned_relation(request);
     if CONNECTION_RELATIONS.contains(&relation.name) {
         return Err(refuse_connection_state());
     }
@@ -205,7 +208,7 @@ pub(super) fn read_page(
     request: &ScanRequest<'_>,
     context: &mut SystemContext<'_, '_>,
 ) -> SqlResult<ScanPage> {
-    let relation = find_scanned(request);
+    let relation = find_scanned_relation(request);
     let access = context.source_access();
     authorize_scan(catalog, request, access)?;
 
@@ -254,7 +257,7 @@ fn copy_row(
     row: &CatalogRow,
     context: &mut SystemContext<'_, '_>,
 ) -> SqlResult<StoredRow> {
-    let columns = &find_scanned(request).columns;
+    let columns = &find_scanned_relation(request).columns;
     // Values are shared, so their size does not matter.
     context.meter().count_read(0)?;
     let mut values = vec![SqlValue::Null; columns.len()];
@@ -276,6 +279,7 @@ fn copy_row(
             value.clone()
         };
     }
+    // Compute the time-dependent columns of a time zone from its name, which is column 0.
     if request.table.definition.name == TIME_ZONES
         && (1..columns.len()).any(|it| is_read(request, it))
     {

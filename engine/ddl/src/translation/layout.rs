@@ -104,6 +104,8 @@ impl TableLayout {
     }
 }
 
+/// Returns the name of a single-column primary key, if rows can show the document ID under that
+/// name instead of `id`.
 fn find_id_name(table: &ModelTable) -> Option<&str> {
     match &table.primary_key[..] {
         [name] if name != "id" && is_id_name(name) => Some(name),
@@ -111,6 +113,7 @@ fn find_id_name(table: &ModelTable) -> Option<&str> {
     }
 }
 
+/// Chooses the name and JSON kind of the field that stores each column.
 fn list_fields(model: &DefinitionModel, table: &ModelTable) -> Vec<ColumnField> {
     let id_name = find_id_name(table);
     let mut fields: Vec<ColumnField> = Vec::with_capacity(table.columns.len());
@@ -121,6 +124,8 @@ fn list_fields(model: &DefinitionModel, table: &ModelTable) -> Vec<ColumnField> 
         {
             field.name.push('_');
         }
+        // A single-column primary key is stored as the document ID. The option `aerodb.stored_as`
+        // gives another integer column the same form, which a reference requires.
         if table.primary_key == [column.name.as_str()] {
             "id".clone_into(&mut field.name);
             field.kind = if field.kind == ColumnKind::Integer {

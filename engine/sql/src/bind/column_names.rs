@@ -1,6 +1,6 @@
 //! Names the output columns that have no alias.
 //!
-//! Released versions did not name a column after the type of a cast, a row constructor or the
+//! AeroDB 0.2.0 did not name a column after the type of a cast, a row constructor or the
 //! `ELSE` of a `CASE`. Stored definitions keep those names, and a new view gets explicit aliases.
 
 use super::QueryBinder;
@@ -48,6 +48,11 @@ fn name_type(syntax: &TypeSyntax) -> Option<String> {
     }
 }
 
+/// Whether the operator `symbol` is a subscript or a slice, as in `tags[1]` or `tags[1:2]`.
+fn is_subscript(symbol: &str) -> bool {
+    symbol.starts_with('[')
+}
+
 /// Returns the name that `expr` has even inside a cast: `price::text` is still called `price`.
 fn find_own_name(expr: &SyntaxExpr, rules: NamingRules) -> Option<String> {
     let is_stored = rules == NamingRules::Stored;
@@ -56,7 +61,7 @@ fn find_own_name(expr: &SyntaxExpr, rules: NamingRules) -> Option<String> {
         SyntaxExpr::Field(_, name, _) => Some(name.clone()),
         SyntaxExpr::Call(call) => Some(call.name.name.clone()),
         SyntaxExpr::Cast(operand, _) => find_own_name(operand, rules),
-        SyntaxExpr::Operator(symbol, operands, _) if symbol.starts_with('[') => {
+        SyntaxExpr::Operator(symbol, operands, _) if is_subscript(symbol) => {
             find_own_name(&operands[0], rules)
         }
         SyntaxExpr::Case { .. } if is_stored => Some("case".to_owned()),
@@ -91,7 +96,7 @@ fn derive_name(expr: &SyntaxExpr, rules: NamingRules) -> String {
         _ if rules == NamingRules::Stored => None,
         SyntaxExpr::Cast(_, target) => name_type(target),
         SyntaxExpr::Case { .. } => Some("case".to_owned()),
-        SyntaxExpr::Operator(symbol, operands, _) if symbol.starts_with('[') => {
+        SyntaxExpr::Operator(symbol, operands, _) if is_subscript(symbol) => {
             Some(derive_name(&operands[0], rules))
         }
         _ => None,
@@ -103,13 +108,16 @@ impl QueryBinder<'_> {
     /// Names an output column. Inside a stored view, expression or SQL-standard function body, the
     /// old rules apply, because other stored SQL can refer to those names.
     pub(super) fn name_column(&self, expr: &SyntaxExpr) -> String {
-        let is_stored = self.view.depth > 0
-            || self.program.is_resolved_early
+        let is_in_view = self.view.depth > 0;
+        let is_resolved_at_definition = self.program.is_resolved_early;
+        let is_stored = is_in_view
+            || is_resolved_at_definition
             || self.is_recording(RecordedSource::Expression);
         derive_name(expr, if is_stored { NamingRules::Stored } else { NamingRules::Postgres })
     }
 
-    /// Records the aliases with which a new view keeps PostgreSQL's names once it is stored.
+    /// Records an explicit alias for each column of a new view that the two rule sets name
+    /// differently. These edits, called *pins*, are applied to the query before it is stored.
     pub(super) fn pin_column_names(&mut self, select: &SelectSyntax) {
         if !self.is_recording(RecordedSource::NewView) {
             return;

@@ -77,8 +77,9 @@ impl QueryBinder<'_> {
         Ok(target)
     }
 
-    /// Removes the constraints from `names` whose condition the target's `WHERE` does not imply. If
-    /// that is undecided, returns the clause, which is then tested on the conflicting rows.
+    /// Narrows `names` to the constraints whose condition follows from the target's `WHERE`. If the
+    /// proofs are undecided and leave several constraints, returns that `WHERE` clause, to be
+    /// tested on the conflicting rows at run time. Otherwise returns no conditions.
     fn choose_partial_keys(
         &mut self,
         table: &SqlTable,
@@ -88,7 +89,8 @@ impl QueryBinder<'_> {
     ) -> SqlResult<Vec<BoundExpr>> {
         names.sort_unstable();
         names.dedup();
-        // Released versions accepted any clause for the only constraint on the columns.
+        // Without `aerodb.postgres_rules`, a single matching constraint is accepted whatever the
+        // `WHERE` says, as in earlier releases of AeroDB.
         if names.len() == 1 && !self.catalog.has_postgres_rules {
             return Ok(Vec::new());
         }
@@ -144,11 +146,14 @@ impl QueryBinder<'_> {
                 && has_same_items(&index.fields, &fields)
         });
         let mut names: Vec<_> = indexes.map(|index| index.name.as_str()).collect();
+        // A matching index suffices, unless the `WHERE` could instead select a constraint that is
+        // checked by a query (`key_searches`).
         if !names.is_empty() && (!allows_partial || table.key_searches.is_empty()) {
             return Ok(names);
         }
 
-        // Expression keys are compared in bound form, so that their spelling does not matter.
+        // Expression keys are compared in bound form, so that their spelling does not matter. In
+        // the target list, the prefix `KEY_EXPRESSION` tells an expression from a column name.
         let to_source = |name: &String| {
             name.strip_prefix(KEY_EXPRESSION).map_or_else(|| quote_always(name), str::to_owned)
         };

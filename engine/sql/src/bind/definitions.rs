@@ -82,7 +82,9 @@ impl SqlCatalog {
         let program = find_program(&statement)?;
         let mut binder = QueryBinder::new(self, path, program, &[]);
         binder.recorder = Some(NameRecorder::new(source));
-        let output = binder.bind_statement(&program.queries[0].0, false)?;
+        let (syntax, _) = &program.queries[0];
+        let can_write = false;
+        let output = binder.bind_statement(syntax, can_write)?;
         let mut names = binder.finish_recording();
         names.outputs = output.columns.into_iter().map(|(name, _)| name).collect();
         Ok(names)
@@ -142,6 +144,7 @@ impl SqlCatalog {
             if let Some(returns) = &syntax.returns {
                 binder.note_type(returns);
             }
+            // Only a `RETURN` or `BEGIN ATOMIC` body is resolved at its definition.
             if program.is_resolved_early {
                 binder.bind_standard_body(function)?;
             }
@@ -221,7 +224,8 @@ impl<'a> QueryBinder<'a> {
         self.name_relation(PlanNode::Unit, row_type, base, name, None)
     }
 
-    /// Binds the result of [`parse_standalone`].
+    /// Binds a list of expressions, which [`parse_standalone`] has wrapped in a `SELECT`, only to
+    /// record their names. The conversion to `result_type` gives literals their types.
     fn bind_standalone(
         &mut self,
         program: &'a ProgramSyntax,
@@ -250,7 +254,8 @@ impl<'a> QueryBinder<'a> {
         for (query, scope) in &function.syntax.program.queries {
             self.variable_scope = *scope;
             self.written_tables.clear();
-            results = self.bind_statement(query, true)?.columns;
+            let can_write = true;
+            results = self.bind_statement(query, can_write)?.columns;
         }
         // Convert the last statement's columns to the result type. This gives literals their types,
         // so that a use of an enum label is recorded.

@@ -31,7 +31,8 @@ pub(super) struct GroupingCall {
 pub(super) struct BoundGrouping {
     /// The distinct keys.
     pub(super) keys: Vec<BoundExpr>,
-    /// The position of each key in the select list. Equal outputs are separate keys.
+    /// The position of each key in the select list, if it is there. `GROUP BY 1, 2` has two keys
+    /// even if both outputs are the same expression.
     pub(super) outputs: Vec<Option<usize>>,
     /// For each grouping set, whether it has each key.
     pub(super) sets: Vec<Vec<bool>>,
@@ -206,11 +207,12 @@ impl QueryBinder<'_> {
         let calls = std::mem::take(&mut self.pending.groupings);
         self.count_nodes(calls.len() * grouping.sets.len())?;
         let base = self.allocate_slots(grouping.keys.len())?;
+        // If two keys are the same column, only the first keeps the slot of that column.
         let mut taken = BTreeSet::new();
         let choose_slot = |(key, spare): (&BoundExpr, usize)| {
-            key.as_slot()
-                .filter(|slot| *slot >= self.pending.first_slot && taken.insert(*slot))
-                .unwrap_or(spare)
+            let Some(slot) = key.as_slot() else { return spare };
+            let is_own_column = slot >= self.pending.first_slot;
+            if is_own_column && taken.insert(slot) { slot } else { spare }
         };
         let key_slots: Arc<[usize]> = grouping.keys.iter().zip(base..).map(choose_slot).collect();
         let mut sets = Vec::new();

@@ -209,6 +209,7 @@ impl<'g> JoinCosts<'g> {
             return None;
         }
         let mut columns = vec![(input, own.as_slot()), (find_placed(other)?, other.as_slot())];
+        // All columns that are transitively equal to the key share its domain.
         if let Some(class) =
             self.graph.classes.iter().find(|class| class.iter().any(|it| it.column == *other))
         {
@@ -267,6 +268,8 @@ impl<'g> JoinCosts<'g> {
         let indexes = scan.table.definition.indexes.iter().filter(|index| !index.is_partial);
         let estimates = indexes.filter_map(|index| {
             let mut rows = self.inputs[input].total;
+            // The index is usable up to its first column that neither a join key nor a local `=` or
+            // `IN` condition fixes.
             let mut used_keys = Vec::new();
             for field in &index.fields {
                 let slot = scan.find_slot(field);
@@ -301,6 +304,7 @@ impl<'g> JoinCosts<'g> {
     fn estimate_link(&self, input: usize, placed: InputSet) -> LinkEstimate {
         let joined = &self.graph.group.inputs[input];
         let subquery_cost = self.access.subquery() as f64;
+        // A lateral input runs again for each row, like a subquery, and cannot be hashed.
         if joined.is_lateral {
             return LinkEstimate {
                 is_cross_join: false,
@@ -326,12 +330,16 @@ impl<'g> JoinCosts<'g> {
             let columns: Vec<_> = others.chain([input]).map(|other| (other, None)).collect();
             matches = candidates / self.estimate_domain(&columns);
         }
-        let is_costly = linked.iter().any(|it| it.is_costly(&|_| true, &|_| false));
+        // Assume the worst case: every value varies by row, and no subquery result is cached.
+        let is_row_slot = |_: usize| true;
+        let is_loaded = |_: usize| false;
+        let is_costly = linked.iter().any(|it| it.is_costly(&is_row_slot, &is_loaded));
         let test_cost = if is_costly { subquery_cost } else { ROW_COST };
         let lookup_cost =
             if has_lookup { self.estimate_lookup(input, &keys, domain) } else { f64::INFINITY };
         LinkEstimate {
             is_cross_join: linked.is_empty(),
+            // A left join returns a row even without a match.
             matches: if joined.outer_on.is_some() { matches.max(1.0) } else { matches },
             lookup_cost: lookup_cost + matches * test_cost,
             probe_cost: ROW_COST + candidates * test_cost,

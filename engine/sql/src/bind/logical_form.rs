@@ -69,11 +69,13 @@ impl<'p> LogicalConverter<'p> {
         if distinct_slots.first().is_some_and(|slot| slot != base) {
             return Err(OpaqueQuery::Sliced);
         }
+        // The select list of `EXISTS` must not contain user-defined calls or subqueries.
         let mut is_call =
             |kind: &ExprKind| matches!(kind, ExprKind::Call(..) | ExprKind::Subquery(_));
         if output.is_none() && outputs.iter().any(|it| it.any(&mut is_call)) {
             return Err(OpaqueQuery::Computed);
         }
+        // Later reads of the first output slot resolve to the expression that fills it.
         self.projected.extend(outputs.first().map(|first| (*base, first)));
         let mut query = LogicalQuery {
             tables: Vec::new(),
@@ -110,6 +112,7 @@ impl<'p> LogicalConverter<'p> {
     ) -> Result<(), OpaqueQuery> {
         match plan {
             PlanNode::Unit => {}
+            // A scan with a `purpose` reads for a write or `FOR UPDATE`, which no filter expresses.
             PlanNode::Scan(scan) if scan.purpose.is_none() => {
                 let definition = &scan.table.definition;
                 let key = (definition.schema.clone(), definition.name.clone());

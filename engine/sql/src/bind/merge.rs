@@ -44,13 +44,20 @@ impl QueryBinder<'_> {
         let (rows, source) = self.bind_from(&merge.source, self.scopes.len())?;
         let source_marker = self.allocate_slots(1)?;
         let action_slot = self.allocate_slots(1)?;
+        // Each write keeps the source columns and the value of `merge_action()` for `RETURNING`.
         template.carried = source.list_slots();
         template.carried.push(action_slot);
         let rows = PlanNode::Project(Box::new(rows), vec![build_marker()], source_marker);
-        // Only read policies filter the target. A row that the others forbid is an error.
+        // `read_rows(None)` filters the target by its read policies only. A row that the write
+        // policies forbid raises an error instead of being skipped.
         let kind = choose_join(merge);
-        let (mut joined, mut scope) =
-            join(kind, (rows, source.clone()), (target.read_rows(None), target.scope()), false)?;
+        let is_lateral = false;
+        let (mut joined, mut scope) = join(
+            kind,
+            (rows, source.clone()),
+            (target.read_rows(None), target.scope()),
+            is_lateral,
+        )?;
         // `*` lists the source first, but assignments expect the target as the first relation.
         scope.relations.rotate_right(1);
         // `join` swaps the sides of a right join, which makes the source the second side.
@@ -60,6 +67,7 @@ impl QueryBinder<'_> {
         if target.base != target.relation.base {
             joined.slots[1 - source_side].extend(target.base..=target.base + target.table.width());
         }
+        // The join reads the target, so a view needs `SELECT`, for which `None` stands.
         self.require_view_privileges(target, None);
         joined.conditions = self.bind_in_scope(scope.clone(), |this| {
             this.bind_condition(Some(&merge.on), "argument of ON")
@@ -86,10 +94,12 @@ impl QueryBinder<'_> {
             })?;
             clauses.push(MergeClausePlan { conditions, write });
         }
+        // A call such as `currval` can observe when a default draws from a sequence.
         let reads_sequences =
             self.reads_sequences_in_values() || self.reads_sequences_in_defaults(&target.table);
         self.writing_calls += usize::from(reads_sequences);
-        // A function in one clause also sees the writes of the other clauses.
+        // An interleaved write stores each row before it computes the next. All clauses need that
+        // if one does, because a function in one clause also sees the writes of the others.
         let is_interleaved = self.needs_interleaving(&target.table) || reads_sequences;
         for clause in &mut clauses {
             if let PlanNode::Modify(write) = &mut clause.write {

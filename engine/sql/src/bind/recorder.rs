@@ -139,6 +139,7 @@ impl QueryBinder<'_> {
         Ok(BoundExpr::constant(SqlValue::Null, SqlType::Dynamic))
     }
 
+    /// Records a call of a built-in or unknown function.
     pub(super) fn note_other_call(&mut self, name: &QualifiedName) {
         let Some(recorder) = &mut self.recorder else { return };
         let schema = name.schema.clone().unwrap_or_default();
@@ -178,8 +179,8 @@ impl QueryBinder<'_> {
         }
     }
 
-    /// Records the table or view that the latest item reads. `aliased_columns` is `None` if it has
-    /// no alias.
+    /// Records the table or view that the latest item reads. `aliased_columns` is the number of
+    /// columns that its alias renames: 2 for `t AS x (a, b)`, and `None` without an alias.
     pub(super) fn note_relation(&mut self, aliased_columns: Option<usize>, at: SourcePosition) {
         let Some(item) = self.recorder.as_ref().and_then(|it| it.items.last()) else { return };
         let Some(key) = item.key.clone() else { return };
@@ -246,6 +247,7 @@ impl QueryBinder<'_> {
             self.note_object(CatalogObject::Relation(key.clone()), form, at);
         }
         self.note_read(bound, 0, at);
+        // Also record a more explicit spelling of the name, for rewriting the definition.
         self.pin_name(path, bound, at);
     }
 
@@ -342,7 +344,8 @@ impl QueryBinder<'_> {
         }
     }
 
-    /// Records the relation or the labels that a literal names.
+    /// Records the relation or the enum labels that a literal names. Returns `None` if it has
+    /// another type or cannot be resolved.
     fn resolve_literal(&mut self, literal: &RecordedLiteral) -> Option<()> {
         let inferred_type = literal.inferred_type.get()?;
         if *inferred_type == SqlType::RELATION {

@@ -97,7 +97,8 @@ impl BoundTarget {
         self.layers.last().map_or(&self.table, |layer| &layer.view.table)
     }
 
-    /// Reads the rows of the named relation. The policies of `purpose` also filter them.
+    /// Reads the rows of the named relation. If they are read for a write, `purpose` is that
+    /// operation, whose policies also filter them.
     pub(super) fn read_rows(&self, purpose: Option<RowOperation>) -> PlanNode {
         let mut rows = self.source.clone();
         // `ONLY` can put a filter above the scan.
@@ -133,7 +134,7 @@ impl BoundTarget {
     pub(super) fn translate(&self, fields: Vec<TableField>) -> SqlResult<Vec<TableField>> {
         let Some(ViewLayer { view, .. }) = self.layers.last() else { return Ok(fields) };
         // Two columns of a view can copy the same column, but only one of them can be assigned.
-        let mut origins = std::collections::BTreeMap::new();
+        let mut assigned_through = std::collections::BTreeMap::new();
         let translate = |field: TableField| {
             let TableField::Column(at) = field else { return Ok(field) };
             let (name, _) = &view.row_type.fields[at];
@@ -144,7 +145,7 @@ impl BoundTarget {
                     "cannot write to the computed column \"{name}\" of view \"{view}\""
                 );
             };
-            if *origins.entry(column).or_insert(at) != at {
+            if *assigned_through.entry(column).or_insert(at) != at {
                 bail!(sqlstate::SYNTAX_ERROR, "multiple assignments to the column of \"{name}\"");
             }
             Ok(TableField::Column(column))
@@ -258,7 +259,8 @@ impl<'a> QueryBinder<'a> {
             let first_use = self.views.len();
             let alias = AliasSyntax { name: alias.to_owned(), columns: Vec::new() };
             let bound = self.bind_view(view, Some(&alias))?;
-            // The privilege `SELECT` is needed only if the statement turns out to read the view.
+            // `bind_view` has recorded a read of the view. Undo that, because `SELECT` is required
+            // only if the statement turns out to read its columns.
             self.views.remove(first_use);
             bound
         };
@@ -292,6 +294,7 @@ impl<'a> QueryBinder<'a> {
         let conditions = self.bind_condition(select.filter.as_ref(), "argument of WHERE")?;
         // The view is valid, so this fails only for an aggregate, window or set-returning call.
         let columns = self.bind_items(&select.items).map_err(|_| report_read_only(view))?;
+        // A write ignores the order, but such a call in `ORDER BY` also makes the view read-only.
         for (key, _) in order {
             if find_output(key, &columns)?.is_none() {
                 self.bind_expr(key).map_err(|_| report_read_only(view))?;
@@ -316,19 +319,23 @@ impl<'a> QueryBinder<'a> {
     /// through the views. A view's `WHERE` applies if that view has the option, or if a view around
     /// it has a cascaded one.
     pub(super) fn build_view_check(&mut self, target: &BoundTarget) -> Option<BoundExpr> {
-        let last = target.layers.iter().rposition(|it| it.view.definition.has_check_option)?;
+        let outermost_checked =
+            target.layers.iter().rposition(|it| it.view.definition.has_check_option)?;
         let cascading = target.layers.iter().rposition(|it| {
             it.view.definition.has_check_option && !it.view.definition.is_check_local
         });
         let mut inner = PlanNode::Unit;
-        for (at, layer) in target.layers[..last].iter().enumerate() {
+        for (at, layer) in target.layers[..outermost_checked].iter().enumerate() {
             let is_cascaded_to = cascading.is_some_and(|outer| at < outer);
             let is_checked = layer.view.definition.has_check_option || is_cascaded_to;
             inner = if is_checked { layer.select(inner) } else { layer.project(inner) };
         }
         let subquery = BoundSubquery {
             kind: SubqueryKind::Exists,
-            plan: PlanNode::Filter(Box::new(inner), target.layers[last].conditions.clone()),
+            plan: PlanNode::Filter(
+                Box::new(inner),
+                target.layers[outermost_checked].conditions.clone(),
+            ),
             output: build_marker(),
             outer_slots: vec![target.base],
             is_volatile: false,

@@ -8,6 +8,10 @@ use crate::SqlValue::{self, Int, Null};
 use crate::value::dimensions::{check_dimension_count, count_elements};
 use crate::{SortDirection, SqlResult, SqlState, SqlType, sqlstate};
 
+/// The work that is charged for drawing one random item, and for slicing one innermost array.
+const DRAW_STEPS: usize = 4;
+const SLICE_STEPS: usize = 4;
+
 /// Returns the bounds for the arguments `(array, dimension)`, if the array has that dimension.
 fn find_bounds(arguments: &[SqlValue]) -> Option<RangeInclusive<i64>> {
     arguments[0].list_bounds().into_iter().nth(usize::try_from(arguments[1].int() - 1).ok()?)
@@ -120,7 +124,7 @@ fn draw_items(
     array: &SqlValue,
     count: usize,
 ) -> SqlResult<Vec<SqlValue>> {
-    context.meter().spend(count * 4)?;
+    context.meter().spend(count * DRAW_STEPS)?;
     let mut items = array.items().to_vec();
     for at in 0..count {
         let mut random = [0; 8];
@@ -205,7 +209,8 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     });
     r.add_accessor("[:]", "T[], int8... -> T[]", |c, a| {
         if a[0].is_multidimensional() {
-            c.meter().spend(a[0].list_dimensions().iter().rev().skip(1).product::<usize>() * 4)?;
+            let innermost_arrays: usize = a[0].list_dimensions().iter().rev().skip(1).product();
+            c.meter().spend(innermost_arrays * SLICE_STEPS)?;
         }
         take_slice(&a[0], &a[1..])
     });

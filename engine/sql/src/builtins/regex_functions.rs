@@ -27,7 +27,8 @@ fn list_groups(context: &mut CallContext<'_, '_>, mut call: RegexCall<'_>) -> Sq
     let mut arrays = Vec::new();
     let mut bytes = 0;
     for groups in call.find_all(context)? {
-        let groups = &groups[usize::from(groups.len() > 1)..];
+        // Group 0 is the whole match.
+        let groups = if groups.len() > 1 { &groups[1..] } else { &groups[..] };
         bytes += groups.iter().flatten().map(|range| range.len()).sum::<usize>();
         context.meter().check_memory(bytes)?;
         arrays.push(SqlValue::array(
@@ -98,11 +99,11 @@ fn replace_matches(
     call.needs_groups = arguments[2].str().contains('\\');
 
     let mut output = String::new();
-    let mut copied = 0;
+    let mut copied_until = 0;
     for groups in call.find_all(context)?.into_iter().skip(match_number.saturating_sub(1)) {
         let whole = groups[0].clone().unwrap_or_default();
-        output += &call.text[copied..whole.start];
-        copied = whole.end;
+        output += &call.text[copied_until..whole.start];
+        copied_until = whole.end;
 
         // Expand the replacement, in which `\1` to `\9` are groups and `\&` is the whole match.
         let mut replacement = arguments[2].str().chars().peekable();
@@ -120,7 +121,7 @@ fn replace_matches(
             context.spend(1)?;
         }
     }
-    Ok(SqlValue::text(output + &call.text[copied..]))
+    Ok(SqlValue::text(output + &call.text[copied_until..]))
 }
 
 fn split_at_matches(

@@ -9,7 +9,7 @@ pub struct BuiltInSignature {
     pub schema: &'static str,
     /// The name, without the schema.
     pub name: &'static str,
-    /// The name, which can be empty, and the type of each parameter.
+    /// The parameters as `(name, type)`. An unnamed parameter has an empty name.
     pub parameters: Vec<(&'static str, String)>,
     /// The type of the result.
     pub result: String,
@@ -40,11 +40,12 @@ pub fn list_built_in_signatures() -> Vec<BuiltInSignature> {
         if !registered.starts_with(char::is_alphabetic) || registered.contains(' ') {
             continue;
         }
-        // `is_extension` marks the functions that an app can override. `uuid_generate_v4` lacks
-        // that mark, although it belongs to an extension.
-        let is_extension = registered == "uuid_generate_v4"
+        // Supabase installs extensions in the schema `extensions`. `uuid_generate_v4` belongs there
+        // too, but is registered as an alias of the core function `gen_random_uuid`. System catalog
+        // functions always stay in `pg_catalog`.
+        let is_in_extensions_schema = registered == "uuid_generate_v4"
             || (function.is_extension && !matches!(function.body, FunctionBody::System(_)));
-        let default_schema = if is_extension { "extensions" } else { "pg_catalog" };
+        let default_schema = if is_in_extensions_schema { "extensions" } else { "pg_catalog" };
         let (schema, name) = registered.split_once('.').unwrap_or((default_schema, registered));
         let all = &function.parameters;
         // Supabase's functions, which are registered with a schema, have real defaults. For the

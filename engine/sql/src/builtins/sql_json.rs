@@ -86,7 +86,8 @@ fn require_single(items: &[PathItem]) -> SqlResult<&PathItem> {
 
 /// Runs `JSON_VALUE`, which returns one scalar.
 fn find_value(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
-    QueryArguments::new(a).run(context, false, |context, items| {
+    let tests_existence = false;
+    QueryArguments::new(a).run(context, tests_existence, |context, items| {
         let item = require_single(items)?;
         match &item.json {
             JsonValue::Null => Ok(Null),
@@ -104,7 +105,8 @@ fn find_json(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<Sql
     // The number of items from which `WITH WRAPPER` puts them into an array.
     let wrapper_threshold = &a[7];
     let omits_quotes = a[8].is_true();
-    QueryArguments::new(a).run(context, false, |context, items| {
+    let tests_existence = false;
+    QueryArguments::new(a).run(context, tests_existence, |context, items| {
         let is_wrapped = matches!(wrapper_threshold, Int(count) if items.len() as i64 >= *count);
         let json = Json(if is_wrapped {
             JsonValue::array(items.iter().map(|item| item.json.clone()).collect())
@@ -136,7 +138,7 @@ struct TablePaths<'v> {
     parents: &'v [SqlValue],
     variables: &'v SqlValue,
     raises_errors: bool,
-    /// The current item of each path, and its number.
+    /// The row being built. Path `n` has its current item at `2 * n`, followed by its ordinal.
     row: Vec<SqlValue>,
     rows: Vec<SqlValue>,
 }
@@ -161,13 +163,13 @@ impl TablePaths<'_> {
             context.meter().spend(self.paths.len())?;
             self.row[2 * at] = Json(item.json.clone());
             self.row[2 * at + 1] = Int(number);
-            let count = self.rows.len();
+            let rows_before = self.rows.len();
             for child in at + 1..self.paths.len() {
                 if self.parents.get(child) == Some(&Int(at as i64)) {
                     self.add_rows(context, child, &item.json)?;
                 }
             }
-            if self.rows.len() == count {
+            if self.rows.len() == rows_before {
                 context.meter().retain(size_of_val(&self.row[..]))?;
                 self.rows.push(SqlValue::array_of_shared(self.row.clone()));
             }
@@ -226,7 +228,8 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add_non_strict("pg_catalog.json_value", QUERY, find_value);
     r.add_non_strict("pg_catalog.json_query", QUERY, find_json);
     r.add_non_strict("pg_catalog.json_exists", QUERY, |c, a| {
-        QueryArguments::new(a).run(c, true, |c, items| match c.result {
+        let tests_existence = true;
+        QueryArguments::new(a).run(c, tests_existence, |c, items| match c.result {
             SqlType::Int4 => Ok(Int((!items.is_empty()).into())),
             _ => convert_text(c, &Json(JsonValue::Bool(!items.is_empty()))),
         })

@@ -42,11 +42,13 @@ pub(crate) fn list_closed_access(
     let mut responses: Vec<SqlClosedAccess> = Vec::new();
     for role in CALLERS.into_iter().chain(facts.user_roles.iter().map(String::as_str)) {
         for operation in ROW_OPERATIONS {
-            let opens = |policy: &Policy| {
+            let permits_operation = |policy: &Policy| {
                 !policy.restrictive
                     && [operation, "all"].contains(&name_operation(policy))
                     && policy.roles.iter().any(|it| it == role)
             };
+            // The causes are tried in order: a policy that always fails, missing `USAGE` on the
+            // schema, a missing table privilege, and a granted write without a policy.
             let (sqlstate, message) = if let Some(failure) = access.find_failure(role, operation) {
                 (failure.sqlstate.to_string(), failure.message.clone())
             } else if !facts.may_use_schema(&table.key.0, role) {
@@ -56,14 +58,15 @@ pub(crate) fn list_closed_access(
             } else if operation != "select"
                 && facts.model.is_exposed(&table.key.0)
                 && access.allows(role, operation)
-                && !policies.iter().any(opens)
+                && !policies.iter().any(permits_operation)
             {
                 // An empty SQLSTATE means that the write runs as if a policy admitted no row.
                 (String::new(), String::new())
             } else {
                 continue;
             };
-            // With column privileges, a statement could also fail because of a column.
+            // Mark a read that fails only because a policy calls a function without `EXECUTE`. With
+            // column privileges, the read could also fail because of a column, so it is not marked.
             let is_function_denial = operation == "select"
                 && access.find_failure(role, operation).is_some_and(|it| it.is_function_denial)
                 && access.find_column_limit(role, operation).is_none();

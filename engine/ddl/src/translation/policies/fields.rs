@@ -103,7 +103,8 @@ impl FilterTranslator<'_> {
         }
         let position = table.find_position(name)?;
         let column = &table.columns[position];
-        // Without SQL, the writer of a document chooses the value of a generated column.
+        // `Fallback` is for a collection without a SQL definition. Nothing computes its generated
+        // columns, so the writer of a document could choose their values.
         let is_untrusted = column.is_generated() && self.usage == FilterUse::Fallback;
         let field = &table.fields[position];
         // Only the interpreter can compare composite values.
@@ -121,7 +122,8 @@ impl FilterTranslator<'_> {
             _ if field.labels.is_some() => FieldContent::PlainText,
             _ => FieldContent::Other,
         };
-        let can_be_new = row.number == 0 && self.is_exact() && self.facts.model.postgres_rules;
+        let is_policy_row = row.number == 0;
+        let can_be_new = is_policy_row && self.is_exact() && self.facts.model.postgres_rules;
         Some(StoredField {
             row: row.number,
             path: field.name.clone(),
@@ -199,7 +201,7 @@ impl FilterTranslator<'_> {
         let text = constant.to_string();
         let number = serde_json::from_str::<Number>(&text).ok()?;
         let read = |text: &str| aerodb_engine::json::parse(text.as_bytes(), &EXACT).ok();
-        let is_kept = match (field.content, constant) {
+        let is_lossless = match (field.content, constant) {
             // The constant must not lose digits in its conversion to a JSON number.
             (FieldContent::Decimal, _) => read(&text)?.equals(&read(&number.to_string())?),
             // SQL widens the column, after which a stored 0.1 is greater than the constant 0.1.
@@ -208,7 +210,7 @@ impl FilterTranslator<'_> {
             }
             _ => true,
         };
-        is_kept.then_some(number)
+        is_lossless.then_some(number)
     }
 
     /// Doubles a leading `$`, which in a policy would otherwise start a variable.

@@ -166,7 +166,7 @@ fn translate_for_each_role(
                 });
                 // Roles that fail for the same reason share one note.
                 match refused.iter_mut().find(|(known, _)| known.text == refusal.text) {
-                    // The operation fails before the policy is evaluated.
+                    // No note is needed if the role is denied before the policy is evaluated.
                     _ if facts.has_interpreter() && !is_reachable => {}
                     Some((_, roles)) => roles.push(role.clone()),
                     None => refused.push((refusal, vec![role.clone()])),
@@ -181,14 +181,16 @@ fn translate_for_each_role(
         } else {
             // A native policy for `authenticated` applies to all users, but in PostgreSQL
             // it excludes those who have a custom role.
-            let others = facts.user_roles.iter().filter(|own| !is_for(policy, own));
+            let excluded_roles = facts.user_roles.iter().filter(|it| !is_for(policy, it));
             let role_condition = match role.as_str() {
-                "authenticated" if !facts.model.postgres_rules => about_roles(others, false),
+                "authenticated" if !facts.model.postgres_rules => {
+                    about_roles(excluded_roles, false)
+                }
                 _ => Formula::ALWAYS,
             };
             // Collections have no grants, so each rule is limited to the granted operations.
-            let bound = translated.into_iter().flat_map(|rule| access.bound(rule, &role));
-            bound.map(|rule| rule.restrict_to(&role_condition)).collect()
+            let granted = translated.into_iter().flat_map(|rule| access.bound(rule, &role));
+            granted.map(|rule| rule.restrict_to(&role_condition)).collect()
         };
 
         match rules.iter_mut().find(|(_, known)| *known == translated) {
@@ -198,7 +200,7 @@ fn translate_for_each_role(
     }
     notes.extend(refused.iter().map(|(refusal, roles)| {
         if facts.has_interpreter() {
-            note(policy, &refusal.text, &refusal.advice)
+            build_policy_note(policy, &refusal.text, &refusal.advice)
         } else {
             report_untranslated(policy, refusal, roles)
         }
@@ -311,7 +313,7 @@ fn list_callers(policy: &PolicyStatement, notes: &mut Vec<PlanNote>) -> Vec<Call
                 "the policy applies to the role {role:?}, which is not a valid user role in \
                  AeroDB"
             );
-            notes.push(note(
+            notes.push(build_policy_note(
                 policy,
                 &text,
                 "assign these users another role, and list it in the policy",
@@ -374,9 +376,9 @@ fn build_rules(
     policy: &PolicyStatement,
     translate: impl Fn(&str) -> Result<Formula, Refusal>,
 ) -> Result<Vec<PolicyRule>, Refusal> {
-    let rule = |text: &Option<String>| text.as_deref().map(&translate).transpose();
-    let using = rule(&policy.using)?;
-    let check = rule(&policy.check)?;
+    let translate_clause = |text: &Option<String>| text.as_deref().map(&translate).transpose();
+    let using = translate_clause(&policy.using)?;
+    let check = translate_clause(&policy.check)?;
     // An omitted condition neither admits nor denies anything.
     let neutral = if policy.restrictive { Formula::ALWAYS } else { Formula::NEVER };
     let (using, check) = match policy.operation.as_str() {
@@ -477,7 +479,7 @@ fn report_untranslated(policy: &PolicyStatement, refusal: &Refusal, roles: &[Str
         "" => "write an equivalent policy, and test it with `aerodb policy test`",
         advice => advice,
     };
-    note(policy, &text, advice)
+    build_policy_note(policy, &text, advice)
 }
 
 /// What the report calls the callers with a role.
@@ -489,7 +491,7 @@ fn describe_callers(role: &str) -> String {
     }
 }
 
-fn note(policy: &PolicyStatement, text: &str, advice: &str) -> PlanNote {
+fn build_policy_note(policy: &PolicyStatement, text: &str, advice: &str) -> PlanNote {
     PlanNote {
         kind: NoteKind::Missing,
         cause: NoteCause::Other,

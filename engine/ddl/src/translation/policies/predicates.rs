@@ -95,7 +95,8 @@ impl PolicyTranslation<'_> {
 
     /// Names the first operand of `AND` or `OR` in `source` that has no filter.
     fn explain_obstacle(&self, source: &str, obstacle: FilterObstacle) -> Refusal {
-        // The server then uses predicates, and reports only their problems.
+        // With the interpreter, a predicate replaces the filter, so the user never sees this
+        // refusal and the operand need not be found.
         if self.facts.has_interpreter() {
             return obstacle.locate("policy");
         }
@@ -143,7 +144,8 @@ impl PolicyTranslation<'_> {
             .spend(1 + source.len() / SOURCE_BYTES_PER_STEP)
             .map_err(|obstacle| obstacle.locate("policy"))?;
         let problems = &self.facts.cache.problems;
-        let problem = problems.find_or(self.build_cache_key(source), || self.find_problem(source));
+        let problem =
+            problems.find_or(self.build_cache_key(source), || self.find_predicate_error(source));
         match problem {
             Some(problem) => Err(Refusal::of(source, &problem)),
             None => Ok(Formula::test(PREDICATE, source.into())),
@@ -151,7 +153,7 @@ impl PolicyTranslation<'_> {
     }
 
     /// Why the server could not evaluate the predicate `source`.
-    fn find_problem(&self, source: &str) -> Option<String> {
+    fn find_predicate_error(&self, source: &str) -> Option<String> {
         let table = self.table;
         if source.len() > PREDICATE_BYTES_MAX {
             return Some(format!("the condition exceeds {PREDICATE_BYTES_MAX} bytes"));

@@ -50,7 +50,7 @@ pub(crate) fn restrict_access(
     // With the interpreter, functions and policies can still read an unexposed table with their
     // caller's rights, so it keeps its policies. Without it, the table is denied to everyone.
     access.is_unexposed = unexposed.is_some() && facts.has_interpreter();
-    if unexposed.is_some() && !access.is_unexposed {
+    if unexposed.is_some() && !facts.has_interpreter() {
         restrictions.extend(unexposed.clone());
     } else {
         let custom_roles = facts.user_roles.iter().map(String::as_str);
@@ -141,6 +141,7 @@ fn restrict_unexposed_schema(
 ) -> Option<AccessRestriction> {
     let name = &table.key.0;
     let is_served = served_schemas.is_none_or(|served| served.contains(name));
+    // A built-in table, such as `storage.objects`, has no collection name and is exempt.
     if table.collection.is_empty() || facts.model.is_exposed(name) {
         return None;
     }

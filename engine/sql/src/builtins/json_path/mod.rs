@@ -77,6 +77,15 @@ fn find_single_number(items: &[PathItem]) -> Option<&ExactDecimal> {
     if let [PathItem { json: JsonValue::Number(number), .. }] = items { Some(number) } else { None }
 }
 
+/// How lax mode treats an array among the items of an operand.
+#[derive(Clone, Copy, PartialEq)]
+enum OperandArrays {
+    /// The array is replaced by its elements.
+    Unwrap,
+    Keep,
+}
+
+/// The state of one evaluation of a path on the document `root`.
 struct PathRun<'r, 'c, 'a> {
     context: &'r mut CallContext<'c, 'a>,
     root: &'r JsonValue,
@@ -152,7 +161,7 @@ impl PathRun<'_, '_, '_> {
                 JsonValue::Number(self.calculate(operator, sides, scope)?)
             }
             PathExpr::Sign(sign, operand) => {
-                for item in self.list_items(operand, scope, true)? {
+                for item in self.list_items(operand, scope, OperandArrays::Unwrap)? {
                     let signed = match &item.json {
                         _ if found.is_complete() => break,
                         JsonValue::Number(it) if *sign == "-" => JsonValue::Number(it.negate()),
@@ -172,17 +181,17 @@ impl PathRun<'_, '_, '_> {
         self.follow(&item.into(), rest, scope, found)
     }
 
-    /// The items of an operand. With `unwraps`, lax mode replaces an array by its elements.
+    /// Returns the items of an operand. Strict mode never unwraps arrays.
     fn list_items(
         &mut self,
         expr: &PathExpr,
         scope: PathScope<'_>,
-        unwraps: bool,
+        arrays: OperandArrays,
     ) -> SqlResult<Vec<PathItem>> {
         let mut found = FoundItems::default();
         let mut unwrapped = FoundItems::default();
         with_stack(|| self.evaluate(expr, &[], scope, &mut found))?;
-        if self.is_strict || !unwraps {
+        if self.is_strict || arrays == OperandArrays::Keep {
             return Ok(found.items);
         }
         for item in &found.items {
@@ -197,8 +206,8 @@ impl PathRun<'_, '_, '_> {
         [left, right]: &[PathExpr; 2],
         scope: PathScope<'_>,
     ) -> SqlResult<ExactDecimal> {
-        let left = self.list_items(left, scope, true)?;
-        let right = self.list_items(right, scope, true)?;
+        let left = self.list_items(left, scope, OperandArrays::Unwrap)?;
+        let right = self.list_items(right, scope, OperandArrays::Unwrap)?;
         let Some((a, b)) = find_single_number(&left).zip(find_single_number(&right)) else {
             bail!(
                 sqlstate::SINGLETON_SQL_JSON_ITEM_REQUIRED,
@@ -216,7 +225,7 @@ impl PathRun<'_, '_, '_> {
     }
 
     fn read_subscript(&mut self, expr: &PathExpr, scope: PathScope<'_>) -> SqlResult<i64> {
-        let items = self.list_items(expr, scope, false)?;
+        let items = self.list_items(expr, scope, OperandArrays::Keep)?;
         let index = match find_single_number(&items) {
             Some(number) => number.round(0, RoundingMode::TowardZero)?.to_integer(),
             _ => None,
@@ -438,12 +447,14 @@ impl PathRun<'_, '_, '_> {
                     .map(|()| !found.items.is_empty())
             }
             PathPredicate::Compare(operator, left, right) => {
-                let Some(left) = suppress(self.list_items(left, scope, true))? else {
+                let Some(left) = suppress(self.list_items(left, scope, OperandArrays::Unwrap))?
+                else {
                     return Ok(None);
                 };
                 // The prefix of `starts with` is not unwrapped.
-                let Some(right) = suppress(self.list_items(right, scope, *operator != "starts"))?
-                else {
+                let arrays =
+                    if *operator == "starts" { OperandArrays::Keep } else { OperandArrays::Unwrap };
+                let Some(right) = suppress(self.list_items(right, scope, arrays))? else {
                     return Ok(None);
                 };
                 let pairs = left.iter().flat_map(|a| right.iter().map(move |b| (a, b)));
@@ -454,7 +465,8 @@ impl PathRun<'_, '_, '_> {
                 })?
             }
             PathPredicate::Matches(expr, pattern, flags) => {
-                let Some(items) = suppress(self.list_items(expr, scope, true))? else {
+                let Some(items) = suppress(self.list_items(expr, scope, OperandArrays::Unwrap))?
+                else {
                     return Ok(None);
                 };
                 self.test_any(items.iter(), |run, item| run.match_item(item, pattern, flags))?
@@ -555,20 +567,36 @@ impl PathQuery<'_> {
     }
 }
 
-/// Evaluates a path. Returns the items found, and false if a suppressed error ended the evaluation.
+#[derive(Clone, Copy, PartialEq)]
+enum PathGoal {
+    AllItems,
+    Existence,
+}
+
+struct PathOutcome {
+    items: Vec<JsonValue>,
+    /// Whether a suppressed error ended the evaluation early.
+    has_failed: bool,
+}
+
+/// Evaluates a path. `USES_ZONE` is set for the `_tz` variants of the functions.
 /// `a` is `[target, path, vars, silent]`, or `[target, path]` for an operator, which is silent.
 fn run_path<const USES_ZONE: bool>(
     context: &mut CallContext<'_, '_>,
     a: &[SqlValue],
-    tests_existence: bool,
-) -> SqlResult<(Vec<JsonValue>, bool)> {
+    goal: PathGoal,
+) -> SqlResult<PathOutcome> {
+    let tests_existence = goal == PathGoal::Existence;
     a.get(2).map_or(Ok(()), |variables| variables.require_json_type("object"))?;
     let variables = a.get(2).unwrap_or(&Null);
     let query = PathQuery { path: &a[1], variables, uses_zone: USES_ZONE, tests_existence };
     let mut found = FoundItems::default();
     match query.run(context, a[0].json(), &mut found) {
         Err(error) if !is_silent(a) || !is_suppressible(&error) => Err(error),
-        result => Ok((found.items.into_iter().map(|item| item.json).collect(), result.is_ok())),
+        result => Ok(PathOutcome {
+            items: found.items.into_iter().map(|item| item.json).collect(),
+            has_failed: result.is_err(),
+        }),
     }
 }
 
@@ -580,15 +608,15 @@ fn test_existence<const USES_ZONE: bool>(
     context: &mut CallContext<'_, '_>,
     a: &[SqlValue],
 ) -> SqlResult<SqlValue> {
-    let (items, is_complete) = run_path::<USES_ZONE>(context, a, true)?;
-    Ok(if is_complete { Bool(!items.is_empty()) } else { Null })
+    let outcome = run_path::<USES_ZONE>(context, a, PathGoal::Existence)?;
+    Ok(if outcome.has_failed { Null } else { Bool(!outcome.items.is_empty()) })
 }
 
 fn test_predicate<const USES_ZONE: bool>(
     context: &mut CallContext<'_, '_>,
     a: &[SqlValue],
 ) -> SqlResult<SqlValue> {
-    match &run_path::<USES_ZONE>(context, a, false)?.0[..] {
+    match &run_path::<USES_ZONE>(context, a, PathGoal::AllItems)?.items[..] {
         [JsonValue::Bool(result)] => Ok(Bool(*result)),
         [JsonValue::Null] => Ok(Null),
         _ if is_silent(a) => Ok(Null),
@@ -607,14 +635,18 @@ fn register_functions<const USES_ZONE: bool>(r: &mut FunctionRegistry) {
     r.add(&name("jsonb_path_exists"), TEST, test_existence::<USES_ZONE>);
     r.add(&name("jsonb_path_match"), TEST, test_predicate::<USES_ZONE>);
     r.add(&name("jsonb_path_query"), SET, |c, a| {
-        let (items, _) = run_path::<USES_ZONE>(c, a, false)?;
+        let items = run_path::<USES_ZONE>(c, a, PathGoal::AllItems)?.items;
         c.collect(items.into_iter().map(|item| Ok(Json(item))))
     });
     r.add(&name("jsonb_path_query_array"), ONE, |c, a| {
-        Ok(Json(JsonValue::array(run_path::<USES_ZONE>(c, a, false)?.0)))
+        Ok(Json(JsonValue::array(run_path::<USES_ZONE>(c, a, PathGoal::AllItems)?.items)))
     });
     r.add(&name("jsonb_path_query_first"), ONE, |c, a| {
-        Ok(run_path::<USES_ZONE>(c, a, false)?.0.into_iter().next().map_or(Null, Json))
+        Ok(run_path::<USES_ZONE>(c, a, PathGoal::AllItems)?
+            .items
+            .into_iter()
+            .next()
+            .map_or(Null, Json))
     });
 }
 

@@ -35,7 +35,7 @@ pub(super) struct TemplateValues {
     /// Whether the year pattern has at most two digits, so that `CC` can supply the century.
     has_short_year: bool,
     /// Whether the hour is on the 12-hour clock.
-    has_half_days: bool,
+    is_12_hour_clock: bool,
     /// The precision that `FF1` to `FF6` ask for.
     fraction_digits: Option<u32>,
     offset_sign: Option<i64>,
@@ -75,7 +75,7 @@ impl TemplateValues {
         if self.find(key).is_some_and(|earlier| earlier != number) {
             return Err(reject("a field has conflicting values"));
         }
-        self.has_half_days |= matches!(pattern, Hour12 | Meridiem { .. });
+        self.is_12_hour_clock |= matches!(pattern, Hour12 | Meridiem { .. });
         self.has_short_year |= matches!(pattern, Year(..=2) | IsoYear(..=2));
         if number != 0 {
             self.numbers.insert(key, number);
@@ -96,6 +96,7 @@ impl TemplateValues {
             (None, Some(century)) => count_from(century, if century < 0 { 100 } else { 1 }),
             (None, None) => 0,
         };
+        // Up to here, 1 BC is -1.
         year + i64::from(year < 0)
     }
 
@@ -107,6 +108,7 @@ impl TemplateValues {
         // ISO week 1 is the week that contains January 4.
         let january_4 = count_days(year, 1, 4);
         let first_monday = january_4 - find_weekday(january_4);
+        // Converts a week number to its first day, counted from 1: week 2 starts on day 8.
         let find_week_start = |key| self.find(key).map(|week| week * 7 - 6);
         let day_of_year = find_week_start(WeekOfYear).or(self.find(DayOfYear));
         let has_year = year != 0 || self.find(ERA).is_some();
@@ -141,7 +143,7 @@ impl TemplateValues {
         let second = self.find(Second).unwrap_or(seconds % 60);
         let micros =
             self.find(Millisecond).unwrap_or(0) * 1_000 + self.find(Microsecond).unwrap_or(0);
-        if self.has_half_days {
+        if self.is_12_hour_clock {
             if !(1..=12).contains(&hour) {
                 return Err(reject("the hour is invalid for the 12-hour clock"));
             }
@@ -186,7 +188,7 @@ struct TemplateReader<'t> {
     is_fixed: bool,
     /// The spaces that were skipped after the last field, minus the separators of the template that
     /// the input lacks. While it is positive, literal text of the template consumes no input.
-    surplus: isize,
+    spare_spaces: isize,
     values: TemplateValues,
 }
 
@@ -201,7 +203,7 @@ impl TemplateReader<'_> {
     fn skip_spaces(&mut self) {
         if !self.is_fixed {
             let trimmed = self.rest.trim_ascii_start();
-            self.surplus += (self.rest.len() - trimmed.len()) as isize;
+            self.spare_spaces += (self.rest.len() - trimmed.len()) as isize;
             self.rest = trimmed;
         }
     }
@@ -270,7 +272,7 @@ impl TemplateReader<'_> {
         let consumed = &self.input[..self.input.len() - self.rest.len()];
         let is_negative = match eat_character(&mut self.rest, |it| matches!(it, '+' | '-' | ' ')) {
             Some(sign) => sign == '-',
-            None => self.surplus > 0 && consumed.ends_with('-'),
+            None => self.spare_spaces > 0 && consumed.ends_with('-'),
         };
         self.values.offset_sign = Some(if is_negative { -1 } else { 1 });
         let hours = self.read_integer(field, width)?;
@@ -288,6 +290,7 @@ impl TemplateReader<'_> {
                 self.read_name(field, &list_indicators(field.pattern))?
             }
             MonthName { .. } => self.read_name(field, &MONTHS)? + 1,
+            // `WEEKDAYS` starts with Monday, but weekdays are kept with Sunday as 1.
             WeekdayName { .. } => (self.read_name(field, &WEEKDAYS)? + 1) % 7 + 1,
             RomanMonth => {
                 let month = (1..=12).rev().find(|it| eat_word(&mut self.rest, &format_roman(*it)));
@@ -329,7 +332,8 @@ fn find_packed_width(field: TemplateField, next: Option<&TemplateItem>) -> Optio
 
 pub(super) fn read_by_template(input: &str, template: &str) -> SqlResult<TemplateValues> {
     let values = TemplateValues::default();
-    let mut reader = TemplateReader { input, rest: input, is_fixed: false, surplus: 0, values };
+    let mut reader =
+        TemplateReader { input, rest: input, is_fixed: false, spare_spaces: 0, values };
     let items = parse_template(template);
     for (at, item) in items.iter().enumerate() {
         if reader.rest.is_empty() {
@@ -343,14 +347,14 @@ pub(super) fn read_by_template(input: &str, template: &str) -> SqlResult<Templat
             TemplateItem::Field(field) => {
                 reader.skip_spaces();
                 reader.read_field(field, find_packed_width(field, items.get(at + 1)))?;
-                reader.surplus = 0;
+                reader.spare_spaces = 0;
                 reader.skip_spaces();
             }
             _ if reader.is_fixed => reader.skip_character(),
             TemplateItem::Separator(_) if !reader.rest.starts_with(is_separator) => {
-                reader.surplus -= 1;
+                reader.spare_spaces -= 1;
             }
-            TemplateItem::Literal(_) if reader.surplus > 0 => reader.surplus -= 1,
+            TemplateItem::Literal(_) if reader.spare_spaces > 0 => reader.spare_spaces -= 1,
             TemplateItem::Separator(_) | TemplateItem::Literal(_) => reader.skip_character(),
         }
     }

@@ -9,7 +9,8 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
 const DAY_MS: u64 = 86_400_000;
-/// A younger backup suffices without a schedule, because an external timer may create them.
+/// An older backup is reported. A newer one suffices even without a schedule, because the operator
+/// may run backups from an external timer.
 const BACKUP_AGE_DAYS_MAX: u64 = 7;
 
 /// Reports backups that are failing, old or missing.
@@ -42,5 +43,6 @@ pub fn find_readiness_issue(
 }
 
 fn has_failed(job: &BackupJob) -> bool {
-    job.error.is_some() || job.proof.as_ref().is_some_and(|proof| proof.error.is_some())
+    job.error.is_some()
+        || job.proof.as_ref().is_some_and(|verification| verification.error.is_some())
 }

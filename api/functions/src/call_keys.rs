@@ -2,11 +2,13 @@
 //!
 //! They are not real API keys. When the function sends a request, [`CallKeys::take`] removes them
 //! from its headers, and records which role they stood for. If the request calls another function,
-//! [`restore_taken_keys`] puts short-lived *invocation tokens* in their place.
+//! [`issue_replacement_tokens`] puts short-lived *invocation tokens* in their place.
 //!
-//! The temporary service key has one of two origins. Usually it is random, and stands for the
-//! node's service identity. If the client invoked the function with a real service key, the
-//! function sees an invocation token instead of that key, and the same token is its service key.
+//! The temporary service key depends on how the client invoked the function:
+//!
+//! - With a real service key: an invocation token hides that key from the function. The token is
+//!   also the temporary service key, and has the client's identity.
+//! - In any other way: the temporary key is random, and has the node's service identity.
 
 use std::sync::Arc;
 
@@ -41,8 +43,8 @@ enum KeyRole {
     Service,
 }
 
-/// The keys that were taken out of a request. As an extension of that request, it lets a function
-/// that is called by another one see them.
+/// The keys that were taken out of a request. This value travels in the request's extensions, so
+/// that [`issue_replacement_tokens`] knows which headers to fill in.
 #[derive(Clone)]
 pub(super) struct TakenKeys {
     keys: Arc<CallKeys>,
@@ -102,7 +104,7 @@ impl CallKeys {
 
 /// Puts invocation tokens in the place of the keys that a calling function has sent. They are valid
 /// until they are dropped.
-pub(super) fn restore_taken_keys(
+pub(super) fn issue_replacement_tokens(
     state: &ApiState,
     request: &mut Request,
     wall_ms_max: u64,
@@ -112,7 +114,10 @@ pub(super) fn restore_taken_keys(
     for (name, role) in taken.headers {
         let caller = match role {
             KeyRole::Anonymous => proto::Caller::default(),
-            KeyRole::Service => taken.keys.identify_service(state)?.identity().clone(),
+            KeyRole::Service => {
+                let service = taken.keys.identify_service(state)?;
+                service.identity().clone()
+            }
         };
         let is_limited = role == KeyRole::Service && taken.keys.by_developer;
         let grant = InvocationGrant::new(caller, is_limited, state.now_ms() + wall_ms_max);

@@ -10,7 +10,7 @@ use futures::StreamExt as _;
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use serde_json::{Map, Value, json};
 
-use super::call_keys::restore_taken_keys;
+use super::call_keys::issue_replacement_tokens;
 use super::events::{self, CallEvent};
 use super::node::FunctionHost;
 use super::operator_credentials::may_be_operator_credential;
@@ -77,7 +77,7 @@ async fn answer(
     let function = find(state, name).await?;
     record_function(&function.name);
     let wall_ms_max = function.settings.limits.of_call().wall_ms_max;
-    let _tokens = restore_taken_keys(state, &mut request, wall_ms_max)?;
+    let _tokens = issue_replacement_tokens(state, &mut request, wall_ms_max)?;
     let is_preflight = is_preflight(&request);
     if !is_preflight {
         admit(state, &function, request.headers(), request.extensions()).await?;

@@ -34,6 +34,7 @@ async fn list(
     caller: Caller,
     _: NoQuery,
 ) -> Result<Json<ConnectionList>, Problem> {
+    // This read confirms that the caller's credentials are still valid.
     state.read(&caller, ReadConsistency::Linearizable).await?;
     let mut list = list_connections(&state).await;
     if !list.connections.is_empty() {
@@ -61,6 +62,7 @@ async fn terminate(
     Path(pid): Path<String>,
     _: NoQuery,
 ) -> Result<StatusCode, Problem> {
+    // This read confirms that the caller's credentials are still valid.
     state.read(&caller, ReadConsistency::Linearizable).await?;
     let not_found = || {
         Problem::new(

@@ -102,6 +102,7 @@ impl ClientStartup<'_> {
                 (StartupMessage::TlsRequest, ClientOrigin::Network { tls: Some(tls), .. })
                     if !self.transport.is_encrypted() =>
                 {
+                    // `S` accepts a request for encryption, and `N` declines it.
                     self.transport.send_encoded(b"S");
                     self.transport.start_tls(tls).await?;
                 }
@@ -158,6 +159,8 @@ impl ClientStartup<'_> {
             None => ScramVerifier::for_unknown_user(user),
         };
         let signature = self.exchange_proofs(verifier).await?;
+        // `signature` is `None` for a wrong password. `caller` is `None` for an unknown user, or
+        // for a key that is no longer valid.
         let view = state.local().map_err(report_unavailable)?;
         let identity =
             login.and_then(|it| Identity::of(it.to_caller(), None, &view, state.clock()).ok());
@@ -184,7 +187,10 @@ impl ClientStartup<'_> {
         verifier: ScramVerifier,
     ) -> ConnectionResult<Option<String>> {
         self.transport.send(&Authentication::SASL(vec![SCRAM_MECHANISM.to_owned()]));
-        let first: SASLInitialResponse = self.read_password_message().await?.decode_body(1)?;
+        // The message starts with one string, the name of the mechanism.
+        let string_count = 1;
+        let first: SASLInitialResponse =
+            self.read_password_message().await?.decode_body(string_count)?;
         if first.auth_method != SCRAM_MECHANISM {
             return Err(
                 report_violation(format!("expected the mechanism {SCRAM_MECHANISM}")).into()

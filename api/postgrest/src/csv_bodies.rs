@@ -87,15 +87,23 @@ impl CsvBody {
         };
 
         // The first pass matches the header, and detects the formats of numbers and dates.
-        let open = |offset| Utf8Reader::at(Cursor::new(body), None, offset);
-        let Some(mut analysis) = examine_sql_rows(&open, &options, None).map_err(refuse)? else {
+        let declared_encoding = None;
+        let id_field = None;
+        let open = |offset| Utf8Reader::at(Cursor::new(body), declared_encoding, offset);
+        let Some(mut analysis) = examine_sql_rows(&open, &options, id_field).map_err(refuse)?
+        else {
+            // The target has no SQL columns, or the header has document paths like `address.city`.
             return Err(refuse("CSV must have the rows of a SQL table; send documents to /api"));
         };
         analysis.layout.nulls = NullSyntax::Word;
 
         // The second pass returns each row as a JSON object of strings.
-        let at = analysis.layout.records.clone();
-        let mut source = SqlCsvSource::new(open(at.offset).map_err(refuse)?, at, analysis.layout);
+        let rows_start = analysis.layout.records.clone();
+        let mut source = SqlCsvSource::new(
+            open(rows_start.offset).map_err(refuse)?,
+            rows_start,
+            analysis.layout,
+        );
         let refuse_line = |line: u64, why: String| refuse(format!("line {line}: {why}"));
         let mut rows = Vec::new();
         let mut bytes = 0;

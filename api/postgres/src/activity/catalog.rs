@@ -183,7 +183,10 @@ impl ActivityCatalog {
     fn list_own_rows(&self, relation: &str) -> Vec<NamedValues> {
         let Some(connection) = &self.viewer.connection else { return Vec::new() };
         let rows = connection.listed_rows.lock();
-        rows.iter().filter(|(key, _)| key.0 == relation).map(|(_, row)| row.clone()).collect()
+        rows.iter()
+            .filter(|((listed_in, _), _)| *listed_in == relation)
+            .map(|(_, row)| row.clone())
+            .collect()
     }
 
     /// Cancels or terminates a connection on any node, and returns whether it exists.
@@ -258,6 +261,7 @@ impl SystemCatalog for ActivityCatalog {
         result: &SqlType,
         context: &mut SystemContext<'_, '_>,
     ) -> SqlResult<SqlValue> {
+        // Each function that is handled here takes a process ID. No connection has the ID 0.
         let process_id =
             if let Some(SqlValue::Int(id)) = arguments.first() { *id as i32 } else { 0 };
         let signal = match name {

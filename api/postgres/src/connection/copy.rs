@@ -11,7 +11,7 @@ use pgwire::messages::copy::{CopyData, CopyDone, CopyInResponse, CopyOutResponse
 use super::execution::StatementInput;
 use super::sink::RowOutput;
 use super::statements::ClientStatement;
-use super::{ClientConnection, report_cancellation};
+use super::{ClientConnection, build_cancellation_error};
 use crate::copy::{CopyDirection, CopyFormat, CopyReader};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::quota::QuotaLease;
@@ -197,7 +197,7 @@ impl ClientConnection<'_> {
     async fn receive_copy_data(&mut self, reader: &mut CopyReader) -> ConnectionResult<()> {
         let cancel = self.cancel.clone();
         let Some(frame) = cancel.run_until_cancelled(self.receive()).await else {
-            return Err(report_cancellation());
+            return Err(build_cancellation_error());
         };
         let frame = frame?;
         self.session.note_activity().await;

@@ -12,7 +12,7 @@ use pgwire::messages::response::{CommandComplete, EmptyQueryResponse};
 
 use super::sink::{RowOutput, SpoolingSink};
 use super::statements::ClientStatement;
-use super::{ClientConnection, ExchangePhase, report_cancellation};
+use super::{ClientConnection, ExchangePhase, build_cancellation_error};
 use crate::session::StatementRun;
 use crate::wire::errors::{ConnectionError, ConnectionResult};
 use crate::wire::rows::{FormatList, ResultColumns, RowEncoder};
@@ -222,7 +222,7 @@ impl ClientConnection<'_> {
                 self.transport.flush().await?;
                 self.session.note_activity().await;
                 if self.cancel.is_cancelled() && self.phase != ExchangePhase::Committed {
-                    return Err(report_cancellation());
+                    return Err(build_cancellation_error());
                 }
             }
         }

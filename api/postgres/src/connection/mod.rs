@@ -79,12 +79,12 @@ pub(crate) struct ClientConnection<'a> {
     error_position: Option<usize>,
 }
 
-fn report_shutdown(cause: &str) -> ConnectionError {
+fn build_shutdown_error(cause: &str) -> ConnectionError {
     let message = format!("terminating connection due to {cause}");
     ConnectionError::Fatal(SqlError::new(sqlstate::ADMIN_SHUTDOWN, message))
 }
 
-fn report_cancellation() -> ConnectionError {
+fn build_cancellation_error() -> ConnectionError {
     SqlError::new(sqlstate::QUERY_CANCELED, "canceling statement due to user request").into()
 }
 
@@ -147,7 +147,7 @@ impl<'a> ClientConnection<'a> {
         self.send_ready();
         let reason = tokio::select! {
             biased;
-            () = shared.terminated.cancelled() => report_shutdown("administrator command"),
+            () = shared.terminated.cancelled() => build_shutdown_error("administrator command"),
             Err(reason) = self.handle_messages() => reason,
         };
         if let ConnectionError::Fatal(error) = &reason {
@@ -174,7 +174,8 @@ impl<'a> ClientConnection<'a> {
             let notification = tokio::select! {
                 biased;
                 () = self.entry.shared.draining.cancelled(), if is_idle => {
-                    return Err(report_shutdown("maintenance of this node: connect to another one"));
+                    let cause = "maintenance of this node: connect to another one";
+                    return Err(build_shutdown_error(cause));
                 }
                 frame = self.transport.read_frame() => return frame,
                 event = self.session.wait_idle() => event.map_err(ConnectionError::Fatal)?,

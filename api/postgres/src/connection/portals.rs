@@ -41,6 +41,7 @@ pub(super) struct ClientPortal {
     rows: Option<ResultSpool>,
     /// The number of rows that have been read.
     pub(super) position: u64,
+    /// The command tag, such as `SELECT 3`, once the statement has run.
     tag: String,
     pub(super) lifetime: PortalLifetime,
     /// The number of the latest savepoint when the portal was created. A rollback to that savepoint
@@ -100,6 +101,7 @@ impl ClientConnection<'_> {
             let message = format!("cursor \"{name}\" already exists");
             return Err(SqlError::new(sqlstate::DUPLICATE_CURSOR, message));
         }
+        // The estimate allows for copies of the name, as in the map of portals and `pg_cursors`.
         let bytes =
             statement.estimate_bytes() + 4 * name.len() + SqlValue::count_bytes(&parameters);
         Ok(ClientPortal {
@@ -193,6 +195,7 @@ impl ClientConnection<'_> {
         let output =
             RowOutput::Messages(self.build_encoder(portal.columns.as_ref(), &portal.formats)?);
         match portal.parameters.take() {
+            // The query string was empty.
             _ if portal.statement.source.is_none() => {
                 self.transport.send(&EmptyQueryResponse::new())
             }
@@ -296,7 +299,7 @@ impl ClientConnection<'_> {
         if self.session.was_rolled_back() {
             self.portals.retain(|_, portal| portal.lifetime == PortalLifetime::Session);
         }
-        self.keep_held_portals();
+        self.close_transaction_portals();
     }
 
     /// Closes portals at the end of an exchange. Outside a transaction block, that includes portals
@@ -304,12 +307,12 @@ impl ClientConnection<'_> {
     pub(super) fn close_portals_at_sync(&mut self) {
         self.close_ended_portals();
         if !self.is_in_block() {
-            self.keep_held_portals();
+            self.close_transaction_portals();
         }
     }
 
     /// Closes all portals except `WITH HOLD` cursors, which now outlive their transaction.
-    fn keep_held_portals(&mut self) {
+    fn close_transaction_portals(&mut self) {
         self.portals.retain(|_, portal| portal.lifetime != PortalLifetime::Transaction);
         self.portals.values_mut().for_each(|portal| portal.lifetime = PortalLifetime::Session);
     }

@@ -17,7 +17,7 @@ pub(super) struct StatementInterrupt {
     pub(super) deadline: Option<Instant>,
 }
 
-pub(super) fn report_timeout() -> SqlError {
+pub(super) fn build_timeout_error() -> SqlError {
     SqlError::new(sqlstate::QUERY_CANCELED, "canceling statement due to statement timeout")
 }
 
@@ -31,7 +31,9 @@ impl StatementInterrupt {
     pub(super) async fn guard<T>(&self, work: impl Future<Output = T>) -> SqlResult<T> {
         let work = self.cancel.run_until_cancelled(work);
         let finished = match self.deadline {
-            Some(deadline) => timeout_at(deadline, work).await.map_err(|_| report_timeout())?,
+            Some(deadline) => {
+                timeout_at(deadline, work).await.map_err(|_| build_timeout_error())?
+            }
             None => work.await,
         };
         let message = "canceling statement due to user request";

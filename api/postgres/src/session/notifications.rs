@@ -29,7 +29,7 @@ pub(super) type ListenedChannels = Arc<BTreeMap<String, u64>>;
 /// A message of `NOTIFY`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize)]
 pub struct ChannelNotification {
-    /// The connection that sent it, or 0 for a request.
+    /// The connection that sent it, or 0 if it did not come from a connection.
     pub process_id: i32,
     /// The name of the channel.
     pub channel: String,
@@ -83,7 +83,7 @@ impl NotificationListener {
                     && self
                         .channels
                         .get(&notification.channel)
-                        .is_some_and(|it| *it < event.revision)
+                        .is_some_and(|listened_since| *listened_since < event.revision)
                     && seen.insert((event.revision, notification.clone()))
                 {
                     self.pending.push_back(notification);

@@ -5,6 +5,9 @@
 //! | A read that does not depend on uncommitted writes | On this node |
 //! | An autocommit write | On the leader, as one replicated command |
 //! | Any other | On the leader, as a *step* (one request) of an open transaction |
+//!
+//! A *view* is a snapshot of the database, not a SQL view. A statement *commits alone* if it ends
+//! an implicit transaction that has not started on the leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,10 +69,10 @@ pub(super) fn returns_rows(verb: &str) -> bool {
 
 /// Decodes the rows that the leader has returned, and passes them to `sink`.
 fn send_result(sink: &mut impl ResultSink, result: &SqlResultSet) -> SqlResult<()> {
-    if let Some(typed) = &result.connection
-        && let Some(columns) = unpack_columns(&typed.row_type)?
+    if let Some(wire_result) = &result.connection
+        && let Some(columns) = unpack_columns(&wire_result.row_type)?
     {
-        send_rows(sink, &columns, &unpack_rows(&typed.rows)?)?;
+        send_rows(sink, &columns, &unpack_rows(&wire_result.rows)?)?;
     }
     Ok(())
 }
@@ -200,10 +203,10 @@ impl DatabaseSession {
         self.check_row_security()?;
         // As in PostgreSQL, the isolation level can still be set after these two statements.
         self.transaction.has_queried |= !matches!(query.verb, "LOCK TABLE" | "SET CONSTRAINTS");
-        let is_on_leader = self.transaction.effects.has_written && !self.is_read_only();
+        let has_pending_writes = self.transaction.effects.has_written && !self.is_read_only();
         // Whether a `SELECT` can write depends on the functions that it calls, so routing it needs
         // the current schema. A statement that goes to the leader anyway can skip that wait.
-        let view = if is_on_leader || WRITE_VERBS.contains(&query.verb) {
+        let view = if has_pending_writes || WRITE_VERBS.contains(&query.verb) {
             self.view()?
         } else {
             self.read_session_view().await?
@@ -229,7 +232,8 @@ impl DatabaseSession {
                 let result = self.accept_results(results).await?;
                 return Ok(query.complete(sink, result.row_count));
             }
-            let (sink, result) = self.run_read(view, query, None, sink).await?;
+            let explain_mode = None;
+            let (sink, result) = self.run_read(view, query, explain_mode, sink).await?;
             return Ok(query.complete(sink, result.row_count));
         }
 
@@ -360,13 +364,13 @@ impl DatabaseSession {
     ) -> SqlResult<SqlResultSet> {
         self.notices.append(&mut results.notices);
         let result = results.results.pop().unwrap_or_default();
-        if let Some(typed) = &result.connection {
-            if let Some(changes) = &typed.state {
+        if let Some(wire_result) = &result.connection {
+            if let Some(changes) = &wire_result.state {
                 update_connection_state(&mut self.variables, changes);
             }
-            self.transaction.effects.has_deferred_triggers |= typed.has_deferred_triggers;
-            if typed.sleep_micros > 0 {
-                Box::pin(self.sleep(Duration::from_micros(typed.sleep_micros))).await?;
+            self.transaction.effects.has_deferred_triggers |= wire_result.has_deferred_triggers;
+            if wire_result.sleep_micros > 0 {
+                Box::pin(self.sleep(Duration::from_micros(wire_result.sleep_micros))).await?;
             }
         }
         Ok(result)

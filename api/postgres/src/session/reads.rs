@@ -19,7 +19,7 @@ use serde_json::Value;
 
 use super::errors::{build_hinted_error, is_transient};
 use super::execution::send_rows;
-use super::interrupt::{FailoverRetries, report_timeout};
+use super::interrupt::{FailoverRetries, build_timeout_error};
 use super::queries::{BoundQuery, returns_rows};
 use super::{DatabaseSession, ResultSink, StatementOutcome};
 
@@ -132,7 +132,7 @@ impl DatabaseSession {
         // `time_max`.
         let finished = self.interrupt.guard(running).await?;
         let (sink, outcome) = finished.map_err(|problem| self.report_problem(&problem))?;
-        let outcome = outcome.ok_or_else(report_timeout)?;
+        let outcome = outcome.ok_or_else(build_timeout_error)?;
 
         // The query ran, but may have raised a SQL error.
         let results = outcome.result.map_err(|refusal| {

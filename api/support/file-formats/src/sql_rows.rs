@@ -57,7 +57,9 @@ pub struct SqlCsvLayout {
     /// Which cells are `NULL`.
     pub nulls: NullSyntax,
     separator: u8,
+    /// Whether padding and empty rows count as data.
     kept: KeptLayout,
+    /// The number of cells in the header.
     width: usize,
     cells: Vec<CellMapping>,
 }
@@ -102,6 +104,7 @@ pub fn examine_sql_rows<R: Read>(
         .and_then(|text| text.take(dialect::SAMPLE_BYTES as u64).read_to_end(&mut sample))
         .map_err(|error| unreadable(error.to_string()))?;
     let dialect = sql_header::find_dialect(&sample, options)?;
+    // Start at the header (`names`). Keep its padding, which `choose_kept_layout` inspects.
     let text = open(dialect.names.offset).map_err(|error| unreadable(error.to_string()))?;
     let mut rows = CsvReader::new(text, dialect.names, dialect.separator);
     rows.kept.has_white_space = true;
@@ -183,7 +186,9 @@ impl SqlCsvAnalysis {
                     (Ok(text), Some(CellKind::Date)) => evidence.dates[at].add(row.line, text),
                     // A numeric column, or one without a header, which may number the rows.
                     (Ok(text), _) => {
-                        evidence.numbers[at].add(row.line, plain(text), false, field.quoted);
+                        let unpadded = plain(text);
+                        let needs_quotes = false;
+                        evidence.numbers[at].add(row.line, unpadded, needs_quotes, field.quoted);
                     }
                 }
             }
@@ -226,7 +231,11 @@ impl SqlCsvAnalysis {
                 }
                 kind @ (CellKind::Integer | CellKind::Decimal) => {
                     let decimal = numbers.decimal_of_numbers(format, kind == CellKind::Integer);
-                    CellSpelling::Number(decimal.map_err(|example| two_kinds(name, example, ""))?)
+                    // Fail if a value such as `1,234` can have a decimal or a thousands separator.
+                    let extra_advice = "";
+                    CellSpelling::Number(
+                        decimal.map_err(|example| two_kinds(name, example, extra_advice))?,
+                    )
                 }
             };
             if let Some(example) = dates.find_example()

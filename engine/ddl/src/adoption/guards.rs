@@ -70,7 +70,7 @@ impl<'s> GuardSearch<'s> {
     pub(super) fn new(source: &'s SourceDatabase) -> Self {
         let mut trusted = BTreeSet::new();
         for table in &source.tables {
-            for code in table.list_policy_facts().map(|code| source.add_called(code)) {
+            for code in table.list_policy_facts().map(|code| source.collect_reachable_facts(code)) {
                 let is_read = |other: &&SourceTable| {
                     code.relations().any(|it| it.can_mean(&other.key.0, &other.key.1))
                 };
@@ -97,7 +97,9 @@ impl<'s> GuardSearch<'s> {
         triggers: &[SourceTrigger],
     ) -> Vec<AccessRestriction> {
         let mut guards: Vec<AccessRestriction> = Vec::new();
-        if !is_app_schema(&table.0) && !is_key(table, "storage", "objects") {
+        // Of Supabase's own tables, only `storage.objects` is handled here.
+        let (schema, _) = table;
+        if !is_app_schema(schema) && !is_key(table, "storage", "objects") {
             return guards;
         }
         for trigger in triggers.iter().filter(|trigger| trigger.table == *table) {
@@ -153,7 +155,9 @@ impl<'s> GuardSearch<'s> {
         let guards = lost.iter().filter(|check| {
             fails_closed
                 || depends_on_caller(
-                    &self.source.add_called(CodeFacts::of_expression(&check.expression)),
+                    &self
+                        .source
+                        .collect_reachable_facts(CodeFacts::of_expression(&check.expression)),
                 )
         });
         let restrict = |check: &TableCheck| AccessRestriction {
@@ -170,15 +174,18 @@ impl<'s> GuardSearch<'s> {
     /// Returns a restriction on all operations of `table` if the source has a PostgREST
     /// `db_pre_request` function that may reject requests.
     pub(super) fn find_request_guard(&self, table: &ObjectKey) -> Option<AccessRestriction> {
-        let setting = self.source.settings.pre_request.as_ref()?;
-        let call = CodeFacts::of_expression(&format!("{}()", setting.text));
-        let is_known =
+        let function = self.source.settings.pre_request.as_ref()?;
+        let call = CodeFacts::of_expression(&format!("{}()", function.name));
+        // A function that is missing, or is written neither in SQL nor in PL/pgSQL (`is_foreign`),
+        // cannot be analyzed. It is assumed to reject requests.
+        let has_readable_body =
             call.calls.iter().flat_map(|it| self.source.find_routines(it)).any(|it| !it.is_foreign);
-        let can_reject = is_app_schema(&table.0) && (!is_known || self.source.raises_error(call));
+        let can_reject =
+            is_app_schema(&table.0) && (!has_readable_body || self.source.raises_error(call));
         can_reject.then(|| AccessRestriction {
             operations: ROW_OPERATIONS.to_vec(),
             role: None,
-            subject: format!("function {}", setting.text).into(),
+            subject: format!("function {}", function.name).into(),
             reason: "`pgrst.db_pre_request` may run this function before each request, and the \
                      function can reject requests"
                 .to_owned(),
@@ -187,7 +194,7 @@ impl<'s> GuardSearch<'s> {
                      file with `alter role authenticator reset pgrst.db_pre_request;` to the \
                      sources"
                     .to_owned(),
-            place: setting.place.clone(),
+            place: function.place.clone(),
         })
     }
 
@@ -202,6 +209,8 @@ impl<'s> GuardSearch<'s> {
             TriggerAction::Function((schema, name)) if is_app_schema(schema) => name,
             _ => return None,
         };
+        // The body is unknown if a skipped statement may have replaced the function
+        // (`is_uncertain`), or if it is not PL/pgSQL that parses (no `outline`).
         let routine = self.source.find_trigger_function(trigger).filter(|it| !it.is_uncertain);
         let Some(body) = routine.and_then(|it| it.outline.as_ref()) else {
             return (!HARMLESS_FUNCTIONS.contains(&name.as_str()))
@@ -214,6 +223,7 @@ impl<'s> GuardSearch<'s> {
         if trigger.is_before_row && effects.can_skip {
             return Some("the trigger can skip the write".to_owned());
         }
+        // Assignments to `NEW` take effect only before a row is inserted or updated.
         if !trigger.is_before_row || operation == "delete" {
             return None;
         }

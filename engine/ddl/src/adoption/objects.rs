@@ -1,6 +1,9 @@
 //! Lists the check constraints, views and extensions of a PostgreSQL database that is being
 //! migrated (the *source*). Checks and extensions include those that were *skipped*, which means
 //! that AeroDB could not apply their statements.
+//!
+//! `lenient` is the reader that has applied the source's statements and recorded the skipped ones.
+//! Its *model* holds the definitions that it accepted.
 
 use super::skipped::{TableCheck, is_skipped, list_created};
 use super::source::SourceDatabase;
@@ -8,6 +11,9 @@ use super::tables::SourceTable;
 use crate::model::{ModelCheck, ModelColumn};
 use crate::planning::lenient::{ObjectKind, StatementSubject};
 use crate::syntax::names::ObjectKey;
+
+/// The part name with which `locate` finds an object itself, instead of one of its constraints.
+const WHOLE_OBJECT: &str = "";
 
 /// The constraints that a column has through its domain.
 #[derive(Default)]
@@ -47,14 +53,15 @@ impl SourceDatabase {
             .collect()
     }
 
-    /// Returns the constraints of the domain of `column`, or `None` if its type is not a domain.
+    /// Returns the constraints of the domain of `column`. Returns `None` for any other type,
+    /// including an array of a domain.
     pub fn find_domain(&self, column: &ModelColumn) -> Option<DomainConstraints> {
         let key = column.column_type.named()?;
         let domain = self.lenient.reader.model.domains.get(key)?;
         let checks = domain
             .checks
             .iter()
-            .map(|it| to_table_check(it, self.locate(ObjectKind::Type, key, "")));
+            .map(|it| to_table_check(it, self.locate(ObjectKind::Type, key, WHOLE_OBJECT)));
         (!column.column_type.is_array).then(|| DomainConstraints {
             is_not_null: domain.is_not_null,
             checks: checks.collect(),
@@ -65,17 +72,21 @@ impl SourceDatabase {
     pub fn list_views(&self) -> impl Iterator<Item = SourceView<'_>> {
         self.lenient.reader.model.views.iter().map(|(key, view)| {
             let is_plain = view.columns.is_empty()
-                && !is_skipped(&self.lenient, &StatementSubject::new(ObjectKind::View, key, ""));
+                && !is_skipped(
+                    &self.lenient,
+                    &StatementSubject::new(ObjectKind::View, key, WHOLE_OBJECT),
+                );
             SourceView {
                 key,
                 query: is_plain.then_some(view.query.as_str()),
-                place: self.locate(ObjectKind::View, key, ""),
+                place: self.locate(ObjectKind::View, key, WHOLE_OBJECT),
             }
         })
     }
 
     /// The name of each extension, and where it is created.
     pub fn list_extensions(&self) -> Vec<(&str, String)> {
+        // Statements about extensions are recorded under this placeholder key, and differ by name.
         let public = ("public".to_owned(), String::new());
         let created = self.lenient.reader.model.extensions.iter();
         let created =

@@ -1,6 +1,9 @@
 //! Reads the functions of a PostgreSQL database that is being migrated (the *source*), including
 //! those that AeroDB cannot run. Their [`CodeFacts`] list the tables, functions and settings that
 //! they use, from which the migration decides whether they restrict access.
+//!
+//! `lenient` is the reader that has applied the source's statements and recorded the skipped ones.
+//! Its *model* holds the definitions that it accepted.
 
 use std::collections::BTreeSet;
 
@@ -85,6 +88,7 @@ impl SourceRoutine {
             } else if cursor.eat("security definer") {
                 routine.is_definer = true;
             } else {
+                // Skip one token.
                 cursor.0 = &cursor.0[1..];
             }
         }
@@ -124,6 +128,7 @@ impl SourceRoutine {
                 _ => RoutineResult::Values,
             };
             signature.is_trigger = self.result == RoutineResult::Trigger;
+            // `has_value` says that `RETURN` takes an expression, which output parameters rule out.
             signature.has_value =
                 signature.is_trigger || (self.result == RoutineResult::Values && !has_outputs);
         }
@@ -175,6 +180,7 @@ impl SourceDatabase {
         let mut routines = Vec::new();
         for part in list_created(lenient, ObjectKind::Function) {
             let routine = SourceRoutine::read(&part.text, self.find_place(part.origin));
+            // Its grants are unknown, so assume PostgreSQL's default: anyone can execute it.
             let executors = ["public".to_owned()].into();
             routines.extend(routine.map(|it| SourceRoutine { is_skipped: true, executors, ..it }));
         }
@@ -204,8 +210,9 @@ impl SourceDatabase {
         found
     }
 
-    /// Adds to `code` the facts of the app's functions that it calls, directly or indirectly.
-    pub(super) fn add_called(&self, mut code: CodeFacts) -> CodeFacts {
+    /// Returns `code` merged with the facts of the app's functions that it calls, directly or
+    /// indirectly.
+    pub(super) fn collect_reachable_facts(&self, mut code: CodeFacts) -> CodeFacts {
         let mut pending: Vec<_> = code.calls.iter().cloned().collect();
         while let Some(called) = pending.pop() {
             for routine in
@@ -220,7 +227,7 @@ impl SourceDatabase {
 
     /// Whether `code`, or a function that it calls, may raise an error on purpose.
     pub(super) fn raises_error(&self, code: CodeFacts) -> bool {
-        let reachable = self.add_called(code);
+        let reachable = self.collect_reachable_facts(code);
         reachable.has(CodeFeature::DeliberateError) || reachable.has(CodeFeature::InvalidSyntax)
     }
 }

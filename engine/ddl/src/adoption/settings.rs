@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_sql::SqlResult;
 
-use super::source::SqlStatement;
 use crate::commands::blocks::is_defining;
 use crate::commands::reader::DefinitionReader;
 use crate::model::names::is_app_schema;
@@ -37,10 +36,18 @@ pub struct SourceSettings {
     pub(super) api_limits: BTreeMap<String, String>,
     /// The custom settings whose values are unknown, so that reading them must fail.
     pub(super) custom_settings: BTreeSet<String>,
-    /// The name of the function that PostgREST calls before each request.
-    pub(super) pre_request: Option<SqlStatement>,
+    /// The value of `pgrst.db_pre_request`.
+    pub(super) pre_request: Option<PreRequestFunction>,
     /// The arguments of the last `setval` of each sequence: a value, and whether it has been used.
     pub(super) sequence_values: BTreeMap<ObjectKey, (i64, bool)>,
+}
+
+/// The function that PostgREST calls before each request.
+#[derive(Clone, Debug)]
+pub(super) struct PreRequestFunction {
+    pub(super) name: String,
+    /// The file and line that the migration report cites for it.
+    pub(super) place: String,
 }
 
 impl SourceSettings {
@@ -75,10 +82,12 @@ pub(super) fn apply_settings(
     settings: &SourceSettings,
 ) -> SqlResult<()> {
     let model = &mut reader.model;
-    // Grants and policies can name a role that no statement creates, and the cluster may have it.
+    // Roles are not migrated. Grants and policies can still name them, because the target cluster
+    // may have them.
     model.roles.clear();
     model.bypassing_roles.clear();
     model.database_settings.clone_from(&settings.custom_settings);
+    // Have the catalog recompiled from the changed model.
     reader.is_stale = true;
     if settings.fails_closed {
         // `supabase db dump` omits event triggers, but has their functions.
@@ -102,10 +111,11 @@ pub(super) fn secure_new_tables(reader: &mut DefinitionReader) {
     schemas.insert("public".to_owned());
     schemas.retain(|schema| is_app_schema(schema));
     for function in functions {
-        let key = (function.name().0.to_owned(), function.name().1.to_owned());
+        let (function_schema, function_name) = function.name();
+        let key = (function_schema.to_owned(), function_name.to_owned());
         for schema in &schemas {
-            let result = reader.probe_event_function(&key, schema);
-            if result.unwrap_or_else(|_| is_defining(function.source())) {
+            let enables_rls = reader.probe_event_function(&key, schema);
+            if enables_rls.unwrap_or_else(|_| is_defining(function.source())) {
                 reader.model.api_settings.secures_new_tables = true;
                 return;
             }

@@ -8,9 +8,9 @@ use aerodb_sql::{CodeFacts, CodeFeature, QualifiedName, SqlError, sqlstate};
 use super::closing::{
     AccessClosure, PrivilegeScope, close_skipped, list_called_bodies, revoke_rows,
 };
-use super::omitted_settings::close_unknown_access;
+use super::omitted_settings::record_omitted_settings;
 use super::routines::SourceRoutine;
-use super::settings::SourceSettings;
+use super::settings::{PreRequestFunction, SourceSettings};
 use super::tables::SourceTable;
 use super::triggers::SourceTrigger;
 use crate::commands::reader::DefinitionReader;
@@ -497,7 +497,7 @@ impl SourceReader {
         if name == "pgrst.db_pre_request" {
             let place = statements[origin].place.clone();
             settings.pre_request =
-                items.into_iter().next().map(|text| SqlStatement { text, place });
+                items.into_iter().next().map(|name| PreRequestFunction { name, place });
             *applies_pre_request = is_applied && settings.pre_request.is_some();
         } else if !is_applied && let Some(role) = find_non_inheriting(whole) {
             let _ = lenient.try_apply(&format!("alter role {} noinherit", quote_name(role)));
@@ -660,7 +660,7 @@ impl SourceReader {
         source.triggers = source.list_triggers();
         source.tables = source.list_tables();
         if options.has_postgres_rules {
-            close_unknown_access(&mut source, self.kind);
+            record_omitted_settings(&mut source, self.kind);
         }
         source
     }

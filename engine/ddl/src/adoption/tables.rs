@@ -3,6 +3,10 @@
 //!
 //! A table whose `CREATE TABLE` AeroDB cannot apply is included with `text` columns, so that its
 //! rows can still be copied.
+//!
+//! `lenient` is the reader that has applied the source's statements and recorded the skipped ones.
+//! Its *model* holds the definitions that it accepted. An *origin* is the index of a statement, and
+//! a *place* is its file and line.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -121,12 +125,15 @@ impl SourceDatabase {
         for (key, table) in &mut model.tables {
             table.origin =
                 Some(self.lenient.find_origin(&StatementSubject::new(ObjectKind::Table, key, "")));
-            let id = accepted.find_integer_id(table).map(|column| column.name.clone());
+            let integer_key = accepted.find_integer_id(table).map(|column| column.name.clone());
             for column in &mut table.columns {
+                // Ignore the option `aerodb.stored_as`, so that the column gets its default layout.
                 column.stored_form = None;
                 let type_name = describe_type(&column.column_type);
-                if id.as_ref() == Some(&column.name) {
-                    // The key of a domain type has string IDs, which a repeated move must keep.
+                if integer_key.as_ref() == Some(&column.name) {
+                    // Keep the type as an unresolved name, so that a domain over an integer does
+                    // not count as one. Such a key is migrated as string IDs, which a repeated
+                    // migration must keep.
                     column.column_type.element = ElementType::BuiltIn(type_name);
                 } else if matches!(type_name.as_str(), "text" | "text[]")
                     && let Some(written) =
@@ -138,6 +145,7 @@ impl SourceDatabase {
                 }
             }
         }
+        // Add a placeholder for each table whose `CREATE TABLE` was skipped.
         for part in list_created(&self.lenient, ObjectKind::Table) {
             let key = &part.subject.key;
             if !model.has_relation(key)
@@ -189,7 +197,8 @@ impl SourceDatabase {
             }
             let mut layout = TableLayout::new(&model, &key, table.clone());
             layout.place = table.origin.map_or("", |origin| self.find_place(origin)).to_owned();
-            // Rows are converted field by field.
+            // Describe the fields of each composite column, so that its values are converted field
+            // by field instead of being copied as opaque JSON.
             for (column, field) in table.columns.iter().zip(&mut layout.fields) {
                 if field.name != "id" && model.is_composite(&column.column_type) {
                     field.kind = find_kind(&model, &column.column_type, &row_kinds);
@@ -204,14 +213,18 @@ impl SourceDatabase {
         tables
     }
 
-    /// Copies the table's privileges to `layout.access`. If `assumes_grants` is true for the table,
-    /// only explicit grants are copied.
+    /// Copies the table's privileges to `layout.access`. If Supabase's default grants would expose
+    /// all of its rows, only explicit grants are copied.
     fn add_grants(&self, layout: &mut TableLayout) {
         let TableLayout { key, access, .. } = layout;
         let has_defaults = !self.settings.has_all_grants && !self.settings.has_no_default_grants;
+        // Unlike the method of the same name, this flag is independent of row-level security.
         access.assumes_grants =
             is_key(key, "storage", "objects") || (key.0 == "public" && has_defaults);
         let Some(table) = self.lenient.reader.model.tables.get(&*key) else { return };
+        let is_granted = |role: &str, operation: &str| self.is_stated(key, role, operation, true);
+        let is_revoked = |role: &str, operation: &str| self.is_stated(key, role, operation, false);
+
         // Record the missing privileges: all that a built-in client role lacks, and those that were
         // explicitly revoked from a role that a policy names.
         let named = table.policies.iter().flat_map(|policy| &policy.roles).map(String::as_str);
@@ -220,7 +233,7 @@ impl SourceDatabase {
         for role in roles {
             for operation in ROW_OPERATIONS {
                 if !table.grants.contains(&(role.to_owned(), operation))
-                    && (CLIENT_ROLES.contains(&role) || self.is_stated(key, role, operation, false))
+                    && (CLIENT_ROLES.contains(&role) || is_revoked(role, operation))
                 {
                     access.revoke(role, operation);
                 }
@@ -228,7 +241,7 @@ impl SourceDatabase {
         }
         // Record the granted privileges.
         for (role, operation) in table.grants.iter().filter(|(role, _)| !is_server_role(role)) {
-            if !self.assumes_grants(key, table) || self.is_stated(key, role, operation, true) {
+            if !self.assumes_grants(key, table) || is_granted(role, operation) {
                 access.grant(role, operation);
             }
         }

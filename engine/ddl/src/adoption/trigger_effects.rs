@@ -3,6 +3,10 @@
 //!
 //! A migration uses the result to tell bookkeeping, such as `NEW.updated_at := now()`, from
 //! triggers that restrict what a client may write.
+//!
+//! The input is an *outline* of the body: each statement has the SQL of its expressions
+//! (`queries`), the variables that it assigns (`targets`), and its nested blocks (`lists`). The
+//! helper `bare` strips parentheses from an expression, and `uncast` also strips casts.
 
 use aerodb_sql::{CodeFacts, OutlineKind, StatementOutline};
 use sqlparser::ast::{BinaryOperator, Expr, SelectItem, SetExpr, Value};
@@ -89,9 +93,11 @@ impl TriggerEffects {
                     self.add_list(list, operation, missing);
                 }
                 if is_branch_taken == Some(true) {
+                    // The later `ELSIF` and `ELSE` branches cannot run.
                     break;
                 }
             }
+            // After `IF NEW.a IS NOT NULL THEN RETURN`, the column `a` is known to be null.
             missing.extend(find_early_return(statement));
         }
     }
@@ -128,6 +134,7 @@ fn read_value(query: &str) -> Option<Expr> {
     (select.from.is_empty() && select.selection.is_none()).then(|| bare(value).clone())
 }
 
+/// The expression that `statement` assigns or returns, unless it is a query of a table.
 fn read_last_value(statement: &StatementOutline) -> Option<Expr> {
     read_value(statement.queries.last()?)
 }

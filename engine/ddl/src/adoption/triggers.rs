@@ -1,5 +1,8 @@
 //! Reads the triggers and rules of a PostgreSQL database that is being migrated (the *source*),
 //! including those that AeroDB cannot apply, so that their effect on access can be analyzed.
+//!
+//! `lenient` is the reader that has applied the source's statements and recorded the skipped ones.
+//! Its *model* holds the definitions that it accepted.
 
 use super::routines::SourceRoutine;
 use super::skipped::{is_skipped, list_created};
@@ -49,6 +52,7 @@ impl SourceTrigger {
         let mut cursor = TokenCursor(&tokens);
         cursor.take_until(&["trigger", "rule"]);
         cursor.eat_any(&["trigger", "rule"]);
+        // Skip the name, which `subject` already has.
         cursor.name();
 
         // Read the timing and the events. If they are unknown, assume that every write fires it.
@@ -69,6 +73,7 @@ impl SourceTrigger {
 
         // Read the action: `EXECUTE FUNCTION` for a trigger, `DO` for a rule.
         cursor.take_until(&["execute", "do"]);
+        // AeroDB stores a supported `DO INSTEAD` rule as a trigger whose name has this prefix.
         let rule = subject.name.strip_prefix(RULE_PREFIX);
         let action = if rule.is_some() || cursor.eat("do instead") {
             TriggerAction::Instead

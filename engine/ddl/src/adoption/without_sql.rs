@@ -4,6 +4,9 @@
 //!
 //! The translation fails closed: a native policy may admit fewer rows than the SQL policy, and an
 //! operation is denied if a trigger or check that restricts it (a *guard*) is lost.
+//!
+//! `lenient` is the reader that has applied the source's statements and recorded the skipped ones.
+//! Its *model* holds the definitions that it accepted.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,6 +54,7 @@ impl SourceDatabase {
             model: &model,
             catalog: &catalog,
             find_layout: &|key| self.find_table(key).map(|table| table.0.clone()),
+            // This mode allows a filter that is stricter than its SQL policy.
             policy_use: FilterUse::Fallback,
             memberships: self.settings.memberships.clone(),
             user_roles,
@@ -134,6 +138,8 @@ impl SourceDatabase {
         model
     }
 
+    /// Returns notes about the skipped statements, and about the access that was revoked because of
+    /// them (`closures`). Each note is paired with the object that it concerns.
     fn list_omissions(&self) -> Vec<(&ObjectKey, PlanNote)> {
         // Code, checks and named policies are reported where they are translated.
         let needs_note = |part: &&SkippedPart| match part.subject.kind {
@@ -237,6 +243,7 @@ impl SourceTranslator<'_> {
     /// Adds the policies of `storage.objects`, and reports the policies and triggers on other
     /// service tables that are not migrated.
     fn add_services(&self, plan: &mut ProjectPlan) {
+        // The tables of Supabase's services are those without a collection.
         for table in self.source.tables.iter().filter(|table| table.collection.is_empty()) {
             let (schema, name) = &table.key;
             let has_rules = !table.policies.is_empty()
@@ -257,6 +264,8 @@ impl SourceTranslator<'_> {
             plan.notes.push(PlanNote::new(NoteKind::Missing, subject, text).advise(advice));
         }
         if self.source.settings.fails_closed {
+            // A sign-up inserts a user and an identity. An identity can also be added to an
+            // existing account, so its guards are in both lists.
             plan.lost_sign_up_guards = self.guards.list_auth_guards(|table, operation| {
                 matches!(table, "users" | "identities") && operation == "insert"
             });

@@ -1,6 +1,9 @@
 //! *Annotations*: clauses that have no effect in AeroDB, such as `UNLOGGED`, `CLUSTER ON` and
 //! `WITH (fillfactor = 70)`. They are recorded on an object or on a part of it, such as a column,
 //! so that the system catalog reports them as PostgreSQL does.
+//!
+//! They are kept in `model.identities`. An annotation is a list of strings, which is empty for a
+//! flag such as `UNLOGGED`.
 
 use aerodb_sql::SqlResult;
 
@@ -38,9 +41,11 @@ impl DefinitionReader {
     /// stored again.
     pub(super) fn touch_record(&mut self, object: &ObjectName) {
         let ObjectName::Relation(key) = object else { return };
+        // An owned sequence is stored with its table, and a partition with its parent.
         let owner = self.model.sequences.get(key).and_then(|sequence| sequence.owner.clone());
         let parent = owner.map(|(table, _)| table).or_else(|| self.model.find_parent(key));
         if let Some(table) = self.model.tables.get_mut(parent.as_ref().unwrap_or(key)) {
+            // `origin` is the index of the statement that changed the table, or `None` if none has.
             table.origin = self.origin;
         }
     }
@@ -55,9 +60,10 @@ impl DefinitionReader {
     ) {
         // Stored definitions and project files are SQL that AeroDB has rendered, and can spell a
         // value differently from the original statement. Keep the recorded value for them.
-        let is_rendered = self.is_loading()
+        // Project files can still set flags and remove annotations, which involves no spelling.
+        let keeps_recorded = self.is_loading()
             || (self.is_reading_files && values.as_ref().is_some_and(|it| !it.is_empty()));
-        if is_rendered
+        if keeps_recorded
             || self.model.identities.find_annotation(object, &part, kind) == values.as_deref()
         {
             return;
@@ -158,7 +164,8 @@ impl DefinitionReader {
         Ok(true)
     }
 
-    /// Records whether the triggers at `cursor` are enabled with `ALWAYS` by the action `switch`.
+    /// Sets the flag `AlwaysEnabled` on the triggers that `cursor` names if `switch` is
+    /// `enable always trigger`. Any other action, such as `disable trigger`, clears it.
     pub(super) fn annotate_firing(
         &mut self,
         mut cursor: StatementCursor<'_>,

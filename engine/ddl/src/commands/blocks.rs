@@ -41,7 +41,7 @@ pub struct BlockContext {
     pub buckets: BTreeMap<String, Map<String, Value>>,
     /// The tables that the file has written to so far. Their sampled rows would be outdated.
     pub written_tables: BTreeSet<QualifiedName>,
-    /// The number of queries of blocks so far whose results depend on rows.
+    /// How many queries in the file's blocks have so far depended on the rows of a table.
     pub row_assumptions: usize,
     /// Provides the rows that blocks read. Without it, tables are assumed to be empty.
     pub sampler: Option<Arc<RowSampler>>,
@@ -50,7 +50,8 @@ pub struct BlockContext {
 impl DefinitionReader {
     /// Applies the body of a `DO` block outside a migration, where it must not need rows.
     pub(super) fn apply_block(&mut self, body: &str) -> SqlResult<()> {
-        BlockHost::new(self, None).run_body(body)
+        let migration_context = None;
+        BlockHost::new(self, migration_context).run_body(body)
     }
 
     /// Applies a statement of a migration. If the planner has to run it, returns the plain
@@ -64,14 +65,14 @@ impl DefinitionReader {
         let is_definition = statement.kind == StatementKind::Definition;
         let facts = if is_definition { CodeFacts::default() } else { CodeFacts::of_script(text) };
         let has_calls = !facts.calls.is_empty();
-        let defines =
+        let executes_ddl =
             is_definition || (has_calls && calls_defining(&facts, self.compile()?.catalog()));
 
         // Run a `DO` block that executes DDL. The host collects its statements in `effects`.
-        if defines && let Some(range) = find_block_body(text) {
-            let origin = advance_position(START, &text[..range.start]);
+        if executes_ddl && let Some(range) = find_block_body(text) {
+            let body_start = advance_position(START, &text[..range.start]);
             let mut host = BlockHost::new(self, Some(context));
-            host.run_body(&text[range]).map_err(|error| shift_error(error, origin))?;
+            host.run_body(&text[range]).map_err(|error| shift_error(error, body_start))?;
             return Ok(Some(host.effects));
         }
 
@@ -81,7 +82,7 @@ impl DefinitionReader {
         }
 
         // An ordinary data statement runs later, with the migration.
-        if !defines && !uses_catalog(&facts) {
+        if !executes_ddl && !uses_catalog(&facts) {
             context.written_tables.extend(facts.writes);
             return Ok(None);
         }

@@ -1,4 +1,8 @@
 //! `COMMENT ON`. Comments are stored from feature level 10.
+//!
+//! A comment belongs to a *part* of an object: a column, constraint, index, policy or trigger, or
+//! `ObjectPart::WHOLE` for the object itself. `model.identities` holds the OID and the comment of
+//! each part.
 
 use aerodb_sql::{SqlError, SqlResult, SqlValue, sqlstate};
 
@@ -19,17 +23,19 @@ impl DefinitionReader {
     /// Reads what follows `COMMENT ON`. Migrations also comment on objects that AeroDB skips or
     /// provides itself, so most unknown objects cause only a warning.
     pub(super) fn set_comment(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        let mut head = *cursor;
+        // Skip the target for now, and resolve it after the comment has been read.
+        let mut target_cursor = *cursor;
         let subject = cursor.take_until(&["is"]);
         cursor.expect("is")?;
         let comment = self.read_comment(cursor)?;
         if comment.len() > COMMENT_BYTES_MAX {
             return Err(exceed("comment_bytes_max", COMMENT_BYTES_MAX));
         }
-        match self.read_comment_target(&mut head)? {
+        match self.read_comment_target(&mut target_cursor)? {
             Some((object, part)) if self.can_store_comment(&object, &part)? => {
                 self.model.identities.edit(&object).parts.entry(part).or_default().comment =
                     comment;
+                // A table's comments are stored with the table, so mark it as changed.
                 self.touch_record(&object);
             }
             _ => {
@@ -48,10 +54,12 @@ impl DefinitionReader {
         }
         let start = *cursor;
         let tokens = start.tokens.0;
+        // Without stop words, this takes the rest of the statement.
         let source = cursor.take_until(&[]);
         if tokens.last().is_none_or(|token| token.kind != TokenKind::Literal) {
             return Err(start.reject("a string or NULL"));
         }
+        // A string without a prefix such as `E` needs no decoding. Adjacent ones are concatenated.
         let is_plain = |token: &SqlToken| {
             token.kind == TokenKind::Literal && start.text[token.offset..].starts_with(['\'', '$'])
         };
@@ -59,7 +67,12 @@ impl DefinitionReader {
             return Ok(tokens.iter().map(|token| token.text.as_str()).collect());
         }
         // Only the interpreter decodes all escape sequences.
-        match evaluate_constant(self.compile()?, &format!("select ({source})::text"), 0) {
+        let unused_now_micros = 0;
+        match evaluate_constant(
+            self.compile()?,
+            &format!("select ({source})::text"),
+            unused_now_micros,
+        ) {
             Some(SqlValue::Text(comment)) => Ok(comment.to_string()),
             _ => Err(start.reject("a string or NULL")),
         }
@@ -88,6 +101,7 @@ impl DefinitionReader {
                 return Ok(Some((object, part)));
             }
         }
+        // AeroDB stores a rule as a trigger with a prefixed name.
         if cursor.eat("rule") {
             let part =
                 ObjectPart::new(PartKind::Trigger, &super::rules::read_trigger_name(cursor)?);
@@ -100,7 +114,8 @@ impl DefinitionReader {
             return Ok(self.identify_index(&cursor.read_key()?));
         } else if cursor.eat("table") {
             let key = cursor.read_key()?;
-            if !self.has_table(&key) && !self.model.has_implied_parts(&key) {
+            let is_partition_or_built_in = self.model.has_implied_parts(&key);
+            if !self.has_table(&key) && !is_partition_or_built_in {
                 return Err(report_missing_relation(&key));
             }
             ObjectName::Relation(key)
@@ -128,16 +143,20 @@ impl DefinitionReader {
         Ok(Some((object, ObjectPart::WHOLE)))
     }
 
+    /// Reads `schema.table.column` or `table.column`. A single name is read as a column of the
+    /// table `public`, because `read_key` supplies that qualifier.
     fn read_commented_column(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<CommentTarget> {
-        let (first, second) = cursor.read_key()?;
+        let leading_names = cursor.read_key()?;
         let (key, column) = if cursor.eat(".") {
-            ((first, second), cursor.read_name()?)
+            (leading_names, cursor.read_name()?)
         } else {
-            (("public".to_owned(), first), second)
+            let (table, column) = leading_names;
+            (("public".to_owned(), table), column)
         };
         let is_missing =
             self.model.tables.get(&key).is_some_and(|it| it.find_column(&column).is_none());
-        // Project files with outdated comments were valid while comments were not stored.
+        // Earlier releases ignored comments, so existing project files can comment on columns that
+        // no longer exist. Those files must stay valid.
         if is_missing && !self.is_reading_files {
             let message = format!("column \"{column}\" of relation \"{}\" does not exist", key.1);
             return Err(SqlError::new(sqlstate::UNDEFINED_COLUMN, message));
@@ -166,19 +185,22 @@ impl DefinitionReader {
                 return Ok(true);
             }
         }
-        if !self.model.has_object(object, None) {
+        // Try the model alone first, because compiling the catalog is slow.
+        let no_catalog = None;
+        if !self.model.has_object(object, no_catalog) {
             return Ok(false);
         }
-        if self.model.list_parts(object, None).contains(part) {
+        if self.model.list_parts(object, no_catalog).contains(part) {
             return Ok(true);
         }
-        // Triggers and the columns of views are known only to the compiled catalog, which is slow.
+        // Triggers and the columns of views are known only to the compiled catalog.
         let (model, compiled) = self.compile_model()?;
         Ok(model.list_parts(object, Some(compiled.catalog())).contains(part))
     }
 
     /// Removes the comments of what a `DROP` statement has removed.
     pub(super) fn forget_dropped_comments(&mut self) -> SqlResult<()> {
+        // Only the compiled catalog knows which functions and triggers still exist.
         if self.model.has_routine_comments() {
             self.compile()?;
             self.model.forget_dropped(self.compiled.as_ref().map(|compiled| compiled.catalog()));

@@ -73,7 +73,7 @@ impl DefinitionReader {
         if self.model.has_queues() {
             return Ok(());
         }
-        let notices = self.notices.len();
+        let notice_count = self.notices.len();
         self.is_stale = true;
         for statement in split_script(INSTALLATION)? {
             self.apply_plain(statement).map_err(|mut error| {
@@ -82,7 +82,7 @@ impl DefinitionReader {
             })?;
         }
         // Notices about the extension's own SQL would mean nothing to the user.
-        self.notices.truncate(notices);
+        self.notices.truncate(notice_count);
         Ok(())
     }
 }
@@ -102,6 +102,7 @@ mod tests {
         let current = find_read_body().unwrap();
         let install = |body: &str| {
             let mut stored = apply_plan(&empty, &plan);
+            // Without this record, the definitions look like those of an earlier release.
             stored.definitions.file_translation = None;
             for function in &mut stored.definitions.functions {
                 function.source = function.source.replace(current, body);

@@ -97,6 +97,8 @@ impl DefinitionReader {
             self.spend(self.measure_model())?;
         }
         let is_stale = std::mem::take(&mut self.is_stale);
+        // Compilation reuses the unchanged parts of the previous catalog, or else those of
+        // `earlier`, a cached result for similar definitions.
         let earlier = self.earlier.as_deref();
         let compiled = match self.compiled.take() {
             Some(compiled) if !is_stale => compiled,
@@ -121,6 +123,7 @@ impl DefinitionReader {
 
     /// Passes the whole statement to the interpreter's catalog.
     pub(super) fn define_routine(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        // Mark the whole statement as consumed.
         cursor.tokens = TokenCursor(&[]);
         self.define(cursor.text)
     }
@@ -128,7 +131,8 @@ impl DefinitionReader {
     pub(super) fn create_function(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let (schema, name) = cursor.read_key()?;
         if matches!(schema.as_str(), "auth" | "storage") {
-            // Older projects keep the helpers of their policies there. The API never exposes them.
+            // Ordinary functions are allowed here, because older projects keep the helpers of their
+            // policies in these schemas. The API never exposes them.
             self.refuse_service_trigger_function(cursor.text)?;
         } else if schema != TEMPORARY_SCHEMA {
             self.require_own_schema(&schema)?;
@@ -141,10 +145,12 @@ impl DefinitionReader {
             let hint = "Create it outside any block, with `aerodb sql` or `aerodb migration up`.";
             return Err(advise(error, hint).with_kind(ErrorKind::Unsupported));
         }
+        // The new function gets the grants of `ALTER DEFAULT PRIVILEGES`.
         let defaults = self.model.list_defaults(&schema).into_iter();
         let roles = defaults.filter(|(_, privilege)| *privilege == "execute").map(|(role, _)| role);
         let grantees = roles.collect();
-        // A function that is defined again loses the tolerance for type errors of earlier releases.
+        // `lenient_helpers` lists the functions whose type errors an earlier release accepted.
+        // Defining one again ends that exemption.
         self.model.lenient_helpers.remove(cursor.text);
         // A new overload could capture calls in stored SQL, whose meaning `add_objects` preserves.
         let overload = self.find_new_overload(&name, cursor.text)?;
@@ -235,6 +241,7 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         let mut ahead = *cursor;
         ahead.expect("owner to")?;
+        // `None` stands for the database owner. `read_owner` refuses all names but its aliases.
         let owner = self.model.roles.get(&ahead.read_name()?).cloned();
         if owner.is_some() {
             *cursor = ahead;

@@ -1,5 +1,8 @@
 //! Plans a script's transaction that mixes definitions and data statements, such as a `BEGIN`
 //! block. The migration planner divides it into steps, which identify their statements by line.
+//!
+//! An error says where it occurred in a JSON member: [`STEP_LINE`] is a line of the joined script,
+//! and [`STATEMENT`] is the statement's position in the transaction.
 
 use std::sync::Arc;
 
@@ -39,7 +42,8 @@ impl BlockScript {
         self.text += &terminated;
     }
 
-    /// The first line and the position of the statement that has `line`.
+    /// Returns the first line and the position of the statement that contains `line`. The default
+    /// is the first statement, at line 1 and position 0.
     pub(super) fn find_statement(&self, line: u64) -> (u64, usize) {
         let count = self.starts.partition_point(|(start, _)| *start <= line);
         self.starts[..count].last().copied().unwrap_or((1, 0))

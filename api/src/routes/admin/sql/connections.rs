@@ -105,7 +105,9 @@ impl TransactionDefinitions {
             qualify_definition(&catalog, text, search_path).map_err(|it| convert_error(&it))?;
         let mut block = BlockScript::default();
         for statement in script::split_statements(&text)? {
-            block.push(&statement.text, 0);
+            // The client sent one statement, so errors in any of its parts belong to the first.
+            let position = 0;
+            block.push(&statement.text, position);
             self.statements.push(Arc::new(statement));
         }
 
@@ -115,7 +117,7 @@ impl TransactionDefinitions {
         if self.has_written {
             inputs.populated.extend(catalog.collections.iter().map(|it| it.name.clone()));
         }
-        // Only the leader knows whether a table is empty by now.
+        // These tables may also have become empty, which only the leader can tell.
         inputs.uncertain.clone_from(&inputs.populated);
         let plan = block.plan(&self.state, &self.view, &mut catalog, inputs)?;
         let (planned, preview) =

@@ -36,6 +36,7 @@ pub(crate) fn calls_defining(facts: &CodeFacts, catalog: &SqlCatalog) -> bool {
 
 /// Whether code calls a function that may read or write rows.
 pub(super) fn calls_with_effects(facts: &CodeFacts, catalog: &SqlCatalog) -> bool {
+    // Count calls into other schemas than `pg_catalog`, and the functions that change sequences.
     let is_stateful = facts.calls.iter().any(|call| {
         !call.can_mean("pg_catalog", &call.name) || matches!(&*call.name, "nextval" | "setval")
     });
@@ -106,6 +107,7 @@ impl BlockNode {
             OutlineKind::Notice => node.printed_names = std::mem::take(&mut node.reads),
             _ => {}
         }
+        // A statement with nested ones, such as a loop, may not perform its assignments.
         if statement.lists.is_empty() {
             node.overwrites.clone_from(&node.assigns);
         }
@@ -127,6 +129,7 @@ impl BlockNode {
             }
             node.lists.push(list);
         }
+        // A jump to this block or loop does not leave it.
         if let OutlineKind::Block(Some(label)) | OutlineKind::Loop(Some(label)) = &statement.kind {
             node.jumps.remove(label);
         }
@@ -196,13 +199,14 @@ impl<'n> BlockDivider<'n> {
             }
             self.divide_list(list, live_after, is_last && !node.is_loop);
             // If the body has exactly one part, it gets a copy of the handlers, so that they can
-            // catch its errors when it runs.
+            // catch its errors when it runs. The handlers must be deferrable themselves, and the
+            // part must not have those of an inner block already. List 0 is the body.
             let mut handlers = node.lists[1..].iter().flatten();
-            let can_move = |it: &BlockNode| !it.needs_planner && it.assigns.is_disjoint(live);
+            let can_defer = |it: &BlockNode| !it.needs_planner && it.assigns.is_disjoint(live);
             if let [(_, clause @ None)] = &mut self.parts[parts_before..]
                 && list_index == 0
                 && !node.has_ddl_or_loop
-                && handlers.all(|it| can_move(it) && (is_last || it.jumps.is_empty()))
+                && handlers.all(|it| can_defer(it) && (is_last || it.jumps.is_empty()))
             {
                 clause.clone_from(&node.handlers);
             }
@@ -230,7 +234,9 @@ pub(super) fn divide_block(body: &str, catalog: &SqlCatalog) -> SqlResult<Divide
     let outline = StatementOutline::parse_block(body)?;
     let block = BlockNode::describe(&outline, catalog);
     let mut divider = BlockDivider::default();
-    divider.divide_node(&block, &NameSet::new(), true);
+    let live_after_block = NameSet::new();
+    let is_last = true;
+    divider.divide_node(&block, &live_after_block, is_last);
 
     // Extract each part, and plan its replacement by a marker.
     let mut edits: Vec<(Range<usize>, String)> = Vec::new();

@@ -52,10 +52,13 @@ impl DefinitionReader {
         let mut preserved = Vec::new();
         for BoundDefinition { definition, names } in self.bind_candidates(added)? {
             match names {
-                // A script can name an object before it creates it.
+                // The definition has an unresolved name that the new object is meant to supply, as
+                // when a script uses an object before it creates it.
                 Ok(names) if added.iter().any(|it| names.lacks(it.name())) => {}
                 Ok(names) => preserved.push(self.prepare_rewrites(definition, names, added, None)?),
-                // A policy that becomes a native filter is in force although it does not bind.
+                // A policy that the interpreter does not support can still be enforced as a
+                // document filter. Its names cannot be pinned, so refuse the change if it may
+                // capture one.
                 Err(cause) if cause.kind == ErrorKind::Unsupported => {
                     added.iter().try_for_each(|it| definition.require_unrelated(it, &cause))?;
                 }
@@ -92,6 +95,8 @@ impl DefinitionReader {
             }
         }
         update(self)?;
+        // Move the OID and comments to the new name. Then have the catalog recompiled and all
+        // tables validated again.
         self.model.rename_identity(rename);
         self.is_stale = true;
         self.revalidates_all = true;
@@ -169,6 +174,7 @@ impl DefinitionReader {
         if entries.is_empty() {
             return entries;
         }
+        // Bring the functions and triggers in the model up to date before editing their sources.
         self.collect_routines();
         let choose = |entry: &PreservedDefinition| match rewrite {
             Rewrite::Plain => entry.plain.clone(),
@@ -189,7 +195,8 @@ impl DefinitionReader {
                 }
             }
         }
-        // `ColumnEdit::Rename` already describes the edits for a table's own column.
+        // Report the changed sources with `record_rewording`. The table of a renamed column is
+        // exempt, because its `ColumnEdit::Rename` already accounts for them.
         let renamed_table = rename.and_then(|rename| match &rename.from {
             CatalogObject::Column { relation, .. } => Some(relation),
             _ => None,

@@ -66,7 +66,8 @@ fn starts_build(all: &[Change], change: &Change) -> bool {
     };
     match change {
         Change::CreateIndex(change) => !is_created(&change.collection),
-        // A change of columns puts its schema in force at once.
+        // New foreign keys and a new JSON Schema are validated afterwards, except for a JSON Schema
+        // that comes with a change of columns: that one takes effect at once.
         Change::ChangeSettings(change) => {
             change.references.is_some() || (change.schema.is_some() && change.columns.is_none())
         }
@@ -102,6 +103,7 @@ impl MigrationRunner<'_> {
             return Ok(AtomicOutcome::Prevented(reason.to_owned()));
         }
         if !statements.is_empty() {
+            // Data statements are refused early if the node is overloaded.
             self.state.acquire_write()?;
         }
 

@@ -17,7 +17,8 @@ use crate::document::input::{self, SystemCollection, SystemWrite};
 pub const VACUUM: SystemCollection =
     SystemCollection { name: "_vacuum", indexes: &[], history_seconds: 0 };
 pub(crate) const VACUUM_ID: &str = "requests";
-/// The collections that the record lists. Beyond that, a request covers the whole database.
+/// The maximum number of collections in the record. A request that would exceed it covers the whole
+/// database instead.
 const LISTED_COLLECTIONS_MAX: usize = 2_000;
 
 /// What a vacuum covers.
@@ -46,11 +47,11 @@ pub struct VacuumRecord {
     /// The revision of the document, or 0 if it does not exist.
     #[serde(rename = "_revision", skip_serializing)]
     revision: u64,
-    /// The latest request.
+    /// The revision of the latest request.
     pub requested: u64,
-    /// The latest request whose first phase is complete.
+    /// The revision of the latest request whose first phase is complete.
     pub rewritten: u64,
-    /// The latest request for the whole database.
+    /// The revision of the latest request for the whole database.
     database: u64,
     /// The requests for single collections since then.
     collections: Vec<CollectionRequest>,

@@ -17,6 +17,8 @@ use super::{AppSoakArgs, RECOVERY_TIME_MAX};
 const REQUESTS: &str = include_str!("requests.txt");
 /// The size of each user's range of task numbers. Seeded tasks have the first range.
 pub(super) const NEW_TASK_NUMBERS: u64 = 1_000_000_000;
+/// The projects that `seed_team` in schema.sql creates. New tasks go into the first one.
+const TEAM_PROJECTS: u64 = 3;
 /// A new task is deleted this many rounds later.
 const TASK_LIFETIME_ROUNDS: u64 = 10;
 /// The jobs that `enqueue_jobs` in schema.sql creates.
@@ -141,15 +143,17 @@ impl<'a> SoakUser<'a> {
         let values = [
             ("<user>", self.account.id().to_owned()),
             ("<org>", team.to_string()),
-            ("<project>", (team * 3).to_string()),
+            ("<project>", (team * TEAM_PROJECTS).to_string()),
             ("<round>", round.to_string()),
             ("<new_task>", format_task_id(new_task)),
             ("<old_task>", format_task_id(new_task - TASK_LIFETIME_ROUNDS)),
             ("<edited_task>", format_task_id(team * TEAM_TASKS + round % TEAM_TASKS)),
+            // An edit sets the position to its round, and recurs every `TEAM_TASKS` rounds.
             ("<old_position>", round.saturating_sub(TEAM_TASKS).to_string()),
         ];
         let mut steps = Vec::from(UserAction::ALL.map(SoakStep::Service));
         for template in REQUESTS.lines().filter(|line| !line.starts_with('#')) {
+            // The first rounds have no old task to read or delete yet.
             if round > TASK_LIFETIME_ROUNDS || !template.contains("<old_task>") {
                 let mut line = template.to_owned();
                 for (placeholder, value) in &values {
@@ -221,7 +225,10 @@ impl<'a> SoakUser<'a> {
         let checks = [
             (format!("count(*) from tasks where created_by = '{user}'"), TEAM_TASKS + new_tasks),
             (format!("sum(position) from tasks where created_by = '{user}'"), positions),
-            (format!("task_count from projects where id = {team} * 3"), TEAM_TASKS / 3 + new_tasks),
+            (
+                format!("task_count from projects where id = {team} * {TEAM_PROJECTS}"),
+                TEAM_TASKS / TEAM_PROJECTS + new_tasks,
+            ),
             (
                 format!("count(*) from notifications where user_id = '{user}'"),
                 TEAM_TASKS / 10 + new_tasks,
@@ -248,7 +255,8 @@ impl<'a> SoakUser<'a> {
     }
 }
 
-/// The UUID that `make_id` in schema.sql returns, without hyphens.
+/// The UUID that `make_id` in schema.sql returns, without hyphens. Its first five digits are a
+/// multiplicative hash, which scatters consecutive numbers over the key space.
 fn format_task_id(number: u64) -> String {
     format!("{:05}{number:027}", number * 48_271 % 99_991)
 }

@@ -136,7 +136,7 @@ impl Workload for ConnectionBankWorkload {
     async fn setup(&self, worker: &mut WorkloadClient) -> Result<()> {
         self.http.setup(worker).await?;
         let login = json!({ "name": USER, "kind": "service", "database_user": USER });
-        // The runner limits the time.
+        // Retry while the cluster is unavailable. The test runner limits the time of the setup.
         loop {
             let node = worker.any_node();
             let path = ["admin", "api-keys"];
@@ -160,17 +160,22 @@ impl Workload for ConnectionBankWorkload {
         let op = match &transfer {
             Some(BankTransfer { method, token, .. }) => {
                 let arguments = json!({ "ticket": token, "method": format!("{method:?}") });
-                accounts::build_call(CONNECTION_TRANSFER, arguments, true)
+                let writes = true;
+                accounts::build_call(CONNECTION_TRANSFER, arguments, writes)
             }
-            None => accounts::build_call(AUDIT, json!({}), false),
+            None => {
+                let writes = false;
+                accounts::build_call(AUDIT, json!({}), writes)
+            }
         };
         let node = worker.node();
         worker.begin(&op, node);
+        // If connecting fails, nothing is sent, so the operation has definitely failed.
+        let was_sent = false;
         let response = match timeout(RESPONSE_TIMEOUT, self.take_connection(worker, node)).await {
             Ok(Ok(connection)) => self.send(connection, node, &op, transfer.as_ref()).await,
-            // Without a connection, nothing was sent, so the operation has definitely failed.
-            Ok(Err(error)) => JepsenAnswer::broken(&op, node, format!("{error:#}"), false),
-            Err(_) => JepsenAnswer::broken(&op, node, "timeout".to_owned(), false),
+            Ok(Err(error)) => JepsenAnswer::broken(&op, node, format!("{error:#}"), was_sent),
+            Err(_) => JepsenAnswer::broken(&op, node, "timeout".to_owned(), was_sent),
         };
         worker.end(&op, response).await;
     }
@@ -207,14 +212,15 @@ impl ConnectionBankWorkload {
         op: &JepsenOperation,
         transfer: Option<&BankTransfer>,
     ) -> JepsenAnswer {
+        // Without a definite response, a request that was sent may have committed.
+        let was_sent = true;
         let (kind, body, error) = match timeout(RESPONSE_TIMEOUT, connection.run(transfer)).await {
             Ok(Ok(body)) => (JepsenEventKind::Ok, body, None),
             Ok(Err(error)) => match find_definite_sqlstate(&error) {
                 Some(code) => (JepsenEventKind::Fail, Value::Null, Some(code.to_owned())),
-                // The request was sent, so it may have committed.
-                None => return JepsenAnswer::broken(op, node, error.to_string(), true),
+                None => return JepsenAnswer::broken(op, node, error.to_string(), was_sent),
             },
-            Err(_) => return JepsenAnswer::broken(op, node, "timeout".to_owned(), true),
+            Err(_) => return JepsenAnswer::broken(op, node, "timeout".to_owned(), was_sent),
         };
         self.idle.lock().await.entry(node).or_default().push(connection);
         JepsenAnswer { kind, error, node, revision: None, body, cursor: None, reached: true }

@@ -2,6 +2,9 @@
 //!
 //! It sends one numbered request at a time. If a request or the lease is lost, the transaction is
 //! aborted. Only the first step, which starts over, and the commit command are ever sent again.
+//!
+//! A *step* is a request that runs a statement. The leader keeps the connection's transaction and
+//! locks only while this node renews their *lease*.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -190,7 +193,8 @@ impl LeaderConnection {
     ) -> Result<Outcome, TransactionError> {
         let result = self.prepare_and_commit(command, &control.start()).await;
         if self.holds_session_locks {
-            // The lease continues, so its end cannot free the transaction's slot.
+            // Dropping the lease normally ends the transaction on the leader. Session locks keep
+            // the lease alive, so end the transaction explicitly.
             self.end_transaction(TransactionEnd::default()).await;
         }
         self.stage = TransactionStage::Idle;
@@ -226,6 +230,7 @@ impl LeaderConnection {
             }
             let began = Instant::now();
             let result = self.send_step(request, interrupt).await;
+            // No earlier step can have been lost, so a new transaction may begin.
             if self.stage == TransactionStage::Aborted {
                 self.stage = TransactionStage::Idle;
             }
@@ -235,7 +240,8 @@ impl LeaderConnection {
             if tokio::time::timeout(RETRY_DELAY, interrupt.wait()).await.is_ok() {
                 return Err(interrupt.to_error());
             }
-            // A long attempt has waited for a lock, not for a leader, so cap what it costs.
+            // A long attempt has waited for a lock, not for a leader, so only a part of it counts
+            // against the time limit.
             let spent = began.elapsed().min(LEADER_WAIT_MAX / 2);
             time_left = time_left.checked_sub(spent).ok_or(Error::NoLeader)?;
         }

@@ -128,12 +128,13 @@ pub(super) struct GrantedLease {
 pub(crate) struct ConnectionRegistry {
     pub(super) term: u64,
     pub(super) locks: LockTable,
-    /// A transaction has a slot until its node has the outcome.
+    /// Limits the number of open transactions. Each holds a permit until its node has the outcome.
     pub(super) slots: Arc<Semaphore>,
     pub(super) leases: Mutex<BTreeMap<LeaseKey, GrantedLease>>,
     /// The prepared commits, by ticket.
     pub(super) commits: Mutex<BTreeMap<u64, PreparedCommit>>,
-    /// When the leases of earlier epochs have expired. The epoch's first lease takes it.
+    /// The time by which all leases of earlier epochs have expired. It becomes `None` at this
+    /// epoch's first lease, which pauses advisory locks until then.
     pub(super) earlier_leases_end: Mutex<Option<Instant>>,
     /// Cancelled with the epoch.
     pub(super) ended: CancellationToken,
@@ -164,6 +165,7 @@ impl ConnectionRegistry {
             lock: Some(lock),
         };
         let mut locks = self.locks.list();
+        // Put the awaited locks first, so that the limit drops granted ones.
         locks.sort_by_key(|lock| lock.is_granted);
         locks.into_iter().take(LISTED_LOCKS_MAX).map(identify).collect()
     }

@@ -59,7 +59,7 @@ fn dispatch(node: &Arc<RaftNode>, message: Message) {
         if leases.len() >= LEASES_MAX {
             return respond(message, ConnectionFailure::TooManyTransactions);
         }
-        await_earlier_leases(node, &registry);
+        pause_locks_for_earlier_leases(node, &registry);
         let context = build_context(registry.ended.child_token());
         leases.entry(key).or_insert_with(|| grant_lease(context, request.process_id));
     }
@@ -94,8 +94,8 @@ fn respond(message: Message, failure: ConnectionFailure) {
 }
 
 /// Pauses advisory locks until the leases of earlier epochs have expired, because their nodes may
-/// still rely on such locks. Only the first call of an epoch has an effect, and none blocks.
-fn await_earlier_leases(node: &RaftNode, registry: &ConnectionRegistry) {
+/// still rely on such locks. Only the first call of an epoch has an effect.
+fn pause_locks_for_earlier_leases(node: &RaftNode, registry: &ConnectionRegistry) {
     let Some(end) = registry.earlier_leases_end.lock().take() else { return };
     if end <= Instant::now() || node.network.peers.others().is_empty() {
         return;

@@ -55,7 +55,7 @@ impl RaftNode {
         voters
     }
 
-    /// The failed check, if a fitter voter than `id` is available.
+    /// Returns the reason not to promote `id`, if an available voter has better settings.
     fn find_settings_obstacle(&self, id: u64) -> Option<EligibilityCheck> {
         let settings = self.compare_settings();
         let fitter = *self.list_fitter_voters(&settings, id).first()?;
@@ -67,8 +67,8 @@ impl RaftNode {
         })
     }
 
-    /// Whether an operator can make `id` the leader. A leader that must step down skips the check
-    /// of the settings.
+    /// Checks whether an operator can make `id` the leader. Unlike `eligibility`, which a leader
+    /// uses when it must step down, this also compares the nodes' settings.
     pub(crate) fn check_requested_promotion(&self, id: u64) -> Promotion {
         let mut promotion = self.eligibility(id);
         if let Some(obstacle) = self.find_settings_obstacle(id) {

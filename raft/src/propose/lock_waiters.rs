@@ -3,6 +3,9 @@
 //! A command is decided again when its lock is free, or shortly before its deadline, so that its
 //! caller gets a definite refusal. Its node resends it while the caller waits. If no resend
 //! arrives, the request was cancelled, and the command leaves the queue.
+//!
+//! A *command* is a write outside an interactive transaction, and each send of it is an *attempt*.
+//! To *decide* a command is to evaluate it on the leader.
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -16,8 +19,8 @@ use super::{PendingCommand, ProposeResult};
 use crate::metrics::Metrics;
 use crate::time::sleep_until_deadline;
 
-/// The maximum number and total size of waiting commands. They occupy their node's submit window,
-/// most of which must stay free for writes to other rows.
+/// The maximum number and total size of waiting commands. They count against their node's limit of
+/// writes in flight, most of which must stay free for writes to other rows.
 const WAITERS_MAX: usize = 512;
 const WAITER_BYTES_MAX: usize = 16 << 20;
 /// The limits of one user, or of all anonymous callers, are those above divided by this.
@@ -42,6 +45,7 @@ impl LockWaiter {
         self.task.arrived + if is_internal { INTERNAL_WAIT_MAX } else { ATTEMPT_WAIT_MAX }
     }
 
+    /// When the command leaves the queue even if its lock is still held.
     fn due_at(&self) -> Instant {
         self.abandoned_at().min(find_wait_limit(&self.task))
     }
@@ -88,7 +92,9 @@ impl LockWaiters {
             let total = bytes + counted.map(|it| it.task.bytes).sum::<usize>();
             count == 0 || (count < WAITERS_MAX / fraction && total <= WAITER_BYTES_MAX / fraction)
         };
-        fits(None, 1) && (caller.is_none() || fits(caller, CALLER_FRACTION))
+        let fits_whole_queue = fits(None, 1);
+        let is_trusted = caller.is_none();
+        fits_whole_queue && (is_trusted || fits(caller, CALLER_FRACTION))
     }
 
     /// If `task` resends a waiting command, takes over its position. Otherwise returns `task`.

@@ -9,14 +9,17 @@ use crate::{SqlError, SqlResult, SqlState, SqlValue, StructuredType, StructuredV
 /// PostgreSQL's `default_text_search_config` in a Supabase project.
 pub(crate) const DEFAULT_LANGUAGE: TextLanguage = TextLanguage::English;
 
+/// The estimated memory of a native search for each byte of its text.
+const NATIVE_SEARCH_EXPANSION: usize = 8;
+
 /// A parsed `tsquery`, and how it was made. Only `query` is printed, compared and stored.
 #[derive(Debug)]
 pub(crate) struct TextQueryValue {
     pub(crate) query: TextQuery,
     /// The configuration that produced the lexemes. A literal has none.
     pub(crate) language: Option<TextLanguage>,
-    /// Without `aerodb.postgres_rules`, the native search that decides what `to_tsquery` and its
-    /// variants match.
+    /// Set by `to_tsquery` and its variants if the setting `aerodb.postgres_rules` is off. Matching
+    /// then uses this search of the document API instead of `query`.
     pub(crate) native: Option<TextSearch>,
 }
 
@@ -34,7 +37,8 @@ impl TextQueryValue {
         Ok(Self { query, language: None, native: None }.into_value())
     }
 
-    /// The language in which a `tsvector` that holds source text is analyzed for this query.
+    /// A `tsvector` can hold unanalyzed text instead of lexemes. Returns the language in which to
+    /// analyze that text when it is matched against this query.
     pub(crate) fn source_language(&self) -> TextLanguage {
         self.language.unwrap_or(DEFAULT_LANGUAGE)
     }
@@ -50,7 +54,7 @@ impl TextQueryValue {
 
     /// The approximate memory that it takes besides the text form and the sort key.
     pub(crate) fn count_extra_bytes(&self) -> usize {
-        self.native.as_ref().map_or(0, |search| 8 * search.text().len())
+        self.native.as_ref().map_or(0, |search| NATIVE_SEARCH_EXPANSION * search.text().len())
     }
 }
 

@@ -22,9 +22,13 @@ use crate::{
     ConversionCharge, RowType, SqlResult, SqlType, SqlValue, StructuredType, TimeInterval, sqlstate,
 };
 
+/// The estimated memory of an array or subarray, besides its elements.
+const ARRAY_OVERHEAD_BYTES: usize = 4 * size_of::<SqlValue>();
 /// The offset of a `timetz` must be less than this.
 const OFFSET_MICROS_MAX: i64 = 16 * HOUR;
 
+/// Decodes all of `bytes` as one value. `charge` is called with the size of each part that is
+/// built, and fails if the value needs too much memory.
 pub(super) fn decode_binary(
     bytes: &[u8],
     target: &SqlType,
@@ -72,7 +76,7 @@ impl<'b> BinaryInput<'b, '_> {
                 months: self.reader.read_i32()?,
             }),
             SqlType::Jsonb | SqlType::Dynamic => {
-                SqlValue::parse_within(self.read_versioned()?, &SqlType::Jsonb, self.charge)?
+                SqlValue::parse_within(self.read_json_text()?, &SqlType::Jsonb, self.charge)?
             }
             SqlType::Vector(dimensions) => {
                 let count = self.reader.read_u16()?;
@@ -91,7 +95,8 @@ impl<'b> BinaryInput<'b, '_> {
         })
     }
 
-    fn read_versioned(&mut self) -> SqlResult<&'b str> {
+    /// Reads a `jsonb` or `jsonpath`, which is a version byte followed by the text.
+    fn read_json_text(&mut self) -> SqlResult<&'b str> {
         if self.reader.read_u8()? != JSON_VERSION {
             return Err(report_invalid_format());
         }
@@ -111,6 +116,8 @@ impl<'b> BinaryInput<'b, '_> {
         }
     }
 
+    /// Reads a value of the type `kind`. Most types are converted to a literal, which is then
+    /// parsed.
     fn read_structured(&mut self, kind: StructuredType) -> SqlResult<SqlValue> {
         let literal: String = match kind {
             StructuredType::Char(_) => decode_utf8(self.reader.read_rest())?.to_owned(),
@@ -118,6 +125,7 @@ impl<'b> BinaryInput<'b, '_> {
                 let count = self.reader.read_u32()? as usize;
                 let bytes = self.reader.read_bytes(count.div_ceil(8))?;
                 (self.charge)(count)?;
+                // Write each bit as `0` or `1`, starting with the highest bit of each byte.
                 (0..count).map(|at| char::from(b'0' + ((bytes[at / 8] << (at % 8)) >> 7))).collect()
             }
             StructuredType::Inet | StructuredType::Cidr => {
@@ -132,6 +140,7 @@ impl<'b> BinaryInput<'b, '_> {
             StructuredType::MacAddress => encode_hex(self.reader.read_bytes(6)?),
             StructuredType::TimeTz => {
                 let micros = self.read_time()?;
+                // The format counts seconds west of UTC, whereas offsets here are east of it.
                 let offset = -i64::from(self.reader.read_i32()?) * SECOND;
                 if offset.abs() >= OFFSET_MICROS_MAX {
                     return Err(out_of_range());
@@ -148,7 +157,7 @@ impl<'b> BinaryInput<'b, '_> {
             }
             StructuredType::TextVector => read_text_vector(&mut self.reader)?,
             StructuredType::TextQuery => read_text_query(&mut self.reader)?,
-            StructuredType::JsonPath => self.read_versioned()?.to_owned(),
+            StructuredType::JsonPath => self.read_json_text()?.to_owned(),
             StructuredType::Int4Range
             | StructuredType::Int8Range
             | StructuredType::NumericRange
@@ -156,7 +165,8 @@ impl<'b> BinaryInput<'b, '_> {
             | StructuredType::TimestampRange
             | StructuredType::TimestampTzRange => {
                 let range = self.read_range(&find_element_type(kind))?.into_value(kind)?;
-                (self.charge)(range.measure().0)?;
+                let (size_bytes, _depth) = range.measure();
+                (self.charge)(size_bytes)?;
                 return Ok(range);
             }
         };
@@ -203,13 +213,14 @@ impl<'b> BinaryInput<'b, '_> {
         self.read_dimension(element, &bounds)
     }
 
+    /// Reads a subarray with the dimensions `bounds`, or one element if none are left.
     fn read_dimension(
         &mut self,
         element: &SqlType,
         bounds: &[RangeInclusive<i64>],
     ) -> SqlResult<SqlValue> {
         let Some((range, inner)) = bounds.split_first() else { return self.read_field(element) };
-        (self.charge)(4 * size_of::<SqlValue>())?;
+        (self.charge)(ARRAY_OVERHEAD_BYTES)?;
         let items = range.clone().map(|_| self.read_dimension(element, inner));
         Ok(SqlValue::array_from(*range.start(), items.collect::<SqlResult<_>>()?))
     }

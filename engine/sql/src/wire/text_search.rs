@@ -31,6 +31,7 @@ pub(super) fn write_text_vector(literal: &str, output: &mut Vec<u8>) -> SqlResul
         output.extend(lexeme.bytes().chain([0]));
         output.extend((positions.len() as u16).to_be_bytes());
         for (position, weight) in positions {
+            // `TextVector` numbers the weights from A, and the format from D.
             let weight = (WEIGHTS.len() - 1 - weight) as u16;
             output.extend(((weight << POSITION_BITS) | *position as u16).to_be_bytes());
         }
@@ -79,14 +80,16 @@ pub(super) fn read_text_vector(reader: &mut ByteReader<'_>) -> SqlResult<String>
 }
 
 pub(super) fn read_text_query(reader: &mut ByteReader<'_>) -> SqlResult<String> {
-    if reader.read_u32()? == 0 { Ok(String::new()) } else { read_query_item(reader, 0) }
+    let item_count = reader.read_u32()?;
+    if item_count == 0 { Ok(String::new()) } else { read_query_item(reader, 0) }
 }
 
 fn read_query_item(reader: &mut ByteReader<'_>, depth: usize) -> SqlResult<String> {
     check_value_depth(depth)?;
     let operator = match reader.read_array::<2>()? {
         [OPERAND, weights] => {
-            let mut flags = String::from(if reader.read_u8()? == 0 { "" } else { "*" });
+            let is_prefix = reader.read_u8()? != 0;
+            let mut flags = String::from(if is_prefix { "*" } else { "" });
             let accepted = (0..WEIGHTS.len()).filter(|bit| (weights >> *bit) & 1 == 1);
             flags.extend(accepted.map(|bit| WEIGHTS[bit]));
             let separator = if flags.is_empty() { "" } else { ":" };

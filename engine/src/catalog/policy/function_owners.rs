@@ -1,10 +1,11 @@
 //! The rights of `SECURITY DEFINER` functions that a custom role owns.
 //!
-//! Such a function has the role's privileges and policies, but the caller's JWT claims. The stored
-//! policies of a collection cannot serve it, because they were translated for callers whose claims
-//! match their role. The role therefore has its own policies, which are SQL predicates.
+//! Such a function has the role's privileges and row-level security policies, but the caller's JWT
+//! claims. A collection's stored policies do not fit this case: they were translated from SQL to
+//! document filters, on the assumption that the claims match the role. This module therefore builds
+//! separate policies for the role, which evaluate SQL predicates.
 //!
-//! `SET ROLE` uses the same rights for a role that clients cannot have, which has no translation.
+//! `SET ROLE` uses them too if no client can have the role, because such a role has no filters.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,6 +2,9 @@
 //!
 //! As in `pg_jsonschema`, and unlike for collections, `$schema` selects the draft, which decides
 //! whether `format` is asserted.
+//!
+//! SQL statements have a work budget, which is counted in *steps*. Compiling a schema and
+//! validating a value are both charged to it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -75,10 +78,10 @@ pub fn compile_json_schema(
     meter: &mut SqlMeter,
 ) -> SqlResult<Arc<dyn CompiledJsonSchema>> {
     if let Some(schema) = CACHE.lock().get(source).cloned() {
-        charge(schema.bytes, meter)?;
+        charge_compilation(schema.bytes, meter)?;
         return Ok(schema);
     }
-    let mut bytes = charge(source.len() * SCHEMA_EXPANSION, meter)?;
+    let mut bytes = charge_compilation(source.len() * SCHEMA_EXPANSION, meter)?;
     let mut schema = parse_json(source)?;
     if schema.to_string().len() > SCHEMA_BYTES_MAX {
         let message =
@@ -99,7 +102,7 @@ pub fn compile_json_schema(
 }
 
 /// Charges for compiling `bytes`, and returns them rounded up to whole steps.
-fn charge(bytes: usize, meter: &mut SqlMeter) -> SqlResult<usize> {
+fn charge_compilation(bytes: usize, meter: &mut SqlMeter) -> SqlResult<usize> {
     let steps = bytes.div_ceil(COMPILED_BYTES_PER_STEP);
     meter.spend(steps).map(|()| steps * COMPILED_BYTES_PER_STEP)
 }
@@ -112,21 +115,23 @@ fn build_validator(schema: &Value) -> SqlResult<BoundedValidator> {
         Ok(validator) => return Ok(validator),
         Err(error) => describe_error(&error),
     };
-    // Earlier versions accepted a list as `items` whatever the draft.
+    // Earlier AeroDB releases accepted a list as `items` in any draft. Retry with 2019-09, the last
+    // draft that allows this.
     BoundedValidator::compile(schema, || options().with_draft(Draft::Draft201909)).map_err(|_| {
         SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid JSON schema: {error}"))
     })
 }
 
-/// Charges for the patterns in `schema`, and returns their memory. Lookaheads at the start of a
-/// pattern become patterns of their own, because the matcher has none.
+/// Rewrites the regular expressions in `schema` for a matcher that has no lookahead: `^(?=a)b`
+/// becomes `^b`, and `allOf` gets a test for `^a`. Charges for compiling all patterns, and returns
+/// their estimated memory.
 fn prepare_patterns(schema: &mut Value, meter: &mut SqlMeter) -> SqlResult<usize> {
     let mut bytes = 0;
     // Move each leading lookahead into `allOf`.
     if let Some(mut pattern) = schema[PATTERN_KEYWORD].as_str().map(str::to_owned) {
         let mut tests = schema["allOf"].as_array().cloned().unwrap_or_default();
         while let Some((test, rest)) = split_lookahead(&pattern) {
-            bytes += charge(pattern.len(), meter)?;
+            bytes += charge_compilation(pattern.len(), meter)?;
             tests.push(test);
             pattern = rest;
         }
@@ -137,7 +142,7 @@ fn prepare_patterns(schema: &mut Value, meter: &mut SqlMeter) -> SqlResult<usize
     }
     let names = schema["patternProperties"].as_object().into_iter().flat_map(|all| all.keys());
     for source in names.map(String::as_str).chain(schema[PATTERN_KEYWORD].as_str()) {
-        bytes += charge(SchemaPattern::estimate_bytes(source), meter)?;
+        bytes += charge_compilation(SchemaPattern::estimate_bytes(source), meter)?;
     }
     let children: Vec<_> = match schema {
         Value::Array(items) => items.iter_mut().collect(),

@@ -26,8 +26,8 @@ use crate::document::index::{CompiledIndex, IndexEntries};
 use crate::storage::state::keys;
 use crate::storage::state::record::DocumentRecord;
 
-/// On a larger table, an index that enforces nothing is built after the commit, unless the rows
-/// have to be loaded anyway.
+/// The largest table on which a transaction builds an index that enforces no constraint. On a
+/// larger one, the build runs after the commit, unless the rows are loaded anyway.
 const PLAIN_BUILD_ROWS_MAX: u64 = 2_000;
 
 /// Whether the rows are examined before a constraint takes effect.
@@ -105,19 +105,21 @@ fn complete_table(
     indexes::replace_collection(overlay, table, writer.stamp, Vec::new(), Vec::new()).map(drop)
 }
 
-/// Lets later steps scan the new indexes, by dating them to the run's snapshot until the commit.
-/// Search indexes are left out, because their readers use caches of stored entries.
+/// Lets later statements of the transaction use its new indexes. A scan uses only the indexes that
+/// were ready at its snapshot, so `ready_revision` is backdated until the commit. Search indexes
+/// are left out, because their readers use caches of stored entries.
 fn expose_new_indexes(writer: &mut OverlayWriter<'_>, id: u32) -> Result<(), DecideError> {
+    // The transaction's own changes have the revision after that of its snapshot.
     let snapshot_revision = writer.stamp.revision - 1;
-    let mut unused = list_new_indexes(writer.overlay, id, IndexState::Ready);
-    unused.retain(|index| index.search.is_none() && !index.serves(snapshot_revision));
-    if unused.is_empty() {
+    let mut hidden_indexes = list_new_indexes(writer.overlay, id, IndexState::Ready);
+    hidden_indexes.retain(|index| index.search.is_none() && !index.serves(snapshot_revision));
+    if hidden_indexes.is_empty() {
         return Ok(());
     }
     let Some(table) = writer.overlay.catalog().by_id(id) else { return Ok(()) };
     let mut table = Collection::clone(table);
     for index in &mut table.indexes {
-        if unused.iter().any(|found| found.definition.id == index.id) {
+        if hidden_indexes.iter().any(|found| found.definition.id == index.id) {
             index.ready_revision = snapshot_revision;
         }
     }
@@ -164,6 +166,7 @@ fn validate_index(
             return refuse(sqlstate::FOREIGN_KEY_VIOLATION, "foreign key", reason);
         }
         for values in compute_entries(index, id, row)?.keys() {
+            // `claims` is false for a key that is exempt from uniqueness because it has a null.
             if index.definition.unique
                 && index.claims(values)
                 && let Some(owner) = row_by_key.insert(values.clone(), id)
@@ -198,8 +201,9 @@ fn check_cancelled(overlay: &Overlay) -> Result<(), DecideError> {
     Ok(())
 }
 
-/// Returns the effects that add the rows which the transaction has not written to the indexes that
-/// it has built. Also stages their unique values and references, for the commands that follow.
+/// Returns the effects that add a table's unchanged rows to the transaction's new indexes. Also
+/// records those rows' unique values and references in the overlay, so that later commands see them
+/// before the commit is applied.
 pub(super) fn stage_entries(overlay: &mut Overlay) -> Result<Vec<Effect>, DecideError> {
     let tables = overlay.detached.as_ref().map(|state| state.loaded_tables.clone());
     let bytes_max = overlay.limits().large_bytes_max;
@@ -244,6 +248,7 @@ fn stage_row_entries(
     let entries = compute_entries(index, id, row)?;
     if index.definition.unique {
         for values in entries.keys().filter(|values| index.claims(values)) {
+            // Record the row as the owner of this unique value. The key omits the row ID.
             let key = keys::index_entry(table, index.definition.id, values, &[]);
             overlay.stage_owner(key, Some(id.to_owned()));
         }

@@ -1,7 +1,8 @@
 //! Commits an interactive transaction on the decide task, as one ordinary command.
 //!
-//! Its locks should have kept its writes valid. They are checked anyway, because apply stops every
-//! node if an effect names the wrong previous version.
+//! The *decide task* orders the leader's writes. The transaction's locks should have kept others
+//! from changing its rows, but that is checked again here: a log entry that replaces the wrong
+//! version of a row would stop every node that applies it.
 
 use aerodb_proto::{Command, IsolationLevel, Outcome, SqlResults, outcome};
 use aerodb_sql::sqlstate;
@@ -39,7 +40,9 @@ impl PreparedCommit {
         first_revision: u64,
     ) -> Result<Self, DecideError> {
         let last_revision = run.context.view.revision();
-        let result = run.end_steps(None);
+        // `prepare_commit` has already staged the audit entry.
+        let audit = None;
+        let result = run.end_steps(audit);
         let staged = match run.finish(result)? {
             RunResult::Staged(staged) => Some(staged),
             RunResult::Read(Outcome {
@@ -101,18 +104,22 @@ impl PreparedCommit {
     }
 }
 
-/// Fails if a deleted row has a referrer that the transaction could not find, because the
-/// reference was still being built after `first_revision`.
+/// Fails if the transaction deletes a row that is still referenced through a concurrently created
+/// foreign key. The key's index was not ready at `first_revision`, so the transaction's own check
+/// may have missed the referencing row.
 fn check_built_references(overlay: &Overlay, first_revision: u64) -> Result<(), DecideError> {
     for (target, id) in overlay.staged_deletions() {
         for (collection, index) in overlay.catalog().referrers(target) {
-            if index.serves(first_revision) || overlay.is_new_index(*collection, index) {
+            let was_checked =
+                index.serves(first_revision) || overlay.is_new_index(*collection, index);
+            if was_checked {
                 continue;
             }
             let snapshot = overlay.snapshot();
             let mut referrers =
                 overlay.referrers(&*snapshot, &index.referrers_key(*collection, &id));
             while let Some(referrer) = referrers.next()? {
+                // The index entry may be outdated, so confirm it against the current row.
                 if let Some(row) = overlay.document(*collection, &referrer)?
                     && index.ids(&parse_members(&row, &index.members)?).ids.contains(&id)
                 {

@@ -29,11 +29,13 @@ impl DefinitionSteps {
         change: &ChangeCatalog,
     ) -> Result<(), DecideError> {
         catalog_change::check_preconditions(writer, change)?;
-        // A deferred check holds rows in their current layout. PostgreSQL refuses to alter a table
-        // that has one.
+        // A deferred constraint check keeps rows in their current layout, so run the checks of the
+        // affected tables before that layout changes. PostgreSQL refuses the DDL instead.
         let reshaped = list_reshaped_tables(writer.overlay.catalog(), change);
         writer.check_deferred_writes(&reshaped)?;
-        self.at_risk.extend(catalog_change::stage_step(writer, change)?);
+
+        let at_risk = catalog_change::stage_step(writer, change)?;
+        self.at_risk.extend(at_risk);
         writer.overlay.forget_former_catalog();
         builds::complete_builds(writer, RowValidation::Performed)
     }

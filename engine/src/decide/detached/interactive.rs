@@ -10,6 +10,9 @@
 //! | Read committed | One for each attempt | Runs again | |
 //! | Repeatable read | That of the first statement | Fails with `40001` | |
 //! | Serializable | That of the first statement | Fails with `40001` | Everything that was read |
+//!
+//! A *step* is one request of the connection: a data statement (`Action::Run`), DDL
+//! (`Action::Define`), a request for the catalog lock, or only savepoint commands.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -250,7 +253,8 @@ impl ActiveTransaction {
         }
         let reserved = self.locks.reserve_memory(self.measure_memory());
         if reserved.is_err() {
-            // The client's savepoints no longer match, so the transaction cannot continue.
+            // The client's savepoints no longer match. Release all of them, so that `cancel_step`
+            // aborts the whole transaction.
             self.savepoints.release(0);
         }
         reserved
@@ -273,7 +277,7 @@ impl ActiveTransaction {
             return Ok(Some(SqlResults::default()));
         }
         self.run.overlay().locks.resume_acquiring();
-        self.check_conflict()?;
+        self.check_fatal_conflict()?;
         // Pinning makes the lock table remember later releases, which reveal a stale snapshot. It
         // fails while the transaction has to wait for a lock, or for a commit to be applied.
         if !self.locks.pin_snapshot() {
@@ -287,12 +291,13 @@ impl ActiveTransaction {
         }
 
         let overlay = self.run.overlay();
-        // Any statement can create a system collection.
+        // Even a data statement can change the catalog, by creating a system collection.
         overlay.request_definition_locks();
-        // Even an error may be due to a row that another transaction is changing.
+        // Acquire the locks even if the statement has failed. Its error may be due to a row that
+        // another transaction is changing, and then it must wait and retry.
         overlay.locks.acquire_requested();
         let has_conflict = overlay.locks.conflict.is_some();
-        self.check_conflict()?;
+        self.check_fatal_conflict()?;
         if has_conflict { Ok(None) } else { result.map(Some) }
     }
 
@@ -329,6 +334,7 @@ impl ActiveTransaction {
     fn run_work(&mut self, work: StepWork<'_>) -> Result<SqlResults, DecideError> {
         match work {
             StepWork::Client(step) => {
+                // DDL discards the undo log, so undoing it needs a copy of the state.
                 if matches!(step.action, Some(Action::Define(_))) {
                     self.savepoints.create_checkpoint(&self.run);
                 }
@@ -345,7 +351,7 @@ impl ActiveTransaction {
     }
 
     /// Fails if the step has a conflict that another attempt cannot resolve.
-    fn check_conflict(&mut self) -> Result<(), Refusal> {
+    fn check_fatal_conflict(&mut self) -> Result<(), Refusal> {
         match self.run.overlay().locks.conflict {
             Some(LockConflict::Deadlock) => {
                 Err(refuse_with_sqlstate(sqlstate::DEADLOCK_DETECTED, "deadlock detected"))

@@ -1,7 +1,7 @@
 //! The savepoints of an interactive transaction. They cover its rows, definitions, deferred work
 //! and locks. Each step also runs in a savepoint of its own, so that it can be undone and repeated.
 //!
-//! A savepoint is normally a position in the overlay's undo log. A definition discards that log, so
+//! A savepoint is normally a position in the overlay's undo log. DDL discards that log, so
 //! it is preceded by a *checkpoint*: a copy of the staged rows and the log. A rollback restores the
 //! checkpoint first, and then undoes the writes between the savepoint and the checkpoint.
 
@@ -78,7 +78,8 @@ impl SavepointStack {
         self.savepoints.push(savepoint);
     }
 
-    /// Must precede a definition, and the deferred checks of the commit.
+    /// Copies the state that the undo log cannot restore. Call it before DDL, and before the
+    /// deferred checks of the commit.
     pub(super) fn create_checkpoint(&mut self, run: &OpenRun) {
         let overlay = &run.context.decider.overlay;
         self.keep_checkpoint(Box::new(RunCheckpoint {
@@ -99,6 +100,8 @@ impl SavepointStack {
 
     /// Removes the savepoint at `depth` and the later ones, and keeps their changes.
     pub(super) fn release(&mut self, depth: usize) {
+        // The enclosing savepoint inherits the earliest checkpoint, because a rollback to it must
+        // now also undo the DDL of the released savepoints.
         let mut first_checkpoint = None;
         for savepoint in self.savepoints.drain(depth..) {
             self.bytes -= savepoint.measure_memory();

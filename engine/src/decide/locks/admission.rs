@@ -8,6 +8,9 @@
 //!
 //! While no connection has a transaction or a lock, commands are *untracked*: they request no
 //! locks at all. In conflict checks, [`FIRST_COMMAND_OWNER`] stands for any command.
+//!
+//! The *allocator* hands out sequence values from memory, so that concurrent inserts need no
+//! exclusive lock on the document that stores the sequence.
 
 use aerodb_proto::command::Op;
 use aerodb_proto::effect::Kind;
@@ -36,8 +39,8 @@ pub(in crate::decide) fn require_transaction() -> Refusal {
     refuse_with_sqlstate(sqlstate::NO_ACTIVE_SQL_TRANSACTION, "the statement needs a transaction")
 }
 
-/// Whether a connection gets `verdict` as its error. As in PostgreSQL, that uses up the sequence
-/// values that the statement has drawn.
+/// Whether `verdict` is the final error of an autocommit statement, and not a request to retry it
+/// in a transaction. As in PostgreSQL, a failed statement uses up its sequence values.
 fn is_failed_statement(command: &Command, verdict: &CommandVerdict) -> bool {
     let CommandVerdict::Read { outcome, .. } = verdict else { return false };
     let Some(outcome::Result::Refusal(refused)) = &outcome.result else { return false };
@@ -46,7 +49,8 @@ fn is_failed_statement(command: &Command, verdict: &CommandVerdict) -> bool {
 }
 
 impl LockState {
-    /// The lock on the whole table of `blocked`, if a connection holds that table.
+    /// Returns an exclusive lock on the table of the row or value `blocked`, to wait for instead.
+    /// Returns `None` if no connection has a conflicting lock on that table.
     fn find_escalation(&self, blocked: &LockRequest) -> Option<LockRequest> {
         let (LockTarget::Row(collection, _) | LockTarget::Value(collection, _)) = &blocked.target
         else {
@@ -105,8 +109,8 @@ impl Decider {
             writes_rows && (is_tracked || !state.sequences.is_empty() || is_autocommit(command));
     }
 
-    /// Returns unused sequence values, and frees the locks that a decided command has waited for.
-    /// `verdict` is `None` if the command will be decided again.
+    /// Gives unused sequence values back to the allocator, and frees the locks that a decided
+    /// command has waited for. `verdict` is `None` if the command will be decided again.
     pub(in crate::decide) fn end_locking(
         &mut self,
         command: &Command,
@@ -114,10 +118,10 @@ impl Decider {
     ) {
         let wait = self.lock_wait.take();
         let locks = &mut self.overlay.locks;
-        let keeps_values = verdict.is_some_and(|verdict| {
+        let uses_up_sequence_values = verdict.is_some_and(|verdict| {
             matches!(verdict, CommandVerdict::Proposed(_)) || is_failed_statement(command, verdict)
         });
-        if !keeps_values {
+        if !uses_up_sequence_values {
             locks.return_values();
         }
         locks.sequences = Default::default();
@@ -232,7 +236,8 @@ impl Decider {
         }
     }
 
-    /// Removes the sequences that an untracked command stores from the allocator.
+    /// Makes the allocator forget the sequences whose documents an untracked command has written,
+    /// so that it reads their new values.
     fn forget_stored_sequences(&self) {
         let mut state = self.locks().state();
         if state.sequences.is_empty() {

@@ -1,4 +1,8 @@
 //! Deadlock detection. Only a new wait can close a cycle, so each one is checked at once.
+//!
+//! An *owner* holds or awaits locks. It is a connection or a *command*, which is a write outside a
+//! transaction. A waiting command has been undone and will run again, so it can safely lose its
+//! locks.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -47,14 +51,15 @@ impl LockState {
         None
     }
 
-    /// Whether the blocker only precedes the waiter in a queue.
-    fn is_queue_order(&self, edge: WaitEdge) -> bool {
+    /// Whether the blocker holds no conflicting lock, and is merely ahead of the waiter in a queue.
+    fn is_blocked_only_by_queue(&self, edge: WaitEdge) -> bool {
         self.find_waiter(edge.waiter).is_some_and(|(entry, waiter)| {
             let mut holders = entry.list_blockers(LockWaiter { skips_queue: true, ..waiter });
             holders.all(|holder| holder != edge.blocker)
         })
     }
 
+    /// Lets `owner` overtake the earlier waiters, so that it waits only for the holders.
     fn skip_queue(&mut self, owner: u64) {
         let Some(request) = self.owner_mut(owner).awaited.clone() else { return };
         if let Some(entry) = self.entries.get_mut(&request.target) {
@@ -66,14 +71,14 @@ impl LockState {
     }
 
     /// Queues `owner` for `request`. If possible, a cycle is broken by reordering a queue, or by
-    /// taking the locks of a command, which has no work to lose. A command therefore never fails.
+    /// releasing the locks of a command in it. Only a cycle of connections is a deadlock.
     pub(super) fn begin_wait(
         &mut self,
         owner: u64,
         request: &LockRequest,
     ) -> Result<(), DeadlockFound> {
         self.enqueue(owner, request);
-        // The owner may just have released what the waiters before it were blocked by.
+        // The owner may just have released a lock that blocked earlier waiters, so serve them now.
         self.serve_queue(&request.target);
         // Nobody waits for an owner that holds nothing and is last in its queue.
         let state = self.owner_mut(owner);
@@ -81,10 +86,11 @@ impl LockState {
             return Ok(());
         }
         while let Some(cycle) = self.find_cycle(owner) {
-            if let Some(edge) = cycle.iter().find(|edge| self.is_queue_order(**edge)) {
+            if let Some(edge) = cycle.iter().find(|edge| self.is_blocked_only_by_queue(**edge)) {
                 self.skip_queue(edge.waiter);
             } else if let Some(edge) = cycle.iter().find(|edge| is_command(edge.blocker)) {
-                self.release_after(edge.blocker, 0);
+                let kept_count = 0;
+                self.release_after(edge.blocker, kept_count);
             } else {
                 self.leave_queue(owner);
                 return Err(DeadlockFound);

@@ -83,7 +83,8 @@ impl CommandLocks {
         advance: impl FnOnce(Option<i64>) -> Option<i64>,
     ) -> Result<Option<i64>, DecideError> {
         self.use_sequence(key, None);
-        // Lock first: `stored` may be stale, and applications use locks to order their values.
+        // Acquire the pending locks first. That detects whether `stored` is stale, and lets an
+        // application order its sequence values by taking a lock.
         self.acquire_requested();
         if self.conflict.is_some() {
             return Err(self.stop().into());
@@ -109,8 +110,9 @@ impl CommandLocks {
         Ok(Some(value))
     }
 
-    /// Makes a connection's commit also store what other transactions have drawn, even if they have
-    /// rolled back, because clients keep such values. `transaction` is `None` in autocommit.
+    /// Makes a connection's commit also store the sequences that other transactions have advanced
+    /// only in memory. Their clients may keep those values even after a rollback, so a new leader
+    /// should not issue them again. `transaction` is `None` in autocommit.
     pub(in crate::decide) fn use_unstored_sequences(
         &mut self,
         transaction: Option<&TransactionLocks>,
@@ -121,6 +123,7 @@ impl CommandLocks {
         for key in state.unstored_sequences.clone() {
             let request = to_lock_target(&key).in_mode(LockMode::RowShare);
             if !state.sequences.contains_key(&request.target) {
+                // A write such as `setval` has reset the allocator, so nothing is left to store.
                 state.unstored_sequences.remove(&key);
             } else if !state.is_held_against(owner, &request) {
                 if transaction.is_some() {
@@ -131,7 +134,8 @@ impl CommandLocks {
         }
     }
 
-    /// Returns the values of a discarded command, unless later ones have been drawn.
+    /// Gives the values of a discarded command back to the allocator, unless later ones have been
+    /// drawn.
     pub(super) fn return_values(&mut self) {
         for drawn in self.sequences.drawn.drain(..).rev() {
             if let Some(last) = self.table.state().sequences.get_mut(&drawn.sequence)
@@ -157,7 +161,8 @@ impl OverlayWriter<'_> {
         if self.overlay.locks.sequences.used.is_empty() {
             return Ok(());
         }
-        // These writes need only the shared locks that the command has already.
+        // Turn off lock requests for these writes, which would otherwise lock the documents
+        // exclusively. The shared locks that the command already has are enough.
         let role = std::mem::replace(&mut self.overlay.locks.role, LockRole::Untracked);
         let used = std::mem::take(&mut self.overlay.locks.sequences.used);
         let staged = used.into_iter().try_for_each(|(key, floor)| self.stage_sequence(key, floor));
@@ -168,19 +173,21 @@ impl OverlayWriter<'_> {
 
     /// Raises the allocator's value to `floor`, and writes it unless the document already has it.
     fn stage_sequence(&mut self, key: DocKey, floor: Option<i64>) -> Result<(), DecideError> {
-        let Some(collection) = self.overlay.catalog().by_id(key.0) else { return Ok(()) };
+        let (collection_id, id) = &key;
+        let Some(collection) = self.overlay.catalog().by_id(*collection_id) else { return Ok(()) };
         let target = TargetCollection::from(&**collection);
         // The command has written the document itself, as `setval` does, and that value wins.
-        if self.overlay.is_staged(target.id, &key.1) {
+        if self.overlay.is_staged(target.id, id) {
             return Ok(());
         }
-        let existing = self.overlay.document(target.id, &key.1)?;
+        let existing = self.overlay.document(target.id, id)?;
         let fields = existing.as_ref().map(parse_stored).transpose()?;
         let stored = match fields.as_ref().and_then(|fields| fields.get(LAST_VALUE_FIELD)) {
             Some(Value::Int(last)) => Some(*last),
             _ => None,
         };
 
+        // This takes no new value: it only reads the allocator's last one, raised to `floor`.
         let last = self.overlay.locks.draw(&key, stored, |last| last.max(floor))?;
         let Some(last) = last.filter(|last| Some(*last) != stored) else {
             // There is nothing to write. Unless another value was drawn meanwhile, later commits

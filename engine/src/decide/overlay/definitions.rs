@@ -1,5 +1,8 @@
 //! The overlay's support for DDL inside a transaction: loads a table's rows to validate new
 //! constraints, and discards the state that a catalog change invalidates.
+//!
+//! The *overlay* holds changes that are not in the store yet. *Staged* documents are the current
+//! transaction's writes. *Pending* documents lie between those and the store.
 
 use std::collections::BTreeMap;
 
@@ -70,7 +73,8 @@ impl Overlay {
 
         let from = keys::collection_prefix(table.id);
         let to = keys::collection_end(table.id);
-        let mut scan = snapshot.scan(DOC, &from, &to, false);
+        let is_reversed = false;
+        let mut scan = snapshot.scan(DOC, &from, &to, is_reversed);
         while let Some((key, value)) = scan.next().map_err(Error::from)? {
             let id = String::from_utf8(keys::doc_id(key).to_vec())
                 .map_err(|error| Error::malformed("an id", error))?;
@@ -80,6 +84,7 @@ impl Overlay {
             if state.loaded_bytes > bytes_max {
                 return refuse();
             }
+            // `seq` is the log entry that wrote a pending document. A loaded row needs none.
             let pending = PendingDocument { seq: 0, revision: row.revision, document: Some(row) };
             self.documents.insert((table.id, id), pending);
         }
@@ -89,9 +94,11 @@ impl Overlay {
 
     /// The current rows of a loaded table, by ID.
     pub(in crate::decide) fn list_rows(&self, table: u32) -> BTreeMap<&str, &DocumentRecord> {
+        // Every loaded row has a revision above 0. Staged versions take precedence, and are `None`
+        // for deleted rows.
         let stored = self.pending_since(table, 0).filter(|(id, _)| !self.is_staged(table, id));
-        let staged = self.staged.iter().filter(|(key, _)| key.0 == table);
-        let staged = staged.map(|(key, staged)| (key.1.as_str(), staged.now.as_ref()));
+        let staged = self.staged.iter().filter(|((collection, _), _)| *collection == table);
+        let staged = staged.map(|((_, id), staged)| (id.as_str(), staged.now.as_ref()));
         stored.chain(staged).filter_map(|(id, row)| Some((id, row?))).collect()
     }
 
@@ -100,8 +107,8 @@ impl Overlay {
     pub(in crate::decide) fn forget_former_catalog(&mut self) {
         let catalog = self.staged_catalog.as_ref().unwrap_or(&self.catalog);
         let exists = |id: u32| catalog.by_id(id).is_some_and(|found| found.dropped().is_none());
-        self.staged.retain(|key, _| exists(key.0));
-        self.documents.retain(|key, _| exists(key.0));
+        self.staged.retain(|(collection, _), _| exists(*collection));
+        self.documents.retain(|(collection, _), _| exists(*collection));
         for staged in self.staged.values_mut() {
             staged.last_write = None;
         }

@@ -2,6 +2,9 @@
 //!
 //! Row locks reuse the names of table lock modes: `AccessShare` is `FOR KEY SHARE`, `Exclusive` is
 //! `FOR NO KEY UPDATE`, and `AccessExclusive` is `FOR UPDATE`.
+//!
+//! The functions here only record requests. The locks are acquired later, at the latest when the
+//! statement ends, and the statement runs again if it has had to wait.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,8 +18,8 @@ use crate::decide::stored::parse_members;
 use crate::document::index::CompiledIndex;
 use crate::storage::state::record::DocumentRecord;
 
-/// The values that a version has in a unique index. A version that cannot be indexed has none, and
-/// is refused when its entries are stored.
+/// Returns the encoded keys that the row `version` has in a unique index, except those that a null
+/// exempts from uniqueness. A row that cannot be indexed has none, and is refused later.
 fn list_unique_values(
     index: &CompiledIndex,
     version: Option<&DocumentRecord>,
@@ -41,6 +44,7 @@ impl Overlay {
     ) {
         let mut values = Vec::new();
         let indexes = self.catalog().indexes(collection).iter();
+        // Writes maintain (*keep*) every index except one whose build has failed.
         for index in indexes.filter(|index| index.definition.unique && index.is_kept()) {
             // The symmetric difference has the values that the write adds or removes.
             for value in &list_unique_values(index, before) ^ &list_unique_values(index, after) {
@@ -79,7 +83,8 @@ impl Overlay {
         }
     }
 
-    /// Waits for a transaction that may be about to remove a row which violates a constraint.
+    /// Requests a short-lived lock on a row that causes a constraint violation. If another
+    /// transaction is removing the row, the statement then waits and retries instead of failing.
     pub(in crate::decide) fn await_row(&self, collection: u32, id: &str, mode: LockMode) {
         if self.locks.is_tracked() {
             let request = LockTarget::Row(collection, id.into()).in_mode(mode);
@@ -95,7 +100,8 @@ impl Overlay {
     pub(in crate::decide) fn request_definition_locks(&self) {
         let Some(staged) = &self.staged_catalog else { return };
         self.request_catalog_lock();
-        // The record of `_sql` has definitions that do not concern its documents.
+        // Skip `_sql`: its catalog record changes with the SQL definitions that it stores, which do
+        // not affect its documents.
         for before in self.catalog.iter().filter(|it| it.name != SQL_COLLECTION) {
             let table = LockTarget::Table(before.id);
             let mut referrers = staged.referrers(before.id).iter();

@@ -18,6 +18,7 @@ impl OverlayHost<'_, '_> {
         let name = SQL_NOTIFICATIONS.name;
         let target = TargetCollection::find_any(self.writer.overlay, name, "run LISTEN first")?;
         let connection = self.request.and_then(|request| request.connection.as_deref());
+        // A sender without a PostgreSQL connection, such as an HTTP request, has the process ID 0.
         let process_id = connection.map_or(0, |call| call.process_id);
         let fields = Value::Object(vec![
             ("channel".to_owned(), Value::from(channel)),
@@ -25,10 +26,14 @@ impl OverlayHost<'_, '_> {
             ("process_id".to_owned(), Value::Int(process_id.into())),
             ("sent_at".to_owned(), Value::String(rfc3339(self.writer.stamp.time_ms))),
         ]);
-        // The clock orders the IDs of one transaction, and the suffix separates concurrent ones.
+        // Each call of `advance_clock` returns a later time, so the IDs of one transaction sort in
+        // the order of sending. The random suffix separates concurrent transactions.
         let mut suffix = [0; 8];
         self.fill_random(&mut suffix);
-        let id = format!("{:017}-{:016x}", self.advance_clock(0), u64::from_be_bytes(suffix));
-        Ok(stage_system_document(self.writer, &target, (id, fields.to_bytes()), None)?)
+        let elapsed_micros = 0;
+        let clock_micros = self.advance_clock(elapsed_micros);
+        let id = format!("{clock_micros:017}-{:016x}", u64::from_be_bytes(suffix));
+        let existing = None;
+        Ok(stage_system_document(self.writer, &target, (id, fields.to_bytes()), existing)?)
     }
 }

@@ -1,7 +1,7 @@
 //! Keeps the NUL character out of SQL tables, because PostgreSQL cannot store it.
 //!
-//! Earlier versions accepted it. Once a transaction has changed such a row, it may store NUL, so
-//! that the row stays updatable even if a trigger copies it.
+//! Earlier AeroDB releases accepted NUL, so stored rows can contain it. A transaction that updates
+//! or deletes such a row is exempt from then on, because a trigger may copy the row's values.
 
 use aerodb_sql::{JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow, sqlstate};
 
@@ -18,20 +18,23 @@ impl OverlayHost<'_, '_> {
     ) -> SqlResult<()> {
         let definition = &table.table.definition;
         let state = &mut self.writer.overlay.sql;
+        // Built-in tables and collections without SQL columns are exempt. So are migrations and
+        // restores, which set `skips_triggers`.
         if table.kind != TableKind::Collection || definition.is_schemaless || state.skips_triggers {
             return Ok(());
         }
         // The type `json` keeps its text, in which NUL is an escape sequence.
-        let find_column = |values: &[SqlValue]| {
+        let find_nul_column = |values: &[SqlValue]| {
             let mut columns = definition.columns.iter().zip(values);
             columns
                 .position(|(column, value)| column.column_type != SqlType::Json && has_nul(value))
         };
-        state.has_changed_row_with_nul |= old.is_some_and(|row| find_column(&row.values).is_some());
+        state.has_changed_row_with_nul |=
+            old.is_some_and(|row| find_nul_column(&row.values).is_some());
         if state.has_changed_row_with_nul {
             return Ok(());
         }
-        let Some(position) = new.and_then(find_column) else { return Ok(()) };
+        let Some(position) = new.and_then(find_nul_column) else { return Ok(()) };
         let column = &definition.columns[position].name;
         let message = format!("column \"{column}\" cannot store the character \\u0000");
         let mut error = SqlError::new(sqlstate::UNTRANSLATABLE_CHARACTER, message);

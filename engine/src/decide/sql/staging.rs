@@ -118,7 +118,8 @@ impl OverlayHost<'_, '_> {
         existing: Option<&DocumentRecord>,
         values: &mut [SqlValue],
     ) -> Result<NewDocument, HostError> {
-        if self.request.is_some() {
+        let is_sql_request = self.request.is_some();
+        if is_sql_request {
             for message in table.describe_rounding(values) {
                 self.report_notice("warning", &message);
             }
@@ -135,7 +136,8 @@ impl OverlayHost<'_, '_> {
             self.writer.overlay.require_infinity_level(values)?;
         }
         let mut fields = table.write_fields(values, template)?;
-        if self.writer.overlay.sql.skips_triggers
+        let is_migration_or_restore = self.writer.overlay.sql.skips_triggers;
+        if is_migration_or_restore
             && table.kind == TableKind::Collection
             && !is_schemaless
             && let Value::Object(members) = &mut fields
@@ -144,12 +146,14 @@ impl OverlayHost<'_, '_> {
             members.retain(|(name, _)| table.find_column(name).is_some());
         }
 
-        // User metadata can have field names that collections refuse.
+        // Built-in tables such as `auth.users` skip the validation of documents, because user
+        // metadata can have field names that it refuses. Too deep a row continues, and fails below.
         if table.kind != TableKind::Collection
             && fields.depth() <= self.writer.limits.json_depth_max
         {
             return Ok(NewDocument { id, fields: fields.to_bytes().into() });
         }
+        // The document of a native request is already validated, unless SQL has changed it.
         if let Some(sent) = sent.filter(|sent| sent.id == id && sent.fields == fields.to_bytes()) {
             return Ok(sent.clone());
         }
@@ -179,8 +183,9 @@ impl OverlayHost<'_, '_> {
                 Some(row) => *row,
                 None => self.propose_row(table, old, values)?,
             };
-            self.admit_write(table, row.old.as_ref(), Some(&row.record), meter)?;
+            self.charge_and_authorize_write(table, row.old.as_ref(), Some(&row.record), meter)?;
             self.claim_primary_key(table, &target, &row, meter)?;
+            // Give the interpreter the values in their stored form.
             values.swap_with_slice(&mut row.values);
             self.stage_proposed(&target, row)?;
             // While there are only inserts, no later row can resolve a duplicate, so report it now.
@@ -191,7 +196,7 @@ impl OverlayHost<'_, '_> {
             }
         } else if let Some(old) = old {
             let old = self.read_stored(table, old)?;
-            self.admit_write(table, Some(&old), None, meter)?;
+            self.charge_and_authorize_write(table, Some(&old), None, meter)?;
             self.stage_deletion(target.id, old);
         }
         match &mut self.statement.requested {
@@ -203,7 +208,7 @@ impl OverlayHost<'_, '_> {
 
     /// Charges `meter` for a write, and checks the policies on its old row again. For a native
     /// request, the writer has already done both.
-    fn admit_write(
+    fn charge_and_authorize_write(
         &self,
         table: &MappedTable,
         old: Option<&DocumentVersion>,
@@ -265,7 +270,8 @@ impl OverlayHost<'_, '_> {
         if let Some(request) = &mut self.statement.requested {
             request.record_result(&row);
             has_callers_id = !request.is_id_generated;
-            // The node that prepared the command has validated what was sent against the schema.
+            // The request's own `target` records that its fields were validated against the schema.
+            // Use it to skip a second validation if they are unchanged.
             if request.sent.fields == row.document.fields {
                 target = &request.target;
             }
@@ -283,9 +289,9 @@ impl OverlayHost<'_, '_> {
             // A default or a `SECURITY DEFINER` function may choose any integer ID, so check it
             // without the caller's policy guard.
             let guard = self.writer.guard.take();
-            let counted = self.writer.check_new_id(target, &document.id);
+            let checked = self.writer.check_new_id(target, &document.id);
             self.writer.guard = guard;
-            counted?;
+            checked?;
         } else if replaced.is_none() {
             self.writer.check_new_id(target, &document.id)?;
         }

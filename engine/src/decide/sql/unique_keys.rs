@@ -130,14 +130,14 @@ impl OverlayHost<'_, '_> {
         let equal_id = self.find_equal_decimal_key(table, values, None, meter)?;
         let mut conflicting_id = equal_id.or(table.derive_id(values)?);
         // With a stored index, search that instead. The derived ID is then only a field of the key.
-        if let Some(native) = table.native_index(position) {
+        if let Some(index_id) = table.native_index(position) {
             let mut fields = table.write_fields(&mut values.to_vec(), None)?;
             fields.expand_verbatim();
             if let (Value::Object(members), Some(id)) = (&mut fields, conflicting_id.take()) {
                 members.push(("id".to_owned(), Value::String(id)));
             }
             let indexes = self.writer.overlay.catalog().indexes(table.id());
-            let Some(index) = indexes.iter().find(|index| index.definition.id == native) else {
+            let Some(index) = indexes.iter().find(|index| index.definition.id == index_id) else {
                 return Ok(None);
             };
             // Values that do not fit the index are refused when they are written.
@@ -156,6 +156,7 @@ impl OverlayHost<'_, '_> {
         let row = meter.convert(table.table.definition.columns.len(), |charge| {
             self.fetch_row(table, &id, charge)
         })?;
+        // Count one row against the read limit, without charging for its bytes.
         meter.count_read(0)?;
         if row.is_some() {
             // Wait for any transaction that may be deleting the conflicting row.
@@ -183,6 +184,7 @@ impl OverlayHost<'_, '_> {
         let collection = change.collection;
         let mut has_deferred_key = false;
         let indexes = self.writer.overlay.catalog().indexes(collection).iter();
+        // Writes maintain (*keep*) every index except one whose build has failed.
         for index in indexes.filter(|index| index.definition.unique && index.is_kept()) {
             if self.is_deferred(collection, self.name_constraint(collection, index), None) {
                 has_deferred_key = true;
@@ -216,26 +218,30 @@ impl OverlayHost<'_, '_> {
             return Ok(());
         }
 
+        // A document API request has its own error codes.
+        let is_native_request = change.origin == ChangeOrigin::Request;
         let entries = match index.entries(&members) {
             Ok(entries) => entries,
             // The document is refused with its native code when its entries are stored.
-            Err(_) if change.origin == ChangeOrigin::Request => return Ok(()),
+            Err(_) if is_native_request => return Ok(()),
             Err(error) => {
                 return Err(
                     SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, error.to_string()).into()
                 );
             }
         };
-        let before = before.and_then(|before| index.entries(&before).ok()).unwrap_or_default();
+        let old_entries = before.and_then(|before| index.entries(&before).ok()).unwrap_or_default();
         // Check the new keys. Keys with a null are checked even if unchanged, because an entry
         // stays the same when `NULL` becomes JSON `null`.
-        for values in entries.keys().filter(|it| !before.contains_key(*it) || !index.claims(it)) {
+        for values in
+            entries.keys().filter(|it| !old_entries.contains_key(*it) || !index.claims(it))
+        {
             let Some(other) =
                 self.find_equal_key((collection, index), values, &members, id, meter)?
             else {
                 continue;
             };
-            if change.origin == ChangeOrigin::Request {
+            if is_native_request {
                 // Of two new documents, the later one is the duplicate.
                 let is_later = self.statement.constraints.is_inserted_after(change, &other);
                 let duplicate = if is_later { other.as_str() } else { id };

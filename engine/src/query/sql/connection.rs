@@ -92,7 +92,9 @@ fn is_same_wire_type(expected: &SqlType, current: &SqlType) -> bool {
         (SqlType::Row(left), SqlType::Row(right)) => {
             let mut pairs = left.fields().iter().zip(right.fields());
             left.fields().len() == right.fields().len()
-                && pairs.all(|(a, b)| a.0 == b.0 && is_same_wire_type(&a.1, &b.1))
+                && pairs.all(|((left_name, left_type), (right_name, right_type))| {
+                    left_name == right_name && is_same_wire_type(left_type, right_type)
+                })
         }
         _ => expected == current,
     }
@@ -114,7 +116,8 @@ impl ConnectionStatement<'_> {
         host.open_savepoint();
         let mut session = SqlSession::new(self.schema.catalog(), &mut *host, limits);
         let result = self.run_in_session(&mut session, mode);
-        // In invalid SQL, a value can look like an identifier, which statistics would not redact.
+        // Keep possibly invalid SQL out of the query statistics. They redact literals, but a value
+        // in such SQL can look like an identifier.
         if result.as_ref().is_err_and(|it| !matches!(it.kind, ErrorKind::Limit | ErrorKind::Host)) {
             super::trace::discard_trace();
         }
@@ -149,8 +152,9 @@ impl ConnectionStatement<'_> {
         let (state, context) = session.suspend_connection();
         let is_too_large = result.rows.len() > self.result_bytes_max;
         match mode {
-            // An autocommit result is stored in the log, so it must be small. After `pg_sleep`, the
-            // commit must wait until the connection has slept.
+            // Two cases must run again as a transaction. A large result does not fit the Raft log,
+            // which stores autocommit results. `pg_sleep` only records a duration, for which the
+            // connection must sleep before the commit.
             StatementMode::Autocommit if is_too_large || context.sleep_micros > 0 => {
                 return Err(require_transaction());
             }

@@ -52,9 +52,10 @@ impl ConfigChanges<'_> {
         Ok(())
     }
 
-    /// Sets the hooks that call a URL. A hook can restrict who signs in, so a missing one that
-    /// calls a function of the project is set even if the section omits it. A `send_*` hook would
-    /// replace working email or SMS delivery, so only a first deployment sets it that way.
+    /// Sets the hooks that call a URL. These normally need a remote key. A top-level hook that
+    /// calls one of the project's functions is added too, because it may restrict who signs in.
+    /// Top-level `send_*` hooks are added only by the first deployment, because later they would
+    /// replace working email or SMS delivery.
     pub(crate) async fn set_http_hooks(&mut self) -> anyhow::Result<()> {
         let config = self.config;
         let settings = self.read(AUTH_SETTINGS).await?;

@@ -19,7 +19,8 @@ impl ConfigChanges<'_> {
             if let Some(patch) = rule.build_relaxing_patch(&settings) {
                 self.add_auth(rule.key, &patch);
             }
-            // A cluster that can send email otherwise asks for confirmation.
+            // Turning confirmations off also needs `autoconfirm`. Without it, a cluster asks for
+            // confirmation whenever it can send email.
             if rule.key == CONFIRMATIONS_KEY
                 && rule.is_permissive()
                 && settings["autoconfirm"] != true
@@ -53,11 +54,14 @@ impl ConfigChanges<'_> {
             && (settings["mail_server"].is_string()
                 || settings["hooks"]["send_email"].is_object()
                 || config.has_remote_smtp());
-        // An overruled rule is a boolean key, which `restrict_auth` reports.
+        // Skip the boolean keys that allow what the cluster forbids (are *overruled*), because
+        // `restrict_auth` reports them.
         let rules = config.auth.iter().filter(|rule| !rule.is_overruled(&settings));
         for rule in rules.chain(&defaults).filter(|rule| !config.values.is_remote(rule.key)) {
             if rule.build_relaxing_patch(&settings).is_some() {
-                self.warn_of_stricter(rule.key, &rule.setting[1..].replace('/', "."));
+                // Show the JSON pointer `/a/b` as `a.b`.
+                let setting_name = rule.setting[1..].replace('/', ".");
+                self.warn_of_stricter(rule.key, &setting_name);
             } else if rule.key == CONFIRMATIONS_KEY && rule.is_permissive() && requires_confirmation
             {
                 self.warn_of_stricter(rule.key, "email confirmation");

@@ -2,6 +2,9 @@
 //!
 //! A key from one field to a document ID is stored as a native reference, which becomes the key's
 //! index. A `SqlForeignKey` describes any other key, or adds the actions that a reference lacks.
+//!
+//! A *native reference* is the document API's form of a foreign key: an index on a field that holds
+//! IDs. The *referrer* is the referencing table, and a *record* is a stored `SqlForeignKey`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -86,7 +89,8 @@ fn find_columns(table: &MappedTable, names: &[String]) -> SqlResult<Vec<usize>> 
     names.iter().map(find).collect()
 }
 
-/// The table that shows the documents of `collection`. Vault's has an ID of its own.
+/// Returns the SQL table of `collection`. `vault.secrets` is found by its kind, because its table
+/// ID differs from the ID of its collection.
 pub(in crate::decide::sql) fn find_table(
     catalog: &Catalog,
     collection: u32,
@@ -149,7 +153,7 @@ impl<'h> OverlayHost<'h, '_> {
             }
         }
         meter.spend(keys.len() * KEY_STEPS)?;
-        keys.iter_mut().for_each(|key| self.add_declaration(key));
+        keys.iter_mut().for_each(|key| self.copy_declared_options(key));
         keys.sort_by_key(|key| key.creation_order);
         Ok(keys.into_iter().map(Arc::new).collect())
     }
@@ -225,8 +229,9 @@ impl<'h> OverlayHost<'h, '_> {
         key
     }
 
-    /// Adds what only the table's declaration records, from feature level 10.
-    fn add_declaration(&self, key: &mut ForeignKey) {
+    /// Copies the creation order and `ON UPDATE RESTRICT` from the table's SQL declaration to
+    /// `key`. Declarations are stored only from feature level 10 on.
+    fn copy_declared_options(&self, key: &mut ForeignKey) {
         let collection = self.writer.overlay.catalog().by_id(key.referencing.collection());
         let declaration = collection.and_then(|it| it.sql_table.as_ref()?.declaration.as_ref());
         let mut declared = declaration.into_iter().flat_map(|it| &it.foreign_keys);

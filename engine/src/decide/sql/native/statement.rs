@@ -61,7 +61,8 @@ impl OverlayHost<'_, '_> {
         let rows_max = self.writer.limits.bulk_documents_max;
         let overlay = &mut *self.writer.overlay;
         if !overlay.is_staged(collection, id) {
-            // Triggers also stage documents, and rows can be counted twice or rolled back.
+            // Both counts overestimate the request's rows, so refuse only if both reach the limit.
+            // The first includes the writes of triggers, and the second repeated or undone writes.
             if overlay.staged_count() >= rows_max && overlay.sql.budget.rows >= rows_max as u64 {
                 return Err(refuse_too_many(self.writer).into());
             }
@@ -147,6 +148,7 @@ impl OverlayWriter<'_> {
     /// Ends the request's last statement: enforces its keys and fires the remaining triggers.
     pub(in crate::decide) fn end_last_statement(&mut self) -> Result<(), DecideError> {
         let Some(statement) = &mut self.overlay.sql.native.statement else { return Ok(()) };
+        // In a transaction request, the final key checks also revisit the earlier operations.
         statement.host.constraints.reopen_operations();
         if statement.has_work() {
             // The base limits cover the first row.

@@ -93,7 +93,8 @@ impl ScannedTable<'_> {
     /// An ascending walk over the IDs from `position`, or from the start of the table.
     fn walk_from(self, position: Option<Vec<u8>>) -> KeyWalk {
         let (start, end) = keys::ids_after(None);
-        KeyWalk::over_ids(self.collection.id, vec![(position.unwrap_or(start), end)], false)
+        let is_reversed = false;
+        KeyWalk::over_ids(self.collection.id, vec![(position.unwrap_or(start), end)], is_reversed)
     }
 
     /// Reads up to `count` IDs from `walk`.
@@ -106,7 +107,8 @@ impl ScannedTable<'_> {
         let mut ids = Vec::new();
         walk.visit_keys::<ScanError>(self.source, |key| {
             ids.push(key.position.to_vec());
-            Ok(ids.len() < count)
+            let wants_more = ids.len() < count;
+            Ok(wants_more)
         })?;
         meter.spend(walk.steps + ids.len() * KEY_STEPS)?;
         Ok(ids)
@@ -115,9 +117,13 @@ impl ScannedTable<'_> {
     /// Picks about `count` IDs across the table without scanning it: reads its lowest and highest
     /// IDs, interpolates positions between them, and takes a short run of IDs from each position.
     fn draw_ids(self, count: usize, meter: &mut SqlMeter) -> Result<Vec<Vec<u8>>, ScanError> {
-        let backward = KeyWalk::over_ids(self.collection.id, vec![keys::ids_after(None)], true);
+        let all_ids = keys::ids_after(None);
+        let is_reversed = true;
+        let backward = KeyWalk::over_ids(self.collection.id, vec![all_ids], is_reversed);
         let lowest = self.read_ids(self.walk_from(None), EDGE_IDS, meter)?;
         let highest = self.read_ids(backward, EDGE_IDS, meter)?;
+        // Interpolate between the innermost of these IDs, so that outliers do not stretch the
+        // range.
         let Some((first, last)) = lowest.last().zip(highest.last()) else { return Ok(Vec::new()) };
         let prefix_bytes = first.iter().zip(last).take_while(|(a, b)| a == b).count();
         let digits = lowest
@@ -132,7 +138,8 @@ impl ScannedTable<'_> {
         for position in
             interpolate_ids(first, last, &alphabet, count.div_ceil(TableSample::RUN_ROWS))
         {
-            // Positions in a gap between IDs must not draw the same rows again.
+            // Several positions can fall into one gap between IDs. Start after the last drawn ID,
+            // so that no row is drawn twice. Appending a zero byte gives the next possible ID.
             let successor = ids.last().map(|id| [&id[..], &[0]].concat());
             let walk = self.walk_from(successor.max(Some(position)));
             ids.extend(self.read_ids(walk, TableSample::RUN_ROWS, meter)?);

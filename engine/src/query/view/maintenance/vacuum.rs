@@ -1,4 +1,8 @@
 //! Finds what a [vacuum](crate::vacuum) can erase, and what it has to keep.
+//!
+//! Deleted rows survive in a collection's history, and in the *automatic snapshot* that is taken
+//! before a change which may lose data. A vacuum normally keeps that snapshot, so that the change
+//! can be undone. To have it erased, the owner shortens the collection's history retention.
 
 use aerodb_proto::{Collection, EraseDroppedValues};
 
@@ -17,19 +21,18 @@ use crate::storage::state::{DOC, keys};
 /// The rows that one step examines, and their approximate size.
 const STEP_ROWS_MAX: usize = 1_000;
 const STEP_BYTES_MAX: usize = 1 << 20;
-/// A vacuum keeps the automatic snapshots of collections that retain history for at least this
-/// long, which is the default. A shorter retention shows that the owner prefers erasure to undo.
+/// The default history retention. A shorter one lets a vacuum delete automatic snapshots.
 const UNDO_RETENTION_SECONDS_MIN: u64 = 3_600;
 
 /// The snapshots and the history that hold earlier data of a vacuum's collections.
 #[derive(Debug, Default)]
 pub struct VacuumRetention {
-    /// The automatic snapshots that cover only these collections, and are older than the shortened
-    /// history retention of each. The deletion that is to be erased has usually created one.
+    /// The names of the automatic snapshots that the vacuum can delete.
     pub expired_snapshots: Vec<String>,
-    /// The other snapshots.
+    /// The names of the snapshots that must be kept.
     pub kept_snapshots: Vec<String>,
-    /// The collections, including that of users, whose history has not expired.
+    /// The names of the collections with unexpired history. Of the system collections, only
+    /// `_users` is listed.
     pub kept_history: Vec<String>,
 }
 
@@ -50,7 +53,7 @@ impl StateView {
 
     /// The IDs of the collection `name`, and of dropped ones of that name that are still stored.
     pub fn list_stored_collections(&self, name: &str) -> Vec<u32> {
-        self.catalog.iter().filter(|it| read_last_name(it) == name).map(|it| it.id).collect()
+        self.catalog.iter().filter(|it| find_display_name(it) == name).map(|it| it.id).collect()
     }
 
     /// Lists the snapshots and histories that still contain old rows of `scope` at `now_ms`.
@@ -62,31 +65,21 @@ impl StateView {
         scope: &VacuumScope,
         now_ms: u64,
     ) -> Result<VacuumRetention, QueryError> {
-        let is_expired = |snapshot: &SnapshotSummary| {
-            let age_ms = now_ms.saturating_sub(unix_ms(&snapshot.created_at).unwrap_or(now_ms));
-            let mut covered =
-                snapshot.collections.iter().filter_map(|it| self.catalog.by_id(it.id));
-            covered.all(|it| {
-                let retention_seconds = it.history_retention_seconds.max(1);
-                let is_shortened = retention_seconds < UNDO_RETENTION_SECONDS_MIN
-                    && !is_system(read_last_name(it));
-                scope.covers(it.id) && is_shortened && age_ms / 1_000 >= retention_seconds
-            })
-        };
-
         let mut snapshots = self.snapshot_summaries()?.to_vec();
 
-        // Keep the snapshots that overlap the scope. ID 0 marks a collection that did not exist
-        // yet.
+        // Consider only the snapshots that overlap the scope. ID 0 marks a collection that did not
+        // exist when the snapshot was taken.
         snapshots.retain(|snapshot| {
             snapshot.collections.iter().any(|it| it.id != 0 && scope.covers(it.id))
         });
 
-        // Only automatic snapshots that no running restore uses can be deleted.
+        // The eviction list omits manual snapshots and those that a running restore uses. Its order
+        // does not matter here.
         let evictable = sort_for_eviction(snapshots.clone(), &self.restore_jobs()?);
         let mut retention = VacuumRetention::default();
         for snapshot in snapshots {
-            if is_expired(&snapshot) && evictable.iter().any(|it| it.name == snapshot.name) {
+            let is_evictable = evictable.iter().any(|it| it.name == snapshot.name);
+            if is_evictable && self.may_vacuum_snapshot(&snapshot, scope, now_ms) {
                 retention.expired_snapshots.push(snapshot.name);
             } else {
                 retention.kept_snapshots.push(snapshot.name);
@@ -110,6 +103,28 @@ impl StateView {
         Ok(retention)
     }
 
+    /// Whether every collection in `snapshot` permits deleting it. Each must be a user collection
+    /// in `scope`, with a shortened history retention that the snapshot has outlived.
+    fn may_vacuum_snapshot(
+        &self,
+        snapshot: &SnapshotSummary,
+        scope: &VacuumScope,
+        now_ms: u64,
+    ) -> bool {
+        let created_ms = unix_ms(&snapshot.created_at).unwrap_or(now_ms);
+        let age_seconds = now_ms.saturating_sub(created_ms) / 1_000;
+        let mut collections =
+            snapshot.collections.iter().filter_map(|it| self.catalog.by_id(it.id));
+        collections.all(|collection| {
+            // A stored retention of 0 means one second.
+            let retention_seconds = collection.history_retention_seconds.max(1);
+            scope.covers(collection.id)
+                && !is_system(find_display_name(collection))
+                && retention_seconds < UNDO_RETENTION_SECONDS_MIN
+                && age_seconds >= retention_seconds
+        })
+    }
+
     /// Examines some rows after the ID `after` for values of columns that were dropped up to
     /// `up_to_revision`. Returns the step that erases them and the last ID examined, or `None` at
     /// the end of the collection.
@@ -126,11 +141,16 @@ impl StateView {
         if changes.is_empty() {
             return Ok(None);
         }
+
+        // Pins are the revisions of the collection's snapshots, which still need their columns.
         let dropped =
             DroppedValues { changes, pins: self.pins()?.of(collection_id), up_to_revision };
-        let from = keys::doc(collection_id, &keys::ids_after(after).0);
+        let (first_id, _) = keys::ids_after(after);
+        let from = keys::doc(collection_id, &first_id);
         let to = keys::collection_end(collection_id);
-        let mut scan = self.snapshot.scan(DOC, &from, &to, false);
+        let is_reversed = false;
+        let mut scan = self.snapshot.scan(DOC, &from, &to, is_reversed);
+
         let mut step = EraseDroppedValues { collection_id, up_to_revision, ids: Vec::new() };
         let mut last_id = None;
         let mut bytes = 0;
@@ -139,7 +159,10 @@ impl StateView {
             let id = String::from_utf8(keys::doc_id(key).to_vec());
             let id = id.map_err(|error| Error::malformed("an id", error))?;
             let (revision, body) = DocumentRecord::split(value)?;
-            if dropped.remove_from(revision, body)?.is_some() {
+            // The cleaned copy exists only if the row has dropped values. It is discarded here,
+            // because the leader computes it again when it runs the step.
+            let cleaned_copy = dropped.remove_from(revision, body)?;
+            if cleaned_copy.is_some() {
                 step.ids.push(id.clone());
             }
             last_id = Some(id);
@@ -153,6 +176,6 @@ impl StateView {
 }
 
 /// The name of a collection, or the one that it had when it was dropped.
-fn read_last_name(collection: &Collection) -> &str {
+fn find_display_name(collection: &Collection) -> &str {
     collection.dropped().map_or(&collection.name, |dropped| &dropped.name)
 }

@@ -19,7 +19,8 @@ const ACTION: &str = "replacing the MANIFEST";
 
 /// Starts a new MANIFEST that lists only the current tables.
 pub(super) fn replace_manifest(db: &DB) -> Result<()> {
-    // Only a change of the tables writes to the MANIFEST, so flush the unused default family.
+    // Only a change of the tables writes to the MANIFEST. Cause one by flushing a dummy deletion in
+    // the unused default column family.
     let mut options = WriteOptions::default();
     options.disable_wal(true);
     set_options(db, AT_NEXT_CHANGE)?;

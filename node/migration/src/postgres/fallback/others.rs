@@ -79,7 +79,7 @@ const FUNCTION: NoteWording = (
     "if the app calls it, create a stored query or a function with the same name",
 );
 
-const CONDITION: NoteWording = (
+const POLICY_FUNCTION: NoteWording = (
     "the function's checks are inlined into the policies that call it, but the function is not \
      available to `rpc`",
     "if the app also calls it directly, create a function with the same name",
@@ -87,7 +87,8 @@ const CONDITION: NoteWording = (
 
 /// Adds a stored query for each view and function that can be one, and notes about all code.
 pub(super) fn add_code(source: &SourceDatabase, plan: &mut ProjectPlan) {
-    // The statements that are reported as skipped already.
+    // A statement that already has a note gets no second one. A `place` is its location in the
+    // source, and is empty if a note has none.
     let mut reported_locations: BTreeSet<_> =
         plan.notes.iter().map(|note| note.place.clone()).collect();
     reported_locations.remove("");
@@ -103,14 +104,15 @@ pub(super) fn add_code(source: &SourceDatabase, plan: &mut ProjectPlan) {
         notes.extend(note.map(|note| note.at(&function.source.place)));
     }
 
-    for view in source
-        .list_views()
-        .filter(|it| is_app_schema(&it.key.0) && !reported_locations.contains(&it.place))
-    {
+    for view in source.list_views() {
+        let (schema, name) = view.key;
+        if !is_app_schema(schema) || reported_locations.contains(&view.place) {
+            continue;
+        }
         let query = view.query.and_then(parse_query).and_then(|it| stored_query(source, &it, &[]));
         let note = query.and_then(|query| add_query(view.key, query, plan));
-        let note = note
-            .unwrap_or_else(|| describe(NoteKind::Missing, format!("view {}", view.key.1), VIEW));
+        let note =
+            note.unwrap_or_else(|| describe(NoteKind::Missing, format!("view {name}"), VIEW));
         notes.push(note.at(&view.place));
     }
 
@@ -164,7 +166,7 @@ fn add_function(
         if policy_calls.iter().any(|it| it.can_mean(schema, name))
             && query_function(create).is_some()
         {
-            return Some(describe(NoteKind::Differs, subject, CONDITION));
+            return Some(describe(NoteKind::Differs, subject, POLICY_FUNCTION));
         }
     }
     Some(describe(NoteKind::Missing, subject, FUNCTION))
@@ -173,7 +175,8 @@ fn add_function(
 /// Converts a function that returns the rows of one query to the JSON of a stored query.
 fn translate_function(source: &SourceDatabase, create: &CreateFunction) -> Option<Value> {
     let mut arguments = create.args.iter().flatten();
-    // `rpc` returns a list only for a set of rows, whose type has a schema.
+    // A stored query returns a list of rows, so the function must do so too. A row type such as
+    // `public.todos` is told from a scalar type by its schema.
     let Some(FunctionReturnType::SetOf(row)) = &create.return_type else { return None };
     if !type_text(row).contains('.')
         || arguments.any(|it| it.name.is_none() || it.default_expr.is_some())

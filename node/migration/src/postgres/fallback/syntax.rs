@@ -77,24 +77,25 @@ fn parse_body_query(text: &str, language: Option<&str>) -> Option<Query> {
     if language != Some("plpgsql") {
         return parse_query(text);
     }
-    let parse = |returns_set| {
-        StatementOutline::parse_function(
-            text,
-            &BodySignature { returns_set, has_value: !returns_set, ..BodySignature::default() },
-        )
-    };
 
     // `RETURN QUERY` parses only in a set-returning function, so try both kinds.
-    let (block, kind) = match parse(false) {
+    // The outline has no kind for `RETURN QUERY`, and reports it as `Other`.
+    let scalar = BodySignature { has_value: true, ..BodySignature::default() };
+    let set_returning = BodySignature { returns_set: true, ..BodySignature::default() };
+    let (block, expected_kind) = match StatementOutline::parse_function(text, &scalar) {
         Ok(block) => (block, OutlineKind::Return),
-        Err(_) => (parse(true).ok()?, OutlineKind::Other),
+        Err(_) => {
+            (StatementOutline::parse_function(text, &set_returning).ok()?, OutlineKind::Other)
+        }
     };
-    // The block must have no exception handlers, and one statement with one query.
+
+    // `lists` are the nested statement lists: for a block, its body and its exception handlers.
+    // Require no handlers, and one statement with one query.
     let [body] = &block.lists[..] else { return None };
     let [statement] = &body[..] else { return None };
     let [query] = &statement.queries[..] else { return None };
-    let is_alone = block.queries.is_empty() && statement.lists.is_empty();
-    if is_alone && statement.kind == kind { parse_query(query) } else { None }
+    let is_only_query = block.queries.is_empty() && statement.lists.is_empty();
+    if is_only_query && statement.kind == expected_kind { parse_query(query) } else { None }
 }
 
 /// Parses `text` if it is exactly one query.

@@ -31,7 +31,8 @@ pub(super) enum ExposureGuard {
 }
 
 /// Returns the version of the file before which the default grants must be revoked, if any.
-/// `checked` is the dry run of `files`; in that case it is replaced by one with the revocation.
+/// `checked` is the result of a dry run of `files`. If a version is returned, `checked` is replaced
+/// by the result of a dry run that includes the revocation.
 pub(super) async fn guard_exposure(
     guard: ExposureGuard,
     session: &MigrationSession<'_>,
@@ -77,6 +78,7 @@ fn describe_exposure(granted: &MigrationStatus, revoked: &MigrationStatus) -> Op
     if opened.is_empty() {
         return None;
     }
+    // The part of an entry before its last colon names the object.
     let objects = opened.iter().filter_map(|grant| Some(grant.rsplit_once(':')?.0));
     let objects = Vec::from_iter(objects.collect::<BTreeSet<_>>()).join(", ");
     Some(format!(

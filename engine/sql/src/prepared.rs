@@ -112,7 +112,10 @@ impl PreparedStatement {
         self.bytes += types.len() * (size_of::<VariableSyntax>() + 2 * size_of::<SqlType>());
         let bound = infer_parameter_types(catalog, path, program, types).and_then(|declared| {
             self.declared_parameters = declared;
-            bind_query(catalog, path, program, 0, types, &[]).0
+            let query_id = 0;
+            // The plan is shared between sessions, so it is bound without temporary tables.
+            let (query, _node_count) = bind_query(catalog, path, program, query_id, types, &[]);
+            query
         });
         match bound {
             Ok(query) => {

@@ -22,12 +22,17 @@ const WRITE_STEPS: usize = 8;
 /// How many invisible versions are skipped in one step.
 const VERSIONS_PER_STEP: usize = 4;
 
+/// Copying this many columns of a row costs one step.
+const COLUMNS_PER_STEP: usize = 4;
+/// The end of the lifetime of a version that has not been deleted.
+const STILL_CURRENT: usize = usize::MAX;
+
 /// The last value of each `serial` column, by its position.
 pub(crate) type SerialValues = BTreeMap<usize, i64>;
 
 struct RowVersion {
     values: Vec<SqlValue>,
-    /// The logical times at which it is visible. The end is `usize::MAX` while the version is
+    /// The logical times at which it is visible. The end is `STILL_CURRENT` while the version is
     /// current, and 0 once its insert has been rolled back.
     lifetime: std::ops::Range<usize>,
 }
@@ -135,12 +140,12 @@ impl TableRows {
         for (index, key) in self.indexes.iter_mut().zip(keys) {
             index.insert((key, self.versions.len()));
         }
-        self.versions.push(RowVersion { values, lifetime: time..usize::MAX });
+        self.versions.push(RowVersion { values, lifetime: time..STILL_CURRENT });
         Ok(())
     }
 
     /// The versions that can meet `conditions`, if an index serves them.
-    fn narrow(&self, conditions: &[ScanCondition<'_>]) -> Option<Vec<usize>> {
+    fn find_by_index(&self, conditions: &[ScanCondition<'_>]) -> Option<Vec<usize>> {
         let prefixes = self.table.definition.indexes.iter().map(|index| {
             index
                 .fields
@@ -189,6 +194,7 @@ impl TemporaryTables {
         }
         let indexes = vec![BTreeSet::new(); table.definition.indexes.len()];
         let mut rows = TableRows { table, versions: Vec::new(), indexes, serials };
+        // The initial rows are visible from time 0 on, and so in every snapshot.
         initial.into_iter().try_for_each(|values| rows.append(values, 0, meter))?;
         self.tables.push(rows);
         self.log.push(TableChange::Created);
@@ -204,7 +210,8 @@ impl TemporaryTables {
     ) -> SqlResult<(Vec<Vec<SqlValue>>, SerialValues)> {
         let table = self.locate(table)?;
         meter.spend(
-            self.tables[table].versions.len() * (1 + self.tables[table].table.width() / 4),
+            self.tables[table].versions.len()
+                * (1 + self.tables[table].table.width() / COLUMNS_PER_STEP),
         )?;
         let rows = self.tables.remove(table);
         let current = rows.versions.iter().filter(|row| row.lifetime.contains(&self.now()));
@@ -230,7 +237,7 @@ impl TemporaryTables {
                     self.tables[table].versions[version].lifetime.end = 0
                 }
                 TableChange::Deleted { table, version } => {
-                    self.tables[table].versions[version].lifetime.end = usize::MAX
+                    self.tables[table].versions[version].lifetime.end = STILL_CURRENT
                 }
             }
         }
@@ -249,7 +256,7 @@ impl TemporaryTables {
         meter.report_path(ScanPath { access: "temporary table", index: None });
         let mut page = ScanPage::default();
         // An index lookup returns one page. A full scan is paged, with the next version as cursor.
-        let versions = rows.narrow(request.conditions).unwrap_or_else(|| {
+        let versions = rows.find_by_index(request.conditions).unwrap_or_else(|| {
             let start = request.cursor.as_deref().and_then(|it| it.downcast_ref::<usize>());
             let start = start.copied().unwrap_or(0);
             let end = rows.versions.len().min(start + request.rows_wanted);
@@ -261,7 +268,7 @@ impl TemporaryTables {
         meter.spend(versions.len() / VERSIONS_PER_STEP)?;
         let time = self.snapshot.unwrap_or(self.now());
         for row in versions.into_iter().filter_map(|version| rows.read(version, time)) {
-            meter.spend(2 + row.values.len() / 4)?;
+            meter.spend(2 + row.values.len() / COLUMNS_PER_STEP)?;
             page.rows.push(row);
         }
         Ok(page)
@@ -308,7 +315,7 @@ impl TemporaryTables {
         if let Some(old) = old {
             let version: usize = old.key.parse().unwrap_or(usize::MAX);
             let Some(row) =
-                rows.versions.get_mut(version).filter(|it| it.lifetime.end == usize::MAX)
+                rows.versions.get_mut(version).filter(|it| it.lifetime.end == STILL_CURRENT)
             else {
                 bail!(
                     sqlstate::TRIGGERED_DATA_CHANGE_VIOLATION,

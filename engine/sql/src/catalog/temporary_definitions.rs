@@ -104,7 +104,8 @@ impl SqlCatalog {
         Ok(table)
     }
 
-    /// Adds columns and constraints to a temporary table.
+    /// Adds columns and constraints to a temporary table. With `IF NOT EXISTS` (`is_optional`), a
+    /// column that already exists is skipped.
     pub(crate) fn extend_temporary(
         &self,
         table: &mut TableDefinition,
@@ -127,6 +128,8 @@ impl SqlCatalog {
         added.keys.iter().try_for_each(|key| add_key(table, key))
     }
 
+    /// Returns the column that `element` declares, or the columns that `LIKE model` copies. The
+    /// model can be one of the `existing` temporary tables.
     fn define_columns(
         &self,
         element: &TableElement,
@@ -147,13 +150,14 @@ impl SqlCatalog {
                     None => self.find_readable_table(name, path)?,
                 };
                 let mut columns = model.definition.columns.clone();
-                let keys =
+                let primary_keys =
                     model.definition.indexes.iter().filter(|it| it.kind == IndexKind::Primary);
                 for (at, column) in columns.iter_mut().enumerate() {
                     // An auto-generated primary key is nullable in the model's definition, so that
                     // inserts can omit it. The copy generates no values, and must be `NOT NULL`.
-                    column.is_not_null |=
-                        keys.clone().any(|key| key.fields.contains(&TableField::Column(at)));
+                    column.is_not_null |= primary_keys
+                        .clone()
+                        .any(|key| key.fields.contains(&TableField::Column(at)));
                     if !has_defaults || !matches!(column.source, ColumnSource::Default(_)) {
                         column.source = ColumnSource::Plain;
                     }

@@ -110,11 +110,15 @@ impl DefinitionPrinter<'_> {
         meter.zone = self.zone.clone();
         Some(match SqlValue::parse(text, &literal_type).ok()? {
             SqlValue::Bool(value) => value.to_string(),
-            other => other.localize(false, &mut meter).ok()?.to_string(),
+            other => {
+                let is_json = false;
+                other.localize(is_json, &mut meter).ok()?.to_string()
+            }
         })
     }
 
-    /// Appends `::target` as an implicit cast.
+    /// Appends `::target` as an implicit cast. The result also keeps its text without the cast, for
+    /// the clauses in which PostgreSQL hides implicit casts.
     fn append_cast(&self, operand: &PrintedExpr, target: ResolvedType) -> PrintedExpr {
         let is_domain = *target.base() != target;
         // Types compare without modifiers, so a cast to an equal type changes only those.

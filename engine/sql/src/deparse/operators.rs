@@ -100,8 +100,9 @@ impl DefinitionPrinter<'_> {
         let mut parts = Vec::new();
         // Operators associate to the left, so a right operand of equal precedence needs
         // parentheses.
-        for (operand, side) in operands.iter().zip([0, 1]) {
-            let parent = precedence.map_or(OperandOf::Other, |it| OperandOf::Arithmetic(it + side));
+        for (operand, extra_precedence) in operands.iter().zip([0, 1]) {
+            let parent = precedence
+                .map_or(OperandOf::Other, |it| OperandOf::Arithmetic(it + extra_precedence));
             parts.push(self.enclose(operand, parent));
         }
         // The operator precedes its last operand, whether it has one or two.
@@ -267,6 +268,8 @@ impl DefinitionPrinter<'_> {
             if prefix.value.eq_ignore_ascii_case("symmetric") {
                 tests.push(self.print_between(subject, [high, &**value], connective)?);
             }
+            // `SYMMETRIC` tests both orders of the bounds. `BETWEEN` needs either test to pass, and
+            // `NOT BETWEEN` needs both.
             return self.connect(opposite, tests);
         }
         let lower = self.print_binary(subject, symbols[0], low)?;

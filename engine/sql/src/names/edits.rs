@@ -66,6 +66,7 @@ impl BoundNames {
             if matches!(pin, NamePin::Alias { .. }) {
                 editor.apply_pin(*position, pin);
             }
+            // `has_rivals` means that other relations are in scope, which could gain such a column.
             if matches!(pin, NamePin::Expand(_) | NamePin::Qualify { has_rivals: true, .. })
                 && editor.apply_pin(*position, pin).is_none()
             {

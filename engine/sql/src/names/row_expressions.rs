@@ -26,7 +26,9 @@ pub fn list_row_references(source: &str) -> SqlResult<Vec<RowReference>> {
         contain_panics(|| with_parser_stack(|| parse_standalone(&tokenize(source)?, &[])))?;
     let tokens = SourceTokens::read(source)?;
     let mut references = Vec::new();
-    let mut pending = list_query_operands(&program.queries[0].0);
+    // The parser represents the expression as a program with one query, `SELECT expression`.
+    let (query, _variable_scope) = &program.queries[0];
+    let mut pending = list_query_operands(query);
     while let Some(expr) = pending.pop() {
         pending.extend(list_operands(expr));
         if let SyntaxExpr::Name(parts, position) = expr

@@ -46,8 +46,11 @@ fn is_unique_lookup(scan: &ScanPlan) -> bool {
         ConditionPlan::Test(test) => is_trivial(&test.value),
         _ => false,
     };
-    scan.purpose.is_none()
-        && scan.search.is_none()
+    // A scan's purpose is the write for which it reads rows.
+    let is_plain_read = scan.purpose.is_none();
+    let is_text_or_vector_search = scan.search.is_some();
+    is_plain_read
+        && !is_text_or_vector_search
         && !SYSTEM_SCHEMAS.contains(&scan.table.definition.schema.as_str())
         && scan.conditions.iter().all(is_trivial_test)
         && scan.rate_access(&scan.conditions) == AccessClass::Unique

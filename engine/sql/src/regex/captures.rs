@@ -63,10 +63,12 @@ impl RegexSearch<'_> {
         };
         let origin = from;
         while let Some(span) = self.find_span(from, Some(preference))? {
-            if from > origin && span.start == self.text.len() && !self.retries_at_end(origin)? {
+            let is_retry = from > origin;
+            if is_retry && span.start == self.text.len() && !self.retries_at_end(origin)? {
                 break;
             }
-            let groups = self.with_scratch_memory(|search| search.check_span(span.clone()))?;
+            let groups =
+                self.with_scratch_memory(|search| search.find_span_groups(span.clone()))?;
             // If a back reference has ruled out this start, retry one character later.
             match self.text[span.start..].chars().next() {
                 Some(skipped) if groups.is_none() => from = span.start + skipped.len_utf8(),
@@ -89,7 +91,7 @@ impl RegexSearch<'_> {
     }
 
     /// Finds the groups of `span`. Back references can require another end, or rule out all.
-    fn check_span(&mut self, span: Range<usize>) -> SqlResult<Option<MatchGroups>> {
+    fn find_span_groups(&mut self, span: Range<usize>) -> SqlResult<Option<MatchGroups>> {
         let regex = self.regex;
         let ends = if regex.has_back_references {
             self.list_possible_ends(span.start)?
@@ -97,6 +99,7 @@ impl RegexSearch<'_> {
             vec![span.end]
         };
         for end in ends {
+            // Group 0 is the whole match.
             let mut trail = vec![(0, span.start..end)];
             if self.assign(&regex.plan, span.start..end, &mut trail)? {
                 let mut groups = vec![None; regex.group_count + 1];
@@ -162,6 +165,7 @@ impl RegexSearch<'_> {
             }
             CaptureStep::Sequence(parts) => search.assign_sequence(parts, range, trail),
             CaptureStep::Alternatives(branches) => search.assign_first(branches, range, trail),
+            // An empty range is zero repetitions or one empty one. Only the latter sets groups.
             CaptureStep::Repeat(body, count) if range.is_empty() => {
                 let can_skip = count.min == 0;
                 // As in PostgreSQL, no repetition follows one that reaches the end of the range.

@@ -108,6 +108,7 @@ impl CompiledRegex {
             is_anchored: parsed.root.is_anchored(),
             ignores_case: parsed.ignores_case,
             has_back_references: parsed.root.traits.has_back_references,
+            // Each byte of the pattern can have produced at most one character set.
             bytes: compiler.bytes + pattern.len() * size_of::<CharacterSet>(),
         })
     }

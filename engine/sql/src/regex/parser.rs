@@ -1,5 +1,6 @@
 //! Parses PostgreSQL's advanced regular expressions.
 
+use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -89,7 +90,9 @@ impl RegexParser<'_> {
         Ok(next)
     }
 
-    fn take_number(&mut self, radix: u32, digits_min: usize, digits_max: usize) -> Option<u32> {
+    /// Takes a number whose length is within `digits`. Consumes nothing if there is none.
+    fn take_number(&mut self, radix: u32, digits: RangeInclusive<usize>) -> Option<u32> {
+        let (digits_min, digits_max) = digits.into_inner();
         let length = self.rest.chars().take(digits_max).take_while(|it| it.is_digit(radix)).count();
         if length < digits_min {
             return None;
@@ -215,7 +218,7 @@ impl RegexParser<'_> {
     /// the automaton limits it here.
     fn read_bound(&mut self) -> Option<usize> {
         self.skip_comments();
-        let bound = self.take_number(10, 1, 6)?;
+        let bound = self.take_number(10, 1..=6)?;
         self.skip_comments();
         Some(bound as usize)
     }
@@ -308,9 +311,9 @@ impl RegexParser<'_> {
             'r' => Some('\r'),
             't' => Some('\t'),
             'v' => Some('\x0b'),
-            'u' => self.take_number(16, 4, 4).and_then(char::from_u32),
-            'U' => self.take_number(16, 8, 8).and_then(char::from_u32),
-            'x' => self.take_number(16, 1, usize::MAX).and_then(char::from_u32),
+            'u' => self.take_number(16, 4..=4).and_then(char::from_u32),
+            'U' => self.take_number(16, 8..=8).and_then(char::from_u32),
+            'x' => self.take_number(16, 1..=usize::MAX).and_then(char::from_u32),
             _ if letter.is_ascii_alphabetic() => None,
             _ => Some(letter),
         };
@@ -321,7 +324,7 @@ impl RegexParser<'_> {
     fn read_numeric_escape(&mut self) -> SqlResult<PatternItem> {
         let digits = self.rest;
         if !digits.starts_with('0')
-            && let Some(number) = self.take_number(10, 1, 9)
+            && let Some(number) = self.take_number(10, 1..=9)
             && number as usize <= self.groups.len().max(9)
         {
             return Ok(PatternItem::BackReference(number as usize));
@@ -329,7 +332,7 @@ impl RegexParser<'_> {
         self.rest = digits;
         // An octal escape is at most `\377`, so it has a third digit only if that fits a byte.
         let digits_max = if digits.starts_with(['0', '1', '2', '3']) { 3 } else { 2 };
-        let character = self.take_number(8, 1, digits_max).and_then(char::from_u32);
+        let character = self.take_number(8, 1..=digits_max).and_then(char::from_u32);
         character.map(PatternItem::Character).ok_or_else(|| reject(BAD_ESCAPE))
     }
 

@@ -140,9 +140,11 @@ impl From<NodeKind> for RegexNode {
             NodeKind::BackReference(..) => NodeTraits { has_back_references: true, ..none },
             NodeKind::Sequence(items) => none.followed_by_all(items),
             NodeKind::Alternatives(branches) => {
+                // In PostgreSQL, a pattern with `|` is always greedy.
                 let preference = Some(LengthPreference::Longest);
                 NodeTraits { preference, ..none }.followed_by_all(branches)
             }
+            // The body of `{0}` never matches, so its groups and preference do not count.
             NodeKind::Repeat(_, count, _) if count.max == Some(0) => none,
             NodeKind::Repeat(body, _, preference) => {
                 NodeTraits { preference: *preference, ..none }.followed_by(body.traits)

@@ -76,6 +76,7 @@ pub(super) fn can_eval_batch(expr: &BoundExpr) -> bool {
 /// Whether `expr` writes a slot, locks a row, or calls a function that could raise a notice.
 pub(super) fn has_row_effects(expr: &BoundExpr) -> bool {
     match expr.kind {
+        // The operand runs once for the statement, and not for each row.
         ExprKind::Once(_) => false,
         ExprKind::Store(_) | ExprKind::Call(..) => true,
         _ => expr.kind.is_volatile() || with_stack(|| expr.operands.iter().any(has_row_effects)),
@@ -156,7 +157,8 @@ impl SqlSession<'_> {
         mut visit: impl FnMut(&mut Self, &mut QueryFrame<'_>, usize) -> SqlResult<()>,
     ) -> SqlResult<()> {
         let outer_bytes = self.meter.computed_bytes;
-        // An expression that fails does not restore the subject.
+        // The subject is the temporary value of the innermost `ExprKind::Let`. An expression that
+        // fails does not restore it, and a row's error is deferred, so restore it here.
         let subject = frame.subject.clone();
         self.visit_batch(batch, |session, batch, position| {
             session.poll_interrupt()?;

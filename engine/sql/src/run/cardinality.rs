@@ -18,6 +18,10 @@ const ASSUMED_GROUP_ROWS: f64 = 8.0;
 /// The maximum number of plan nodes that one estimate visits. CTEs can be reached on exponentially
 /// many paths.
 const VISITED_NODES_MAX: usize = 512;
+/// The steps that are charged for each visited plan node.
+const STEPS_PER_NODE: usize = 4;
+/// The steps that are charged for each sampled value of a key.
+const STEPS_PER_SAMPLED_KEY: usize = 4;
 
 /// The state of one estimate of a join.
 #[derive(Default)]
@@ -69,7 +73,7 @@ impl SqlSession<'_> {
         plan: &PlanNode,
         context: &mut EstimateContext,
     ) -> SqlResult<RowEstimate> {
-        self.meter.spend(4)?;
+        self.meter.spend(STEPS_PER_NODE)?;
         context.visited_nodes += 1;
         context.is_incomplete |= context.visited_nodes > VISITED_NODES_MAX;
         if context.is_incomplete {
@@ -102,6 +106,7 @@ impl SqlSession<'_> {
                     .filter_map(|(it, slot)| Some((it.as_slot()?, slot)));
                 self.estimate_copies(frame, input, copies.collect(), context)?
             }
+            // Rows that are already in memory have a known count, and cost nothing.
             PlanNode::Buffered { buffer, .. } if let Some(rows) = &frame.buffers[*buffer] => {
                 RowEstimate::new(rows.len() as f64, 0.0)
             }
@@ -122,6 +127,8 @@ impl SqlSession<'_> {
             }
             PlanNode::Sort(sort) => self.estimate_cardinality(frame, &sort.input, context)?,
             PlanNode::Window { input, .. } => self.estimate_cardinality(frame, input, context)?,
+            // A view's security barrier. The conditions that were pushed into the view read
+            // `operands`, so compute those first.
             PlanNode::Barrier(barrier) => {
                 self.speculate(frame, |it, frame| {
                     it.fill_slots(frame, &barrier.operands, barrier.slots.end)
@@ -142,6 +149,7 @@ impl SqlSession<'_> {
                 let right = self.estimate_cardinality(frame, &sides[1], context)?;
                 RowEstimate::new(left.rows + right.rows, left.cost + right.cost)
             }
+            // A join whose order is chosen at run time. With a `group`, any order is possible.
             PlanNode::Choice(_, Some(group)) => self.estimate_nested_join(frame, group, context)?,
             PlanNode::Choice(candidates, None) => {
                 self.estimate_cardinality(frame, &candidates[0].plan, context)?
@@ -217,8 +225,9 @@ impl SqlSession<'_> {
             .partition(|key| scan.is_unique_by(|slot| slot == *key));
         let (tests, untested): (Vec<&BoundExpr>, Vec<&BoundExpr>) =
             conditions.iter().partition(|it| {
-                is_simple_test(it)
-                    && !it.is_costly(&|_| true, &|buffer| frame.buffers[buffer].is_some())
+                let is_row_slot = |_: usize| true;
+                let is_loaded = |buffer: usize| frame.buffers[buffer].is_some();
+                is_simple_test(it) && !it.is_costly(&is_row_slot, &is_loaded)
             });
         let mut columns: Vec<_> = slots.clone().map(|slot| other_keys.contains(&slot)).collect();
         for test in &tests {
@@ -250,7 +259,7 @@ impl SqlSession<'_> {
             context.columns.insert(key, DistinctValues { count: total, is_exact: true });
         }
         for key in other_keys {
-            self.meter.spend(4 * sample.rows.len())?;
+            self.meter.spend(STEPS_PER_SAMPLED_KEY * sample.rows.len())?;
             context.columns.extend(estimate_distinct(&sample, key - scan.base).map(|it| (key, it)));
         }
 

@@ -1,5 +1,7 @@
 //! Runs common table expressions (CTEs). A *streamed* CTE sends its rows directly to its only
 //! reader. Any other is loaded into one of the frame's buffers when it is first read.
+//!
+//! The methods that take a consumer return whether it wants more rows.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -74,6 +76,7 @@ impl<'a> SqlSession<'a> {
         input: &PlanNode,
         consumer: &mut dyn RowConsumer<'a>,
     ) -> SqlResult<bool> {
+        // Discard the rows of an earlier run, such as that for another outer row of a subquery.
         ctes.iter().for_each(|cte| frame.buffers[cte.buffer] = None);
         // A write whose rows are read runs before any scan is open. As in PostgreSQL, the other
         // writes follow the main statement, in reverse order.
@@ -116,6 +119,7 @@ impl<'a> SqlSession<'a> {
             }
             self.load_cte(frame, cte)?;
         } else if let Some(partition) = frame.partitions.get(&buffer).cloned() {
+            // A decorrelated subquery reads only the rows that match the current outer row.
             let rows = partition.list_rows().map(|row| row.iter().cloned());
             return self
                 .emit_rows(frame, rows, base.., &mut |it, frame| consumer.push_row(it, frame));

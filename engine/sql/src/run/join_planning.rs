@@ -91,8 +91,8 @@ impl<'a> SqlSession<'a> {
         let CandidateChoice { position, is_final } = self.choose_candidate(frame, candidates)?;
         let candidate = &candidates[position];
         // A limit does not stop a join whose rows must all be read and sorted.
-        let is_sorted = !candidate.is_ordered && candidates.iter().any(|it| it.is_ordered);
-        let limit = if is_sorted { None } else { rows_wanted };
+        let needs_sorting = !candidate.is_ordered && candidates.iter().any(|it| it.is_ordered);
+        let limit = if needs_sorting { None } else { rows_wanted };
         let wants_many_rows = rows_wanted.is_none_or(|rows| rows > SORTED_ROWS_MAX);
 
         // Keep the candidate if it is known to be good (`is_final`), if a small limit will stop it
@@ -130,7 +130,8 @@ impl<'a> SqlSession<'a> {
     }
 
     /// Returns the cheapest plan for `group`, or `None` to keep `candidate`. The loop runs at most
-    /// twice: without samples, and then with them if even the best order is costly.
+    /// twice: first without samples, and again with samples if even the best order is costly.
+    /// `limit` is the number of rows after which `candidate` would stop.
     fn plan_from_data(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -189,6 +190,7 @@ impl<'a> SqlSession<'a> {
         for (condition, _) in &group.conditions {
             let keys = match &condition.kind {
                 ExprKind::Exists(keys) => &*keys.0,
+                // In `value IN (subquery)`, the subquery is the last operand.
                 _ if let Some((keys, _)) =
                     condition.operands.last().and_then(|it| it.as_probed()) =>
                 {

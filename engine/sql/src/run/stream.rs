@@ -25,8 +25,13 @@ impl SqlSession<'_> {
         context: &QueryContext<'_>,
         sink: Option<&mut dyn ResultSink>,
     ) -> SqlResult<QueryResult> {
-        let Some(sink) = sink else { return Ok(self.run_query(context, 0, usize::MAX)?.0) };
-        self.with_query(context, 0, |session, query, frame| {
+        // A top-level statement has only one query.
+        let query_id = 0;
+        let Some(sink) = sink else {
+            let (result, ..) = self.run_query(context, query_id, usize::MAX)?;
+            return Ok(result);
+        };
+        self.with_query(context, query_id, |session, query, frame| {
             if query.returns_rows {
                 sink.begin_result(&query.row_type)?;
             }
@@ -41,6 +46,7 @@ impl SqlSession<'_> {
                     wants_more = sink.push_row(&row, &mut session.meter)?;
                 }
                 row.clear();
+                // The sink can stop only a read. Other statements must finish for their effects.
                 Ok(wants_more || query.is_write || !query.returns_rows)
             })?;
             Ok(QueryResult { row_type: query.row_type.clone(), rows: Vec::new(), row_count })

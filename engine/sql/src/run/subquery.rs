@@ -78,6 +78,7 @@ impl LoadedPartitions {
             None => &mut self.unmatched,
         };
         let added = self.rows.push(row);
+        // This is a placeholder until the row gets a successor. `row_count` ends the chain.
         self.next_rows.push(added);
         if chain.row_count == 0 {
             chain.first = added;
@@ -253,8 +254,9 @@ impl SqlSession<'_> {
         match self
             .try_buffering(frame, |it, frame| it.load_partitions(frame, source, &mut partitions))?
         {
-            Some(true) => return Ok(Some(partitions)),
-            Some(false) => self.meter.release(partitions.bytes),
+            Some(is_complete) if is_complete => return Ok(Some(partitions)),
+            // Memory ran short.
+            Some(_) => self.meter.release(partitions.bytes),
             // Operators that fail do not release their memory.
             None => self.meter.statement_bytes = bytes_before,
         }

@@ -53,7 +53,8 @@ impl SqlSession<'_> {
                 return self.create_temporary(context, syntax).map(Some);
             }
             TableCommand::Truncate(syntax) => {
-                return Ok(self.truncate(context, syntax)?.then_some(0));
+                let is_truncated = self.truncate(context, syntax)?;
+                return Ok(is_truncated.then_some(0));
             }
             TableCommand::Extend { table, added } => {
                 let Some(table) = self.find_temporary(table, context.path)? else {
@@ -232,6 +233,7 @@ impl SqlSession<'_> {
             );
         }
         for trigger in self.catalog.triggers(table) {
+            // These triggers block writes, and the generated `DELETE` would bypass them.
             let is_guard =
                 matches!(trigger.action, TriggerAction::Materialized | TriggerAction::RefuseWrite);
             if is_guard || trigger.syntax.firing.has_truncate {
@@ -244,6 +246,7 @@ impl SqlSession<'_> {
         if !syntax.restarts {
             return Ok(());
         }
+        // `DELETE` cannot restart a sequence, so `RESTART IDENTITY` needs a table without one.
         for column in &table.definition.columns {
             self.meter.spend(PARSE_STEPS)?;
             if self

@@ -56,8 +56,8 @@ impl TreeLowering<'_> {
         Ok(grouping)
     }
 
-    /// Enforces the limits before a list of sets is built.
-    fn count_sets(&mut self, set_count: usize, key_count: usize) -> SqlResult<()> {
+    /// Adds a list of sets to the statement's total, and fails if that exceeds a limit.
+    fn charge_sets(&mut self, set_count: usize, key_count: usize) -> SqlResult<()> {
         // Nodes below feature level 10 cannot run grouping sets.
         self.require_level_10();
         self.grouping_set_keys += set_count + key_count;
@@ -73,7 +73,7 @@ impl TreeLowering<'_> {
     /// The union of each set in `left` with each set in `right`.
     fn multiply_sets(&mut self, left: &[Vec<usize>], right: &[Vec<usize>]) -> SqlResult<KeySets> {
         let key_count = count_keys(left) * right.len() + count_keys(right) * left.len();
-        self.count_sets(left.len() * right.len(), key_count)?;
+        self.charge_sets(left.len() * right.len(), key_count)?;
         let mut product = Vec::new();
         for first in left {
             product.extend(right.iter().map(|second| [&first[..], &second[..]].concat()));
@@ -89,13 +89,14 @@ impl TreeLowering<'_> {
             for element in nested {
                 sets.extend(self.descend(|this| this.lower_sets(element, keys))?);
             }
-            self.count_sets(sets.len(), 0)?;
+            // Concatenating the lists copies no keys, so only the sets are charged.
+            self.charge_sets(sets.len(), 0)?;
         } else if let Some(units) = match_call(element, "rollup") {
             // `ROLLUP (a, b)` gives every prefix, longest first: `(a, b)`, `(a)` and `()`.
             let mut prefix = Vec::new();
             for unit in units {
                 prefix.extend(self.lower_key_list(unit, keys)?);
-                self.count_sets(sets.len(), prefix.len())?;
+                self.charge_sets(sets.len(), prefix.len())?;
                 sets.insert(0, prefix.clone());
             }
         } else if let Some(units) = match_call(element, "cube") {

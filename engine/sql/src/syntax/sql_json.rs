@@ -111,6 +111,13 @@ impl CallSyntax {
     }
 }
 
+/// What a constructor or an aggregate builds.
+#[derive(Clone, Copy, PartialEq)]
+enum JsonContainerKind {
+    Array,
+    Object,
+}
+
 type ParseResult<T> = Result<T, ParserError>;
 
 /// Parses a SQL/JSON function, if one is next. Other calls of these names are left to `sqlparser`,
@@ -281,15 +288,16 @@ impl<'p, 'a> JsonCallParser<'p, 'a> {
                 self.operands.push(Expr::Function(make_function(Ident::new("array"), query)));
                 self.add_flag(JsonClause::Query);
             }
-            "json_array" | "json_arrayagg" => self.read_entries(false)?,
-            "json_object" | "json_objectagg" => self.read_entries(true)?,
+            "json_array" | "json_arrayagg" => self.read_entries(JsonContainerKind::Array)?,
+            "json_object" | "json_objectagg" => self.read_entries(JsonContainerKind::Object)?,
             _ => return self.read_path_arguments(name),
         }
         self.read_returning()
     }
 
-    /// Reads the elements of an array, or with `has_keys` the members of an object.
-    fn read_entries(&mut self, has_keys: bool) -> ParseResult<()> {
+    /// Reads the elements of an array or the members of an object.
+    fn read_entries(&mut self, kind: JsonContainerKind) -> ParseResult<()> {
+        let has_keys = kind == JsonContainerKind::Object;
         let mut has_more = !self.is_at(")") && !self.is_at("returning");
         while has_more {
             self.read_operand()?;
@@ -307,7 +315,8 @@ impl<'p, 'a> JsonCallParser<'p, 'a> {
             ("null on null", JsonClause::NullOnNull),
             ("absent on null", JsonClause::AbsentOnNull),
         ];
-        // The default is stated for an object, which tells it from `json_object(keys, values)`.
+        // An object always gets this clause, even if it is only the default. That distinguishes the
+        // call from the older function `json_object(keys, values)`.
         if !self.eat_flag(&nulls) && has_keys {
             self.add_flag(JsonClause::NullOnNull);
         }

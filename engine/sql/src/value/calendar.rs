@@ -51,8 +51,11 @@ pub(crate) fn split_date(days: i64) -> (i64, i64, i64) {
         rest -= cycles * length;
         year += cycles * years;
     }
-    let months = (rest * 5 + 2) / 153;
-    (year + (months + 2) / 12, (months + 2) % 12 + 1, rest - (months * 153 + 2) / 5 + 1)
+    // `rest` now counts days since March 1. From there on, every five months have 153 days.
+    let months_since_march = (rest * 5 + 2) / 153;
+    let day = rest - (months_since_march * 153 + 2) / 5 + 1;
+    let months_since_january = months_since_march + 2;
+    (year + months_since_january / 12, months_since_january % 12 + 1, day)
 }
 
 /// Days since Monday.

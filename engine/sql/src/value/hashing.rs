@@ -27,6 +27,7 @@ impl Hash for SqlValue {
             Self::Text(text) => text.hash(state),
             Self::Citext(text) => {
                 text.chars().flat_map(char::to_lowercase).for_each(|it| it.hash(state));
+                // End with a non-character, so that the keys `(ab, c)` and `(a, bc)` differ.
                 state.write_u32(u32::MAX);
             }
             Self::Bytes(bytes) => bytes.hash(state),

@@ -146,11 +146,14 @@ impl SqlValue {
         match (json.type_name(), target) {
             ("array", SqlType::Array(element)) => {
                 let items = json.list_entries().map(|(_, item)| {
+                    // A row is written as an object, so an inner array is a further dimension.
                     let is_dimension = element.is_row() && item.starts_with('[');
                     Self::parse_rendered(item, if is_dimension { target } else { element }, charge)
                 });
                 items.collect::<SqlResult<_>>().map(Self::array)
             }
+            // A row of a schemaless collection takes the last arm, which collects the members that
+            // have no column into `UNDECLARED_FIELDS`.
             ("object", SqlType::Row(row)) if row.find(UNDECLARED_FIELDS).is_none() => {
                 charge(row.fields.len() * (size_of::<Self>() + json.list_entries().len()))?;
                 let values = row.fields.iter().map(|(name, field_type)| {

@@ -10,6 +10,9 @@ use crate::builtins::{CallContext, FunctionRegistry};
 use crate::sqlstate::{ARRAY_SUBSCRIPT_ERROR, INVALID_PARAMETER_VALUE, NULL_VALUE_NOT_ALLOWED};
 use crate::{SqlResult, SqlValue};
 
+/// The arguments after the optional weights: the vector, the query and the normalization.
+const FIXED_ARGUMENTS: usize = 3;
+
 /// The arguments `([weights,] vector, query, normalization)`.
 struct RankArguments {
     options: RankOptions,
@@ -17,7 +20,8 @@ struct RankArguments {
     query: TextQuery,
 }
 
-/// Reads the weights of D, C, B and A. A negative one keeps its default.
+/// Copies `given`, which is in the order D, C, B, A, into `weights`, which is in the order A to D.
+/// A negative weight keeps its default.
 fn read_weights(given: &[SqlValue], weights: &mut [f32; 4]) -> SqlResult<()> {
     if given.len() < weights.len() {
         bail!(ARRAY_SUBSCRIPT_ERROR, "array of weight is too short");
@@ -37,7 +41,7 @@ fn read_weights(given: &[SqlValue], weights: &mut [f32; 4]) -> SqlResult<()> {
 }
 
 fn read_arguments(context: &mut CallContext<'_, '_>, all: &[SqlValue]) -> SqlResult<RankArguments> {
-    let (weights, arguments) = all.split_at(all.len() - 3);
+    let (weights, arguments) = all.split_at(all.len() - FIXED_ARGUMENTS);
     let mut options = RankOptions { normalization: arguments[2].int(), ..RankOptions::default() };
     if let [weights] = weights {
         read_weights(weights.items(), &mut options.weights)?;
@@ -47,6 +51,7 @@ fn read_arguments(context: &mut CallContext<'_, '_>, all: &[SqlValue]) -> SqlRes
     let language = value.source_language();
     charge_lexemes(context, stored.len())?;
     if let Some(search) = &value.native {
+        // Charge for testing the match: the work grows with the text and the query's complexity.
         context.spend(stored.len() * value.query.work_factor() / 2)?;
         // A native search also finds rows that PostgreSQL would not, for example by ignoring
         // accents. They must not get the rank of a row that does not match.
@@ -77,6 +82,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         "tsvector, tsquery, int4 = 0 -> float4; float4[], tsvector, tsquery, int4 = 0 -> float4";
     const OF_TEXT: &str =
         "text, tsquery, int4 = 0 -> float4; float4[], text, tsquery, int4 = 0 -> float4";
+    // With `aerodb.postgres_rules` off, a `tsvector` is represented as `text`.
     r.add_with_rules("ts_rank", OF_VECTOR, rank);
     r.add_with_rules("ts_rank_cd", OF_VECTOR, rank_covers);
     r.add_without_rules("ts_rank", OF_TEXT, rank);

@@ -1,5 +1,7 @@
 //! Assigns the input rows of an aggregation to their groups, singly or in batches, and updates the
 //! state of each aggregate call.
+//!
+//! Each group also keeps the *carried* columns of its first row, for the operators after it.
 
 use super::{GroupTable, RowGrouping};
 use crate::plan::AggregateCall;
@@ -101,6 +103,7 @@ impl<'p> GroupConsumer<'p> {
     ) -> SqlResult<()> {
         let call = &self.calls[call_index];
         session.read_input(frame, call, &mut self.values)?;
+        // The input is empty only if the call's `FILTER` has rejected the row.
         if self.values.is_empty() {
             return Ok(());
         }
@@ -156,6 +159,7 @@ impl<'a> RowConsumer<'a> for GroupConsumer<'_> {
         session.eval_into(frame, self.grouping.keys, &mut self.values)?;
         self.row_groups.clear();
         for set in 0..self.count_sets() {
+            // Groups are numbered in order, so only a new key gets this number.
             let new_group = self.table.keys.count();
             let key = self.grouping.identify_group(set, &self.values, &mut self.set_key);
             let group = session.add_key(&mut self.table.keys, key)?;
@@ -165,6 +169,7 @@ impl<'a> RowConsumer<'a> for GroupConsumer<'_> {
             }
             self.row_groups.push(group);
         }
+        // `row_groups` has only this row, at position 0.
         for call_index in 0..self.calls.len() {
             self.accumulate_row(session, frame, call_index, 0)?;
         }

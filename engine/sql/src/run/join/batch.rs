@@ -2,6 +2,9 @@
 //! few rows, so left rows are queued, one scan with `IN` reads their matches into the join's
 //! buffer, and the rows are then joined in their original order.
 //!
+//! A [`LookupBatch`] is that queue. A [`RowBatch`] is only rows stored by column: the queue uses
+//! one, but its rows can still be joined one at a time.
+//!
 //! In the `sides`, `keys` and `slots` of a [`JoinPlan`], index 0 is the left side and 1 the right.
 
 use std::slice::from_ref;
@@ -21,6 +24,16 @@ const BATCH_ROWS_MAX: usize = 512;
 const BATCH_BYTES_MAX: usize = 256 << 10;
 /// Lookups that read more rows than this on average gain little from batches.
 const ROWS_PER_KEY_MAX: usize = 32;
+/// Copying this many columns of a row costs one step of the statement's budget.
+const COLUMNS_PER_STEP: usize = 4;
+
+/// Whether the join's buffer has the matches of all queued rows.
+#[derive(Clone, Copy, PartialEq)]
+enum PrefetchOutcome {
+    Complete,
+    /// An error or a lack of memory stopped the scan.
+    Abandoned,
+}
 
 /// The left rows that wait for their matches.
 pub(super) struct LookupBatch<'p> {
@@ -120,7 +133,8 @@ impl<'p> LookupBatch<'p> {
 }
 
 impl<'a> SqlSession<'a> {
-    /// Queues the current left row, or joins it at once if there is no batch.
+    /// Queues the current left row, or joins it at once if there is no batch. Returns whether
+    /// `consumer` wants more rows.
     pub(super) fn queue_left_row(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -142,7 +156,7 @@ impl<'a> SqlSession<'a> {
         self.join_batch(frame, run, consumer)
     }
 
-    /// Joins the queued rows. The slots of the left side keep their values, as that side expects.
+    /// Joins the queued rows, and returns whether `consumer` wants more rows.
     pub(super) fn join_batch(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -153,17 +167,22 @@ impl<'a> SqlSession<'a> {
         if batch.keys.is_empty() {
             return Ok(true);
         }
+        // The queued rows count against the memory limit until they are joined.
         self.meter.retain(batch.bytes)?;
         self.buffer_if_cheaper(frame, run)?;
-        let is_fetched = run.buffer.is_complete || self.prefetch_matches(frame, run, &batch)?;
+        let is_fetched = run.buffer.is_complete
+            || self.prefetch_matches(frame, run, &batch)? == PrefetchOutcome::Complete;
+
         let mut rows = batch.rows;
         rows.select_first(batch.keys.len());
-        self.meter.spend(batch.keys.len() * (1 + rows.columns.len() / 4))?;
+        self.meter.spend(batch.keys.len() * (1 + rows.columns.len() / COLUMNS_PER_STEP))?;
+        // Joining overwrites the left slots. Save them, because the left plan may still be running:
+        // a nested join, for example, reuses its outer row for its next match.
         let current_row = frame.save(rows.columns.iter().map(|column| column.slot));
 
-        let is_batched = is_fetched && frame.allows_batches && consumer.accepts_batches();
+        let is_columnar = is_fetched && frame.allows_batches && consumer.accepts_batches();
         let mut probe = ProbeConsumer { run, next: consumer, can_queue: false, row_count: 0 };
-        let wants_more = if is_batched && probe.can_probe(rows.columns.len()) {
+        let wants_more = if is_columnar && probe.can_probe(rows.columns.len()) {
             let wants_more = probe.probe_batch(self, frame, &mut rows)?;
             rows.finish(wants_more)?
         } else {
@@ -178,44 +197,46 @@ impl<'a> SqlSession<'a> {
         Ok(wants_more)
     }
 
-    /// Buffers the matches of `batch`. Returns false if that raises an error or needs too much
-    /// memory. The buffer is then empty, so each row gets its own lookup.
+    /// Buffers the matches of `batch`. If the attempt is abandoned, the buffer is left empty, so
+    /// each row gets its own lookup.
     fn prefetch_matches(
         &mut self,
         frame: &mut QueryFrame<'_>,
         run: &mut JoinRun<'_>,
         batch: &LookupBatch<'_>,
-    ) -> SqlResult<bool> {
+    ) -> SqlResult<PrefetchOutcome> {
         // As with single lookups, only unique matches stay cached.
         if !run.join.is_unique || !self.can_cache_rows() {
             self.meter.release(std::mem::take(&mut run.buffer).bytes);
         }
-        let other_bytes = self.meter.statement_bytes.saturating_sub(run.buffer.bytes);
-        if self.try_buffering(frame, |it, frame| it.read_matches(frame, run, batch))? == Some(true)
-        {
-            return Ok(true);
+        let bytes_without_buffer = self.meter.statement_bytes.saturating_sub(run.buffer.bytes);
+        let outcome = self.try_buffering(frame, |it, frame| it.read_matches(frame, run, batch))?;
+        if outcome == Some(PrefetchOutcome::Complete) {
+            return Ok(PrefetchOutcome::Complete);
         }
+        // A plan that fails does not release its memory, so reset the count instead of subtracting.
         run.buffer = JoinBuffer::default();
-        self.meter.statement_bytes = other_bytes;
-        Ok(false)
+        self.meter.statement_bytes = bytes_without_buffer;
+        Ok(PrefetchOutcome::Abandoned)
     }
 
-    /// Reads the matches of the keys that the buffer lacks. Returns false if memory ran short.
+    /// Reads the matches of the keys that the buffer lacks, until memory runs short.
     fn read_matches(
         &mut self,
         frame: &mut QueryFrame<'_>,
         run: &mut JoinRun<'_>,
         batch: &LookupBatch<'_>,
-    ) -> SqlResult<bool> {
+    ) -> SqlResult<PrefetchOutcome> {
         let join = run.join;
         let first_new_key = run.buffer.keys.count();
         let keys = batch.add_missing_keys(&mut run.buffer, &mut self.meter)?;
         let key_count = keys.len();
         if key_count == 0 {
-            return Ok(true);
+            return Ok(PrefetchOutcome::Complete);
         }
         let plan = batch.plan_lookup(join, keys);
         let rows_before = self.meter.read_rows();
+        // This scan reads every match, so clear the row count hint that a `LIMIT` may have set.
         frame.rows_wanted = None;
         let is_complete = self.run_plan(frame, &plan, &mut |session, frame| {
             let key = session.eval(frame, &join.keys[1][0])?;
@@ -229,6 +250,6 @@ impl<'a> SqlSession<'a> {
             Ok(session.can_cache_rows())
         })?;
         run.lookups.add_batch(key_count, self.meter.read_rows() - rows_before);
-        Ok(is_complete)
+        Ok(if is_complete { PrefetchOutcome::Complete } else { PrefetchOutcome::Abandoned })
     }
 }

@@ -23,10 +23,11 @@ impl SqlSession<'_> {
         if table.definition.is_schemaless || table.is_temporary {
             return self.eval_assignments(frame, assignments);
         }
-        let mut given = vec![None; table.width()];
+        // The expression for each column, or `None` if the column is omitted or set to `DEFAULT`.
+        let mut assigned = vec![None; table.width()];
         for (field, value) in assignments {
             if let TableField::Column(at) = field {
-                given[*at] = value.as_ref();
+                assigned[*at] = value.as_ref();
             }
         }
         let mut row = vec![SqlValue::Null; table.width()];
@@ -34,15 +35,20 @@ impl SqlSession<'_> {
             if matches!(column.source, ColumnSource::Generated(_)) {
                 continue;
             }
-            if let Some(value) = given[at] {
+            let default_expression = table.sources[at].as_ref();
+            if let Some(value) = assigned[at] {
                 row[at] = self.eval(frame, value)?;
-            } else if let Some(default) = &table.sources[at] {
+            } else if let Some(default) = default_expression {
+                // A default cannot read columns, so it gets no input values or types.
                 row[at] = self.evaluate_standalone(default, &[], &[], &column.column_type)?;
             } else if is_primary_key(table, &table.column_fields[at]) {
-                // The host assigns a serial key.
+                // A serial key has no default expression, because the storage layer generates it.
+                // Request the ID now, although the row is incomplete, so that later columns see it
+                // in `currval`. Only that layer knows whether it generates this key.
                 self.prepare_insert(table, &mut row)?;
             }
         }
+        // The row is queued before it is written, so count it against the memory limit.
         let values = self.retain_row(row)?.into_iter().map(Some);
         Ok(table.column_fields.iter().zip(values).collect())
     }

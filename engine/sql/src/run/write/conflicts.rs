@@ -66,18 +66,20 @@ impl SqlSession<'_> {
         proposed: &[SqlValue],
     ) -> SqlResult<Option<StoredRow>> {
         let row_types = &table.field_types;
-        if let Some(predicate) = &search.predicate
-            && !self.evaluate_now(predicate, proposed, row_types)?.0.is_true()
-        {
-            return Ok(None);
+        if let Some(predicate) = &search.predicate {
+            let (is_covered, _) = self.evaluate_now(predicate, proposed, row_types)?;
+            if !is_covered.is_true() {
+                return Ok(None);
+            }
         }
         let keys = search.keys.iter().map(|key| self.evaluate_now(key, proposed, row_types));
         let (values, types): (Vec<_>, Vec<_>) = keys.collect::<SqlResult<_>>()?;
-        let (key, _) = self.evaluate_now(&search.query, &values, &types)?;
-        if key.is_null() { Ok(None) } else { self.host.read_row(table, key.str()) }
+        let (storage_key, _) = self.evaluate_now(&search.query, &values, &types)?;
+        if storage_key.is_null() { Ok(None) } else { self.host.read_row(table, storage_key.str()) }
     }
 
-    /// Evaluates an expression that sees the rows that the statement has already written.
+    /// Returns the value and type of the only expression in `program`, whose variables have
+    /// `values`. It sees the rows that the statement has already written.
     fn evaluate_now(
         &mut self,
         program: &ProgramSyntax,

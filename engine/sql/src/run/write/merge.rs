@@ -102,6 +102,8 @@ impl<'a> SqlSession<'a> {
             && !write.has_instead_trigger
             && !write.table.is_temporary
         {
+            // As for the existing row of an upsert, a target row that policies forbid changing is
+            // an error. Views and temporary tables have no policies.
             self.host.authorize_conflict(&write.table, write.operation, old, &mut self.meter)?;
         }
         // The clause's own input plan yields exactly one row. It must run, because it computes the

@@ -17,6 +17,9 @@ use crate::{
     TableField,
 };
 
+/// The position in the host's list of writes from which a statement looks for foreign key actions.
+const FIRST_WRITE: usize = 0;
+
 /// A change of one row.
 #[derive(Debug)]
 pub struct RowWrite {
@@ -71,6 +74,7 @@ pub struct OpenStatement {
     events: StatementEvents,
     /// The rows that an upsert has written.
     touched: BTreeSet<Vec<SqlValue>>,
+    /// Each changed row, with the position of its deferred trigger among those of its table.
     deferred_triggers: Vec<(RowChange, usize)>,
     /// A transaction is charged only once for compiling each regular expression.
     regexes: BTreeMap<String, ActiveRegex>,
@@ -134,7 +138,6 @@ impl SqlSession<'_> {
                 session.begin_writes((table, RowOperation::Update), &assigned, events)?;
             }
 
-            // Complete the new row. Only an insert gives omitted columns their defaults.
             if let Some(id) = generated_id {
                 session.record_generated_id(table, id);
             }
@@ -146,8 +149,8 @@ impl SqlSession<'_> {
             }
 
             if let Some(conflict) = &conflict {
-                // The slots hold the existing row, followed by the proposed (`excluded`) row.
-                // There is no query, so make a frame for only the existing and the proposed row.
+                // There is no query, so build a frame with only the existing row, from slot 0 on,
+                // and the proposed (`excluded`) row.
                 let slots = vec![SqlValue::Null; 2 * conflict.excluded_base];
                 let mut frame = QueryFrame { slots, events: take(events), ..QueryFrame::default() };
                 session.upsert_row(&mut frame, 0, conflict, write, touched)?;
@@ -175,13 +178,15 @@ impl SqlSession<'_> {
     /// Ends the statement. The next row begins another one in the same transaction.
     pub fn finish_rows(&mut self, statement: &mut OpenStatement) -> SqlResult<()> {
         statement.touched.clear();
-        self.resume(statement, |session, it| session.finish_statement(0, take(&mut it.events)))
+        self.resume(statement, |session, it| {
+            session.finish_statement(FIRST_WRITE, take(&mut it.events))
+        })
     }
 
     /// Ends the statement and its transaction, which fires the deferred triggers.
     pub fn commit_rows(&mut self, statement: &mut OpenStatement) -> SqlResult<()> {
         self.resume(statement, |session, statement| {
-            session.finish_statement(0, take(&mut statement.events))?;
+            session.finish_statement(FIRST_WRITE, take(&mut statement.events))?;
             session.fire_deferred()
         })
     }

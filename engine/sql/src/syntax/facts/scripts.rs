@@ -139,6 +139,7 @@ impl CodeFacts {
         let mut executed = Self::default();
         for template in templates {
             for statement in tokenize_start(&template).split(|it| it.token == Token::SemiColon) {
+                // The body of a nested `DO` block is not analyzed, so assume that it has DDL.
                 if TokenCursor::new(statement).is_at("do") {
                     executed.features.insert(CodeFeature::Definition);
                 }
@@ -146,6 +147,7 @@ impl CodeFacts {
             }
         }
         executed.templates.clear();
+        // Many strings are fragments or not SQL at all, so a syntax error in one means nothing.
         executed.features.remove(&CodeFeature::InvalidSyntax);
         self.merge(&executed);
     }

@@ -95,6 +95,7 @@ impl StatementOutline {
         let current = Self { kind: OutlineKind::Block(None), ..Self::default() };
         let mut recorder =
             OutlineRecorder { tokens: SourceTokens::read(body)?, current, enclosing: Vec::new() };
+        // Keep queries and definitions as source text, so that unsupported ones do not fail.
         parser.is_delegated = true;
         parser.outline = Some(&mut recorder);
         contain_panics(|| with_parser_stack(|| parser.parse_plpgsql(signature.is_trigger)))?;
@@ -107,8 +108,8 @@ impl StatementOutline {
         let mut pending = vec![self];
         while let Some(statement) = pending.pop() {
             if statement.kind == OutlineKind::Notice {
-                // `add_executed_strings` only drops them when the facts have no `EXECUTE`.
-                // Discard the strings of a message, so that they are not analyzed as dynamic SQL.
+                // The strings of a message must not be analyzed as dynamic SQL. A `RAISE` has no
+                // `EXECUTE` of its own, so `add_executed_strings` discards them here.
                 let mut own = statement.facts.clone();
                 own.add_executed_strings();
                 facts.merge(&own);
@@ -163,6 +164,7 @@ impl ProgramParser<'_> {
     pub(super) fn record_type(&mut self) {
         let Ok(name) = self.cursor.clone().read_qualified() else { return };
         if let Some(recorder) = &mut self.outline {
+            // That variable is the first part of the name: `item` in `item.price%TYPE`.
             recorder.current.facts.identifiers.insert(name.schema.unwrap_or(name.name));
         } else if let Some(facts) = &mut self.program.summary.facts {
             facts.types.insert(name);
@@ -226,6 +228,8 @@ impl ProgramParser<'_> {
         };
         match kind {
             StatementKind::Definition(source) => self.record_command(source),
+            // The interpreter refuses commands such as `CREATE` and `GRANT`. They count as
+            // definitions, except for these two, which leave the schema unchanged.
             StatementKind::Refused(verb) if !matches!(*verb, "truncate" | "reindex") => {
                 self.record_feature(CodeFeature::Definition);
             }

@@ -14,6 +14,7 @@ impl PathParser<'_> {
 
     /// Reads escapes and the characters that `accepts`, which must exclude the backslash.
     pub(super) fn read_escaped(&mut self, accepts: fn(char) -> bool) -> SqlResult<String> {
+        // Collect UTF-16, so that two escapes can form a surrogate pair.
         let mut units: Vec<u16> = self.take_while(accepts).encode_utf16().collect();
         while let Some(escape) = self.rest.strip_prefix('\\') {
             let (code, rest) = split_escape(escape).ok_or_else(|| self.reject())?;
@@ -63,6 +64,7 @@ impl PathParser<'_> {
 
     fn read_decimal(&mut self) -> SqlResult<ExactDecimal> {
         let start = self.rest;
+        // A leading zero is valid only by itself: `0.5`, but not `05`.
         let mut is_valid = self.read_digits(10)?.len() <= 1 || !start.starts_with('0');
         if let Some(fraction) = self.rest.strip_prefix('.') {
             self.rest = fraction;

@@ -23,7 +23,7 @@ fn make_null() -> SyntaxExpr {
 
 /// Returns a target such as `a[1].b`, which `enclose` has wrapped in a call. Returns `None` for a
 /// plain column name.
-fn find_part(target: &ast::ObjectName) -> Option<&Expr> {
+pub(super) fn find_part(target: &ast::ObjectName) -> Option<&Expr> {
     let [ast::ObjectNamePart::Function(call)] = &target.0[..] else { return None };
     let [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(part))] = &call.args[..] else {
         return None;

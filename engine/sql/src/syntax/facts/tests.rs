@@ -22,6 +22,12 @@ fn only_written_tables_are_targets() {
 }
 
 #[test]
+fn an_assignment_to_a_part_assigns_its_column() {
+    let facts = CodeFacts::of_script("update t set a = x, b[x] = 1, c.x = 2, d[1].x = 3");
+    assert_eq!(Vec::from_iter(facts.assigned_columns), ["a", "b", "c", "d"]);
+}
+
+#[test]
 fn only_relations_are_read() {
     assert!(CodeFacts::of_expression("extract(day from a) is distinct from b").reads.is_empty());
     assert!(CodeFacts::of_script("update a set b = 1, a = 2").reads.is_empty());

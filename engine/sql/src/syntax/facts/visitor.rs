@@ -16,6 +16,7 @@ use sqlparser::ast::{
 
 use super::templates::{COMPUTED_NAME, build_first_argument, build_template};
 use super::{CodeFacts, CodeFeature};
+use crate::syntax::lower_parts::find_part;
 use crate::syntax::tokens::locate;
 use crate::syntax::tree::QualifiedName;
 use crate::value::relative_times::has_relative_word;
@@ -155,8 +156,21 @@ impl FactCollector<'_> {
                 AssignmentTarget::ColumnName(column) => std::slice::from_ref(column),
                 AssignmentTarget::Tuple(columns) => columns.as_slice(),
             };
-            let names = columns.iter().filter_map(|column| column.0.first()?.as_ident());
+            let names = columns.iter().filter_map(find_assigned_column);
             self.facts.assigned_columns.extend(names.map(fold_case));
+        }
+    }
+}
+
+/// Returns the column `a` of an assignment's target, such as `a`, `a.b` or `a[1]`.
+fn find_assigned_column(target: &ObjectName) -> Option<&Ident> {
+    let Some(mut part) = find_part(target) else { return target.0.first()?.as_ident() };
+    loop {
+        match part {
+            Expr::Identifier(column) => return Some(column),
+            Expr::CompoundIdentifier(path) => return path.first(),
+            Expr::CompoundFieldAccess { root, .. } | Expr::Nested(root) => part = root,
+            _ => return None,
         }
     }
 }

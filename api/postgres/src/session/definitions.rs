@@ -133,7 +133,7 @@ impl DatabaseSession {
     /// Runs a statement as a series of separate commands. A server error closes the connection,
     /// because the outcome is then unknown.
     pub(super) async fn run_without_transaction(&mut self, text: &str) -> SqlResult<()> {
-        let path = self.search_path().unwrap_or_default();
+        let path = self.search_path().unwrap_or_else(|| vec!["public".to_owned()]);
         let is_batched = self.variables.settings.get("aerodb.batched_ddl") == Some("on");
         let mode = if is_batched { RewriteMode::Batched } else { RewriteMode::Atomic };
         let running =
@@ -182,7 +182,7 @@ impl DatabaseSession {
                 self.definitions.begin(&self.state, &self.caller, view)
             }
         };
-        let path = self.search_path().unwrap_or_default();
+        let path = self.search_path().unwrap_or_else(|| vec!["public".to_owned()]);
         let planning = earlier.plan(text, path, self.transaction.effects.has_written);
         let planned = self.interrupt.guard(planning).await?;
         let PlannedDefinition { operation, notices, staged } =

@@ -2,6 +2,13 @@
 //!
 //! The target is a constraint name, or a key list with an optional condition, as in `ON CONFLICT
 //! (lower(email)) WHERE is_active`. Without a target, all constraints apply.
+//!
+//! A constraint appears under its name in up to two of a table's lists:
+//!
+//! - `indexes` has the constraints that an index enforces.
+//! - `key_searches` has the other constraints, which a query enforces.
+//! - `expression_keys` has the SQL of every constraint in `key_searches`, and of the indexes with
+//!   an expression or a condition. Below feature level 10, that SQL is not recorded.
 
 use super::implication::{ProofOutcome, prove_implication};
 use super::{NameScope, QueryBinder};
@@ -24,6 +31,13 @@ pub(super) struct ConflictTarget {
     pub(super) predicate: Vec<BoundExpr>,
 }
 
+/// The constraints that an explicit target selects.
+struct SelectedConstraints<'n> {
+    names: Vec<&'n str>,
+    /// The target's `WHERE`, if it must be tested on the conflicting rows. Otherwise it is empty.
+    runtime_conditions: Vec<BoundExpr>,
+}
+
 fn has_same_items<T: PartialEq>(left: &[T], right: &[T]) -> bool {
     left.iter().all(|it| right.contains(it)) && right.iter().all(|it| left.contains(it))
 }
@@ -38,15 +52,18 @@ impl QueryBinder<'_> {
         scope: &NameScope,
     ) -> SqlResult<ConflictTarget> {
         // `None` selects every constraint.
-        let mut names = match &conflict.constraint {
+        let candidates = match &conflict.constraint {
             Some(name) => Some(vec![name.as_str()]),
             None if conflict.columns.is_empty() => None,
             None => Some(self.infer_constraints(table, conflict, scope)?),
         };
-        let predicate = match &mut names {
-            Some(names) => self.choose_partial_keys(table, conflict, scope, names)?,
-            None => Vec::new(),
-        };
+        let mut names: Option<Vec<&str>> = None;
+        let mut predicate = Vec::new();
+        if let Some(candidates) = candidates {
+            let selected = self.select_implied_constraints(table, conflict, scope, candidates)?;
+            names = Some(selected.names);
+            predicate = selected.runtime_conditions;
+        }
 
         let is_selected = |name: &str| names.as_ref().is_none_or(|names| names.contains(&name));
         let indexes = table.definition.indexes.iter().enumerate();
@@ -77,57 +94,69 @@ impl QueryBinder<'_> {
         Ok(target)
     }
 
-    /// Narrows `names` to the constraints whose condition follows from the target's `WHERE`. If the
-    /// proofs are undecided and leave several constraints, returns that `WHERE` clause, to be
-    /// tested on the conflicting rows at run time. Otherwise returns no conditions.
-    fn choose_partial_keys(
+    /// Selects the `candidates` whose condition follows from the target's `WHERE`.
+    fn select_implied_constraints<'n>(
         &mut self,
         table: &SqlTable,
         conflict: &ConflictSyntax,
         scope: &NameScope,
-        names: &mut Vec<&str>,
-    ) -> SqlResult<Vec<BoundExpr>> {
-        names.sort_unstable();
-        names.dedup();
+        mut candidates: Vec<&'n str>,
+    ) -> SqlResult<SelectedConstraints<'n>> {
+        candidates.sort_unstable();
+        candidates.dedup();
         // Without `aerodb.postgres_rules`, a single matching constraint is accepted whatever the
         // `WHERE` says, as in earlier releases of AeroDB.
-        if names.len() == 1 && !self.catalog.has_postgres_rules {
-            return Ok(Vec::new());
+        if candidates.len() == 1 && !self.catalog.has_postgres_rules {
+            return Ok(SelectedConstraints { names: candidates, runtime_conditions: Vec::new() });
         }
         self.scopes.push(scope.clone());
         let clause = self.bind_condition(conflict.predicate.as_ref(), "argument of WHERE")?;
         self.scopes.pop();
-        let Some(given) = clause.first() else { return Ok(clause) };
+        let Some(target_condition) = clause.first() else {
+            return Ok(SelectedConstraints { names: candidates, runtime_conditions: Vec::new() });
+        };
 
+        let mut proven = Vec::new();
+        let mut undecided = Vec::new();
+        for name in candidates {
+            match self.prove_constraint_applies(table, name, target_condition, scope) {
+                ProofOutcome::Proven => proven.push(name),
+                ProofOutcome::Unknown => undecided.push(name),
+                ProofOutcome::Failed => {}
+            }
+        }
+
+        // Without recorded SQL, no partial index can be proven, so the undecided ones must stay.
+        let has_recorded_sql = !table.definition.expression_keys.is_empty();
+        if has_recorded_sql && !proven.is_empty() {
+            return Ok(SelectedConstraints { names: proven, runtime_conditions: Vec::new() });
+        }
+        // If several constraints remain, the `WHERE` decides at run time which conflicts count.
+        let names = [proven, undecided].concat();
+        let runtime_conditions = if names.len() > 1 { clause } else { Vec::new() };
+        Ok(SelectedConstraints { names, runtime_conditions })
+    }
+
+    /// Tries to prove that `target_condition` implies the condition of the constraint `name`.
+    fn prove_constraint_applies(
+        &mut self,
+        table: &SqlTable,
+        name: &str,
+        target_condition: &BoundExpr,
+        scope: &NameScope,
+    ) -> ProofOutcome {
         let definition = &table.definition;
-        let mut outcomes = Vec::new();
-        for &name in names.iter() {
-            let key = definition.expression_keys.iter().find(|key| key.name == name);
-            let sources = key.map(|key| key.predicate.as_slice()).unwrap_or_default();
-            let is_partial = definition.indexes.iter().any(|it| it.name == name && it.is_partial);
-            outcomes.push(match self.bind_keys(sources, scope).as_deref() {
-                // The constraint has a recorded condition.
-                Ok([wanted]) => prove_implication(given, wanted),
-                // Below feature level 10, the condition of an index is not recorded.
-                _ if is_partial || !sources.is_empty() => ProofOutcome::Unknown,
-                // A constraint without a condition always applies.
-                _ => ProofOutcome::Proven,
-            });
+        let recorded = definition.expression_keys.iter().find(|it| it.name == name);
+        let condition_sql = recorded.map(|it| it.predicate.as_slice()).unwrap_or_default();
+        let has_condition = !condition_sql.is_empty()
+            || definition.indexes.iter().any(|it| it.name == name && it.is_partial);
+        match self.bind_for_comparison(condition_sql, scope).as_deref() {
+            Ok([condition]) => prove_implication(target_condition, condition),
+            // The condition is not recorded, or it does not bind.
+            _ if has_condition => ProofOutcome::Unknown,
+            // A constraint without a condition always applies.
+            _ => ProofOutcome::Proven,
         }
-
-        // Keep the undecided constraints too, unless one is proven and conditions are recorded.
-        let mut required_outcome = ProofOutcome::Unknown;
-        if outcomes.contains(&ProofOutcome::Proven) && !definition.expression_keys.is_empty() {
-            required_outcome = ProofOutcome::Proven;
-        }
-        // Outcomes are ordered as `Failed`, `Unknown`, `Proven`.
-        let mut outcomes = outcomes.into_iter();
-        names.retain(|_| outcomes.next() >= Some(required_outcome));
-        Ok(if required_outcome == ProofOutcome::Unknown && names.len() > 1 {
-            clause
-        } else {
-            Vec::new()
-        })
     }
 
     /// The names of the unique constraints whose keys are those of the target list.
@@ -158,35 +187,39 @@ impl QueryBinder<'_> {
             name.strip_prefix(KEY_EXPRESSION).map_or_else(|| quote_always(name), str::to_owned)
         };
         let sources: Vec<_> = conflict.columns.iter().map(to_source).collect();
-        let wanted = self.bind_keys(&sources, scope)?;
-        for key in &table.definition.expression_keys {
-            let is_exclusion = !key.operators.is_empty();
+        let wanted = self.bind_for_comparison(&sources, scope)?;
+        for constraint in &table.definition.expression_keys {
+            let is_exclusion = !constraint.operators.is_empty();
             if !is_exclusion
-                && (allows_partial || key.predicate.is_none())
+                && (allows_partial || constraint.predicate.is_none())
                 && self
-                    .bind_keys(&key.expressions, scope)
+                    .bind_for_comparison(&constraint.expressions, scope)
                     .is_ok_and(|it| has_same_items(&it, &wanted))
             {
-                names.push(&key.name);
+                names.push(&constraint.name);
             }
         }
         Ok(names)
     }
 
     /// Binds expressions over the row in `scope`, only to compare them.
-    fn bind_keys(&mut self, sources: &[String], scope: &NameScope) -> SqlResult<Vec<BoundExpr>> {
+    fn bind_for_comparison(
+        &mut self,
+        sources: &[String],
+        scope: &NameScope,
+    ) -> SqlResult<Vec<BoundExpr>> {
         let program = parse_standalone(&tokenize(&sources.join(", "))?, &[])?;
         let QueryBody::Select(select) = &program.queries[0].0.body else { return Ok(Vec::new()) };
 
-        // The keys must see only the table's columns, and their names must not be recorded.
+        // The expressions must see only the table's columns, and their names must not be recorded.
         let variable_scope = self.variable_scope.take();
         let recorder = self.recorder.take();
         let scopes = std::mem::replace(&mut self.scopes, vec![scope.clone()]);
-        let keys = self.bind_items(&select.items);
+        let items = self.bind_items(&select.items);
         self.scopes = scopes;
         self.recorder = recorder;
         self.variable_scope = variable_scope;
-        Ok(keys?.into_iter().map(|(_, key)| key).collect())
+        Ok(items?.into_iter().map(|(_, expr)| expr).collect())
     }
 
     /// Resolves an item of the target list to an index field. A name is resolved as in an

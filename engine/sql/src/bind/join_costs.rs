@@ -18,9 +18,9 @@ use crate::{IndexKind, ScanOperator, SqlLimits, SqlMeter, SqlResult, TableField}
 /// The maximum number of partial orders of each length that the search extends. With up to nine
 /// inputs, none is dropped.
 const PARTIAL_ORDERS_MAX: usize = 128;
-/// The steps that are charged for extending a partial order, and for estimating a new way to join.
-const EXTENSION_STEPS: usize = 8;
-const LINK_STEPS: usize = 256;
+/// The work that is charged for extending a partial order, and for estimating a new way to join.
+const EXTENSION_WORK: usize = 8;
+const LINK_WORK: usize = 256;
 /// The cost of adding a row to a hash table, and of probing it or passing on a row.
 const BUILD_COST: f64 = 0.5;
 const ROW_COST: f64 = 0.15;
@@ -36,7 +36,8 @@ pub(crate) const DEFAULT_SELECTIVITY: f64 = 0.4;
 /// A sampled number of distinct values can be wrong by this factor.
 const SAMPLING_ERROR: f64 = 4.0;
 
-/// The costs of reading through an index, in the resource that limits the call: time or steps.
+/// The costs of reading through an index, in the resource that limits the call: time, or the steps
+/// of its work budget.
 #[derive(Clone, Copy)]
 pub(crate) struct AccessCosts {
     /// Starting a lookup.
@@ -97,22 +98,36 @@ struct LinkEstimate {
     probe_cost: f64,
 }
 
+/// One side of a join equality.
+#[derive(Clone, Copy, PartialEq)]
+struct KeyOperand {
+    input: usize,
+    /// The column's slot, or `None` if the operand is not a plain column.
+    slot: Option<usize>,
+}
+
 /// An equality between a value of the next input and one of the placed inputs.
 struct KeyEstimate {
     /// The next input's column.
     slot: Option<usize>,
-    /// The values of placed inputs that it equals, as `(input, slot)`. An expression has no slot.
-    partners: Vec<(usize, Option<usize>)>,
+    /// The values of placed inputs that it equals.
+    partners: Vec<KeyOperand>,
     /// The number of values from which both sides are drawn.
     domain: f64,
+}
+
+impl KeyEstimate {
+    fn has_partner_in(&self, input: usize) -> bool {
+        self.partners.iter().any(|partner| partner.input == input)
+    }
 }
 
 /// One input in a join order, with the estimated rows and cost of the join up to and including it.
 #[derive(Clone, Copy)]
 pub(crate) struct OrderPrefix {
     input: usize,
-    /// Set if the input is hashed. See [`JoinPlan::buffer_after`].
-    buffer_after: Option<usize>,
+    /// For a hash join, the cost to spend on lookups before hashing. See [`TRIAL_SHARE`].
+    trial_cost: Option<usize>,
     pub(crate) rows: f64,
     pub(crate) cost: f64,
 }
@@ -169,12 +184,12 @@ impl<'g> JoinCosts<'g> {
 
     /// The largest number of distinct values among equated `columns`. Without evidence, the column
     /// of the smallest input is assumed to be a key that the others reference.
-    fn estimate_domain(&self, columns: &[(usize, Option<usize>)]) -> f64 {
+    fn estimate_domain(&self, columns: &[KeyOperand]) -> f64 {
         let mut exact = 0.0_f64;
         let mut sampled = 0.0_f64;
         let mut smallest_input = f64::MAX;
         let mut has_unknown = false;
-        for (input, slot) in columns {
+        for KeyOperand { input, slot } in columns {
             smallest_input = smallest_input.min(self.inputs[*input].total);
             match slot.and_then(|slot| self.columns.get(&slot)) {
                 Some(values) if values.is_exact => exact = exact.max(values.count),
@@ -208,15 +223,20 @@ impl<'g> JoinCosts<'g> {
         if reads_any(other, &inputs[input].slots) || find_placed(own).is_some() {
             return None;
         }
-        let mut columns = vec![(input, own.as_slot()), (find_placed(other)?, other.as_slot())];
+        let mut columns = vec![
+            KeyOperand { input, slot: own.as_slot() },
+            KeyOperand { input: find_placed(other)?, slot: other.as_slot() },
+        ];
         // All columns that are transitively equal to the key share its domain.
         if let Some(class) =
             self.graph.classes.iter().find(|class| class.iter().any(|it| it.column == *other))
         {
-            columns.extend(class.iter().map(|member| (member.input, member.column.as_slot())));
+            columns.extend(
+                class.iter().map(|it| KeyOperand { input: it.input, slot: it.column.as_slot() }),
+            );
         }
         let domain = self.estimate_domain(&columns);
-        columns.retain(|(input, _)| contains_input(placed, *input));
+        columns.retain(|column| contains_input(placed, column.input));
         Some(KeyEstimate { slot: own.as_slot(), partners: columns, domain })
     }
 
@@ -228,26 +248,35 @@ impl<'g> JoinCosts<'g> {
     /// they are probably a composite foreign key.
     fn combine_domains(&self, input: usize, keys: &[&KeyEstimate]) -> f64 {
         let mut combinations: f64 = keys.iter().map(|key| key.domain).product();
-        let own_rows = self.inputs[input].total;
-        for (partner, _) in keys.first().into_iter().flat_map(|key| &key.partners) {
-            if !keys.iter().all(|key| key.partners.iter().any(|(other, _)| other == partner)) {
-                continue;
+        let Some(first_key) = keys.first() else { return combinations };
+        for partner in &first_key.partners {
+            if keys.iter().all(|key| key.has_partner_in(partner.input)) {
+                // A foreign key has at most as many values as the referenced side has rows.
+                let referenced_rows = self.estimate_referenced_rows(input, partner.input, keys);
+                combinations = combinations.min(referenced_rows);
             }
-            let is_partner_key =
-                |slot| keys.iter().any(|key| key.partners.contains(&(*partner, Some(slot))));
-            // A foreign key has at most as many values as the referenced side has rows. That is the
-            // side on which the keys are unique, or else presumably the larger one.
-            let referenced_rows =
-                if self.is_unique_by(input, |slot| keys.iter().any(|key| key.slot == Some(slot))) {
-                    own_rows
-                } else if self.is_unique_by(*partner, is_partner_key) {
-                    self.inputs[*partner].total
-                } else {
-                    own_rows.max(self.inputs[*partner].total)
-                };
-            combinations = combinations.min(referenced_rows);
         }
+        // There are at least as many combinations as any single key has values.
         keys.iter().map(|key| key.domain).fold(combinations, f64::max)
+    }
+
+    /// The rows of the referenced side, if `keys` are a foreign key between `input` and `partner`.
+    /// That is the side on which the keys are unique, or else presumably the larger one.
+    fn estimate_referenced_rows(&self, input: usize, partner: usize, keys: &[&KeyEstimate]) -> f64 {
+        let is_own_key = |slot: usize| keys.iter().any(|key| key.slot == Some(slot));
+        let is_partner_key = |slot: usize| {
+            let column = KeyOperand { input: partner, slot: Some(slot) };
+            keys.iter().any(|key| key.partners.contains(&column))
+        };
+        let own_rows = self.inputs[input].total;
+        let partner_rows = self.inputs[partner].total;
+        if self.is_unique_by(input, is_own_key) {
+            own_rows
+        } else if self.is_unique_by(partner, is_partner_key) {
+            partner_rows
+        } else {
+            own_rows.max(partner_rows)
+        }
     }
 
     /// The rows that one lookup reads through the best index on some of `keys`.
@@ -288,15 +317,20 @@ impl<'g> JoinCosts<'g> {
 
     /// The cost of one lookup of `input` by `keys`, or by other conditions if there are none.
     fn estimate_lookup(&self, input: usize, keys: &[KeyEstimate], domain: f64) -> f64 {
+        if keys.is_empty() {
+            return self.access.subquery() as f64;
+        }
         let estimate = self.inputs[input];
-        let rows = match self.graph.group.inputs[input].plan.as_scan() {
-            _ if keys.is_empty() => return self.access.subquery() as f64,
-            Some(scan) => {
-                self.estimate_indexed_rows(input, scan, keys).unwrap_or(estimate.total / domain)
-            }
-            None => estimate.cost / domain + self.access.lookup as f64,
-        };
-        self.access.lookup as f64 + rows * self.access.fetch as f64
+        let start_cost = self.access.lookup as f64;
+        let fetch_cost = self.access.fetch as f64;
+        if let Some(scan) = self.graph.group.inputs[input].plan.as_scan() {
+            let indexed_rows = self.estimate_indexed_rows(input, scan, keys);
+            return start_cost + indexed_rows.unwrap_or(estimate.total / domain) * fetch_cost;
+        }
+        // Any other plan, such as a subquery, does one key's share of its work plus a lookup of its
+        // own. Costs are measured in scanned rows, so that work is priced as so many fetched rows.
+        let equivalent_rows = estimate.cost / domain + start_cost;
+        start_cost + equivalent_rows * fetch_cost
     }
 
     /// Estimates joining `input` to one row of the `placed` inputs. Equalities divide its rows by
@@ -322,12 +356,18 @@ impl<'g> JoinCosts<'g> {
         let (_, has_lookup) =
             estimate_input_access(&joined.plan, &self.graph.list_local(input), &linked);
         let candidates = self.inputs[input].rows / domain;
-        let mut matches =
-            (keys.len()..linked.len()).fold(candidates, |rows, _| rows * DEFAULT_SELECTIVITY);
+        let other_condition_count = linked.len() - keys.len();
+        let mut matches = candidates;
+        for _ in 0..other_condition_count {
+            matches *= DEFAULT_SELECTIVITY;
+        }
         if has_lookup && keys.is_empty() {
             // An index serves a list or an `OR` of equalities, which behaves like a foreign key.
             let others = (0..self.inputs.len()).filter(|other| contains_input(placed, *other));
-            let columns: Vec<_> = others.chain([input]).map(|other| (other, None)).collect();
+            let columns: Vec<_> = others
+                .chain([input])
+                .map(|other| KeyOperand { input: other, slot: None })
+                .collect();
             matches = candidates / self.estimate_domain(&columns);
         }
         // Assume the worst case: every value varies by row, and no subquery result is cached.
@@ -367,7 +407,7 @@ impl<'g> JoinCosts<'g> {
         let Some(left) = order.last() else {
             return OrderPrefix {
                 input,
-                buffer_after: None,
+                trial_cost: None,
                 rows: right.rows.max(1.0),
                 cost: right.cost,
             };
@@ -379,7 +419,7 @@ impl<'g> JoinCosts<'g> {
         let lookup_cost = left.rows * link.lookup_cost;
         OrderPrefix {
             input,
-            buffer_after: (hash_cost < lookup_cost).then_some((build_cost * TRIAL_SHARE) as usize),
+            trial_cost: (hash_cost < lookup_cost).then_some((build_cost * TRIAL_SHARE) as usize),
             rows: (left.rows * link.matches).max(1.0),
             cost: left.cost + hash_cost.min(lookup_cost),
         }
@@ -420,14 +460,14 @@ impl<'g> JoinCosts<'g> {
             for (placed, order) in &orders {
                 let links_before = self.links.len();
                 for input in self.list_next_inputs(*placed) {
-                    meter.spend(EXTENSION_STEPS)?;
+                    meter.spend(EXTENSION_WORK)?;
                     let next = self.extend_order(order, *placed, input);
                     let best = extended.entry(placed | (1 << input)).or_default();
                     if best.last().is_none_or(|known| next.cost < known.cost) {
                         *best = [&order[..], &[next]].concat();
                     }
                 }
-                meter.spend((self.links.len() - links_before) * LINK_STEPS)?;
+                meter.spend((self.links.len() - links_before) * LINK_WORK)?;
             }
             orders = extended.into_iter().collect();
             orders.sort_by(|(_, a), (_, b)| get_cost(a).total_cmp(&get_cost(b)));
@@ -436,22 +476,24 @@ impl<'g> JoinCosts<'g> {
         Ok(orders.swap_remove(0).1)
     }
 
+    /// The cost of testing a costly filter right after `prefix`, for comparing its positions.
+    fn estimate_filter_after(&self, prefix: OrderPrefix) -> f64 {
+        let test_cost = prefix.rows * self.access.subquery() as f64;
+        let wasted_on_rejected_rows = prefix.cost * (1.0 - DEFAULT_SELECTIVITY);
+        test_cost + wasted_on_rejected_rows
+    }
+
     /// Converts `order` to join steps, and places each of the graph's costly filters. Testing one
     /// early shrinks the later joins, but testing it after a selective join runs it on fewer rows,
     /// so it goes to the step with the lowest total cost.
     pub(crate) fn list_steps(&self, order: &[OrderPrefix]) -> Vec<JoinStep> {
         let to_step = |it: &OrderPrefix| JoinStep {
             input: it.input,
-            buffer_after: it.buffer_after,
+            buffer_after: it.trial_cost,
             filters: Vec::new(),
         };
         let mut steps: Vec<_> = order.iter().map(to_step).collect();
-        // Each row of the step pays for the test. The work done so far also loses the share that an
-        // earlier test would have saved.
-        let cost_at = |position: &usize| {
-            let prefix = order[*position];
-            prefix.rows * self.access.subquery() as f64 + prefix.cost * (1.0 - DEFAULT_SELECTIVITY)
-        };
+        let cost_at = |position: &usize| self.estimate_filter_after(order[*position]);
         for (filter, input) in &self.graph.costly_filters {
             let possible = (0..order.len()).skip_while(|position| order[*position].input != *input);
             let best = possible.min_by(|a, b| cost_at(a).total_cmp(&cost_at(b)));

@@ -1,19 +1,23 @@
 //! Binds a policy condition or the body of a function as a [`LogicalSource`]: its unoptimized
 //! query, and the tables, columns, functions and settings that it uses.
 //!
-//! Nothing here returns an error. SQL that does not bind becomes [`OpaqueQuery::Unbound`], and the
-//! caller decides what that means for the policy.
+//! The two public methods return no error. SQL that does not bind becomes [`OpaqueQuery::Unbound`],
+//! and the caller decides what that means for the policy.
+//!
+//! Earlier releases accepted policies with mismatched types. [`TypeRules::Lenient`] keeps them
+//! working: the binder then *relaxes* a comparison or call that would be a type error, with the
+//! methods at the end of this file.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::QueryBinder;
 use super::expr::convert;
 use super::logical_form::LogicalConverter;
 use super::recorder::{NameRecorder, RecordedSource};
 use super::search::is_call_of;
+use super::{QueryBinder, QueryOutput};
 use crate::catalog::ObjectKey;
-use crate::logical::{LogicalSource, OpaqueQuery, SourceUses, TypeRules};
+use crate::logical::{LogicalQuery, LogicalSource, OpaqueQuery, SourceUses, TypeRules};
 use crate::names::{BoundNames, CatalogObject, NameForm, NameTarget};
 use crate::plan::{BoundExpr, ByIdentity, ExprKind, PlanNode};
 use crate::syntax::definitions::parse_standalone;
@@ -21,6 +25,9 @@ use crate::syntax::program::{ProgramStatement, QueryId, RowCommand, StatementKin
 use crate::syntax::tokens::{tokenize, with_parser_stack};
 use crate::syntax::tree::CallSyntax;
 use crate::{SqlCatalog, SqlFunction, SqlResult, SqlType, SqlValue, contain_panics};
+
+/// The ID of the query that [`parse_standalone`] makes of a condition.
+const CONDITION_QUERY: QueryId = 0;
 
 impl SqlCatalog {
     /// Binds a condition on the rows of `table`.
@@ -35,7 +42,8 @@ impl SqlCatalog {
             let mut binder = QueryBinder::new(self, None, &program, &[]);
             binder.start_logical(rules);
             binder.enter_own_table(table)?;
-            Ok(binder.bind_logical(0, None))
+            let enclosing_function = None;
+            Ok(binder.bind_logical(CONDITION_QUERY, enclosing_function))
         });
         bound.unwrap_or_else(|_| LogicalSource {
             query: Err(OpaqueQuery::Unbound),
@@ -83,10 +91,11 @@ impl SqlCatalog {
         let mut uses = SourceUses::default();
         names.uses.sort_by_key(|used| used.position);
         for used in &names.uses {
+            // A `FROM` item is recorded as `Qualified` if it has an alias. The other forms only
+            // mention a relation without reading it, as `t` in `t.id` does.
+            let is_from_item = matches!(used.form, NameForm::Qualified | NameForm::Unaliased);
             match &used.object {
-                Some(CatalogObject::Relation(key))
-                    if matches!(used.form, NameForm::Qualified | NameForm::Unaliased) =>
-                {
+                Some(CatalogObject::Relation(key)) if is_from_item => {
                     uses.relations.entry(key.clone()).or_default();
                 }
                 Some(object @ CatalogObject::Function { key, .. }) => {
@@ -127,7 +136,8 @@ fn find_only_query(body: &[ProgramStatement]) -> Option<QueryId> {
 /// The constant arguments of `current_setting` in `plan`.
 fn list_settings(plan: &PlanNode) -> BTreeSet<String> {
     let mut settings = BTreeSet::new();
-    let mut subqueries = BTreeSet::new();
+    // Expressions can share a subquery. The number of its result buffer identifies it.
+    let mut visited_subqueries = BTreeSet::new();
     let mut plans = vec![plan];
     while let Some(plan) = plans.pop() {
         plans.extend(plan.list_inputs());
@@ -135,7 +145,7 @@ fn list_settings(plan: &PlanNode) -> BTreeSet<String> {
         while let Some(expr) = exprs.pop() {
             exprs.extend(&expr.operands);
             if let ExprKind::Subquery(subquery) = &expr.kind
-                && subqueries.insert(subquery.0.buffer)
+                && visited_subqueries.insert(subquery.0.buffer)
             {
                 plans.push(&subquery.0.plan);
             } else if is_call_of(expr, "current_setting")
@@ -152,6 +162,8 @@ impl QueryBinder<'_> {
     /// Makes the binder record names, and leave subqueries unoptimized.
     fn start_logical(&mut self, rules: TypeRules) {
         self.logical_rules = Some(rules);
+        // As a stored `Expression`, an ambiguous call resolves to the overload that needs no
+        // default, which older policies rely on. In a `Routine`, it fails as it would at run time.
         self.recorder = Some(NameRecorder::new(match rules {
             TypeRules::Strict => RecordedSource::Routine,
             TypeRules::Lenient => RecordedSource::Expression,
@@ -163,39 +175,50 @@ impl QueryBinder<'_> {
         let program = self.program;
         let (syntax, variable_scope) = &program.queries[id];
         self.variable_scope = *variable_scope;
-        // A condition already has its own table in scope, as item 0. A function has none.
-        let first_item = self.scopes.len();
-        let bound = self.bind_statement(syntax, false);
+        // `FROM` items are numbered in binding order. A condition starts with one scope, whose only
+        // item is the policy's table. A function starts with no scope and no item.
+        let outer_item_count = self.scopes.len();
+        let can_write = false;
+        let bound = self.bind_statement(syntax, can_write);
         let names = self.finish_recording();
         // The recorder continues after an unknown name, with a null in its place.
         let is_resolved =
             !names.uses.iter().any(|used| matches!(used.target, NameTarget::Unresolved(_)));
-        let mut uses = self.catalog.list_uses(names, first_item);
+        let mut uses = self.catalog.list_uses(names, outer_item_count);
         // The binder allocates a buffer for each subquery.
-        uses.has_subquery = self.buffer_count > 0 || !uses.relations.is_empty();
+        let has_bound_subquery = self.buffer_count > 0;
+        uses.has_subquery = has_bound_subquery || !uses.relations.is_empty();
 
-        // Convert the plan if it has exactly one column of the result type. A function's result may
-        // be cast to that type, but a condition must already be boolean.
-        let result_type = function.map_or(SqlType::Bool, |function| function.result.clone());
-        let mut query = Err(OpaqueQuery::Unbound);
-        if is_resolved
-            && let Ok(bound) = &bound
-            && let [(_, column)] = &bound.columns[..]
-            && (function.is_some() || matches!(column.result, SqlType::Bool | SqlType::Unknown))
-            && let Ok(output) = convert(column.clone(), &result_type)
-        {
-            let inputs = function.map(|function| function.inputs.as_slice()).unwrap_or_default();
-            let mut converter = LogicalConverter::new(&self.field_uses.tables, inputs);
-            query = converter.convert_query(&bound.plan, Some(&output));
-        }
+        let query = match &bound {
+            Ok(bound) if is_resolved => self.build_logical_query(bound, function),
+            _ => Err(OpaqueQuery::Unbound),
+        };
         if let Ok(bound) = &bound {
             uses.settings = list_settings(&bound.plan);
         }
-        if let (Ok(query), Some(function)) = (&mut query, function) {
-            // A function that does not return a set returns only the first row of its query.
-            query.is_limited |= !function.returns_set();
-        }
         LogicalSource { query, uses, search_path: self.path.map(<[String]>::to_vec) }
+    }
+
+    /// Converts the body of `function`, or else a condition. It must have exactly one column.
+    fn build_logical_query(
+        &self,
+        bound: &QueryOutput,
+        function: Option<&SqlFunction>,
+    ) -> Result<LogicalQuery, OpaqueQuery> {
+        let [(_, column)] = &bound.columns[..] else { return Err(OpaqueQuery::Unbound) };
+        // A function's result may be cast to its type, but a condition must already be boolean.
+        if function.is_none() && !matches!(column.result, SqlType::Bool | SqlType::Unknown) {
+            return Err(OpaqueQuery::Unbound);
+        }
+        let result_type = function.map_or(SqlType::Bool, |function| function.result.clone());
+        let output = convert(column.clone(), &result_type).map_err(|_| OpaqueQuery::Unbound)?;
+
+        let inputs = function.map(|function| function.inputs.as_slice()).unwrap_or_default();
+        let mut converter = LogicalConverter::new(&self.field_uses.tables, inputs);
+        let mut query = converter.convert_query(&bound.plan, Some(&output))?;
+        // A function that does not return a set returns only the first row of its query.
+        query.is_limited |= function.is_some_and(|function| !function.returns_set());
+        Ok(query)
     }
 
     pub(super) fn is_lenient(&self) -> bool {
@@ -235,7 +258,9 @@ impl QueryBinder<'_> {
             let is_constant = matches!(argument.kind, ExprKind::Constant(_));
             operands.push(if is_constant { convert(argument, input_type)? } else { argument });
         }
-        let kind = ExprKind::Call(ByIdentity(function.clone()), (0..operands.len()).collect());
+        // The call supplies every input in order, so none takes its default.
+        let input_positions = (0..operands.len()).collect();
+        let kind = ExprKind::Call(ByIdentity(function.clone()), input_positions);
         Ok(BoundExpr::new(kind, operands, function.result.clone()))
     }
 }

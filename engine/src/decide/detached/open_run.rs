@@ -17,6 +17,7 @@ use aerodb_proto::{
 use aerodb_sql::{SessionState, SqlLimits};
 
 use super::definitions::{self, DefinitionSteps};
+use super::read_set::ReadSet;
 use super::staged_catalog::StagedCatalog;
 use super::{
     BATCH_ADVICE, DetachedState, RecordingSnapshot, RunResult, StagedRun, builds, check_entry_size,
@@ -36,6 +37,9 @@ use crate::query::sql::{READ_RESULT_BYTES_MAX, WRITE_RESULT_BYTES_MAX};
 use crate::query::view::StateView;
 use crate::storage::error::Error;
 
+/// The Raft term of a run's private decider, which never proposes a log entry.
+const UNUSED_TERM: u64 = 0;
+
 /// A run that has begun and not finished.
 pub(super) struct OpenRun {
     pub(super) context: StepContext,
@@ -54,23 +58,27 @@ pub(super) struct StepContext {
     pub(super) view: Arc<StateView>,
     /// The provisional revision and time of all steps.
     pub(super) stamp: CommitStamp,
+    /// The leader's wall clock, for checking credentials and policies. `stamp.time_ms` is the time
+    /// that writes get, which is adjusted for a clock that has moved backwards.
     pub(super) now_ms: u64,
     caller: Option<aerodb_proto::Caller>,
     principal: Option<Principal>,
+    has_raised_limits: bool,
 }
 
 impl StepContext {
-    /// Calls `run` with the work budget of one step.
+    /// Calls `run` with a writer that has a fresh work budget.
     pub(super) fn write<T>(&mut self, run: impl FnOnce(&mut OverlayWriter<'_>) -> T) -> T {
+        let work_max = self.decider.limits.command_steps_max;
         let mut writer = OverlayWriter {
             overlay: &mut self.decider.overlay,
             stamp: self.stamp,
             limits: &self.decider.limits,
-            meter: &WorkMeter::with_limit(self.decider.limits.command_steps_max),
+            meter: &WorkMeter::with_limit(work_max),
             caller: self.caller.as_ref(),
             principal: self.principal.as_ref(),
             guard: None,
-            // The commit takes the snapshot.
+            // Saving a restorable copy before a destructive change is left to the commit.
             snapshot_first: false,
         };
         writer.allow_work_for(writer.overlay.staged_count());
@@ -80,6 +88,16 @@ impl StepContext {
     /// Whether the caller gets the higher limits of large writes.
     fn may_be_large(&self) -> bool {
         may_write_large(self.principal.as_ref(), self.decider.feature_level())
+    }
+
+    /// Switches to the limits of large writes, which may return as much data as a read.
+    fn raise_limits(&mut self) {
+        let Some(state) = &mut self.decider.overlay.detached else { return };
+        self.decider.limits = Arc::new(state.limits.for_large_write());
+        state.limits = self.decider.limits.clone();
+        state.sql_limits = SqlLimits::LARGE;
+        state.result_bytes_max = READ_RESULT_BYTES_MAX;
+        self.has_raised_limits = true;
     }
 }
 
@@ -91,7 +109,7 @@ impl OpenRun {
         is_cancelled: Arc<AtomicBool>,
     ) -> Self {
         let (meta, catalog, snapshot) = view.share_state();
-        let mut decider = Decider::begin_at(engine.clone(), 0, meta, catalog);
+        let mut decider = Decider::begin_at(engine.clone(), UNUSED_TERM, meta, catalog);
         decider.overlay.detached = Some(Box::new(DetachedState {
             view: view.clone(),
             snapshot: Arc::new(RecordingSnapshot::new(snapshot, meta.revision, is_cancelled)),
@@ -107,7 +125,15 @@ impl OpenRun {
         let stamp = CommitStamp { revision: decider.revision + 1, time_ms };
         Self {
             first_collection_id: decider.overlay.next_collection_id(),
-            context: StepContext { decider, view, stamp, now_ms, caller: None, principal: None },
+            context: StepContext {
+                decider,
+                view,
+                stamp,
+                now_ms,
+                caller: None,
+                principal: None,
+                has_raised_limits: false,
+            },
             statements: StatementSteps::default(),
             connection: SessionState::default(),
             definitions: None,
@@ -127,16 +153,9 @@ impl OpenRun {
         let context = &mut self.context;
         context.principal = caller::check(&context.decider.overlay, command, context.now_ms)??;
         context.caller.clone_from(&command.caller);
-        // Raise the limits only once, although each step of a connection is authorized again. A
-        // raised `result_bytes_max` shows that this has been done.
-        if context.may_be_large()
-            && let Some(state) = &mut context.decider.overlay.detached
-            && state.result_bytes_max < READ_RESULT_BYTES_MAX
-        {
-            context.decider.limits = Arc::new(state.limits.for_large_write());
-            state.limits = context.decider.limits.clone();
-            state.sql_limits = SqlLimits::LARGE;
-            state.result_bytes_max = READ_RESULT_BYTES_MAX;
+        // Each step of a connection is authorized again, but the limits are raised only once.
+        if context.may_be_large() && !context.has_raised_limits {
+            context.raise_limits();
         }
         Ok(())
     }
@@ -197,6 +216,7 @@ impl OpenRun {
         audit: Option<&SystemWrite>,
     ) -> Result<outcome::Result, DecideError> {
         if let Some(definitions) = &mut self.definitions {
+            // Add the existing rows to the indexes that the transaction has created.
             definitions.entries = builds::stage_entries(&mut self.context.decider.overlay)?;
         }
         let statements = std::mem::take(&mut self.statements);
@@ -214,19 +234,11 @@ impl OpenRun {
         let Some(state) = overlay.detached.take() else {
             return Err(Error::Inconsistent("a detached run has lost its snapshot".into()));
         };
-        let read_only_result = |result| {
-            RunResult::Read(Outcome {
-                // The snapshot's revision, which precedes the provisional one.
-                revision: stamp.revision - 1,
-                time_ms: stamp.time_ms,
-                result: Some(result),
-                ..Outcome::default()
-            })
-        };
 
         // A run that has failed, or is too large for a log entry, commits nothing.
-        let built_bytes = self.definitions.as_ref().map_or(0, |it| measure_effects(&it.entries));
-        let effect_bytes = state.effect_bytes + built_bytes;
+        let new_index_bytes =
+            self.definitions.as_ref().map_or(0, |it| measure_effects(&it.entries));
+        let effect_bytes = state.effect_bytes + new_index_bytes;
         let checked = result.and_then(|result| {
             check_entry_size(effect_bytes, &result, &state.limits)?;
             Ok(result)
@@ -238,7 +250,7 @@ impl OpenRun {
                 if recommends_batches && refused.code == "too_large" {
                     refused.detail = format!("{}. {BATCH_ADVICE}", refused.detail);
                 }
-                return Ok(read_only_result(outcome::Result::Refusal(refused)));
+                return Ok(finish_without_commit(stamp, outcome::Result::Refusal(refused)));
             }
         };
 
@@ -246,19 +258,10 @@ impl OpenRun {
         let staged_count = overlay.staged_count();
         let has_writes = staged_count > 0 || !overlay.locks.sequences.used.is_empty();
         if !has_writes && catalog.is_none() && overlay.sql.audited_reads.is_empty() {
-            return Ok(read_only_result(result));
+            return Ok(finish_without_commit(stamp, result));
         }
 
-        // Collect the reads that a concurrent write would invalidate.
-        let mut reads = state.snapshot.take_reads();
-        for table in catalog.iter().flat_map(StagedCatalog::list_tables) {
-            reads.add_collection(table);
-        }
-        // Written documents count as read, because apply stops the node if an effect names the
-        // wrong previous version.
-        for (collection, id, ..) in overlay.staged_documents() {
-            reads.add_document(collection, id);
-        }
+        let reads = collect_reads(&state.snapshot, overlay, catalog.as_ref());
         let ordinary_limits = decider.engine.limits();
         Ok(RunResult::Staged(Box::new(StagedRun {
             reads,
@@ -273,6 +276,36 @@ impl OpenRun {
             result,
         })))
     }
+}
+
+/// The result of a run that was refused or has changed nothing. Such a run needs no validation,
+/// because it is equivalent to a read of its snapshot.
+fn finish_without_commit(stamp: CommitStamp, result: outcome::Result) -> RunResult {
+    let snapshot_revision = stamp.revision - 1;
+    RunResult::Read(Outcome {
+        revision: snapshot_revision,
+        time_ms: stamp.time_ms,
+        result: Some(result),
+        ..Outcome::default()
+    })
+}
+
+/// Collects the reads that a concurrent write would invalidate.
+fn collect_reads(
+    snapshot: &RecordingSnapshot,
+    overlay: &Overlay,
+    catalog: Option<&StagedCatalog>,
+) -> ReadSet {
+    let mut reads = snapshot.take_reads();
+    for table in catalog.into_iter().flat_map(StagedCatalog::list_tables) {
+        reads.add_collection(table);
+    }
+    // Written documents count as read, because apply stops the node if an effect names the wrong
+    // previous version.
+    for (collection, id, ..) in overlay.staged_documents() {
+        reads.add_document(collection, id);
+    }
+    reads
 }
 
 /// Computes the catalog after each definition step of a transaction, on any node, so that the next

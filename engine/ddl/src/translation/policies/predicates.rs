@@ -3,6 +3,15 @@
 //!
 //! `owner = auth.uid() AND length(title) > 3` becomes
 //! `{"owner": "$auth.uid", "$sql": "length(title) > 3"}`, so an index on `owner` still helps.
+//!
+//! A condition takes the first of these forms that works. The last two need the interpreter.
+//!
+//! 1. A pure filter: `translate_to_filter`.
+//! 2. A filter or a predicate for each operand of `AND` and `OR`: `split_operands`.
+//! 3. One predicate for the whole condition: `build_predicate`.
+//!
+//! A [`FilterObstacle`] is the reason why an expression has no filter. Its method `locate` adds the
+//! clause to quote, which gives a [`Refusal`], the error that the user sees.
 
 use aerodb_engine::filter::PREDICATE_BYTES_MAX;
 use aerodb_sql::RowCondition;
@@ -20,6 +29,11 @@ const PREDICATE: &str = "$sql";
 const COOKIES_SETTING: &str = "request.cookies";
 /// The length of SQL that costs one step of the translation's work budget.
 const SOURCE_BYTES_PER_STEP: usize = 64;
+/// What a refusal quotes if it is not about a particular clause.
+const WHOLE_POLICY: &str = "policy";
+
+/// Translates the SQL of one condition, such as a policy's `USING` clause.
+type TranslateClause<'t> = &'t dyn Fn(&str) -> Result<Formula, Refusal>;
 
 /// A policy as it applies to one class of callers.
 pub(super) struct PolicyTranslation<'s> {
@@ -29,27 +43,41 @@ pub(super) struct PolicyTranslation<'s> {
 }
 
 impl PolicyTranslation<'_> {
-    /// Calls `build` with a function that translates conditions into pure filters. If that fails
-    /// and the interpreter is available, calls it again with one that can use predicates.
+    /// Builds the rules of a policy from pure filters or, if that fails, with predicates.
+    ///
+    /// `build_rules` receives the translator for its clauses. It is retried as a whole, because it
+    /// can fail even if every clause has a filter: the filters may need too many rules.
     pub(super) fn try_translations<T>(
         &self,
-        build: impl Fn(&dyn Fn(&str) -> Result<Formula, Refusal>) -> Result<T, Refusal>,
+        build_rules: impl Fn(TranslateClause<'_>) -> Result<T, Refusal>,
     ) -> Result<T, Refusal> {
-        if !self.facts.has_interpreter() {
-            return build(&|text| self.translate_to_filter(text));
+        let from_filters = build_rules(&|text| self.translate_to_filter(text));
+        if from_filters.is_ok() || !self.facts.has_interpreter() {
+            return from_filters;
         }
-        build(&|text| self.translate_to_filter(text))
-            .or_else(|_| build(&|text| self.translate_with_predicates(text)))
+        build_rules(&|text| self.translate_with_predicates(text))
     }
 
-    /// Translates the condition `text`. Predicates are preferred to a filter with a variable that
-    /// some callers lack, because such a filter admits nothing for them.
+    /// Translates the single condition `text`.
     pub(super) fn translate_condition(&self, text: &str) -> Result<Formula, Refusal> {
-        let formula = self.try_translations(|translate| translate(text))?;
-        if formula.may_lack() && self.facts.has_interpreter() {
-            return Ok(self.translate_with_predicates(text).unwrap_or(formula));
+        let filter = self.translate_to_filter(text);
+        if !self.facts.has_interpreter() {
+            return filter;
         }
-        Ok(formula)
+        let Ok(filter) = filter else { return self.translate_with_predicates(text) };
+        // A filter admits nothing for callers who lack one of its variables, such as a metadata
+        // field, so predicates are preferred to such a filter.
+        let uses_optional_variable = filter.may_lack();
+        if uses_optional_variable {
+            return Ok(self.translate_with_predicates(text).unwrap_or(filter));
+        }
+        Ok(filter)
+    }
+
+    /// Charges the translation's work budget for processing `source`.
+    fn charge_for(&self, source: &str) -> Result<(), Refusal> {
+        let steps = 1 + source.len() / SOURCE_BYTES_PER_STEP;
+        self.facts.spend(steps).map_err(|obstacle| obstacle.locate(WHOLE_POLICY))
     }
 
     /// The cache key of the condition `text`.
@@ -57,12 +85,12 @@ impl PolicyTranslation<'_> {
         (self.table.key.0.clone(), self.table.key.1.clone(), text.to_owned())
     }
 
+    /// Translates `text` into a pure filter that is within the size limit of a policy.
     fn translate_to_filter(&self, text: &str) -> Result<Formula, Refusal> {
-        let formula = self
-            .translate_cached(text)
-            .map_err(|obstacle| self.explain_obstacle(text, obstacle))?;
+        let formula =
+            self.load_filter(text).map_err(|obstacle| self.explain_obstacle(text, obstacle))?;
         match formula.too_long() {
-            Some(reason) => Err(Refusal::of(text, &reason)),
+            Some(size_error) => Err(Refusal::of(text, &size_error)),
             None => Ok(formula),
         }
     }
@@ -70,19 +98,18 @@ impl PolicyTranslation<'_> {
     /// Uses filters for the operands that have one, and predicates for the rest. If that fails or
     /// is too long, the whole condition becomes one predicate.
     fn translate_with_predicates(&self, text: &str) -> Result<Formula, Refusal> {
-        self.facts
-            .spend(1 + text.len() / SOURCE_BYTES_PER_STEP)
-            .map_err(|obstacle| obstacle.locate("policy"))?;
-        let split =
-            self.facts.cache.parse(text).ok().and_then(|it| self.translate_operands(&it).ok());
-        match split.filter(|formula| formula.too_long().is_none()) {
-            Some(formula) => Ok(formula),
-            None => self.build_predicate(text),
+        self.charge_for(text)?;
+        if let Ok(expression) = self.facts.cache.parse(text)
+            && let Ok(formula) = self.split_operands(&expression)
+            && formula.too_long().is_none()
+        {
+            return Ok(formula);
         }
+        self.build_predicate(text)
     }
 
     /// Translates `source` into a pure filter, and caches the result.
-    fn translate_cached(&self, source: &str) -> Result<Formula, FilterObstacle> {
+    fn load_filter(&self, source: &str) -> Result<Formula, FilterObstacle> {
         let facts = self.facts;
         facts.cache.filters.find_or(
             (self.build_cache_key(source), self.caller.role().to_owned()),
@@ -98,7 +125,7 @@ impl PolicyTranslation<'_> {
         // With the interpreter, a predicate replaces the filter, so the user never sees this
         // refusal and the operand need not be found.
         if self.facts.has_interpreter() {
-            return obstacle.locate("policy");
+            return obstacle.locate(WHOLE_POLICY);
         }
         let expression = match self.facts.cache.parse(source) {
             Ok(expression) => expression,
@@ -111,7 +138,7 @@ impl PolicyTranslation<'_> {
             expression
         {
             for part in chain(expression, op).into_iter().map(Expr::to_string) {
-                if let Err(obstacle) = self.translate_cached(&part) {
+                if let Err(obstacle) = self.load_filter(&part) {
                     return self.explain_obstacle(&part, obstacle);
                 }
             }
@@ -121,33 +148,32 @@ impl PolicyTranslation<'_> {
 
     /// Translates each operand of `AND` and `OR` separately. This is safe with nulls, because only
     /// whether an operand is true matters for whether the whole is.
-    fn translate_operands(&self, expression: &Expr) -> Result<Formula, Refusal> {
+    fn split_operands(&self, expression: &Expr) -> Result<Formula, Refusal> {
         let expression = bare(expression);
         if let Expr::BinaryOp { op: op @ (BinaryOperator::And | BinaryOperator::Or), .. } =
             expression
         {
-            let parts = chain(expression, op).into_iter().map(|part| self.translate_operands(part));
+            let parts = chain(expression, op).into_iter().map(|part| self.split_operands(part));
             let parts = parts.collect::<Result<Vec<_>, _>>()?;
             let is_conjunction = *op == BinaryOperator::And;
             return Ok(if is_conjunction { Formula::all(parts) } else { Formula::any(parts) });
         }
         let source = expression.to_string();
-        match self.translate_cached(&source) {
+        match self.load_filter(&source) {
             Ok(formula) if !formula.may_lack() => Ok(formula),
+            // The operand has no filter, or its filter uses an optional variable.
             _ => self.build_predicate(&source),
         }
     }
 
     /// Returns `{"$sql": source}`, or an error if the interpreter could not evaluate `source`.
     pub(super) fn build_predicate(&self, source: &str) -> Result<Formula, Refusal> {
-        self.facts
-            .spend(1 + source.len() / SOURCE_BYTES_PER_STEP)
-            .map_err(|obstacle| obstacle.locate("policy"))?;
-        let problems = &self.facts.cache.problems;
-        let problem =
-            problems.find_or(self.build_cache_key(source), || self.find_predicate_error(source));
-        match problem {
-            Some(problem) => Err(Refusal::of(source, &problem)),
+        self.charge_for(source)?;
+        let cached_errors = &self.facts.cache.problems;
+        match cached_errors
+            .find_or(self.build_cache_key(source), || self.find_predicate_error(source))
+        {
+            Some(error) => Err(Refusal::of(source, &error)),
             None => Ok(Formula::test(PREDICATE, source.into())),
         }
     }

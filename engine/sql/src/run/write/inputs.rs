@@ -8,14 +8,26 @@
 
 use std::collections::BTreeSet;
 
-use super::FieldValues;
+use super::{FieldValues, PendingWrite};
 use crate::plan::ModifyPlan;
 use crate::run::{QueryFrame, RowSink};
 use crate::{RowOperation, SqlResult, SqlSession, SqlValue, StoredRow, sqlstate};
 
-/// The `xmax` of a row that `ON CONFLICT DO UPDATE` has updated. Any other row has 0. Clients test
+/// The `xmax` of a row that `ON CONFLICT DO UPDATE` has updated, and of any other row. Clients test
 /// it to tell whether an upsert has inserted.
 const XMAX_AFTER_CONFLICT: i64 = 1;
+const XMAX_WITHOUT_CONFLICT: i64 = 0;
+/// The number of slots that can be copied for one step of the work budget.
+const COPIED_SLOTS_PER_STEP: usize = 4;
+/// A session's write count before its first write.
+const INITIAL_WRITE_COUNT: u64 = 0;
+
+/// The first slots of the rows `old` and `new`, as in `RETURNING old.price, new.price`.
+#[derive(Clone, Copy)]
+struct VersionSlots {
+    old_base: usize,
+    new_base: usize,
+}
 
 /// A write whose values are computed.
 struct QueuedWrite<'p> {
@@ -31,8 +43,8 @@ pub(super) struct WriteQueue<'p> {
     pending: Vec<QueuedWrite<'p>>,
     /// The keys of the target rows so far.
     claimed: BTreeSet<SqlValue>,
-    /// The session's write count if only this statement writes. If the actual count differs,
-    /// [`SqlSession::store_write`] reads the target row again to check that it is unchanged.
+    /// How many of the session's writes are known not to have changed a queued target row. If the
+    /// session has made more, as in a trigger, [`SqlSession::store_write`] checks the row again.
     expected_writes: u64,
     /// The rows that an upsert has written, which it must not update a second time.
     touched: BTreeSet<Vec<SqlValue>>,
@@ -45,13 +57,25 @@ impl ModifyPlan {
     fn key_slot(&self) -> usize {
         self.base + self.table.width()
     }
+
+    /// The slot of `RETURNING xmax`. The key's slot is reused, since a queued write has its key.
+    fn xmax_slot(&self) -> usize {
+        self.key_slot()
+    }
+
+    /// Returns `None` unless `RETURNING` can read `old` and `new`.
+    fn version_slots(&self) -> Option<VersionSlots> {
+        let [old_base, new_base] = self.version_bases[..] else { return None };
+        Some(VersionSlots { old_base, new_base })
+    }
 }
 
 impl WriteQueue<'_> {
     pub(super) fn new(plan: &ModifyPlan, write_count: u64) -> Self {
-        // A CTE or statement trigger may already have changed the target rows. Starting from 0
-        // counts all earlier writes as unexpected, so that the rows are checked.
-        let expected_writes = if plan.reads_earlier_rows { 0 } else { write_count };
+        // If a CTE or statement trigger may already have changed the target rows, none of the
+        // earlier writes is known to be harmless.
+        let expected_writes =
+            if plan.reads_earlier_rows { INITIAL_WRITE_COUNT } else { write_count };
         Self {
             pending: Vec::new(),
             claimed: BTreeSet::new(),
@@ -83,7 +107,8 @@ impl<'a> SqlSession<'a> {
             return Ok(true);
         }
         let update = modify.conflict.as_ref().and_then(|conflict| conflict.assignments.as_ref());
-        // An upsert fires the statement triggers of both `INSERT` and `UPDATE`.
+        // An upsert fires the statement triggers of both `INSERT` and `UPDATE`. A `DELETE` fires
+        // its triggers here too, because it has one empty list of assignments in `rows`.
         let parts = [(modify.operation, modify.rows.first()), (RowOperation::Update, update)];
         for (operation, assignments) in parts {
             let Some(assignments) = assignments else { continue };
@@ -91,6 +116,7 @@ impl<'a> SqlSession<'a> {
             self.begin_writes((table, operation), &assigned, &mut frame.events)?;
         }
         let mut queue = WriteQueue::new(modify, self.write_count);
+        // Every input row is written, so an outer `LIMIT` is no hint for the input's scan.
         frame.rows_wanted = None;
         self.run_plan(frame, &modify.input, &mut |session, frame| {
             // A join can produce a target row several times. Only the first one is written.
@@ -132,17 +158,19 @@ impl<'a> SqlSession<'a> {
         queue: &mut WriteQueue<'p>,
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<()> {
-        for row in &plan.rows {
+        // Only `INSERT ... VALUES` has several lists of assignments, and it has no `old` row. The
+        // first write can therefore take `old`.
+        for assignments in &plan.rows {
             let carried = self.retain_row(frame.save(plan.carried.iter().copied()))?;
             let fields = if plan.keeps_column_order {
-                self.eval_in_column_order(frame, &plan.table, row)?
+                self.eval_in_column_order(frame, &plan.table, assignments)?
             } else {
-                self.eval_assignments(frame, row)?
+                self.eval_assignments(frame, assignments)?
             };
             queue.pending.push(QueuedWrite { plan, old: old.take(), fields, carried });
             if plan.is_interleaved {
                 // Writing overwrites slots that the input still needs.
-                self.meter.spend(frame.slots.len() / 4)?;
+                self.meter.spend(frame.slots.len() / COPIED_SLOTS_PER_STEP)?;
                 let slots = frame.slots.clone();
                 self.flush_writes(frame, queue, sink)?;
                 frame.slots = slots;
@@ -151,6 +179,7 @@ impl<'a> SqlSession<'a> {
         Ok(())
     }
 
+    /// Performs the queued writes, and sends the written rows to `sink`.
     pub(super) fn flush_writes(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -195,29 +224,44 @@ impl<'a> SqlSession<'a> {
             return Ok(if is_kept { write.new.or(write.old.map(|old| old.values)) } else { None });
         }
         write.is_returned = plan.is_returned;
-        // `version_bases` is empty unless `RETURNING` can read `old` and `new`. Then it has the
-        // first slot of each.
-        if let [old_base, _] = plan.version_bases[..] {
+
+        let versions = plan.version_slots();
+        if let Some(VersionSlots { old_base, .. }) = versions {
             fill_version(frame, plan, old_base, write.old.as_ref().map(|old| &old.values[..]));
         }
-        let xmax_slot = plan.key_slot();
-        frame.slots[xmax_slot] = SqlValue::Int(0);
-        let stored = match &plan.conflict {
-            None => self.perform_write(write, &mut queue.expected_writes, &mut frame.events)?,
-            Some(conflict) => {
-                self.upsert_row(frame, plan.base, conflict, write, &mut queue.touched)?
-            }
-        };
-        if let [old_base, new_base] = plan.version_bases[..] {
-            if frame.slots[xmax_slot] == SqlValue::Int(XMAX_AFTER_CONFLICT) {
-                // `upsert_row` has left the conflicting row in the target's slots. It is `old`.
-                let existing = frame.save(plan.base..plan.key_slot());
+        let stored = self.write_or_upsert(frame, plan, write, queue)?;
+        if let Some(VersionSlots { old_base, new_base }) = versions {
+            if let Some(existing) = read_row_before_upsert(frame, plan) {
                 fill_version(frame, plan, old_base, Some(&existing));
             }
             fill_version(frame, plan, new_base, if is_delete { None } else { stored.as_deref() });
         }
         Ok(stored)
     }
+
+    /// Performs `write` and sets `xmax`. On a conflict with `DO UPDATE`, `upsert_row` loads the
+    /// existing row into the target's slots, and changes `xmax` to [`XMAX_AFTER_CONFLICT`].
+    fn write_or_upsert(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        plan: &ModifyPlan,
+        write: PendingWrite<'_>,
+        queue: &mut WriteQueue<'_>,
+    ) -> SqlResult<Option<Vec<SqlValue>>> {
+        frame.slots[plan.xmax_slot()] = SqlValue::Int(XMAX_WITHOUT_CONFLICT);
+        match &plan.conflict {
+            None => self.perform_write(write, &mut queue.expected_writes, &mut frame.events),
+            Some(conflict) => {
+                self.upsert_row(frame, plan.base, conflict, write, &mut queue.touched)
+            }
+        }
+    }
+}
+
+/// The existing row that the latest write has found for `ON CONFLICT DO UPDATE`, if any.
+fn read_row_before_upsert(frame: &QueryFrame<'_>, plan: &ModifyPlan) -> Option<Vec<SqlValue>> {
+    let had_conflict = frame.slots[plan.xmax_slot()] == SqlValue::Int(XMAX_AFTER_CONFLICT);
+    had_conflict.then(|| frame.save(plan.base..plan.key_slot()))
 }
 
 /// Fills the slots of `old` or `new` for `RETURNING`: the fields, and then `true` to show that the

@@ -1,6 +1,13 @@
 //! The engine's limits (A6). Each name includes its unit, unless it is a count.
 
+use std::sync::LazyLock;
+
 use super::vault_key::VaultKey;
+
+/// Computed once, because counting the cores reads cgroup files, and every write to a system
+/// collection creates default limits.
+static DEFAULT_QUERY_HELPERS: LazyLock<usize> =
+    LazyLock::new(|| std::thread::available_parallelism().map_or(0, |cores| cores.get() - 1));
 
 /// Limits of a request. A request that exceeds one fails and changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -172,8 +179,7 @@ impl Default for Limits {
             changes_page_max: 1_000,
             query_ms_max: 30_000,
             query_bytes_max: 64 << 20,
-            query_helpers_max: std::thread::available_parallelism()
-                .map_or(0, |cores| cores.get() - 1),
+            query_helpers_max: *DEFAULT_QUERY_HELPERS,
             collections_max: 1_000,
             indexes_max: 64,
             references_max: 32,

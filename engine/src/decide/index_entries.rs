@@ -132,6 +132,19 @@ pub(super) fn compute_changes(
             }
             continue;
         }
+        // The same holds for a delete. A version that cannot be indexed has no entries to remove.
+        if let (Some(base), None, false) = (base, now, index.definition.unique) {
+            let removed = index.new_entries(base, entry).unwrap_or_default();
+            if !removed.is_empty() {
+                changes.indexes.push(IndexChange {
+                    index_id: index.definition.id,
+                    removed,
+                    added: Vec::new(),
+                    building: index.is_incomplete(),
+                });
+            }
+            continue;
+        }
         // Skip a complete index if none of the fields that it reads has changed.
         if let (Some(base), Some(now)) = (base, now)
             && !index.is_incomplete()
@@ -169,10 +182,8 @@ pub(super) fn compute_changes(
             };
             all.iter().filter(differs).map(|(values, role)| role.entry(values)).collect()
         };
-        let (mut removed, added) = (without(&before, &after), without(&after, &before));
-        if planted!("deleted-stays-indexed") && now.is_none() {
-            removed.clear();
-        }
+        let removed = without(&before, &after);
+        let added = without(&after, &before);
         if index.definition.unique {
             let key =
                 |values: &[u8]| keys::index_entry(collection, index.definition.id, values, &[]);
@@ -194,6 +205,9 @@ pub(super) fn compute_changes(
                 building,
             });
         }
+    }
+    if planted!("deleted-stays-indexed") && now.is_none() {
+        changes.indexes.clear();
     }
     Ok(changes)
 }

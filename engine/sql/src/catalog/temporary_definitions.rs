@@ -105,27 +105,34 @@ impl SqlCatalog {
     }
 
     /// Adds columns and constraints to a temporary table. With `IF NOT EXISTS` (`is_optional`), a
-    /// column that already exists is skipped.
+    /// column that already exists is skipped, and so are its constraints.
     pub(crate) fn extend_temporary(
         &self,
         table: &mut TableDefinition,
-        added: &TemporaryTableSyntax,
+        added: &[TemporaryTableSyntax],
         path: SearchPath<'_>,
     ) -> SqlResult<()> {
-        for element in &added.elements {
-            for column in self.define_columns(element, &[], path)? {
-                if table.columns.iter().all(|known| known.name != column.name) {
-                    table.columns.push(column);
-                } else if !added.is_optional {
-                    bail!(sqlstate::DUPLICATE_COLUMN, "column \"{}\" already exists", column.name);
+        let mut keys: Vec<&KeySyntax> = Vec::new();
+        for clause in added {
+            if let [TableElement::Column(column)] = &clause.elements[..]
+                && table.columns.iter().any(|known| known.name == column.name)
+            {
+                if clause.is_optional {
+                    continue;
                 }
+                bail!(sqlstate::DUPLICATE_COLUMN, "column \"{}\" already exists", column.name);
+            }
+            for element in &clause.elements {
+                table.columns.extend(self.define_columns(element, &[], path)?);
             }
             if table.columns.len() > COLUMNS_MAX {
                 return Err(too_complex("columns_max", COLUMNS_MAX));
             }
+            table.checks.extend_from_slice(&clause.checks);
+            keys.extend(&clause.keys);
         }
-        table.checks.extend_from_slice(&added.checks);
-        added.keys.iter().try_for_each(|key| add_key(table, key))
+        // A key can name a column that a later clause adds.
+        keys.into_iter().try_for_each(|key| add_key(table, key))
     }
 
     /// Returns the column that `element` declares, or the columns that `LIKE model` copies. The

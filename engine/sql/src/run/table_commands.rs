@@ -153,7 +153,7 @@ impl SqlSession<'_> {
     fn extend_temporary(
         &mut self,
         table: &SqlTable,
-        added: &TemporaryTableSyntax,
+        added: &[TemporaryTableSyntax],
         path: SearchPath<'_>,
     ) -> SqlResult<()> {
         let mut definition = table.definition.clone();
@@ -161,7 +161,9 @@ impl SqlSession<'_> {
         let extended = self.compile_temporary(definition)?;
         let (rows, mut serials) = self.temporary.remove(table, &mut self.meter)?;
         // Existing columns keep their counters, so add only those of the new columns.
-        serials.append(&mut list_serials(&extended, added)?.split_off(&table.width()));
+        for clause in added {
+            serials.append(&mut list_serials(&extended, clause)?.split_off(&table.width()));
+        }
         self.temporary.create(extended.clone(), Vec::new(), serials, &mut self.meter)?;
         rows.into_iter().try_for_each(|row| self.insert_temporary(&extended, row))
     }

@@ -16,10 +16,10 @@ const DEFAULT_ENDS: [&str; 8] =
 #[derive(Debug)]
 pub(crate) enum TableCommand {
     Create(TemporaryTableSyntax),
-    /// `ALTER TABLE ... ADD`, with the added columns and constraints.
+    /// `ALTER TABLE ... ADD`, with the column or constraint of each `ADD`.
     Extend {
         table: QualifiedName,
-        added: TemporaryTableSyntax,
+        added: Vec<TemporaryTableSyntax>,
     },
     Index {
         table: QualifiedName,
@@ -121,15 +121,15 @@ impl TableCommand {
 
 fn read_extension(cursor: &mut TokenCursor<'_>) -> SqlResult<TableCommand> {
     let table = cursor.read_qualified()?;
-    let mut added = TemporaryTableSyntax { name: table.name.clone(), ..Default::default() };
-    cursor.read_list(",", |cursor| {
+    let added = cursor.read_list(",", |cursor| {
+        let mut clause = TemporaryTableSyntax { name: table.name.clone(), ..Default::default() };
         cursor.expect("add")?;
-        if cursor.eat("column") || !added.read_constraint(cursor, None)? {
-            added.is_optional |= cursor.eat("if not exists");
-            let column = added.read_column(cursor)?;
-            added.elements.push(TableElement::Column(column));
+        if cursor.eat("column") || !clause.read_constraint(cursor, None)? {
+            clause.is_optional = cursor.eat("if not exists");
+            let column = clause.read_column(cursor)?;
+            clause.elements.push(TableElement::Column(column));
         }
-        Ok(())
+        Ok(clause)
     })?;
     Ok(TableCommand::Extend { table, added })
 }

@@ -5,7 +5,7 @@ use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::database_settings::read_setting_name;
 use super::reader::DefinitionReader;
-use crate::syntax::cursor::StatementCursor;
+use crate::syntax::cursor::{StatementCursor, refuse};
 
 /// The units of a duration, in milliseconds.
 const UNITS: [(&str, f64); 7] =
@@ -30,6 +30,10 @@ impl DefinitionReader {
             return Ok(());
         }
         cursor.eat_any(&["to", "="]);
+        // The planner does not know the session's timeout.
+        if self.model.postgres_rules && cursor.eat("from current") {
+            return Err(refuse("SET statement_timeout FROM CURRENT", "Write the value instead."));
+        }
         if is_reset || cursor.eat_any(&["default", "from current"]).is_some() {
             self.model.statement_timeouts_ms.remove(role);
             return Ok(());

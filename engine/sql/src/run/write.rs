@@ -18,7 +18,6 @@ mod partitions;
 mod statements;
 pub(crate) mod typed_rows;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(super) use statements::StatementEvents;
@@ -456,16 +455,14 @@ impl SqlSession<'_> {
             .transpose()
     }
 
-    /// Inserts a row with `ON CONFLICT`, and returns the stored row, if any. `touched` has the rows
-    /// that the statement has written, which it must not update again. `base` is the first slot of
-    /// the existing row.
+    /// Inserts a row with `ON CONFLICT`, and returns the stored row, if any. `base` is the first
+    /// slot of the existing row.
     fn upsert_row(
         &mut self,
         frame: &mut QueryFrame<'_>,
         base: usize,
         conflict: &ConflictPlan,
         mut write: PendingWrite<'_>,
-        touched: &mut BTreeSet<Vec<SqlValue>>,
     ) -> SqlResult<Option<Vec<SqlValue>>> {
         if !self.run_before_write(&mut write)? {
             return Ok(None);
@@ -478,7 +475,7 @@ impl SqlSession<'_> {
             (None, _) => Some(self.store_write(write, &mut expected_writes, &mut frame.events)?),
             (Some(_), None) => None,
             (Some(existing), Some(assignments)) => {
-                if touched.contains(&existing.values) {
+                if frame.events.upserted_rows(table).contains(&existing.values) {
                     bail!(
                         sqlstate::CARDINALITY_VIOLATION,
                         "ON CONFLICT DO UPDATE command cannot affect row a second time"
@@ -511,7 +508,9 @@ impl SqlSession<'_> {
                 self.perform_write(update, &mut expected_writes, &mut frame.events)?
             }
         };
-        touched.extend(stored.clone());
+        if conflict.assignments.is_some() {
+            frame.events.upserted_rows(table).extend(stored.clone());
+        }
         Ok(stored)
     }
 }

@@ -46,8 +46,6 @@ pub(super) struct WriteQueue<'p> {
     /// How many of the session's writes are known not to have changed a queued target row. If the
     /// session has made more, as in a trigger, [`SqlSession::store_write`] checks the row again.
     expected_writes: u64,
-    /// The rows that an upsert has written, which it must not update a second time.
-    touched: BTreeSet<Vec<SqlValue>>,
     /// Whether `RETURNING` wants more rows. All rows are written either way.
     pub(super) wants_more: bool,
 }
@@ -76,13 +74,7 @@ impl WriteQueue<'_> {
         // earlier writes is known to be harmless.
         let expected_writes =
             if plan.reads_earlier_rows { INITIAL_WRITE_COUNT } else { write_count };
-        Self {
-            pending: Vec::new(),
-            claimed: BTreeSet::new(),
-            expected_writes,
-            touched: BTreeSet::new(),
-            wants_more: true,
-        }
+        Self { pending: Vec::new(), claimed: BTreeSet::new(), expected_writes, wants_more: true }
     }
 
     /// Returns false if an earlier input row had the same target row.
@@ -251,9 +243,7 @@ impl<'a> SqlSession<'a> {
         frame.slots[plan.xmax_slot()] = SqlValue::Int(XMAX_WITHOUT_CONFLICT);
         match &plan.conflict {
             None => self.perform_write(write, &mut queue.expected_writes, &mut frame.events),
-            Some(conflict) => {
-                self.upsert_row(frame, plan.base, conflict, write, &mut queue.touched)
-            }
+            Some(conflict) => self.upsert_row(frame, plan.base, conflict, write),
         }
     }
 }

@@ -6,7 +6,7 @@
 //! keeps the keys, so each trigger has a *position*: the host's `mark_writes`, up to which the keys
 //! are enforced first. A trigger is identified by its index in its table's trigger list.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::{PendingWrite, RowChange, WriteCause, matches_trigger_event};
@@ -47,16 +47,23 @@ struct TargetEvent {
     transitions: Option<Vec<RowChange>>,
 }
 
-/// The AFTER triggers that a statement has queued.
+/// The AFTER triggers that a statement has queued, and the rows that it has upserted.
 #[derive(Default)]
 pub(crate) struct StatementEvents {
     rows: VecDeque<RowEvent>,
     targets: Vec<TargetEvent>,
+    /// Keyed by the table's memory address, because temporary tables share one ID.
+    upserted: BTreeMap<usize, BTreeSet<Vec<SqlValue>>>,
 }
 
 impl StatementEvents {
     pub(super) fn is_empty(&self) -> bool {
         self.rows.is_empty() && self.targets.is_empty()
+    }
+
+    /// The rows of `table` that `ON CONFLICT DO UPDATE` has written, in any CTE of the statement.
+    pub(super) fn upserted_rows(&mut self, table: &Arc<SqlTable>) -> &mut BTreeSet<Vec<SqlValue>> {
+        self.upserted.entry(Arc::as_ptr(table).addr()).or_default()
     }
 
     fn find_target(&self, (table, operation): WriteTarget<'_>) -> Option<usize> {

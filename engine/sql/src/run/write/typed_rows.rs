@@ -4,7 +4,7 @@
 //! parsed or bound. The host does its own work between two rows, and creates a new [`SqlSession`]
 //! afterwards. An [`OpenStatement`] carries the state from one session to the next.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::mem::{swap, take};
 use std::sync::Arc;
 
@@ -72,8 +72,6 @@ impl RowConflict {
 #[derive(Default)]
 pub struct OpenStatement {
     events: StatementEvents,
-    /// The rows that an upsert has written.
-    touched: BTreeSet<Vec<SqlValue>>,
     /// Each changed row, with the position of its deferred trigger among those of its table.
     deferred_triggers: Vec<(RowChange, usize)>,
     /// A transaction is charged only once for compiling each regular expression.
@@ -129,7 +127,7 @@ impl SqlSession<'_> {
         let table = write.table;
         let operation = write.operation();
         let conflict = conflict.map(|conflict| conflict.plan(table));
-        self.resume(statement, |session, OpenStatement { events, touched, .. }| {
+        self.resume(statement, |session, OpenStatement { events, .. }| {
             // Fire the BEFORE statement triggers. An upsert also has those of `UPDATE`.
             let mut expected_writes = session.write_count;
             session.begin_writes((table, operation), &write.assigned, events)?;
@@ -153,7 +151,7 @@ impl SqlSession<'_> {
                 // and the proposed (`excluded`) row.
                 let slots = vec![SqlValue::Null; 2 * conflict.excluded_base];
                 let mut frame = QueryFrame { slots, events: take(events), ..QueryFrame::default() };
-                session.upsert_row(&mut frame, 0, conflict, write, touched)?;
+                session.upsert_row(&mut frame, 0, conflict, write)?;
                 *events = frame.events;
                 session.end_writes((table, RowOperation::Update), events);
             } else {
@@ -177,7 +175,6 @@ impl SqlSession<'_> {
 
     /// Ends the statement. The next row begins another one in the same transaction.
     pub fn finish_rows(&mut self, statement: &mut OpenStatement) -> SqlResult<()> {
-        statement.touched.clear();
         self.resume(statement, |session, it| {
             session.finish_statement(FIRST_WRITE, take(&mut it.events))
         })

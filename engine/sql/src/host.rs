@@ -391,6 +391,15 @@ pub struct SecretChange<'a> {
     pub description: Option<&'a str>,
 }
 
+/// What `SELECT` reads from a sequence.
+#[derive(Clone, Copy, Debug)]
+pub struct SequenceRow {
+    /// The latest value, or the next one unless `is_called`.
+    pub last_value: i64,
+    /// Whether `last_value` has been used.
+    pub is_called: bool,
+}
+
 fn read_only() -> SqlError {
     error!(sqlstate::READ_ONLY_SQL_TRANSACTION, "cannot write in a read-only transaction")
 }
@@ -754,6 +763,14 @@ pub trait SqlHost {
     /// `setval`. Savepoints do not undo this.
     fn advance_sequence(&mut self, _name: &str, _restart: Option<(i64, bool)>) -> SqlResult<i64> {
         Err(read_only())
+    }
+
+    /// Reads the sequence `schema.name`. The interpreter has checked the privilege.
+    fn read_sequence(&mut self, name: &str) -> SqlResult<SequenceRow> {
+        Err(error!(
+            sqlstate::FEATURE_NOT_SUPPORTED,
+            "sequence \"{name}\" cannot be read in a policy or definition"
+        ))
     }
 
     /// Changes a scheduled job, and returns its ID. The interpreter has checked the privilege.

@@ -61,7 +61,7 @@ pub use error::{ErrorCause, ErrorKind, ErrorReport, SourcePosition, SqlError, Sq
 pub use expression_keys::ExpressionKey;
 pub use host::{
     CascadeAction, HttpRequest, RowOperation, ScanCondition, ScanOperator, ScanOrder, ScanPage,
-    ScanRequest, ScanSearch, SearchKind, SqlCaller, SqlHost, StoredRow, TableField,
+    ScanRequest, ScanSearch, SearchKind, SequenceRow, SqlCaller, SqlHost, StoredRow, TableField,
 };
 pub use host::{ChannelMessage, CronChange, CronJobKey, FieldUse, NewJob, SecretChange};
 pub use host::{CompiledJsonSchema, ScanCursor, ScanFunction, ScanPath, ScanTest, TableSample};

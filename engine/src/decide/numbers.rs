@@ -23,6 +23,7 @@ use crate::document::json::{self, MemberNames, Value};
 use crate::document::order::list_sql_columns;
 use crate::document::query_error::QueryError;
 use crate::prepare::check_id;
+use crate::query::sql::sequences::{COUNTER_COLLECTION, StoredSequence};
 use crate::query::view::StateView;
 use crate::storage::state::record::DocumentRecord;
 
@@ -34,7 +35,7 @@ const SKIPS_PER_STRIDE: u64 = 8;
 /// The largest integer that JavaScript represents safely.
 pub const NUMBER_MAX: u64 = (1 << 53) - 1;
 /// The system collection of counters. A counter's document ID is the ID of its collection.
-pub(super) const SEQUENCES: &str = "_sequences";
+pub(super) const SEQUENCES: &str = COUNTER_COLLECTION;
 const LAST: &str = "last";
 
 /// The system collection that holds the last integer id of each collection.
@@ -309,6 +310,15 @@ impl OverlayWriter<'_> {
         target: &TargetCollection,
         number: u64,
     ) -> Result<(), DecideError> {
+        let last = Some(number.cast_signed());
+        self.store_counter(target, StoredSequence { last, restarted_at: None })
+    }
+
+    pub(super) fn store_counter(
+        &mut self,
+        target: &TargetCollection,
+        counter: StoredSequence,
+    ) -> Result<(), DecideError> {
         let Some(sequences) =
             self.overlay.catalog().get(SEQUENCES).map(|found| TargetCollection::from(&**found))
         else {
@@ -318,7 +328,7 @@ impl OverlayWriter<'_> {
         };
         let id = target.id.to_string();
         let existing = self.overlay.document(sequences.id, &id)?;
-        let fields = Value::Object(vec![(LAST.to_owned(), Value::UInt(number))]).to_bytes().into();
+        let fields = counter.to_bytes().into();
         self.write(&sequences, &NewDocument { id, fields }, existing)?;
         Ok(())
     }

@@ -11,9 +11,13 @@ use crate::syntax::names::ObjectKey;
 
 /// `nextval` needs any one of these privileges.
 const NEXT_VALUE: &[&str] = &["update", "usage"];
-/// Each sequence function, with the privileges that allow it.
-const FUNCTIONS: [(&str, &[&str]); 3] =
-    [("currval", &["select", "usage"]), ("nextval", NEXT_VALUE), ("setval", &["update"])];
+/// Each sequence function, and `SELECT`, with the privileges that allow it.
+const FUNCTIONS: [(&str, &[&str]); 4] = [
+    ("currval", &["select", "usage"]),
+    ("nextval", NEXT_VALUE),
+    ("setval", &["update"]),
+    ("select", &["select"]),
+];
 
 impl DefinitionModel {
     /// Returns the allowed roles for each sequence and each function that needs a privilege.
@@ -29,7 +33,14 @@ impl DefinitionModel {
                 owner.and_then(|(table, name)| self.tables.get(table)?.find_column(name));
             let is_identity =
                 owning_column.is_some_and(|it| matches!(it.source, ValueSource::Identity { .. }));
+            let has_usage_without_select = grants.iter().any(|(role, privilege)| {
+                *privilege == "usage" && !grants.contains(&(role.clone(), "select"))
+            });
             for (function, privileges) in FUNCTIONS {
+                // Without its own record, `SELECT` has the grantees of `currval`.
+                if function == "select" && !has_usage_without_select {
+                    continue;
+                }
                 // An identity column needs no privilege.
                 if is_identity && function == "nextval" {
                     continue;

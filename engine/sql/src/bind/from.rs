@@ -13,6 +13,7 @@ use super::expr::{assign, compare, read_field, unify};
 use super::recorder::RecordedSource;
 use super::system_columns::SystemColumn;
 use super::{BoundRelation, NameScope, QueryBinder, describe_columns, find_column};
+use crate::builtins::{READ_SEQUENCE, build_sequence_row_type};
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::program::TRANSITION_TABLES;
@@ -309,6 +310,9 @@ impl QueryBinder<'_> {
         {
             Ok(table) => table,
             Err(error) => {
+                if let Some(sequence) = self.bind_sequence(name, alias)? {
+                    return Ok(sequence);
+                }
                 self.skip_unresolved(&name.name, error)?;
                 return self.bind_unknown_relation(alias.map_or(&name.name, |alias| &alias.name));
             }
@@ -332,6 +336,31 @@ impl QueryBinder<'_> {
             ),
             NameScope::from_relation(relation),
         ))
+    }
+
+    /// Binds `name` if it is a sequence, which has one row.
+    fn bind_sequence(
+        &mut self,
+        name: &QualifiedName,
+        alias: Option<&AliasSyntax>,
+    ) -> SqlResult<Option<BoundFrom>> {
+        // A definition's dependency on a sequence is not tracked, so a rename would break it.
+        if self.view.depth > 0 || self.recorder.is_some() {
+            return Ok(None);
+        }
+        let Some((schema, _)) = self.catalog.find_readable_sequence(name, self.path) else {
+            return Ok(None);
+        };
+        let text = |it: &str| BoundExpr::constant(SqlValue::text(it), SqlType::Text);
+        let call = self.call_built_in(READ_SEQUENCE, vec![text(&schema), text(&name.name)])?;
+        self.volatile_calls += 1;
+        let row_type = build_sequence_row_type()?;
+        let base = self.allocate_slots(row_type.fields.len() + 1)?;
+        let ordinal_slot = base + row_type.fields.len();
+        let calls =
+            vec![SetCall { call, returns_set: false, slots: base..ordinal_slot, is_spread: true }];
+        let plan = PlanNode::Expand { input: Box::new(PlanNode::Unit), calls, ordinal_slot };
+        self.name_relation(plan, row_type, base, &name.name, alias).map(Some)
     }
 
     /// Binds `name` if it is a trigger's transition table (`REFERENCING ... TABLE AS name`),

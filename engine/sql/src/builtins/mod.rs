@@ -75,7 +75,7 @@ pub use identity::is_identity_setting;
 pub(crate) use math::add_values;
 pub(crate) use random::SeededGenerator;
 pub(crate) use regex_calls::RegexCache;
-pub(crate) use sequences::SequenceValues;
+pub(crate) use sequences::{READ_SEQUENCE, SequenceValues, build_sequence_row_type};
 pub use settings::STORAGE_OPERATION_SETTING;
 pub(crate) use settings::SessionSettings;
 pub use signatures::{BuiltInSignature, list_built_in_signatures};

@@ -1,11 +1,15 @@
 //! The sequence functions, and the values that a session remembers for `currval` and `lastval`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::context::charge_name;
 use super::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
 use crate::SqlValue::{self, Int};
-use crate::{SqlResult, SqlSession, SqlTable, sqlstate};
+use crate::{RowType, SqlResult, SqlSession, SqlTable, SqlType, sqlstate};
+
+/// Returns the row of a sequence in `FROM`. User SQL cannot call this function by name.
+pub(crate) const READ_SEQUENCE: &str = "pg_catalog.read_sequence";
 
 /// The sequence values that one session has seen.
 #[derive(Clone, Debug, Default)]
@@ -84,7 +88,44 @@ fn read_current(session: &SqlSession<'_>, name: &str) -> SqlResult<SqlValue> {
     })
 }
 
+pub(crate) fn build_sequence_row_type() -> SqlResult<Arc<RowType>> {
+    RowType::new(vec![
+        ("last_value".to_owned(), SqlType::Int8),
+        ("log_cnt".to_owned(), SqlType::Int8),
+        ("is_called".to_owned(), SqlType::Bool),
+    ])
+}
+
+/// Whether the caller has `SELECT` on the sequence `name`. Its grantees are listed only if they
+/// differ from those of `currval`. Without either list, the grants are unknown.
+fn can_select(session: &SqlSession<'_>, name: &str) -> bool {
+    let grantees = ["select", "currval"].into_iter().find_map(|operation| {
+        session.catalog.sequence_grantees.get(&(name.to_owned(), operation.to_owned()))
+    });
+    session.has_owner_rights() || grantees.is_some_and(|it| session.is_granted(it))
+}
+
+/// Implements `read_sequence(schema, name)`.
+fn read_sequence(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+    let schema = arguments[0].str();
+    let name = format!("{schema}.{}", arguments[1].str());
+    context.session.authorize_schema(schema)?;
+    if !can_select(context.session, &name) {
+        bail!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for sequence {name}");
+    }
+    context.session.meter.count_read(name.len())?;
+    let row = context.session.host.read_sequence(&name)?;
+    // `log_cnt` counts the values that PostgreSQL has logged in advance. There are none here.
+    let values = vec![Int(row.last_value), Int(0), SqlValue::Bool(row.is_called)];
+    Ok(SqlValue::row(&build_sequence_row_type()?, values))
+}
+
 pub(super) fn register(r: &mut FunctionRegistry) {
+    r.add_volatile(
+        READ_SEQUENCE,
+        "text, text -> row last_value:int8 log_cnt:int8 is_called:bool",
+        read_sequence,
+    );
     r.add_volatile("currval", "text -> int8", |c, a| {
         let name = find_sequence(c, "currval", &a[0])?;
         read_current(c.session, &name)

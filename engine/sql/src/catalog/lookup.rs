@@ -59,11 +59,23 @@ impl SqlCatalog {
         if expand_search_path(name, path).any(|key| self.sequences.contains(&key)) {
             bail!(
                 sqlstate::FEATURE_NOT_SUPPORTED,
-                "sequence \"{name}\" cannot be used as a table: call nextval, currval or setval"
+                "sequence \"{name}\" cannot be used as a table in a write or definition"
             );
         }
         let table = system::find_relation(name, path)?;
         table.ok_or_else(|| error!(sqlstate::UNDEFINED_TABLE, "relation \"{name}\" does not exist"))
+    }
+
+    /// The sequence `name`, unless a table on the path has that name.
+    pub(crate) fn find_readable_sequence(
+        &self,
+        name: &QualifiedName,
+        path: SearchPath<'_>,
+    ) -> Option<ObjectKey> {
+        if expand_search_path(name, path).any(|key| self.tables.contains_key(&key)) {
+            return None;
+        }
+        expand_search_path(name, path).find(|key| self.sequences.contains(key))
     }
 
     /// The view `name`, unless a table precedes it on the path.

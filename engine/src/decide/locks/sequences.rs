@@ -74,6 +74,12 @@ impl CommandLocks {
         *known = floor.max(*known);
     }
 
+    /// The allocator's last value of the sequence `key`, or a larger ID that the command has used.
+    pub(in crate::decide) fn peek_sequence(&self, key: &DocKey) -> Option<i64> {
+        let drawn = self.table.state().sequences.get(&to_lock_target(key)).copied().flatten();
+        drawn.max(self.sequences.used.get(key).copied().flatten())
+    }
+
     /// Draws the value that `advance` computes from the last one, unless it returns `None`.
     /// `stored` is the value in the document `key`.
     pub(in crate::decide) fn draw(

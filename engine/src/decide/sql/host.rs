@@ -128,6 +128,8 @@ pub(super) struct OverlayHost<'h, 'w> {
     savepoints: Vec<(OverlaySavepoint, usize, ConstraintModes)>,
     /// The last values of the sequences that the run has changed.
     pub(super) sequences: BTreeMap<String, i64>,
+    /// The entries of `sequences` that `setval(..., false)` has written last.
+    pub(super) restarts: BTreeMap<String, i64>,
     /// The documents of the outbox jobs that the run has queued.
     pub(super) requests: Vec<Vec<u8>>,
     pub(super) notices: NoticeLog,
@@ -159,6 +161,7 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
             outer_statements: Vec::new(),
             savepoints: Vec::new(),
             sequences: BTreeMap::new(),
+            restarts: BTreeMap::new(),
             requests: Vec::new(),
             notices: NoticeLog::default(),
             failure: None,
@@ -694,6 +697,10 @@ impl SqlHost for OverlayHost<'_, '_> {
 
     fn advance_sequence(&mut self, name: &str, restart: Option<(i64, bool)>) -> SqlResult<i64> {
         self.attempt(|host| host.change_sequence(name, restart))
+    }
+
+    fn read_sequence(&mut self, name: &str) -> SqlResult<aerodb_sql::SequenceRow> {
+        self.attempt(|host| host.read_sequence_row(name))
     }
 
     fn change_cron_job(

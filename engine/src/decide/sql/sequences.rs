@@ -5,18 +5,15 @@
 //! failed HTTP request does, because it writes nothing. Open transactions share an allocator
 //! (`locks/sequences.rs`).
 
-use aerodb_proto::FEATURE_LEVEL_9;
-use aerodb_sql::{SqlError, sqlstate};
+use aerodb_proto::{FEATURE_LEVEL_9, FEATURE_LEVEL_10};
+use aerodb_sql::{SequenceRow, SqlError, sqlstate};
 
 use super::host::{HostError, OverlayHost, stage_system_document};
 use crate::catalog::sql::SQL_COLLECTION;
 use crate::decide::NUMBER_MAX;
 use crate::decide::error::DecideError;
-use crate::decide::stored::parse_stored;
 use crate::decide::target::TargetCollection;
-use crate::document::json::Value;
-
-const LAST: &str = "last";
+use crate::query::sql::sequences::{SequenceLayout, StoredSequence, find_counter_owner};
 
 impl OverlayHost<'_, '_> {
     /// Implements `nextval`, or `setval` if `restart` has its arguments `(value, is_called)`.
@@ -25,19 +22,11 @@ impl OverlayHost<'_, '_> {
         name: &str,
         restart: Option<(i64, bool)>,
     ) -> Result<i64, HostError> {
-        let missing = || {
-            SqlError::new(sqlstate::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
-        };
         let Some(sequence) = self.schema.sequence(name) else {
             // The name may be that of a primary key's sequence, which is the collection's ID
             // counter.
-            let table = self.schema.tables().find(|table| {
-                table.id_sequence().is_some_and(|(schema, sequence_name)| {
-                    format!("{schema}.{sequence_name}") == name
-                })
-            });
-            let collection = table.ok_or_else(missing)?.collection.clone();
-            return self.change_counter(&collection, name, restart);
+            let collection = find_counter_owner(self.schema, name)?;
+            return self.change_counter(collection, name, restart);
         };
         if let Some(((value, _), bounds)) = restart.zip(sequence.bounds)
             && !(bounds.minimum..=bounds.maximum).contains(&value)
@@ -76,6 +65,11 @@ impl OverlayHost<'_, '_> {
         })?;
         if !is_shared {
             self.sequences.insert(name.to_owned(), last);
+            if self.is_stored_as_restart(restart) {
+                self.restarts.insert(name.to_owned(), last);
+            } else {
+                self.restarts.remove(name);
+            }
         }
         Ok(last)
     }
@@ -106,7 +100,8 @@ impl OverlayHost<'_, '_> {
             return Err(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, message).into());
         }
         let last = value - i64::from(!is_called);
-        self.writer.set_last_number(&target, last.cast_unsigned())?;
+        let restarted_at = self.is_stored_as_restart(restart).then_some(last);
+        self.writer.store_counter(&target, StoredSequence { last: Some(last), restarted_at })?;
         Ok(last)
     }
 
@@ -117,10 +112,35 @@ impl OverlayHost<'_, '_> {
         let Some(document) = self.writer.overlay.document(self.open_sequences()?.id, name)? else {
             return Ok(None);
         };
-        Ok(match parse_stored(&document)?.get(LAST) {
-            Some(Value::Int(last)) => Some(*last),
-            _ => None,
-        })
+        Ok(StoredSequence::parse(&document.body)?.last)
+    }
+
+    /// Whether these arguments of `setval` set [`StoredSequence::restarted_at`].
+    fn is_stored_as_restart(&self, restart: Option<(i64, bool)>) -> bool {
+        restart.is_some_and(|(_, is_called)| !is_called)
+            && self.writer.overlay.feature_level() >= FEATURE_LEVEL_10
+    }
+
+    /// Reads a sequence, including the values that this run and open transactions have drawn.
+    pub(super) fn read_sequence_row(&self, name: &str) -> Result<SequenceRow, HostError> {
+        let overlay = &self.writer.overlay;
+        let layout = SequenceLayout::find(overlay.catalog(), self.schema, name)?;
+        let mut stored = StoredSequence {
+            last: self.sequences.get(name).copied(),
+            restarted_at: self.restarts.get(name).copied(),
+        };
+        if stored.last.is_none()
+            && let Some(collection) = overlay.catalog().get(layout.collection)
+        {
+            if let Some(document) = overlay.document(collection.id, &layout.document_id)? {
+                stored = StoredSequence::parse(&document.body)?;
+            }
+            if overlay.is_shared_sequence(collection.id, &layout.document_id) {
+                let key = (collection.id, layout.document_id.clone());
+                stored.last = overlay.locks.peek_sequence(&key).or(stored.last);
+            }
+        }
+        Ok(layout.build_row(stored))
     }
 
     fn open_sequences(&self) -> Result<TargetCollection, DecideError> {
@@ -130,7 +150,8 @@ impl OverlayHost<'_, '_> {
     /// Stages the sequences that the run has changed.
     pub(super) fn stage_sequences(&mut self) -> Result<(), DecideError> {
         for (name, last) in std::mem::take(&mut self.sequences) {
-            let fields = Value::Object(vec![(LAST.to_owned(), Value::Int(last))]).to_bytes();
+            let restarted_at = self.restarts.remove(&name);
+            let fields = StoredSequence { last: Some(last), restarted_at }.to_bytes();
             let target = self.open_sequences()?;
             let existing = self.writer.overlay.document(target.id, &name)?;
             stage_system_document(self.writer, &target, (name, fields), existing)?;

@@ -15,6 +15,7 @@ mod random;
 mod render;
 mod row_forms;
 mod scan;
+pub(crate) mod sequences;
 mod service_privileges;
 #[cfg(test)]
 mod tests;

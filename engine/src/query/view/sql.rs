@@ -22,8 +22,8 @@ use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
 use crate::catalog::sql::errors::unsupported;
 use crate::catalog::sql::{MappedTable, SQL_COLLECTION, SqlSchema};
-use crate::document::json::{self, Value};
 use crate::query::index_usage::IndexUsage;
+use crate::query::sql::sequences::{SequenceLayout, StoredSequence};
 use crate::query::sql::{self, NoticeLog, READ_RESULT_BYTES_MAX, ScanError, ScanSource, SqlRandom};
 use crate::query::sql::{ScanReport, SqlInspection, SqlOrigin, SqlTrace};
 use crate::storage::error::Error;
@@ -88,11 +88,18 @@ impl StateView {
     /// # Errors
     /// When the storage fails.
     pub fn sql_sequence_value(&self, qualified: &str) -> Result<Option<i64>, QueryError> {
-        let Some(sequences) = self.catalog.get(SQL_COLLECTION) else { return Ok(None) };
-        let Some(document) = self.get(sequences, qualified)? else { return Ok(None) };
-        let document = json::parse(&document.body, &json::STORED);
-        let document = document.map_err(|e| Error::malformed("a sequence", e))?;
-        Ok(if let Some(Value::Int(last)) = document.get("last") { Some(*last) } else { None })
+        Ok(self.read_stored_sequence(SQL_COLLECTION, qualified)?.last)
+    }
+
+    fn read_stored_sequence(
+        &self,
+        collection: &str,
+        id: &str,
+    ) -> Result<StoredSequence, QueryError> {
+        let unused = StoredSequence::default();
+        let Some(sequences) = self.catalog.get(collection) else { return Ok(unused) };
+        let Some(document) = self.get(sequences, id)? else { return Ok(unused) };
+        Ok(StoredSequence::parse(&document.body)?)
     }
 
     /// A copy of this view in which policies see the `settings` of a request, such as its headers.
@@ -439,6 +446,13 @@ impl SqlHost for ReadingHost<'_> {
         let found = self.view.get(collection, key).map_err(|cause| self.fail(cause))?;
         meter.count_read(found.as_ref().map_or(0, |it| it.body.len()))?;
         Ok(found.map(|it| it.revision))
+    }
+
+    fn read_sequence(&mut self, name: &str) -> SqlResult<aerodb_sql::SequenceRow> {
+        let view = self.view;
+        let layout = SequenceLayout::find(&view.catalog, self.schema, name)?;
+        let stored = view.read_stored_sequence(layout.collection, &layout.document_id);
+        Ok(layout.build_row(stored.map_err(|cause| self.fail(cause))?))
     }
 
     fn is_service_request(&self) -> bool {

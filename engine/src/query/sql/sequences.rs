@@ -1,0 +1,91 @@
+//! The stored form of sequences and ID counters, and the row that `SELECT` reads from it.
+
+use aerodb_sql::{SequenceRow, SqlError, SqlResult, sqlstate};
+
+use crate::catalog::Catalog;
+use crate::catalog::sql::{SQL_COLLECTION, SqlSchema};
+use crate::document::json::{self, Value};
+use crate::storage::error::Error;
+
+/// The system collection of counters. A counter's document ID is the ID of its collection.
+pub(crate) const COUNTER_COLLECTION: &str = "_sequences";
+const LAST: &str = "last";
+const RESTARTED_AT: &str = "restarted_at";
+
+/// The fields of a sequence's document.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct StoredSequence {
+    /// The value before the next one. `None` if the sequence is unused.
+    pub(crate) last: Option<i64>,
+    /// The `last` that `setval(..., false)` has stored, from feature level 10. `is_called` is false
+    /// while the two are equal, so that advancing a sequence need not clear this field.
+    pub(crate) restarted_at: Option<i64>,
+}
+
+impl StoredSequence {
+    pub(crate) fn parse(body: &[u8]) -> Result<Self, Error> {
+        let fields =
+            json::parse(body, &json::STORED).map_err(|e| Error::malformed("a sequence", e))?;
+        let read = |name: &str| match fields.get(name) {
+            Some(Value::Int(value)) => Some(*value),
+            _ => None,
+        };
+        Ok(Self { last: read(LAST), restarted_at: read(RESTARTED_AT) })
+    }
+
+    pub(crate) fn to_bytes(self) -> Vec<u8> {
+        let fields = [(LAST, self.last), (RESTARTED_AT, self.restarted_at)].into_iter();
+        let present =
+            fields.filter_map(|(name, value)| Some((name.to_owned(), Value::Int(value?))));
+        Value::Object(present.collect()).to_bytes()
+    }
+}
+
+/// Where a sequence is stored, and how it counts.
+pub(crate) struct SequenceLayout {
+    pub(crate) collection: &'static str,
+    pub(crate) document_id: String,
+    start: i64,
+    increment: i64,
+}
+
+impl SequenceLayout {
+    /// Finds the sequence or ID counter with the qualified `name`.
+    pub(crate) fn find(catalog: &Catalog, schema: &SqlSchema, name: &str) -> SqlResult<Self> {
+        if let Some(sequence) = schema.sequence(name) {
+            return Ok(Self {
+                collection: SQL_COLLECTION,
+                document_id: name.to_owned(),
+                start: sequence.start,
+                increment: sequence.increment,
+            });
+        }
+        let owner = find_counter_owner(schema, name)?;
+        let document_id = catalog.get(owner).ok_or_else(|| report_missing(name))?.id.to_string();
+        Ok(Self { collection: COUNTER_COLLECTION, document_id, start: 1, increment: 1 })
+    }
+
+    pub(crate) fn build_row(&self, stored: StoredSequence) -> SequenceRow {
+        let Some(last) = stored.last else {
+            return SequenceRow { last_value: self.start, is_called: false };
+        };
+        let is_unused_counter = self.collection == COUNTER_COLLECTION && last == 0;
+        if is_unused_counter || stored.restarted_at == Some(last) {
+            SequenceRow { last_value: last.saturating_add(self.increment), is_called: false }
+        } else {
+            SequenceRow { last_value: last, is_called: true }
+        }
+    }
+}
+
+/// The collection whose ID counter SQL sees as the sequence with the qualified `name`.
+pub(crate) fn find_counter_owner<'s>(schema: &'s SqlSchema, name: &str) -> SqlResult<&'s str> {
+    let table = schema.tables().find(|table| {
+        table.id_sequence().is_some_and(|(prefix, own)| format!("{prefix}.{own}") == name)
+    });
+    Ok(table.ok_or_else(|| report_missing(name))?.collection.as_str())
+}
+
+fn report_missing(name: &str) -> SqlError {
+    SqlError::new(sqlstate::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
+}

@@ -22,12 +22,13 @@ use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::json::Value;
 use aerodb_engine::{Limits, prepare};
 use aerodb_proto as proto;
+use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use bytes::Bytes;
 use proto::bulk_write::Action;
 
-use self::preparation::is_sql_write;
+use self::preparation::{has_statement_triggers, is_sql_write};
 use super::error::{RestError, RestFailure};
 use super::profiles::attach_request;
 use super::profiles::resolve_relation;
@@ -75,8 +76,25 @@ pub(super) async fn insert(
             Box::pin(write_view(&state, &caller, (name.as_str(), action), parts, body)).await;
         return written.map_err(|failure| failure.for_caller(&caller));
     }
+    let parts_for_triggers = has_statement_triggers(&state, &name).then(|| Box::new(parts.clone()));
     let begun = RowWrite::begin(&state, &caller, &name, action, parts, body).await;
     let mut write = begun.map_err(|failure| failure.for_caller(&caller))?;
+    // A native transaction cannot be empty, so an insert without rows fires its triggers as SQL.
+    if let Some(mut parts) = parts_for_triggers
+        && matches!(&write.body, Value::Array(rows) if rows.is_empty())
+    {
+        // The original body may have been CSV.
+        parts.headers.remove(http::header::CONTENT_TYPE);
+        parts.headers.remove(http::header::CONTENT_LENGTH);
+        let writing = Box::pin(write_view(
+            &state,
+            &caller,
+            (name.as_str(), action),
+            *parts,
+            Body::from("[]"),
+        ));
+        return writing.await.map_err(|failure| failure.for_caller(&caller));
+    }
     // Moved and not cloned: parsed rows take up to sixteen times the memory of their text.
     let rows = std::mem::replace(&mut write.body, Value::Null);
     write.insert(rows).await.map_err(|failure| {

@@ -44,6 +44,18 @@ pub(super) async fn is_sql_write(
     if is_query && !is_view { Err(read_only(name, action)) } else { Ok(is_view) }
 }
 
+/// Whether the table `name` has a trigger that fires once for each statement.
+pub(super) fn has_statement_triggers(state: &ApiState, name: &str) -> bool {
+    let catalog = state.catalog();
+    let Some(collection) = catalog.get(name) else { return false };
+    if collection.sql_table.is_none() {
+        return false;
+    }
+    let schema = catalog.sql();
+    let Some(mapped) = schema.table(collection.id) else { return false };
+    schema.catalog().triggers(&mapped.table).iter().any(|trigger| !trigger.is_per_row())
+}
+
 impl<'a> RowWrite<'a> {
     pub(super) async fn begin(
         state: &'a ApiState,

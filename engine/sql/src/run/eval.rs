@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::QueryFrame;
-use crate::builtins::{BuiltInFunction, CallContext, FunctionBody};
+use crate::builtins::{BuiltInFunction, CallContext, FunctionBody, TypePattern};
 use crate::catalog::SearchPath;
 use crate::limits::{BYTES_PER_STEP, with_stack};
 use crate::plan::*;
@@ -421,6 +421,10 @@ impl SqlSession<'_> {
         match (value, function.integer_result()) {
             (SqlValue::Int(number), Some(declared)) => {
                 crate::value::cast::check_integer(Some(number), declared)
+            }
+            // Check the signature, because a polymorphic function can return a null `void`.
+            (SqlValue::Null, _) if matches!(function.result, TypePattern::Exact(SqlType::Void)) => {
+                Ok(SqlValue::void())
             }
             (value, _) => self.meter.charge_value(value),
         }

@@ -356,6 +356,7 @@ impl SqlSession<'_> {
             _ if options.returns_set => SqlValue::array(run.results),
             _ if options.is_sql => run.results.pop().unwrap_or_default(),
             ControlFlow::Return(Some(value)) => value,
+            _ if function.result == SqlType::Void && !options.is_procedure => SqlValue::void(),
             _ if !function.outputs.is_empty() || function.result == SqlType::Void => {
                 run.read_outputs()
             }

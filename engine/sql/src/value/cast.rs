@@ -99,7 +99,8 @@ impl SqlValue {
         use {SqlType as To, SqlValue::*};
         meter.spend(1 + self.measure().0 / BYTES_PER_STEP)?;
         Ok(match (&self, target) {
-            (Null, _) | (_, To::Void) => Null,
+            (Null, _) => Null,
+            (_, To::Void) => Self::void(),
             (Json(json), _) if *source == To::Dynamic => {
                 charge_formatting(&self, meter)?;
                 meter.convert(0, |charge| Self::from_json_within(json, target, charge))?

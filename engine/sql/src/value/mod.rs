@@ -139,6 +139,11 @@ impl SqlValue {
         Self::Text(text.into())
     }
 
+    /// The only value of the type `void`. It prints as an empty string, and is not null.
+    pub(crate) fn void() -> Self {
+        Self::text("")
+    }
+
     /// An array.
     pub fn array(items: Vec<Self>) -> Self {
         Self::Array(SharedList::measured(items, Self::measure))

@@ -329,7 +329,7 @@ impl SqlValue {
             SqlType::Unknown | SqlType::Text => Self::text(text),
             SqlType::Citext => Self::Citext(text.into()),
             SqlType::Dynamic => Self::Json(JsonValue::String(text.into())),
-            SqlType::Void => Self::Null,
+            SqlType::Void => Self::void(),
             SqlType::Varchar(length) => {
                 let end = text.char_indices().nth(*length as usize).map_or(text.len(), |at| at.0);
                 if text[end..].contains(|character| character != ' ') {

@@ -47,7 +47,7 @@ struct BinaryInput<'b, 'c> {
 impl<'b> BinaryInput<'b, '_> {
     fn read_value(&mut self, target: &SqlType) -> SqlResult<SqlValue> {
         Ok(match target {
-            SqlType::Void => SqlValue::Null,
+            SqlType::Void => SqlValue::void(),
             SqlType::Bool => SqlValue::Bool(self.reader.read_u8()? != 0),
             SqlType::Int2 => SqlValue::Int((self.reader.read_u16()? as i16).into()),
             SqlType::Int4 => SqlValue::Int(self.reader.read_i32()?.into()),

@@ -94,7 +94,8 @@ impl ValueEncoder<'_> {
     pub fn encode_field(&self, value: &SqlValue, output: &mut Vec<u8>) -> SqlResult<()> {
         let start = output.len();
         output.extend((-1_i32).to_be_bytes());
-        // `void` is a null internally, but PostgreSQL sends it as an empty value.
+        // A SQL function returns `void` as a null. PostgreSQL sends an empty value if it inlines
+        // the function.
         if !value.is_null() || *self.value_type == SqlType::Void {
             self.encode(value, output)?;
             let length = (output.len() - start - size_of::<i32>()) as i32;

@@ -216,6 +216,11 @@ fn format_integer_ids(value: Value) -> Value {
     }
 }
 
+/// Whether `float` is `-0`, whose sign a conversion through decimals would lose.
+fn is_negative_zero(float: f64) -> bool {
+    float == 0.0 && float.is_sign_negative()
+}
+
 /// Reads a stored value.
 pub(crate) fn read_value(
     stored: &Value,
@@ -264,7 +269,10 @@ pub(crate) fn read_value_within(
         (Value::Int(int), SqlType::Int8) => Ok(SqlValue::Int(*int)),
         (Value::Int(int), SqlType::Int4) if i32::try_from(*int).is_ok() => Ok(SqlValue::Int(*int)),
         (Value::Bool(value), SqlType::Bool) => Ok(SqlValue::Bool(*value)),
-        (Value::Float(float), SqlType::Float8) if *float != 0.0 => Ok(SqlValue::Float(*float)),
+        (Value::Float(float), SqlType::Float8) => Ok(SqlValue::Float(*float)),
+        (Value::Float(float), SqlType::Float4) if is_negative_zero(*float) => {
+            Ok(SqlValue::Real(-0.0))
+        }
         (Value::Array(items), SqlType::Array(element))
             if element.is_json() || !items.iter().any(|item| matches!(item, Value::Array(_))) =>
         {
@@ -337,6 +345,8 @@ fn write_plain(
     Ok(match (value, column_type) {
         (SqlValue::Null, _) => Value::Null,
         (SqlValue::Int(int), _) => Value::Int(*int),
+        (SqlValue::Float(float), _) if is_negative_zero(*float) => Value::Float(-0.0),
+        (SqlValue::Real(real), _) if is_negative_zero(f64::from(*real)) => Value::Float(-0.0),
         // Store fractional and very large floats directly. They cannot become integers, and a
         // conversion through decimals could produce hundreds of digits.
         (SqlValue::Float(float), _)

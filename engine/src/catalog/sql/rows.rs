@@ -294,12 +294,13 @@ impl MappedTable {
             }
             _ => false,
         };
-        // `==` ignores the scale of a number, so compare that explicitly.
+        // `==` ignores the scale of a number and the sign of zero, so compare those explicitly.
         let is_same = |old: SqlValue| match (&old, value) {
             (SqlValue::Numeric(old), SqlValue::Numeric(new)) => {
                 old == new && old.scale() == new.scale()
             }
             (SqlValue::Json(old), SqlValue::Json(new)) => old == new && has_same_scales(old, new),
+            (SqlValue::Float(old), SqlValue::Float(new)) => old.to_bits() == new.to_bits(),
             _ => old == *value,
         };
         allows_reuse && self.read_column(at, stored).is_ok_and(is_same)

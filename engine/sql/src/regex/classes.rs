@@ -9,7 +9,7 @@ use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 const CLASSES: [(&str, &str); 14] = [
     ("digit", "0-9"),
     ("space", r"\s"),
-    ("word", r"\w"),
+    ("word", r"\p{Alphabetic}\d_"),
     ("alnum", r"\p{Alphabetic}0-9"),
     ("alpha", r"\p{Alphabetic}"),
     ("ascii", r"\x00-\x7f"),

@@ -11,8 +11,6 @@ use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::tree::{SyntaxExpr, TypeSyntax};
 use crate::{DeclaredType, SqlResult, SqlType, SqlValue, StringType};
 
-/// The length of the type `name`.
-const NAME_BYTES_MAX: usize = 63;
 /// The built-in functions that return `name`, or an array of it.
 const NAME_FUNCTIONS: [&str; 11] = [
     "current_catalog",
@@ -169,11 +167,7 @@ impl QueryBinder<'_> {
 
     /// Finishes a cast to `target`, whose operand is already converted to `text`.
     fn truncate_string(&mut self, text: BoundExpr, target: StringType) -> SqlResult<BoundExpr> {
-        let bytes_max = match target {
-            StringType::Varchar => return Ok(text),
-            StringType::Name => NAME_BYTES_MAX,
-            StringType::Char => 1,
-        };
+        let Some(bytes_max) = target.bytes_max() else { return Ok(text) };
         match &text.kind {
             ExprKind::Constant(SqlValue::Null) => Ok(text),
             ExprKind::Constant(SqlValue::Text(short)) if short.len() <= bytes_max => Ok(text),

@@ -16,6 +16,7 @@ mod inputs;
 mod merge;
 mod partitions;
 mod statements;
+mod truncation;
 pub(crate) mod typed_rows;
 
 use std::sync::Arc;
@@ -302,11 +303,16 @@ impl SqlSession<'_> {
                 self.prepare_insert(table, row)?;
             }
         }
+        if let Some(row) = &mut write.new {
+            truncation::truncate_names(table, row, write.old.as_ref());
+        }
         if !self.fire_before_triggers(write)? || !self.fire_move_triggers(write)? {
             return Ok(false);
         }
         let Some(row) = &mut write.new else { return Ok(true) };
         self.generate_columns(table, row, write.old.as_ref(), &write.assigned)?;
+        // Triggers and generated columns can have produced further long values.
+        truncation::truncate_names(table, row, write.old.as_ref());
         if write.cause != WriteCause::Cascade && !table.is_temporary {
             let old = write.old.as_ref();
             self.host.authorize_write(table, old, row, write.is_returned, &mut self.meter)?;

@@ -4,6 +4,9 @@ use std::sync::Arc;
 
 use crate::SqlType;
 
+/// The length of the type `name`.
+const NAME_BYTES_MAX: usize = 63;
+
 /// A string type whose values are those of `text`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StringType {
@@ -16,6 +19,15 @@ pub enum StringType {
 }
 
 impl StringType {
+    /// The length to which its values are truncated.
+    pub(crate) fn bytes_max(self) -> Option<usize> {
+        match self {
+            Self::Varchar => None,
+            Self::Name => Some(NAME_BYTES_MAX),
+            Self::Char => Some(1),
+        }
+    }
+
     /// Its name in `pg_type`.
     pub fn catalog_name(self) -> &'static str {
         match self {

@@ -108,7 +108,7 @@ impl SqlSession<'_> {
             }
             // Rows that are already in memory have a known count, and cost nothing.
             PlanNode::Buffered { buffer, .. } if let Some(rows) = &frame.buffers[*buffer] => {
-                RowEstimate::new(rows.len() as f64, 0.0)
+                RowEstimate::new(rows.count() as f64, 0.0)
             }
             PlanNode::Buffered { buffer, .. } if let Some(rows) = frame.partitions.get(buffer) => {
                 RowEstimate::new(rows.count_rows() as f64, 0.0)

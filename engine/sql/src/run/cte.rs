@@ -7,9 +7,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::QueryFrame;
 use super::batch_eval::BatchValues;
 use super::row_batch::{BATCH_COLUMNS_MAX, BATCH_ROWS_MIN, RowBatch, RowConsumer};
+use super::row_table::PackedRows;
+use super::{QueryFrame, count_row_bytes};
 use crate::limits::PAGE_ROWS_MAX;
 use crate::plan::{BoundCte, PlanNode};
 use crate::{SqlResult, SqlSession};
@@ -93,8 +94,12 @@ impl<'a> SqlSession<'a> {
 
     fn load_cte(&mut self, frame: &mut QueryFrame<'_>, cte: &BoundCte) -> SqlResult<()> {
         if frame.buffers[cte.buffer].is_none() {
-            let rows = self.collect_rows(frame, &cte.plan, |_, frame| {
-                Ok(frame.save(cte.slots.iter().copied()))
+            let mut rows: PackedRows = PackedRows::default();
+            frame.rows_wanted = None;
+            self.drain_plan(frame, &cte.plan, &mut |session, frame| {
+                let number = rows.push(frame.read_slots(&cte.slots));
+                session.meter.retain(count_row_bytes(rows.get(number)))?;
+                Ok(true)
             })?;
             frame.buffers[cte.buffer] = Some(Rc::new(rows));
         }
@@ -126,24 +131,25 @@ impl<'a> SqlSession<'a> {
         }
 
         let rows = frame.buffers[buffer].clone().unwrap_or_default();
-        let width = rows.first().map_or(0, Vec::len);
-        let is_batched = rows.len() >= BATCH_ROWS_MIN
+        let width = rows.first().map_or(0, |row| row.len());
+        let is_batched = rows.count() >= BATCH_ROWS_MIN
             && width <= BATCH_COLUMNS_MAX
             && frame.allows_batches
             && consumer.accepts_batches();
         if !is_batched {
-            let rows = rows.iter().map(|row| row.iter().cloned());
+            let rows = (0..rows.count()).map(|number| rows.get(number).iter().cloned());
             return self
                 .emit_rows(frame, rows, base.., &mut |it, frame| consumer.push_row(it, frame));
         }
         let mut batch = RowBatch::new((base..base + width).filter(|slot| frame.is_used(*slot)));
-        for page in rows.chunks(PAGE_ROWS_MAX) {
+        for start in (0..rows.count()).step_by(PAGE_ROWS_MAX) {
+            let page = start..rows.count().min(start + PAGE_ROWS_MAX);
             self.meter.spend(page.len() * count_copy_steps(width))?;
             self.poll_interrupt()?;
             for column in &mut batch.columns {
                 let index = column.slot - base;
                 column.values.clear();
-                column.values.extend(page.iter().map(|row| row[index].clone()));
+                column.values.extend(page.clone().map(|number| rows.get(number)[index].clone()));
             }
             batch.select_first(page.len());
             let wants_more = consumer.push_batch(self, frame, &mut batch)?;

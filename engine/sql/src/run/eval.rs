@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::QueryFrame;
+use super::row_table::PackedRows;
 use crate::builtins::{BuiltInFunction, CallContext, FunctionBody, TypePattern};
 use crate::catalog::SearchPath;
 use crate::limits::{BYTES_PER_STEP, with_stack};
@@ -437,11 +438,13 @@ impl SqlSession<'_> {
         subquery: &BoundSubquery,
     ) -> SqlResult<SqlValue> {
         if let Some(cached) = &frame.buffers[subquery.buffer] {
-            return Ok(cached[0][0].clone());
+            return Ok(cached.get(0)[0].clone());
         }
         let value = self.eval_correlated(frame, subquery)?;
         if subquery.outer_slots.is_empty() {
-            frame.buffers[subquery.buffer] = Some(Rc::new(vec![vec![value.clone()]]));
+            let mut cached: PackedRows = PackedRows::default();
+            cached.push(std::iter::once(value.clone()));
+            frame.buffers[subquery.buffer] = Some(Rc::new(cached));
         }
         Ok(value)
     }

@@ -100,7 +100,7 @@ struct QueryFrame<'p> {
     /// requests an order by inserting 0, and the scan then stores the actual count.
     ordered_keys: BTreeMap<usize, usize>,
     /// The results of CTEs and uncorrelated subqueries, once they are computed.
-    buffers: Vec<Option<Rc<RowList>>>,
+    buffers: Vec<Option<Rc<row_table::PackedRows>>>,
     /// Whether scans must finish before their rows are used, because writes invalidate cursors.
     drains_scans: bool,
     /// Whether the statement has no side effects, so that its rows can be evaluated in batches.

@@ -45,6 +45,15 @@ impl<T> PackedRows<T> {
         self.count - 1
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.count
+    }
+
+    /// The first row, if there is one.
+    pub(super) fn first(&self) -> Option<&[T]> {
+        (self.count > 0).then(|| self.get(0))
+    }
+
     /// The position of a row in its segment.
     #[inline]
     fn locate_row(&self, number: usize) -> Range<usize> {

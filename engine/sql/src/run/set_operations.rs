@@ -5,11 +5,11 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use super::QueryFrame;
 use super::batch_eval::{BatchValues, gather_values};
 use super::row_batch::{RowBatch, RowConsumer, SinkConsumer};
-use super::row_table::KeyTable;
+use super::row_table::{KeyTable, PackedRows};
 use super::rows::count_lookup_steps;
+use super::{QueryFrame, count_row_bytes};
 use crate::plan::PlanNode;
 use crate::syntax::tree::SetOperator;
 use crate::{SqlMeter, SqlResult, SqlSession, SqlValue};
@@ -154,16 +154,18 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<bool> {
         let mut side = &run.sides[0];
         loop {
-            let mut produced = Vec::new();
+            let mut produced: PackedRows = PackedRows::default();
             let mut recorder: SinkConsumer<'_, 'a> = SinkConsumer {
                 reads_all: false,
                 sink: &mut |session, frame| {
-                    produced.push(session.retain_row(frame.save(run.slots.clone()))?);
+                    let row = &frame.slots[run.slots.clone()];
+                    session.meter.retain(count_row_bytes(row))?;
+                    produced.push(row.iter().cloned());
                     consumer.push_row(session, frame)
                 },
             };
             let wants_more = self.run_union_side(frame, run, side, seen, &mut recorder)?;
-            if !wants_more || produced.is_empty() {
+            if !wants_more || produced.count() == 0 {
                 return Ok(wants_more);
             }
             frame.buffers[buffer] = Some(Rc::new(produced));

@@ -172,7 +172,13 @@ fn register_reordering(r: &mut FunctionRegistry) {
 
 fn register_bounds(r: &mut FunctionRegistry) {
     r.add_accessor("cardinality", "T[] -> int4", |_, a| {
-        Ok(Int(a[0].list_dimensions().iter().product::<usize>() as i64))
+        let mut count = 1;
+        let mut level = a.first();
+        while let Some(SqlValue::Array(items)) = level {
+            count *= items.len() as i64;
+            level = items.first();
+        }
+        Ok(Int(count))
     });
     r.add_accessor("array_length", "T[], int4 -> int4", |_, a| {
         Ok(find_bounds(a).map_or(Null, |bounds| Int(bounds.end() - bounds.start() + 1)))

@@ -7,10 +7,25 @@ use super::{CallContext, FunctionBody, FunctionRegistry};
 use crate::SqlValue::{self, *};
 use crate::{SqlResult, SqlType, sqlstate};
 
+/// If either of two arrays has at most this many elements, they are compared without building a
+/// set, which would allocate.
+const LINEAR_SEARCH_ITEMS_MAX: usize = 8;
+
+/// Returns, for each of `wanted`, whether it is among `items`. A null is never found.
+fn search_items<'v>(items: &'v [SqlValue], wanted: &'v [SqlValue]) -> impl Iterator<Item = bool> {
+    let needs_set = items.len().min(wanted.len()) > LINEAR_SEARCH_ITEMS_MAX;
+    let set: Option<BTreeSet<&SqlValue>> = needs_set.then(|| items.iter().collect());
+    wanted.iter().map(move |item| match &set {
+        _ if item.is_null() => false,
+        Some(set) => set.contains(item),
+        None => items.contains(item),
+    })
+}
+
 fn contains_all(outer: &SqlValue, inner: &SqlValue) -> bool {
     let outer = outer.clone().flatten();
-    let present: BTreeSet<_> = outer.items().iter().collect();
-    inner.clone().flatten().items().iter().all(|item| !item.is_null() && present.contains(item))
+    let inner = inner.clone().flatten();
+    search_items(outer.items(), inner.items()).all(|is_found| is_found)
 }
 
 /// The subscripts at which the array `a[0]` has the element `a[1]`.
@@ -85,8 +100,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("&&", "T[], T[] -> bool", |_, a| {
         let left = a[0].clone().flatten();
         let right = a[1].clone().flatten();
-        let present: BTreeSet<_> = left.items().iter().collect();
-        Ok(Bool(right.items().iter().any(|item| !item.is_null() && present.contains(item))))
+        Ok(Bool(search_items(left.items(), right.items()).any(|is_found| is_found)))
     });
     r.add_non_strict("array_remove", "T[], T -> T[]", |_, a| {
         a[0].require_one_dimension()?;

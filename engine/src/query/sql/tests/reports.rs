@@ -55,6 +55,7 @@ fn create_sales(limits: Limits) -> TestLeader {
 
 #[test]
 fn filters_joins_and_aggregates_do_not_allocate_for_each_row() {
+    // A string that a hash table keeps needs its own memory, so these tables keep few strings.
     let sources = [
         "select count(*) from c where price between 1 and 20 and length(note) > 1 and flag <> '2'",
         "select flag, note, sum(price * (1 - price)), avg(n), max(day) from c group by 1, 2",
@@ -71,8 +72,10 @@ fn filters_joins_and_aggregates_do_not_allocate_for_each_row() {
         "select quote, count(*) from c where quote <> 'x' group by 1",
         "select sum(cardinality(tags)) from c where tags @> '{a}' and 'cc' = any(tags)",
         "select max(a.note) from c a join c b on b.n = a.n and b.day = a.day",
-        "select count(*) from c a where exists (select from c b where b.n = a.n + 1)",
-        "select count(*) from c a where exists (select from c b where b.n = a.n and b.id >= a.id)",
+        // The first probes each open a scan. Their matches come late, so that few are needed
+        // before the subquery is loaded, whatever the size of the table.
+        "select count(*) from c a where exists (select from c b where b.n = 1400 - a.n)",
+        "select count(*) from c a where exists (select from c where n = 1400 - a.n and day > a.day)",
         "select count(*) from c a where price >= (select avg(price) from c b where b.n = a.n)",
     ];
     let count_all = |leader: &TestLeader| {

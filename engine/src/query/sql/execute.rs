@@ -353,8 +353,14 @@ impl RequestExecution<'_> {
             self.statement = Some(position);
             self.session.set_has_next_statement(results.len() + 1 < sources.len());
             let mut result = self.run_source(source, &[])?;
-            for value in result.rows.iter_mut().flatten() {
-                *value = self.session.localize(value)?;
+            for row in &mut result.rows {
+                for (value, (_, column_type)) in row.iter_mut().zip(result.row_type.fields()) {
+                    // HTTP clients expect a `void` column to be null.
+                    *value = match column_type {
+                        SqlType::Void => SqlValue::Null,
+                        _ => self.session.localize(value)?,
+                    };
+                }
             }
             let columns = result.row_type.fields().iter().map(|(name, column_type)| {
                 SqlResultColumn { name: name.clone(), sql_type: column_type.to_string() }

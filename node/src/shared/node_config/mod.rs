@@ -113,7 +113,7 @@ pub(crate) struct ConfigLayer {
     #[arg(long, env = "AERODB_LEADER_LEASES", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     pub(crate) leader_leases: Option<bool>,
     /// Allowed CORS origins, such as https://app.example,https://admin.example, or * for all
-    /// [default: none]
+    /// [default: any for the Supabase-compatible APIs, and none for the others]
     #[arg(long, env = "AERODB_CORS_ORIGINS", value_name = "ORIGIN", value_delimiter = ',')]
     pub(crate) cors_origins: Option<Vec<String>>,
     /// IP addresses or networks of proxies whose X-Forwarded-For header is trusted, such as

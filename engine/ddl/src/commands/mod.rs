@@ -22,7 +22,7 @@ mod partitions;
 mod policies;
 mod postgres_rules;
 mod publications;
-pub(crate) mod queues;
+mod queues;
 pub(crate) mod reader;
 mod renames;
 mod roles;

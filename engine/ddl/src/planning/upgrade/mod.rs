@@ -21,7 +21,6 @@ use super::ownership::{OBJECTS, avoid_names, is_untranslated};
 use super::rebound_calls::list_rebound;
 use super::stored_state::StoredState;
 use super::{StoredCatalog, run_guarded};
-use crate::commands::queues::upgrade_queue_read;
 use crate::derivation::TableTranslation;
 use crate::derivation::codec::{TRANSLATOR_VERSION, decode_translation};
 use crate::derivation::typed_records::{RecordEncoder, has_shared_objects};
@@ -136,7 +135,6 @@ fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
         new
     });
     encoder.complete_definitions(&mut definitions)?;
-    upgrade_queue_read(&mut definitions);
     definitions.closed_access = old.list_closed_access();
     Ok(CatalogUpgrade { tables, definitions, files })
 }

@@ -616,7 +616,7 @@ impl QueryBinder<'_> {
         // Returns the test for one element, and the types to which the two sides are cast.
         let choose_test = |right: &BoundExpr, element: &SqlType| {
             let Some(comparison) = choose_comparison(symbol, &left) else {
-                return super::call::find_predicate(symbol, &left.result, element);
+                return super::operators::find_predicate(symbol, &left.result, element);
             };
             let common = match require_comparison_type(symbol, &left.result, element) {
                 Err(_) if is_lenient => SqlType::Text,

@@ -1,0 +1,146 @@
+//! Moves aggregate, window and set-returning calls out of the expressions that contain them.
+//!
+//! In `sum(x) + 1`, a plan node computes `sum(x)` into a slot (a position in the statement's array
+//! of values), and the expression only reads that slot. Until the node is built, the call waits in
+//! a list of `QueryBinder::pending`. A list is `None` in a clause that forbids its kind of call.
+
+use super::QueryBinder;
+use super::name_order::is_extreme_name;
+use crate::plan::*;
+use crate::syntax::tree::CallSyntax;
+use crate::{SqlResult, SqlType, sqlstate};
+
+impl QueryBinder<'_> {
+    /// Binds a call in an expression. Aggregate, window and set-returning calls are computed by
+    /// their own plan nodes, so they are added to `self.pending` and replaced by their result slot.
+    pub(super) fn bind_call(&mut self, call: &CallSyntax) -> SqlResult<BoundExpr> {
+        let (windows_before, first_read) = (self.count_window_calls(), self.read_slots.len());
+        let (mut bound, returns_set) = if call.is_hypothetical_set() {
+            (self.resolve_hypothetical_set(call)?, false)
+        } else {
+            self.resolve_call(call)?
+        };
+        let declared = bound.declared.clone();
+        if let ExprKind::BuiltIn(function) = bound.kind
+            && function.combines_rows()
+        {
+            let is_encoded = is_extreme_name(&bound);
+            if is_encoded {
+                bound.operands = vec![self.encode_name(bound.operands.remove(0))?];
+                bound.result = SqlType::Bytea;
+            }
+            let mut aggregate = self.describe_aggregate(call, function, bound)?;
+            self.check_aggregate_inputs(call, &aggregate, windows_before, first_read)?;
+            let slot = self.allocate_slots(1)?;
+            let (calls, code) = if call.window.is_some() {
+                (&mut self.pending.windows, sqlstate::WINDOWING_ERROR)
+            } else {
+                (&mut self.pending.aggregates, sqlstate::GROUPING_ERROR)
+            };
+            let Some(calls) = calls else {
+                bail!(code, "{} is not allowed in this clause", call.name)
+            };
+            // Identical calls share one slot. Copy each earlier call's slot before comparing, so
+            // that the comparison ignores that field.
+            let is_volatile = super::walk::list_operands(std::slice::from_ref(&aggregate))
+                .any(BoundExpr::is_volatile);
+            let is_repeated = !is_volatile
+                && calls.iter().any(|earlier| {
+                    aggregate.slot = earlier.slot;
+                    *earlier == aggregate
+                });
+            let output = BoundExpr::slot(
+                if is_repeated { aggregate.slot } else { slot },
+                aggregate.result.clone(),
+            );
+            calls.extend((!is_repeated).then_some(AggregateCall { slot, ..aggregate }));
+            return if is_encoded {
+                self.decode_name(output)
+            } else {
+                Ok(output.declared_as(declared))
+            };
+        }
+        if call.is_star
+            || call.is_distinct
+            || !call.order.is_empty()
+            || call.filter.is_some()
+            || call.window.is_some()
+        {
+            bail!(
+                sqlstate::WRONG_OBJECT_TYPE,
+                "{} is not an aggregate or window function",
+                call.name
+            );
+        }
+        if !returns_set {
+            return Ok(bound);
+        }
+        let slot = self.allocate_slots(1)?;
+        let Some(sets) = &mut self.pending.sets else {
+            bail!(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                "set-returning functions are not allowed in this clause"
+            )
+        };
+        // Equal calls share a slot, so that one can be both an output and a key.
+        if !bound.is_volatile()
+            && let Some(same) = sets.iter().find(|set| set.call == bound)
+        {
+            return Ok(BoundExpr::slot(same.slots.start, bound.result).declared_as(declared));
+        }
+        let output = BoundExpr::slot(slot, bound.result.clone());
+        sets.push(SetCall { call: bound, returns_set, slots: slot..slot + 1, is_spread: false });
+        Ok(output.declared_as(declared))
+    }
+
+    fn count_window_calls(&self) -> usize {
+        self.pending.windows.as_ref().map_or(0, Vec::len)
+    }
+
+    /// Rejects invalid nesting in an aggregate or window call. `windows_before` and `first_read`
+    /// are the numbers of window calls and slot reads before its arguments were bound.
+    fn check_aggregate_inputs(
+        &self,
+        call: &CallSyntax,
+        aggregate: &AggregateCall,
+        windows_before: usize,
+        first_read: usize,
+    ) -> SqlResult<()> {
+        let inputs = || aggregate.arguments.iter().chain(&aggregate.filter).chain(&aggregate.order);
+        let reads_call = |calls: &Option<Vec<AggregateCall>>| {
+            inputs().any(|it| it.reads(|slot| calls.iter().flatten().any(|call| call.slot == slot)))
+        };
+        if reads_call(&self.pending.windows) || self.count_window_calls() > windows_before {
+            bail!(
+                if call.window.is_some() {
+                    sqlstate::WINDOWING_ERROR
+                } else {
+                    sqlstate::GROUPING_ERROR
+                },
+                "a window function call cannot be nested here"
+            );
+        }
+        if call.window.is_none() && reads_call(&self.pending.aggregates) {
+            bail!(sqlstate::GROUPING_ERROR, "aggregate function calls cannot be nested");
+        }
+        if inputs().any(|it| {
+            it.reads(|slot| self.pending.sets.iter().flatten().any(|set| set.slots.contains(&slot)))
+        }) {
+            bail!(
+                sqlstate::FEATURE_NOT_SUPPORTED,
+                "aggregate function calls cannot contain set-returning function calls"
+            );
+        }
+        let reads = &self.read_slots[first_read..];
+        if call.window.is_none()
+            && !reads.is_empty()
+            && reads.iter().all(|slot| *slot < self.pending.first_slot)
+        {
+            refuse!(
+                "an aggregate over only the columns of an outer query",
+                "Compute it in the outer query."
+            );
+        }
+        Ok(())
+    }
+}

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::QueryBinder;
 use super::expr::{build_row, compare, convert, evaluate_once, read_field, unify};
 use super::overloads::{
-    CallCandidate, CallTarget, choose_candidate, list_types, match_built_in, match_polymorphic,
-    resolve_built_in,
+    CallCandidate, CallForm, CallTarget, choose_candidate, list_types, match_built_in,
+    match_polymorphic, resolve_built_in,
 };
 use super::recorder::RecordedSource;
 use super::type_names::unify_declared;
@@ -36,11 +36,11 @@ fn bind_spread_call(name: &str, mut arguments: Vec<BoundExpr>) -> SqlResult<Boun
         it.is_variadic && !it.combines_rows() && !it.returns_set && fixed.count() <= last
     });
     let candidates = overloads.filter_map(|it| match_built_in(it, &types, &[]));
-    let mut candidate = choose_candidate(candidates.collect(), &types, false, name)?;
-    candidate.parameters[last].1 = candidate.parameters[last].1.to_array();
+    let mut candidate = choose_candidate(candidates.collect(), &types, CallForm::Function, name)?;
+    candidate.parameters[last].sql_type = candidate.parameters[last].sql_type.to_array();
     // `format` takes a null array for an empty one.
     if name == "format" {
-        let array = &candidate.parameters[last].1;
+        let array = &candidate.parameters[last].sql_type;
         let empty = BoundExpr::constant(SqlValue::array(Vec::new()), array.clone());
         let operands = vec![convert(arguments.remove(last), array)?, empty];
         arguments.push(BoundExpr::new(ExprKind::Coalesce, operands, array.clone()));
@@ -52,13 +52,32 @@ fn bind_spread_call(name: &str, mut arguments: Vec<BoundExpr>) -> SqlResult<Boun
     Ok(call)
 }
 
+/// Binds `NULLIF(value, other)` as `CASE WHEN value = other THEN NULL ELSE value END`.
+fn bind_nullif(value: BoundExpr, other: BoundExpr) -> SqlResult<BoundExpr> {
+    evaluate_once(value, |value| {
+        let test = compare("=", value.clone(), other)?;
+        // The result has the type in which the values are compared, except where
+        // PostgreSQL has a cross-type `=` that needs no cast.
+        let keeps_type = value.result.is_integer() && test.operands[0].result.is_integer()
+            || value.result == SqlType::Float4;
+        let value = if keeps_type { value } else { test.operands[0].clone() };
+        let result = value.result.clone();
+        Ok(BoundExpr::new(
+            ExprKind::Case,
+            vec![test, BoundExpr::constant(SqlValue::Null, result.clone()), value],
+            result,
+        ))
+    })
+}
+
 impl QueryBinder<'_> {
     pub(super) fn call_built_in(
         &mut self,
         name: &str,
         arguments: Vec<BoundExpr>,
     ) -> SqlResult<BoundExpr> {
-        Ok(resolve_built_in(name, &list_types(&arguments), false)?.apply(arguments)?.0)
+        let candidate = resolve_built_in(name, &list_types(&arguments), CallForm::Function)?;
+        Ok(candidate.apply(arguments)?.0)
     }
 
     /// Resolves a call, including special forms such as `COALESCE`. Returns the expression, and
@@ -117,30 +136,26 @@ impl QueryBinder<'_> {
                 }
                 ("greatest" | "least", 1..) => arguments = unify(arguments, name)?.0,
                 ("nullif", 2) => {
-                    let (value, other) = (arguments.remove(0), arguments.remove(0));
-                    let call = evaluate_once(value, |value| {
-                        let test = compare("=", value.clone(), other)?;
-                        // The result has the type in which the values are compared, except where
-                        // PostgreSQL has a cross-type `=` that needs no cast.
-                        let keeps_type = value.result.is_integer()
-                            && test.operands[0].result.is_integer()
-                            || value.result == SqlType::Float4;
-                        let value = if keeps_type { value } else { test.operands[0].clone() };
-                        let result = value.result.clone();
-                        Ok(BoundExpr::new(
-                            ExprKind::Case,
-                            vec![test, BoundExpr::constant(SqlValue::Null, result.clone()), value],
-                            result,
-                        ))
-                    });
-                    return Ok((call?, false));
+                    let value = arguments.remove(0);
+                    let other = arguments.remove(0);
+                    return Ok((bind_nullif(value, other)?, false));
                 }
                 ("merge_action", 0) => return Ok((self.bind_merge_action_call()?, false)),
                 ("grouping", 1..) => return Ok((self.bind_grouping_call(arguments)?, false)),
                 _ => {}
             }
         }
+        self.resolve_function_call(call, arguments)
+    }
+
+    /// Resolves a call that is not a special form. The result is that of [`Self::resolve_call`].
+    fn resolve_function_call(
+        &mut self,
+        call: &CallSyntax,
+        mut arguments: Vec<BoundExpr>,
+    ) -> SqlResult<(BoundExpr, bool)> {
         builtins::refuse_pgsodium_object(&call.name)?;
+        let QualifiedName { schema, name } = &call.name;
         let types = list_types(&arguments);
         let names = &call.argument_names;
         let candidates = self.list_candidates(call, &types);
@@ -150,7 +165,8 @@ impl QueryBinder<'_> {
         {
             return Ok((bind_spread_call(name, arguments)?, false));
         }
-        let chosen = choose_candidate(candidates, &types, false, &call.name.to_string());
+        let chosen =
+            choose_candidate(candidates, &types, CallForm::Function, &call.name.to_string());
         // If no function matches (SQLSTATE 42883), `field(row)` means `(row).field`.
         let names_field = schema.is_none()
             && names.is_empty()
@@ -265,7 +281,7 @@ impl QueryBinder<'_> {
             .into_iter()
             .filter(|function| function.inputs.len() == types.len())
             .filter_map(|function| match_polymorphic(function, types, &call.argument_names));
-        choose_candidate(candidates.collect(), types, false, &call.name.name).ok()
+        choose_candidate(candidates.collect(), types, CallForm::Function, &call.name.name).ok()
     }
 
     /// Records the overload that was chosen for arguments of `types`.
@@ -297,7 +313,8 @@ impl QueryBinder<'_> {
                 schema = Some(if is_extension { "extensions" } else { "pg_catalog" });
             }
         }
-        let casts = chosen.parameters.iter().zip(types).map(|((_, declared, _), given)| {
+        let casts = chosen.parameters.iter().zip(types).map(|(parameter, given)| {
+            let declared = &parameter.sql_type;
             if schema.is_some() || given.base() == *declared {
                 None
             } else {

@@ -4,7 +4,7 @@
 
 use super::QueryBinder;
 use super::expr::convert;
-use super::overloads::{CallTarget, list_types, resolve_built_in};
+use super::overloads::{CallForm, CallTarget, list_types, resolve_built_in};
 use crate::plan::*;
 use crate::value::types::TypeCategory;
 use crate::{SqlResult, SqlType, absent};
@@ -28,8 +28,9 @@ pub(super) fn find_predicate(
     left: &SqlType,
     right: &SqlType,
 ) -> SqlResult<(ElementTest, [SqlType; 2])> {
-    let candidate = resolve_built_in(choose_pattern_operator(symbol, left), &[left, right], true)?;
-    let types = [0, 1].map(|at: usize| candidate.parameters[at].1.clone());
+    let name = choose_pattern_operator(symbol, left);
+    let candidate = resolve_built_in(name, &[left, right], CallForm::Operator)?;
+    let types = [0, 1].map(|at: usize| candidate.parameters[at].sql_type.clone());
     match candidate.target {
         CallTarget::BuiltIn(function)
             if candidate.result == SqlType::Bool && types[1].element().is_none() =>
@@ -46,14 +47,17 @@ impl QueryBinder<'_> {
         symbol: &str,
         mut operands: Vec<BoundExpr>,
     ) -> SqlResult<BoundExpr> {
-        if matches!(symbol.trim_start_matches('!').trim_end_matches('*'), "~" | "~~")
+        let is_pattern_match =
+            matches!(symbol.trim_start_matches('!').trim_end_matches('*'), "~" | "~~");
+        if is_pattern_match
             && matches!(operands[0].result, SqlType::Structured(crate::StructuredType::Char(_)))
         {
             // Convert `char(n)` with `bpcharout`, which keeps trailing spaces. Patterns must see
             // this padding, but a cast to `text` would remove it.
             operands[0] = self.call_built_in("bpcharout", vec![operands[0].clone()])?;
         }
-        if symbol.starts_with('[') && operands[0].result.element().is_some() {
+        let is_subscript = symbol.starts_with('[');
+        if is_subscript && operands[0].result.element().is_some() {
             super::parts::convert_subscripts(&mut operands)?;
         }
         let types = list_types(&operands);
@@ -89,7 +93,8 @@ impl QueryBinder<'_> {
             {
                 common = Some(SqlType::TEXT_QUERY)
             }
-            // Without the setting, the left string can be a `tsvector`, which takes a literal.
+            // In `text @@ text`, the right side is plain words. Without `aerodb.postgres_rules`,
+            // the left string can be a `tsvector`, so the right side stays a `tsquery` literal.
             ("@@", [_, _])
                 if self.catalog.has_postgres_rules
                     && types.iter().all(is_string)
@@ -104,6 +109,7 @@ impl QueryBinder<'_> {
             ("||", _) if types.iter().any(is_string) && !types.iter().all(is_json_or_bytes) => {
                 common = Some(SqlType::Text)
             }
+            // Arithmetic reads a schemaless field (`Dynamic`) as `numeric`.
             ("+" | "-" | "*" | "/" | "%", _)
                 if types.contains(&&SqlType::Dynamic) && types.iter().all(is_number) =>
             {
@@ -118,7 +124,7 @@ impl QueryBinder<'_> {
                 .collect::<SqlResult<_>>()?;
         }
         let types = list_types(&operands);
-        let candidate = resolve_built_in(symbol, &types, true)
+        let candidate = resolve_built_in(symbol, &types, CallForm::Operator)
             .map_err(|error| absent::explain_failed_operation(symbol, &types, error))?;
         Ok(candidate.apply(operands)?.0)
     }

@@ -22,10 +22,26 @@ pub(super) enum CallTarget {
 /// An overload that accepts the arguments.
 pub(super) struct CallCandidate {
     pub(super) target: CallTarget,
-    /// For each argument: the parameter's position, its type, and whether the signature names that
-    /// exact type (false for a polymorphic parameter).
-    pub(super) parameters: Vec<(usize, SqlType, bool)>,
+    /// The parameter that receives each argument, in the order of the arguments.
+    pub(super) parameters: Vec<MatchedParameter>,
     pub(super) result: SqlType,
+}
+
+/// The parameter that receives one argument.
+pub(super) struct MatchedParameter {
+    /// Its position among the function's inputs.
+    position: usize,
+    /// The type to which the argument is cast.
+    pub(super) sql_type: SqlType,
+    /// Whether the signature names that type. This is false for a polymorphic parameter.
+    is_exact: bool,
+}
+
+/// How a call is written. Operators have additional rules for untyped operands.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum CallForm {
+    Function,
+    Operator,
 }
 
 /// Maps each of `count` arguments to the position of its parameter. `names` are the names of the
@@ -38,11 +54,16 @@ fn place_arguments(
 ) -> Option<Vec<usize>> {
     let mut positions: Vec<_> = (0..count - names.len()).collect();
     for name in names {
-        positions.push(
-            parameters.iter().position(|it| it.0 == name).filter(|at| !positions.contains(at))?,
-        );
+        let at = parameters.iter().position(|it| it.0 == name)?;
+        if positions.contains(&at) {
+            return None;
+        }
+        positions.push(at);
     }
-    let is_complete = parameters.iter().enumerate().all(|(at, it)| it.1 || positions.contains(&at));
+    let is_complete = parameters
+        .iter()
+        .enumerate()
+        .all(|(at, &(_, has_default))| has_default || positions.contains(&at));
     (is_complete && count <= parameters.len()).then_some(positions)
 }
 
@@ -63,6 +84,7 @@ pub(super) fn match_built_in(
             declared.iter().map(|it| (it.name, it.default.is_some())).collect();
         place_arguments(types.len(), names, &parameters)?
     };
+    // The last parameter of a variadic function receives all remaining arguments.
     let pattern_at = |at: usize| &declared[at.min(declared.len() - 1)].pattern;
     // All polymorphic parameters share one element type, which is inferred from their arguments.
     let mut elements = Vec::new();
@@ -87,8 +109,10 @@ pub(super) fn match_built_in(
         TypePattern::Array => element.to_array(),
         TypePattern::Any => given.or_text(),
     };
-    let describe = |(&at, &given): (&usize, &&SqlType)| {
-        (at, instantiate(pattern_at(at), given), matches!(pattern_at(at), TypePattern::Exact(_)))
+    let describe = |(&at, &given): (&usize, &&SqlType)| MatchedParameter {
+        position: at,
+        sql_type: instantiate(pattern_at(at), given),
+        is_exact: matches!(pattern_at(at), TypePattern::Exact(_)),
     };
     let parameters = positions.iter().zip(types).map(describe).collect();
     Some(CallCandidate {
@@ -110,17 +134,22 @@ fn match_defined(
     let input_type = |at: usize| &function.parameter_types[function.inputs[at]];
     let variadic =
         function.inputs.iter().position(|it| function.syntax.parameters[*it].is_variadic);
+    let describe = |position: usize, sql_type: &SqlType| MatchedParameter {
+        position,
+        sql_type: sql_type.clone(),
+        is_exact: true,
+    };
     let parameters = match variadic {
         Some(last) if names.is_empty() && count > last => {
             let element = input_type(last).element()?;
             let target = |at: usize| if at < last { input_type(at) } else { element };
-            (0..count).map(|at| (at.min(last), target(at).clone(), true)).collect()
+            (0..count).map(|at| describe(at.min(last), target(at))).collect()
         }
         _ => {
             // In `f(VARIADIC array)`, the array is passed as an ordinary positional argument.
             let is_array = variadic.is_some() && names == [VARIADIC_ARGUMENT];
             let positions = place_arguments(count, if is_array { &[] } else { names }, &declared)?;
-            positions.into_iter().map(|at| (at, input_type(at).clone(), true)).collect()
+            positions.into_iter().map(|at| describe(at, input_type(at))).collect()
         }
     };
     Some(CallCandidate {
@@ -140,13 +169,13 @@ pub(super) fn match_polymorphic(
     if !function.is_polymorphic {
         return Some(generic);
     }
-    let arguments = generic.parameters.iter().map(|it| it.0).zip(types.iter().copied());
+    let arguments = generic.parameters.iter().map(|it| it.position).zip(types.iter().copied());
     let instance = Arc::new(super::polymorphic::instantiate(function, arguments)?);
     let mut candidate = match_defined(&instance, types.len(), names)?;
     // Clear the "exact type" flag of the polymorphic parameters, so that an overload that declares
     // the argument's type is the better match.
     for (parameter, declared) in candidate.parameters.iter_mut().zip(&generic.parameters) {
-        parameter.2 = parameter.1 == declared.1;
+        parameter.is_exact = parameter.sql_type == declared.sql_type;
     }
     Some(candidate)
 }
@@ -161,16 +190,17 @@ fn keep_best(candidates: &mut Vec<CallCandidate>, score: impl Fn(&CallCandidate)
 pub(super) fn choose_candidate(
     mut candidates: Vec<CallCandidate>,
     types: &[&SqlType],
-    is_operator: bool,
+    form: CallForm,
     name: &str,
 ) -> SqlResult<CallCandidate> {
+    let is_operator = form == CallForm::Operator;
     // Counts the non-polymorphic parameters for which `test(argument type, parameter type)` holds.
     let count = |candidate: &CallCandidate, test: &dyn Fn(&SqlType, &SqlType) -> bool| {
         candidate
             .parameters
             .iter()
             .zip(types)
-            .filter(|((_, target, is_declared), given)| *is_declared && test(given, target))
+            .filter(|(parameter, given)| parameter.is_exact && test(given, &parameter.sql_type))
             .count()
     };
     candidates.retain(|it| it.accepts(types));
@@ -192,23 +222,8 @@ pub(super) fn choose_candidate(
                 || target.is_preferred() && given.category().0 == target.category().0
         })
     });
-    // An untyped argument prefers `text`. Next, a schemaless field (`Dynamic`) prefers `numeric` or
-    // `jsonb`. The preferred type of a category comes last.
-    for (at, given) in types.iter().enumerate().filter(|(_, given)| given.is_untyped()) {
-        // PostgreSQL has `timetz` in the category of timestamps, so it causes no ambiguity.
-        let targets = candidates.iter().map(|it| &it.parameters[at].1);
-        let zoned_time = SqlType::Structured(crate::StructuredType::TimeTz);
-        let mut categories = targets.filter(|it| **it != zoned_time).map(|it| it.category().0);
-        let first = categories.next();
-        let is_one_category = categories.all(|category| Some(category) == first);
-        keep_best(&mut candidates, |it| match &it.parameters[at].1 {
-            SqlType::Text => 3,
-            SqlType::Numeric(_) | SqlType::Jsonb if **given == SqlType::Dynamic => 2,
-            target => usize::from(
-                target.is_preferred() && (is_one_category || **given == SqlType::Dynamic),
-            ),
-        });
-    }
+    keep_best_for_untyped(&mut candidates, types);
+    // Any call then assumes that untyped arguments have the type of the other arguments.
     keep_best(&mut candidates, |it| takes_only_known_type(it).into());
     // If two relations have the same columns, prefer the overload for the argument's relation.
     keep_best(&mut candidates, |it| {
@@ -252,26 +267,48 @@ pub(super) fn choose_candidate(
     }
 }
 
+/// Narrows `candidates` by the parameters that receive untyped arguments, such as string literals.
+/// These prefer `text`. Next, a schemaless field (`Dynamic`) prefers `numeric` or `jsonb`. The
+/// preferred type of a category comes last.
+fn keep_best_for_untyped(candidates: &mut Vec<CallCandidate>, types: &[&SqlType]) {
+    for (at, given) in types.iter().enumerate().filter(|(_, given)| given.is_untyped()) {
+        // PostgreSQL has `timetz` in the category of timestamps, so it causes no ambiguity.
+        let targets = candidates.iter().map(|it| &it.parameters[at].sql_type);
+        let zoned_time = SqlType::Structured(crate::StructuredType::TimeTz);
+        let mut categories = targets.filter(|it| **it != zoned_time).map(|it| it.category().0);
+        let first = categories.next();
+        let is_one_category = categories.all(|category| Some(category) == first);
+        keep_best(candidates, |it| match &it.parameters[at].sql_type {
+            SqlType::Text => 3,
+            SqlType::Numeric(_) | SqlType::Jsonb if **given == SqlType::Dynamic => 2,
+            target => usize::from(
+                target.is_preferred() && (is_one_category || **given == SqlType::Dynamic),
+            ),
+        });
+    }
+}
+
+/// Picks the overload among the built-in functions or operators called `name`.
 pub(super) fn resolve_built_in(
     name: &str,
     types: &[&SqlType],
-    is_operator: bool,
+    form: CallForm,
 ) -> SqlResult<CallCandidate> {
     let candidates =
         builtins::find_overloads(name).iter().filter_map(|it| match_built_in(it, types, &[]));
-    choose_candidate(candidates.collect(), types, is_operator, name)
+    choose_candidate(candidates.collect(), types, form, name)
 }
 
 impl CallCandidate {
     /// Whether implicit casts convert arguments of `types` to its parameters.
     pub(super) fn accepts(&self, types: &[&SqlType]) -> bool {
         let mut pairs = self.parameters.iter().zip(types);
-        pairs.all(|(parameter, given)| given.casts_to(&parameter.1, CastContext::Implicit))
+        pairs.all(|(parameter, given)| given.casts_to(&parameter.sql_type, CastContext::Implicit))
     }
 
     pub(super) fn has_same_parameters(&self, other: &Self) -> bool {
         let mut pairs = self.parameters.iter().zip(&other.parameters);
-        pairs.all(|(own, other)| own.1 == other.1 && own.2 == other.2)
+        pairs.all(|(own, other)| own.sql_type == other.sql_type && own.is_exact == other.is_exact)
     }
 
     /// Casts `arguments` and builds the call. The boolean says whether the function returns a set.
@@ -283,9 +320,9 @@ impl CallCandidate {
         let arguments = arguments
             .into_iter()
             .zip(&self.parameters)
-            .map(|(argument, it)| convert(argument, &it.1));
+            .map(|(argument, it)| convert(argument, &it.sql_type));
         let mut arguments = arguments.collect::<SqlResult<Vec<_>>>()?;
-        let mut positions: Vec<_> = self.parameters.iter().map(|parameter| parameter.0).collect();
+        let mut positions: Vec<_> = self.parameters.iter().map(|it| it.position).collect();
         let (kind, returns_set) = match self.target {
             CallTarget::Defined(function) if function.syntax.options.is_trigger => {
                 bail!(
@@ -296,13 +333,13 @@ impl CallCandidate {
             CallTarget::Defined(function) => {
                 // Collect variadic arguments into an array. They are recognized by having the
                 // parameter's element type instead of its array type.
-                if let Some((last, given, _)) = self.parameters.last()
-                    && let array = &function.parameter_types[function.inputs[*last]]
-                    && given != array
+                if let Some(last) = self.parameters.last()
+                    && let array = &function.parameter_types[function.inputs[last.position]]
+                    && last.sql_type != *array
                 {
-                    let items = arguments.split_off(*last);
+                    let items = arguments.split_off(last.position);
                     arguments.push(BoundExpr::new(ExprKind::Array, items, array.clone()));
-                    positions.truncate(last + 1);
+                    positions.truncate(last.position + 1);
                 }
                 (ExprKind::Call(ByIdentity(function.clone()), positions), function.returns_set())
             }

@@ -14,7 +14,8 @@ impl QueryBinder<'_> {
     /// Binds a call in an expression. Aggregate, window and set-returning calls are computed by
     /// their own plan nodes, so they are added to `self.pending` and replaced by their result slot.
     pub(super) fn bind_call(&mut self, call: &CallSyntax) -> SqlResult<BoundExpr> {
-        let (windows_before, first_read) = (self.count_window_calls(), self.read_slots.len());
+        let windows_before = self.count_window_calls();
+        let first_read = self.read_slots.len();
         let (mut bound, returns_set) = if call.is_hypothetical_set() {
             (self.resolve_hypothetical_set(call)?, false)
         } else {
@@ -24,36 +25,15 @@ impl QueryBinder<'_> {
         if let ExprKind::BuiltIn(function) = bound.kind
             && function.combines_rows()
         {
+            // `min` and `max` of the type `name` compare bytes, so they aggregate `bytea` values.
             let is_encoded = is_extreme_name(&bound);
             if is_encoded {
                 bound.operands = vec![self.encode_name(bound.operands.remove(0))?];
                 bound.result = SqlType::Bytea;
             }
-            let mut aggregate = self.describe_aggregate(call, function, bound)?;
+            let aggregate = self.describe_aggregate(call, function, bound)?;
             self.check_aggregate_inputs(call, &aggregate, windows_before, first_read)?;
-            let slot = self.allocate_slots(1)?;
-            let (calls, code) = if call.window.is_some() {
-                (&mut self.pending.windows, sqlstate::WINDOWING_ERROR)
-            } else {
-                (&mut self.pending.aggregates, sqlstate::GROUPING_ERROR)
-            };
-            let Some(calls) = calls else {
-                bail!(code, "{} is not allowed in this clause", call.name)
-            };
-            // Identical calls share one slot. Copy each earlier call's slot before comparing, so
-            // that the comparison ignores that field.
-            let is_volatile = super::walk::list_operands(std::slice::from_ref(&aggregate))
-                .any(BoundExpr::is_volatile);
-            let is_repeated = !is_volatile
-                && calls.iter().any(|earlier| {
-                    aggregate.slot = earlier.slot;
-                    *earlier == aggregate
-                });
-            let output = BoundExpr::slot(
-                if is_repeated { aggregate.slot } else { slot },
-                aggregate.result.clone(),
-            );
-            calls.extend((!is_repeated).then_some(AggregateCall { slot, ..aggregate }));
+            let output = self.add_pending_aggregate(call, aggregate)?;
             return if is_encoded {
                 self.decode_name(output)
             } else {
@@ -75,6 +55,41 @@ impl QueryBinder<'_> {
         if !returns_set {
             return Ok(bound);
         }
+        Ok(self.add_pending_set(bound)?.declared_as(declared))
+    }
+
+    /// Registers an aggregate or window call, and returns the expression that reads its result.
+    fn add_pending_aggregate(
+        &mut self,
+        call: &CallSyntax,
+        mut aggregate: AggregateCall,
+    ) -> SqlResult<BoundExpr> {
+        let slot = self.allocate_slots(1)?;
+        let (calls, code) = if call.window.is_some() {
+            (&mut self.pending.windows, sqlstate::WINDOWING_ERROR)
+        } else {
+            (&mut self.pending.aggregates, sqlstate::GROUPING_ERROR)
+        };
+        let Some(calls) = calls else { bail!(code, "{} is not allowed in this clause", call.name) };
+        // Identical calls share one slot. Copy each earlier call's slot before comparing, so
+        // that the comparison ignores that field.
+        let is_volatile = super::walk::list_operands(std::slice::from_ref(&aggregate))
+            .any(BoundExpr::is_volatile);
+        let is_repeated = !is_volatile
+            && calls.iter().any(|earlier| {
+                aggregate.slot = earlier.slot;
+                *earlier == aggregate
+            });
+        if is_repeated {
+            return Ok(BoundExpr::slot(aggregate.slot, aggregate.result));
+        }
+        let output = BoundExpr::slot(slot, aggregate.result.clone());
+        calls.push(AggregateCall { slot, ..aggregate });
+        Ok(output)
+    }
+
+    /// Registers a set-returning call, and returns the expression that reads its current row.
+    fn add_pending_set(&mut self, bound: BoundExpr) -> SqlResult<BoundExpr> {
         let slot = self.allocate_slots(1)?;
         let Some(sets) = &mut self.pending.sets else {
             bail!(
@@ -86,11 +101,16 @@ impl QueryBinder<'_> {
         if !bound.is_volatile()
             && let Some(same) = sets.iter().find(|set| set.call == bound)
         {
-            return Ok(BoundExpr::slot(same.slots.start, bound.result).declared_as(declared));
+            return Ok(BoundExpr::slot(same.slots.start, bound.result));
         }
         let output = BoundExpr::slot(slot, bound.result.clone());
-        sets.push(SetCall { call: bound, returns_set, slots: slot..slot + 1, is_spread: false });
-        Ok(output.declared_as(declared))
+        sets.push(SetCall {
+            call: bound,
+            returns_set: true,
+            slots: slot..slot + 1,
+            is_spread: false,
+        });
+        Ok(output)
     }
 
     fn count_window_calls(&self) -> usize {

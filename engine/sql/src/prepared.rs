@@ -165,6 +165,22 @@ impl SqlCatalog {
         if let Some(prepared) = self.statements.find(source, declared_types, search_path) {
             return Ok(prepared);
         }
+        self.prepare_generated(&self.truncate_identifiers(source), declared_types, search_path)
+    }
+
+    /// Like [`Self::prepare`], but keeps long identifiers, as the aliases of `/rest/v1` require.
+    ///
+    /// # Errors
+    /// If `source` does not parse.
+    pub fn prepare_generated(
+        &self,
+        source: &str,
+        declared_types: &[SqlType],
+        search_path: Option<&[String]>,
+    ) -> SqlResult<Arc<PreparedStatement>> {
+        if let Some(prepared) = self.statements.find(source, declared_types, search_path) {
+            return Ok(prepared);
+        }
         let statement = SqlStatement::parse(source)?;
         contain_panics(|| {
             let schemas = search_path.unwrap_or_default();
@@ -195,7 +211,10 @@ impl SqlCatalog {
     pub fn can_source_write(&self, source: &str) -> SqlResult<bool> {
         match self.statements.find_any(source) {
             Some(prepared) => Ok(prepared.can_write),
-            None => Ok(self.can_statement_write(&SqlStatement::parse(source)?)),
+            None => {
+                let statement = SqlStatement::parse(&self.truncate_identifiers(source))?;
+                Ok(self.can_statement_write(&statement))
+            }
         }
     }
 

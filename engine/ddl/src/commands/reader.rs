@@ -18,9 +18,9 @@ use crate::model::{
     report_missing_relation,
 };
 use crate::syntax::cursor::{START, StatementCursor, advance_position, advise, exceed, refuse};
-use crate::syntax::names::ObjectKey;
+use crate::syntax::names::{NAME_BYTES_MAX, ObjectKey, truncate_name};
 use crate::syntax::signatures::TEMPORARY_SCHEMA;
-use crate::syntax::tokens::tokenize;
+use crate::syntax::tokens::{SqlToken, TokenKind, tokenize};
 use crate::syntax::vacuum::read_full_vacuum;
 use crate::translation::custom_settings::is_custom_setting;
 
@@ -211,8 +211,31 @@ impl DefinitionReader {
         cursor.expect_end()
     }
 
+    /// Routines, triggers and views are stored as they are written, with any long identifiers.
+    fn warn_of_long_names(&mut self, cursor: &StatementCursor<'_>) {
+        const KINDS: [&str; 6] =
+            ["function", "procedure", "trigger", "constraint trigger", "view", "materialized view"];
+        if !self.is_strict() || !KINDS.iter().any(|kind| cursor.is_at(kind)) {
+            return;
+        }
+        let tokens = cursor.tokens.0;
+        let body = tokens.windows(2).find(|it| it[0].is("as") && it[1].kind == TokenKind::Literal);
+        let body_tokens = body.map(|it| tokenize(&it[1].text)).unwrap_or_default();
+        for name in tokens.iter().chain(&body_tokens).filter_map(SqlToken::name) {
+            if name.len() > NAME_BYTES_MAX && !name.starts_with(|it: char| it.is_ascii_digit()) {
+                let message = format!(
+                    "identifier \"{}...\" is not truncated to {NAME_BYTES_MAX} bytes inside a \
+                     routine, trigger or view: shorten it",
+                    truncate_name(name, 0)
+                );
+                self.notify("warning", message);
+            }
+        }
+    }
+
     fn create_object(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let replaces = cursor.eat("or replace");
+        self.warn_of_long_names(cursor);
         if cursor.eat_any(&["function", "procedure"]).is_some() {
             return self.create_function(cursor);
         }

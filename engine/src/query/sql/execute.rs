@@ -134,6 +134,7 @@ pub(crate) fn execute_with_state(
     let mut execution = RequestExecution {
         schema,
         parameters: &run.parameters,
+        is_generated: run.is_generated,
         session: SqlSession::new(schema.catalog(), &mut *host, limits),
         writer: ResultWriter::new(result_bytes_max),
         steps_max: limits.steps_max,
@@ -229,6 +230,8 @@ pub(crate) fn check_row_counts(
 struct RequestExecution<'a> {
     schema: &'a SqlSchema,
     parameters: &'a [SqlParameter],
+    /// Whether a service has built the statements.
+    is_generated: bool,
     session: SqlSession<'a>,
     writer: ResultWriter,
     steps_max: u64,
@@ -314,7 +317,11 @@ impl RequestExecution<'_> {
                 name => catalog.parse_type(name)?,
             });
         }
-        let prepared = catalog.prepare(source, &types, None)?;
+        let prepared = if self.is_generated {
+            catalog.prepare_generated(source, &types, None)?
+        } else {
+            catalog.prepare(source, &types, None)?
+        };
         for parameter in self.parameters {
             let value = match &parameter.text {
                 Some(text) => self.session.parse_parameter(&prepared, values.len(), text)?,

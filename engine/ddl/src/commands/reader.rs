@@ -17,6 +17,7 @@ use crate::model::{
     CopyOnWrite, DefinitionModel, ModelTable, StatementOrigin, describe_key, is_key,
     report_missing_relation,
 };
+use crate::planning::search_path::capture_current_path;
 use crate::syntax::cursor::{START, StatementCursor, advance_position, advise, exceed, refuse};
 use crate::syntax::names::{NAME_BYTES_MAX, ObjectKey, truncate_name};
 use crate::syntax::signatures::TEMPORARY_SCHEMA;
@@ -75,6 +76,8 @@ pub(crate) struct DefinitionReader {
     pub(crate) is_reading_files: bool,
     /// The command whose event trigger is running.
     pub(crate) firing_command: Option<super::event_triggers::TableCreation>,
+    /// The `search_path` that an earlier statement has set, for `FROM CURRENT`.
+    search_path: Option<Vec<String>>,
     /// The work so far, which counts against [`DEFINITION_STEPS_MAX`].
     pub(crate) steps: usize,
 }
@@ -95,6 +98,7 @@ impl DefinitionReader {
             is_public_dropped: false,
             is_reading_files: false,
             firing_command: None,
+            search_path: None,
             steps: 0,
         }
     }
@@ -154,11 +158,34 @@ impl DefinitionReader {
         }
     }
 
+    /// Remembers the path if the statement sets or resets it.
+    fn track_search_path(&mut self, mut cursor: StatementCursor<'_>) {
+        const SETTERS: [&str; 3] =
+            ["set search_path", "set local search_path", "set session search_path"];
+        // The statements of project files do not run in their written order.
+        if !self.is_strict() {
+            return;
+        }
+        if clears_search_path(cursor.tokens) {
+            self.search_path = Some(Vec::new());
+        } else if cursor.eat_any(&["reset search_path", "reset all"]).is_some() {
+            self.search_path = None;
+        } else if cursor.eat_any(&SETTERS).is_some() {
+            cursor.eat_any(&["to", "="]);
+            let schemas = cursor.tokens.0.iter().filter(|token| token.kind != TokenKind::Symbol);
+            let path: Vec<_> = schemas.map(|token| token.text.clone()).collect();
+            self.search_path = if cursor.is_at("default") { None } else { Some(path) };
+        }
+    }
+
     /// Applies a statement that is not a `DO` block, without firing event triggers.
     pub(super) fn apply_plain(&mut self, text: &str) -> SqlResult<()> {
         self.spend_search()?;
+        let captured = self.search_path.as_ref().map(|path| capture_current_path(text, path));
+        let text = captured.as_deref().unwrap_or(text);
         let tokens = tokenize(text);
         let cursor = &mut StatementCursor::new(text, &tokens);
+        self.track_search_path(*cursor);
         if clears_search_path(cursor.tokens) {
             return Ok(());
         }

@@ -43,7 +43,7 @@ struct NameQualifier<'q> {
 }
 
 /// Replaces a routine's `SET search_path FROM CURRENT` by the schemas of `path`.
-fn capture_current_path(text: &str, path: &[String]) -> String {
+pub(crate) fn capture_current_path(text: &str, path: &[String]) -> String {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
     let is_routine = cursor.eat_any(&["create or replace", "create", "alter"]).is_some()

@@ -183,6 +183,19 @@ impl DefinitionReader {
         self.add_sequence(key, ModelSequence { owner, ..DEFAULT_SEQUENCE })
     }
 
+    /// Creates the sequence of an identity column, with the options of the sequence `original`.
+    pub(super) fn copy_owned_sequence(
+        &mut self,
+        original: &ObjectKey,
+        table: &ObjectKey,
+        column: &str,
+    ) -> SqlResult<ObjectKey> {
+        let options = self.model.sequences.get(original).cloned().unwrap_or(DEFAULT_SEQUENCE);
+        let owner = Some((table.clone(), column.to_owned()));
+        let key = self.name_sequence(table, column);
+        self.add_sequence(key, ModelSequence { owner, grants: None, ..options })
+    }
+
     /// Reads the options that can follow `AS IDENTITY`, and creates the sequence.
     pub(super) fn read_identity_sequence(
         &mut self,

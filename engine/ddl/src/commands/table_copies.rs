@@ -17,7 +17,9 @@ use super::script::{classify_script, find_block_body};
 use super::tables::USE_COLLECTION_API;
 use crate::derivation::validate::run_probe;
 use crate::model::partitions::BOUNDS_CHECK;
-use crate::model::{ModelColumn, ValueSource, is_key, report_missing_relation};
+use crate::model::{
+    ModelColumn, ObjectName, ObjectPart, PartKind, ValueSource, is_key, report_missing_relation,
+};
 use crate::rendering::{quote_key, quote_name, quote_string};
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;
@@ -61,12 +63,15 @@ impl DefinitionReader {
         let source = if from == *key { None } else { self.model.tables.get(&from) };
         let source = source.ok_or_else(|| report_missing_relation(&from))?.clone();
         self.spend(source.columns.len() + source.indexes.len())?;
+        // The kind of each copied part, its name in the source, and its name in the copy.
+        let mut parts = Vec::new();
         for mut column in source.columns.clone() {
+            parts.push((PartKind::Column, column.name.clone(), column.name.clone()));
             self.require_new_column(key, &column.name)?;
             column.stored_form = None;
             column.source = match column.source {
-                ValueSource::Identity { is_always, .. } if included.contains("identity") => {
-                    let sequence = self.add_owned_sequence(key, &column.name)?;
+                ValueSource::Identity { sequence, is_always } if included.contains("identity") => {
+                    let sequence = self.copy_owned_sequence(&sequence, key, &column.name)?;
                     ValueSource::Identity { sequence, is_always }
                 }
                 kept @ ValueSource::Generated(_) if included.contains("generated") => kept,
@@ -81,10 +86,14 @@ impl DefinitionReader {
         }
         if included.contains("constraints") {
             let checks = source.checks.iter().filter(|check| check.name != BOUNDS_CHECK).cloned();
-            self.edit_table(key, USE_COLLECTION_API)?.checks.extend(checks);
+            for check in checks {
+                parts.push((PartKind::Constraint, check.name.clone(), check.name.clone()));
+                self.edit_table(key, USE_COLLECTION_API)?.checks.push(check);
+            }
         }
         if included.contains("indexes") && !source.primary_key.is_empty() {
             let name = self.choose_relation_name(key, "", "pkey");
+            parts.push((PartKind::Index, source.primary_key_name.clone(), name.clone()));
             let table = self.edit_table(key, USE_COLLECTION_API)?;
             table.primary_key = source.primary_key.clone();
             table.primary_key_name = name;
@@ -92,9 +101,24 @@ impl DefinitionReader {
         let indexes =
             if included.contains("indexes") { source.indexes.clone() } else { Vec::new() };
         for mut index in indexes {
-            index.name = self.name_index(key, &index);
+            let name = self.name_index(key, &index);
+            parts.push((PartKind::Index, index.name.clone(), name.clone()));
+            index.name = name;
             index.origin = self.origin;
             self.edit_table(key, USE_COLLECTION_API)?.indexes.push(index);
+        }
+        if included.contains("comments") {
+            let original = ObjectName::Relation(from);
+            let copy = ObjectName::Relation(key.clone());
+            let identities = &mut self.model.identities;
+            for (kind, original_name, name) in parts {
+                let comment =
+                    identities.find_comment(&original, &ObjectPart::new(kind, &original_name));
+                if let Some(comment) = comment.map(str::to_owned) {
+                    let part = ObjectPart::new(kind, &name);
+                    identities.edit(&copy).parts.entry(part).or_default().comment = comment;
+                }
+            }
         }
         self.is_stale = true;
         Ok(())

@@ -3,7 +3,7 @@
 
 use aerodb_engine::Catalog;
 use aerodb_engine::order::list_sql_columns;
-use aerodb_engine::sql::interpreter::{RowType, SqlType};
+use aerodb_engine::sql::interpreter::{RowType, SqlType, StringType};
 
 use super::is_view;
 use super::links::{embeds_by_sql_key, find_computed_link};
@@ -68,6 +68,7 @@ fn route_relation(
             // SQL knows whether a materialized view is populated, and maps paths in renamed fields.
             let needs_sql = table.has_composite_columns()
                 || table.is_materialized()
+                || has_name_columns(&table.table.row_type)
                 || caller.is_key_hidden(collection)
                 || columns
                     .iter()
@@ -108,6 +109,12 @@ fn route_relation(
         ));
     }
     route
+}
+
+/// Whether a column is a `name` or a `"char"`, which documents would order as `text`.
+fn has_name_columns(row_type: &RowType) -> bool {
+    let mut types = row_type.declared_types().iter();
+    types.any(|it| matches!(it.string_type, Some(StringType::Name | StringType::Char)))
 }
 
 fn is_system_field(item: &SelectItem) -> bool {

@@ -660,7 +660,7 @@ impl QueryBinder<'_> {
         Ok(combine(ExprKind::Quantified { test, is_all }, vec![convert(left, &common)?, array]))
     }
 
-    fn bind_operator(
+    pub(super) fn bind_operator(
         &mut self,
         symbol: &str,
         mut operands: Vec<BoundExpr>,
@@ -675,6 +675,10 @@ impl QueryBinder<'_> {
         };
         if matches!(symbol, "<" | "<=" | ">" | ">=" | "between") {
             operands = self.encode_compared_names(operands)?;
+        } else if symbol == "in" {
+            super::name_order::add_truncated_literals(&mut operands);
+        } else if let Some(test) = self.bind_long_name_equality(symbol, &operands)? {
+            return Ok(test);
         }
         match symbol {
             "and" => Ok(combine(ExprKind::And, to_conditions(operands)?)),

@@ -12,6 +12,31 @@ fn is_name(value: &BoundExpr) -> bool {
         && matches!(value.declared.string_type, Some(StringType::Name | StringType::Char))
 }
 
+/// The length to which `value` is truncated, if it is a name.
+fn find_bytes_max(value: &BoundExpr) -> Option<usize> {
+    if is_name(value) { value.declared.string_type?.bytes_max() } else { None }
+}
+
+/// Truncates `value` if it is an untyped literal of more than `bytes_max` bytes.
+fn truncate_literal(value: &BoundExpr, bytes_max: usize) -> Option<BoundExpr> {
+    match (&value.kind, &value.result) {
+        (ExprKind::Constant(SqlValue::Text(text)), SqlType::Unknown) if text.len() > bytes_max => {
+            let prefix = &text[..text.floor_char_boundary(bytes_max)];
+            Some(BoundExpr::constant(SqlValue::text(prefix), SqlType::Unknown))
+        }
+        _ => None,
+    }
+}
+
+/// Extends the operands of `name IN (...)` with the truncated form of each long literal. The whole
+/// literal stays, because earlier versions stored values without truncating them.
+pub(super) fn add_truncated_literals(operands: &mut Vec<BoundExpr>) {
+    let Some(bytes_max) = operands.first().and_then(find_bytes_max) else { return };
+    let truncated: Vec<_> =
+        operands.iter().filter_map(|it| truncate_literal(it, bytes_max)).collect();
+    operands.extend(truncated);
+}
+
 /// Whether `call` is `min` or `max` of a name.
 pub(super) fn is_extreme_name(call: &BoundExpr) -> bool {
     let ExprKind::BuiltIn(function) = call.kind else { return false };
@@ -48,19 +73,49 @@ impl QueryBinder<'_> {
         self.encode_name(value.clone()).map(Some)
     }
 
-    /// Converts the operands of an inequality if one is a name. Checks, generated columns and
-    /// policies keep the order with which earlier versions evaluated them.
+    /// Converts the operands of an inequality if one is a name.
     pub(super) fn encode_compared_names(
         &mut self,
         operands: Vec<BoundExpr>,
     ) -> SqlResult<Vec<BoundExpr>> {
         let is_string =
             |it: &BoundExpr| matches!(it.result.base(), SqlType::Text | SqlType::Unknown);
-        let is_stored = self.program.is_resolved_early || self.logical_rules.is_some();
-        if is_stored || !operands.iter().any(is_name) || !operands.iter().all(is_string) {
+        if !operands.iter().any(is_name) || !operands.iter().all(is_string) {
             return Ok(operands);
         }
-        operands.into_iter().map(|operand| self.encode_name(operand)).collect()
+        let bytes_max = operands.iter().find_map(find_bytes_max).unwrap_or(usize::MAX);
+        let truncated =
+            operands.into_iter().map(|it| truncate_literal(&it, bytes_max).unwrap_or(it));
+        truncated.map(|operand| self.encode_name(operand)).collect()
+    }
+
+    /// Binds a test for equality between a name and a literal that is too long for it, as `IN`.
+    /// Returns `None` for any other operation.
+    pub(super) fn bind_long_name_equality(
+        &mut self,
+        symbol: &str,
+        operands: &[BoundExpr],
+    ) -> SqlResult<Option<BoundExpr>> {
+        let (name, literal) = match operands {
+            [name, literal] if is_name(name) => (name, literal),
+            [literal, name] => (name, literal),
+            _ => return Ok(None),
+        };
+        if find_bytes_max(name).and_then(|max| truncate_literal(literal, max)).is_none() {
+            return Ok(None);
+        }
+        let outer_operator = match symbol {
+            "=" => None,
+            "<>" => Some("not"),
+            "is not distinct from" => Some("is true"),
+            "is distinct from" => Some("is not true"),
+            _ => return Ok(None),
+        };
+        let test = self.bind_operator("in", vec![name.clone(), literal.clone()])?;
+        match outer_operator {
+            Some(operator) => self.bind_operator(operator, vec![test]).map(Some),
+            None => Ok(Some(test)),
+        }
     }
 
     /// Sorts a query other than a `SELECT` by the output columns at the positions in `keys`.

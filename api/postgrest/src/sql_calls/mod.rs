@@ -8,7 +8,7 @@ mod response_settings;
 mod results;
 
 use aerodb_engine::Catalog;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::{SqlFunction, sqlstate};
 use aerodb_engine::sql::{SqlSchema, to_failure};
 use aerodb_proto as proto;
 use axum::extract::Request;
@@ -138,6 +138,13 @@ impl SqlCall<'_> {
         }
     }
 
+    /// Whether the call must see the advisory locks of connections, which the leader keeps.
+    fn needs_locks(&self, catalog: &Catalog, function: &SqlFunction) -> bool {
+        self.parts.method == Method::POST
+            && self.state.feature_level() >= proto::FEATURE_LEVEL_10
+            && catalog.sql().catalog().can_use_advisory_locks(function)
+    }
+
     fn plan(&self, catalog: &Catalog, given: &CallArguments) -> Result<PlannedCall, RestFailure> {
         let (schema, headers) = (catalog.sql(), &self.parts.headers);
         let selected = get_schema(self.parts);
@@ -152,7 +159,7 @@ impl SqlCall<'_> {
                     .map_or(RestFailure::Refused(error), RestFailure::Problem)
             })?;
         let can_write = schema.catalog().can_call_write(function);
-        let site = if !can_write {
+        let site = if !can_write && !self.needs_locks(catalog, function) {
             CallSite::Local
         } else if self.state.feature_level() >= proto::FEATURE_LEVEL_9 {
             CallSite::Leader

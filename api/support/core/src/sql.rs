@@ -112,9 +112,7 @@ pub async fn run_sql(
     if let Some(call) = &request.sql.call {
         caller.meter().count_rpc(&call.name)?;
         // The leader resolves the call again, so a write need not wait for a current view.
-        if request.mode == SqlMode::Inferred
-            && matches!(state.local()?.sql_schema().can_write(&request.sql), Ok(true))
-        {
+        if request.mode == SqlMode::Inferred && needs_leader(state, caller, &request.sql)? {
             return submit_to_leader(state, caller, request).await;
         }
     }
@@ -149,6 +147,22 @@ pub async fn run_sql(
         return Err(refuse_write(&sql));
     }
     submit_to_leader(state, caller, SqlRequest { sql: Arc::unwrap_or_clone(sql), ..request }).await
+}
+
+/// Whether the function that `sql` calls can write or use advisory locks. A read-only caller takes
+/// no locks.
+fn needs_leader(state: &ApiState, caller: &Caller, sql: &proto::RunSql) -> Result<bool, Problem> {
+    let view = state.local()?;
+    let schema = view.sql_schema();
+    if schema.can_write(sql) == Ok(true) {
+        return Ok(true);
+    }
+    let found = sql.call.as_ref().and_then(|call| schema.find_function(call).ok());
+    let uses_locks = sql.returned_rows.is_empty()
+        && found.is_some_and(|(function, _)| schema.catalog().can_use_advisory_locks(function));
+    let is_read_only =
+        caller.is_read_only_key() || (caller.is_operator_account() && !caller.is_developer());
+    Ok(uses_locks && !is_read_only)
 }
 
 /// Runs a statement for a service, with the owner's rights: on this node if it cannot write, and

@@ -111,3 +111,19 @@ async fn definitions_and_rolled_back_reads_of_documents_are_audited() -> Result<
     ensure!(!log.contains("confidential") && !log.contains("sql_executed"), "{log}");
     Ok(())
 }
+
+#[tokio::test]
+async fn an_rpc_without_writes_sees_the_advisory_lock_of_a_connection() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let owner = login.connect(cluster.node(1)).await?;
+    let definition = "create function try_lock(wanted int) returns boolean language sql
+        as 'select pg_try_advisory_xact_lock(wanted)'";
+    expect(&owner, definition, OK).await?;
+    owner.simple_query("select pg_advisory_lock(1)").await?;
+    let service = cluster.client(1);
+    for (wanted, is_free) in [(1, false), (2, true)] {
+        let response = service.post("/rest/v1/rpc/try_lock", &json!({ "wanted": wanted })).await?;
+        ensure!(response.body == is_free, "{wanted}: {response}");
+    }
+    Ok(())
+}

@@ -49,6 +49,13 @@ impl SqlCatalog {
         !summary.calls.is_empty() && self.reaches(vec![summary], reads_sequence_state)
     }
 
+    /// Whether a call of `function` can take or release an advisory lock.
+    pub fn can_use_advisory_locks(&self, function: &SqlFunction) -> bool {
+        self.reaches(summarize(&function.syntax).collect(), |summary| {
+            summary.calls.iter().any(builtins::locks::is_advisory)
+        })
+    }
+
     /// Whether a call of `function` can run dynamic SQL.
     pub(crate) fn can_run_dynamic_sql(&self, function: &SqlFunction) -> bool {
         self.reaches(summarize(&function.syntax).collect(), |summary| summary.is_dynamic)

@@ -625,6 +625,13 @@ impl SqlHost for ReadingHost<'_> {
         self.notifications.close_savepoint(is_kept);
     }
 
+    fn lock(&mut self, call: aerodb_sql::LockCall<'_>) -> SqlResult<bool> {
+        if matches!(call, aerodb_sql::LockCall::Advisory(..)) {
+            self.notices.push("warning", "a request that only reads ignores advisory locks");
+        }
+        Ok(true)
+    }
+
     fn send_notification(&mut self, channel: &str, payload: &str) -> SqlResult<bool> {
         let who = self.context.who;
         if who.is_read_only_key() || (who.operator().is_some() && !who.is_developer()) {

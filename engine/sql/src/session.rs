@@ -80,6 +80,8 @@ pub struct SqlSession<'a> {
     pub(crate) running_micros: i64,
     /// Whether another statement of the same transaction follows, so that those triggers wait.
     has_next_statement: bool,
+    /// Whether `has_next_statement` has ever been set.
+    pub(crate) has_several_statements: bool,
     open_savepoints: usize,
     /// The step count at which the host is next asked for an interrupt.
     next_interrupt_check: u64,
@@ -145,6 +147,7 @@ impl<'a> SqlSession<'a> {
             deferred_triggers: Vec::new(),
             replaced_triggers: Vec::new(),
             has_next_statement: false,
+            has_several_statements: false,
             open_savepoints: 0,
             next_interrupt_check: INTERRUPT_INTERVAL_STEPS,
         }
@@ -159,6 +162,7 @@ impl<'a> SqlSession<'a> {
     /// after its last one.
     pub fn set_has_next_statement(&mut self, has_next_statement: bool) {
         self.has_next_statement = has_next_statement;
+        self.has_several_statements |= has_next_statement;
     }
 
     /// Sets the time zone of the following calls.

@@ -62,10 +62,10 @@ impl ClientConnection<'_> {
             statement.parameters.iter().map(|it| Some(it.value_type.clone())).collect();
         let query = self.prepare_text(&cursor.query, &declared).await?;
         let mut portal = self.create_portal(&cursor.name, Arc::new(query), input.parameters)?;
-        self.open_cursor(&mut portal).await?;
         if cursor.is_holdable {
             portal.lifetime = PortalLifetime::HeldAfterCommit;
         }
+        self.open_cursor(&mut portal).await?;
         if cursor.is_binary {
             portal.formats = FormatList::for_all(WireFormat::Binary);
         }
@@ -89,9 +89,14 @@ impl ClientConnection<'_> {
             return Err(SqlError::new(sqlstate::INVALID_CURSOR_DEFINITION, message).into());
         }
         if let Some(parameters) = portal.parameters.take() {
-            let input = StatementInput { parameters, output: RowOutput::Packed, is_last: false };
+            let input = StatementInput {
+                parameters,
+                output: RowOutput::Packed,
+                is_last: false,
+                rows_max: None,
+            };
             let result = self.run_in_session(&portal.statement, input).await?;
-            portal.keep_result(result);
+            portal.keep_result(result, &mut self.session);
         }
         Ok(())
     }
@@ -131,10 +136,10 @@ impl ClientConnection<'_> {
     /// `CLOSE`. Returns the command tag.
     pub(super) fn close_cursor(&mut self, name: Option<&str>) -> SqlResult<&'static str> {
         let Some(name) = name else {
-            self.portals.clear();
+            std::mem::take(&mut self.portals).into_values().for_each(ClientPortal::close);
             return Ok("CLOSE CURSOR ALL");
         };
-        self.portals.remove(name).ok_or_else(|| report_missing("cursor", name))?;
+        self.portals.remove(name).ok_or_else(|| report_missing("cursor", name))?.close();
         Ok("CLOSE CURSOR")
     }
 }

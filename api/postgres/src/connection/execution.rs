@@ -28,6 +28,8 @@ pub(super) struct StatementInput {
     pub(super) output: RowOutput,
     /// Whether an implicit transaction commits after this statement.
     pub(super) is_last: bool,
+    /// The most rows that the client can fetch before the transaction ends.
+    pub(super) rows_max: Option<u32>,
 }
 
 pub(super) struct StatementResult {
@@ -66,6 +68,7 @@ impl ClientConnection<'_> {
                 parameters: Vec::new(),
                 output: RowOutput::Messages(encoder),
                 is_last: position + 1 == statements.len(),
+                rows_max: None,
             };
             let StatementResult { tag, rows, .. } = self.run_statement(statement, input).await?;
 
@@ -187,6 +190,7 @@ impl ClientConnection<'_> {
             description: statement.description.as_ref(),
             parameters: input.parameters,
             is_last: input.is_last,
+            rows_max: input.rows_max,
             cancel: &cancel,
         };
         let sink = SpoolingSink::new(&self.storage, input.output);

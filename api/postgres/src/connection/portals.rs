@@ -1,7 +1,9 @@
 //! Portals: statements with their parameters, whose rows a client can read in parts. The executor
-//! cannot pause, so a portal runs completely when it is first read.
+//! cannot pause, so a portal runs completely when it is first read. If its query has written
+//! something for a row that the client never fetches, the transaction cannot commit.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use aerodb_sql::wire::ValueDecoder;
 use aerodb_sql::{SqlError, SqlResult, SqlValue, limit_conversion, sqlstate};
@@ -15,7 +17,7 @@ use super::sink::{RowOutput, SpoolingSink, read_packed_row};
 use super::statements::ClientStatement;
 use crate::activity::ListedRow;
 use crate::quota::QuotaLease;
-use crate::session::ResultSink;
+use crate::session::{DatabaseSession, ResultSink};
 use crate::wire::errors::{ConnectionResult, report_violation};
 use crate::wire::rows::{FormatList, ResultColumns};
 use crate::wire::spool::ResultSpool;
@@ -31,6 +33,14 @@ pub(super) enum PortalLifetime {
     Session,
 }
 
+/// What the functions in a portal's query have written before their rows were fetched.
+struct EarlyWrites {
+    /// The last of those rows, counted from 1.
+    last_row: u64,
+    /// Shared with the transaction.
+    blocks_commit: Arc<AtomicBool>,
+}
+
 pub(super) struct ClientPortal {
     pub(super) statement: Arc<ClientStatement>,
     pub(super) columns: Option<Arc<ResultColumns>>,
@@ -41,6 +51,7 @@ pub(super) struct ClientPortal {
     rows: Option<ResultSpool>,
     /// The number of rows that have been read.
     pub(super) position: u64,
+    early_writes: Option<EarlyWrites>,
     /// The command tag, such as `SELECT 3`, once the statement has run.
     tag: String,
     pub(super) lifetime: PortalLifetime,
@@ -53,9 +64,30 @@ pub(super) struct ClientPortal {
 }
 
 impl ClientPortal {
-    pub(super) fn keep_result(&mut self, result: StatementResult) {
+    pub(super) fn keep_result(&mut self, result: StatementResult, session: &mut DatabaseSession) {
+        let last_row = result.rows.last_writing_row;
         self.tag = result.tag;
         self.rows = Some(result.rows.spool);
+        if last_row > 0 {
+            self.early_writes =
+                Some(EarlyWrites { last_row, blocks_commit: session.track_portal_writes() });
+            self.update_early_writes();
+        }
+    }
+
+    fn update_early_writes(&self) {
+        let Some(writes) = &self.early_writes else { return };
+        // PostgreSQL computes the remaining rows of a `WITH HOLD` cursor at the commit.
+        let is_unfetched = self.lifetime == PortalLifetime::Transaction
+            && self.rows.is_some()
+            && self.position < writes.last_row;
+        writes.blocks_commit.store(is_unfetched, Ordering::Relaxed);
+    }
+
+    /// Closes the portal, so that it is no longer held after the commit.
+    pub(super) fn close(mut self) {
+        self.lifetime = PortalLifetime::Transaction;
+        self.update_early_writes();
     }
 
     async fn read_row(&mut self) -> SqlResult<Option<Vec<SqlValue>>> {
@@ -66,6 +98,7 @@ impl ClientPortal {
         } else {
             self.rows = None;
         }
+        self.update_early_writes();
         Ok(row)
     }
 
@@ -111,6 +144,7 @@ impl ClientConnection<'_> {
             parameters: Some(parameters),
             rows: None,
             position: 0,
+            early_writes: None,
             tag: String::new(),
             lifetime: PortalLifetime::Transaction,
             savepoint: self.session.count_created_savepoints(),
@@ -201,13 +235,14 @@ impl ClientConnection<'_> {
             }
             // The first call, with a row limit: keep the result and send its first part.
             Some(parameters) if has_limit => {
-                let result = self.run_portal(&portal, parameters, RowOutput::Packed).await?;
-                portal.keep_result(result);
+                let result =
+                    self.run_portal(&portal, parameters, RowOutput::Packed, rows_max).await?;
+                portal.keep_result(result, &mut self.session);
                 self.send_part(&mut portal, rows_max, output).await?;
             }
             // The first call, without a limit: send the whole result.
             Some(parameters) => {
-                let result = self.run_portal(&portal, parameters, output).await?;
+                let result = self.run_portal(&portal, parameters, output, rows_max).await?;
                 self.send_rows(result.rows.spool).await?;
                 self.transport.send(&CommandComplete::new(result.tag.clone()));
                 portal.tag = result.tag;
@@ -236,6 +271,7 @@ impl ClientConnection<'_> {
         portal: &ClientPortal,
         parameters: Vec<SqlValue>,
         output: RowOutput,
+        rows_max: u64,
     ) -> ConnectionResult<StatementResult> {
         // For `FETCH` and `EXECUTE`, the cursor or prepared statement may have been replaced since
         // `Bind`.
@@ -245,7 +281,11 @@ impl ClientConnection<'_> {
             let message = "the result type has changed since the portal was bound";
             return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).into());
         }
-        let input = StatementInput { parameters, output, is_last: self.transport.is_sync_next() };
+        let is_last = self.transport.is_sync_next();
+        // If the transaction ends now, the client cannot fetch further rows.
+        let is_only_fetch = is_last && !self.is_in_block();
+        let rows_max = if is_only_fetch { u32::try_from(rows_max).ok() } else { None };
+        let input = StatementInput { parameters, output, is_last, rows_max };
         self.run_statement(&portal.statement, input).await
     }
 

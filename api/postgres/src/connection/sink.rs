@@ -30,12 +30,20 @@ pub(super) struct SpoolingSink {
     /// `None` if the statement returns no rows.
     pub(super) row_type: Option<Arc<RowType>>,
     pub(super) row_count: u64,
+    pub(super) last_writing_row: u64,
 }
 
 impl SpoolingSink {
     pub(super) fn new(storage: &Arc<ConnectionStorage>, output: RowOutput) -> Self {
         let spool = ResultSpool::new(storage);
-        Self { output, storage: storage.clone(), spool, row_type: None, row_count: 0 }
+        Self {
+            output,
+            storage: storage.clone(),
+            spool,
+            row_type: None,
+            row_count: 0,
+            last_writing_row: 0,
+        }
     }
 }
 
@@ -47,6 +55,10 @@ impl ResultSink for SpoolingSink {
             self.row_count = 0;
         }
         Ok(())
+    }
+
+    fn set_last_writing_row(&mut self, row: u64) {
+        self.last_writing_row = row;
     }
 
     fn push(&mut self, row: &[SqlValue]) -> SqlResult<()> {

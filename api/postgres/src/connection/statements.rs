@@ -311,6 +311,7 @@ impl ClientConnection<'_> {
                 parameters: Vec::new(),
                 output: RowOutput::Packed,
                 is_last: false,
+                rows_max: None,
             };
             let mut rows = self.run_in_session(&query, evaluation).await?.rows;
             let values = read_packed_row(&mut rows.spool).await?.unwrap_or_default();

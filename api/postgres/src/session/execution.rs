@@ -35,6 +35,10 @@ pub trait ResultSink: Send + 'static {
 
     /// Receives a row.
     fn push(&mut self, row: &[SqlValue]) -> SqlResult<()>;
+
+    /// Receives the last row, counted from 1, for which a function in the query has written
+    /// something, or 0. The end of the result counts as one more row.
+    fn set_last_writing_row(&mut self, _row: u64) {}
 }
 
 /// A statement to execute.
@@ -48,6 +52,8 @@ pub struct StatementRun<'a> {
     /// Whether this is the last statement of its query string or pipeline, so that an implicit
     /// transaction commits after it.
     pub is_last: bool,
+    /// The most rows that the client can fetch before the transaction ends.
+    pub rows_max: Option<u32>,
     /// Triggered by a cancel request from the client.
     pub cancel: &'a CancellationToken,
 }

@@ -47,6 +47,8 @@ pub(super) struct BoundQuery<'a> {
     pub(super) values: &'a [SqlValue],
     /// The columns that the client expects.
     pub(super) columns: Option<&'a Arc<RowType>>,
+    /// The most rows that the client can fetch.
+    pub(super) rows_max: Option<u32>,
 }
 
 /// What a statement may do, judging by its call graph.
@@ -73,6 +75,7 @@ fn send_result(sink: &mut impl ResultSink, result: &SqlResultSet) -> SqlResult<(
         && let Some(columns) = unpack_columns(&wire_result.row_type)?
     {
         send_rows(sink, &columns, &unpack_rows(&wire_result.rows)?)?;
+        sink.set_last_writing_row(wire_result.last_writing_row);
     }
     Ok(())
 }
@@ -84,6 +87,7 @@ impl<'a> BoundQuery<'a> {
             text: run.statement.text(),
             types: run.description.map(|it| it.parameters.as_slice()).unwrap_or_default(),
             values: &run.parameters,
+            rows_max: if verb == "SELECT" { run.rows_max } else { None },
             columns: run.description.and_then(|description| description.columns.as_ref()),
         }
     }
@@ -341,6 +345,7 @@ impl DatabaseSession {
             parameters: values.into(),
             state: Some(encode_connection_state(&self.variables)),
             process_id: self.process_id,
+            rows_max: query.rows_max,
             row_type: query.columns.map(pack_columns).unwrap_or_default(),
             ..SqlConnectionCall::default()
         };

@@ -5,6 +5,7 @@
 //! usually for its first write or lock.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use aerodb_engine::StateView;
 use aerodb_proto::IsolationLevel;
@@ -74,6 +75,8 @@ pub(super) struct TransactionEffects {
     /// Whether the leader has run a statement that can write rows.
     pub(super) has_written: bool,
     pub(super) has_deferred_triggers: bool,
+    /// For each portal whose query has written, whether that was for a row that is still unfetched.
+    unfetched_writes: Vec<Arc<AtomicBool>>,
     pub(super) definitions: Option<Arc<dyn StagedDefinitions>>,
     /// The channels after the commit, if `LISTEN` or `UNLISTEN` has changed them.
     pub(super) channels: Option<ListenedChannels>,
@@ -148,6 +151,19 @@ impl DatabaseSession {
     /// Whether the latest statement has committed, even if it then failed to deliver its rows.
     pub fn has_committed(&self) -> bool {
         self.has_committed
+    }
+
+    /// Returns a flag for a portal to set while its query has written something for an unfetched
+    /// row. The transaction cannot commit while it is set.
+    pub fn track_portal_writes(&mut self) -> Arc<AtomicBool> {
+        let flag = Arc::new(AtomicBool::new(false));
+        if self.transaction.start.is_some() {
+            let flags = &mut self.transaction.effects.unfetched_writes;
+            // Forget the portals that were closed with a clear flag.
+            flags.retain(|it| Arc::strong_count(it) > 1 || it.load(Ordering::Relaxed));
+            flags.push(flag.clone());
+        }
+        flag
     }
 
     /// Marks the open transaction, if any, as failed.
@@ -324,6 +340,10 @@ impl DatabaseSession {
 
     /// Commits the transaction, or rolls it back if the commit fails.
     pub(super) async fn commit(&mut self) -> SqlResult<()> {
+        if self.transaction.effects.unfetched_writes.iter().any(|it| it.load(Ordering::Relaxed)) {
+            self.roll_back().await;
+            return Err(SqlError::unfetched_writes());
+        }
         if self.transaction.leader.is_some()
             && let Err(error) = Box::pin(self.commit_on_leader()).await
         {

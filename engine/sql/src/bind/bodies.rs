@@ -402,7 +402,7 @@ impl<'a> BodyWalker<'a> {
             LoopSource::Range { from, to, step, .. } => {
                 self.bind_each([*from, *to].into_iter().chain(*step));
             }
-            LoopSource::Rows(targets, query) => {
+            LoopSource::Rows(targets, query) | LoopSource::Cursor(targets, query) => {
                 let row_type = self.bind_command(query);
                 self.assign_row(targets, row_type);
             }

@@ -27,6 +27,7 @@ mod join_costs;
 mod join_graph;
 mod joins;
 mod json_table;
+pub(crate) mod lazy_outputs;
 mod logical_form;
 mod logical_sources;
 mod merge;

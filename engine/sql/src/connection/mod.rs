@@ -33,6 +33,11 @@ pub struct ConnectionContext {
     pub elapsed_micros: i64,
     /// The total of the statement's `pg_sleep` calls, for which the connection waits afterwards.
     pub sleep_micros: i64,
+    /// The most rows that the client can fetch, after which a query stops.
+    pub rows_max: Option<usize>,
+    /// The last row, counted from 1, for which a function in the query has written something, or 0.
+    /// The end of the result counts as one more row.
+    pub last_writing_row: usize,
 }
 
 impl SqlSession<'_> {

@@ -72,6 +72,7 @@ fn name_activity(kind: &StatementKind) -> &'static str {
             LoopSource::While(_) => "WHILE",
             LoopSource::Range { .. } => "FOR with integer loop variable",
             LoopSource::Rows(_, RowCommand::Static(_)) => "FOR over SELECT rows",
+            LoopSource::Cursor(..) => "FOR over cursor",
             LoopSource::Rows(..) => "FOR over EXECUTE statement",
             LoopSource::Elements { .. } => "FOREACH over array",
         },

@@ -21,6 +21,10 @@ pub(super) const PARSE_STEPS_PER_BYTE: usize = 8;
 /// The rows of a statement, whether it returns rows, and whether it writes.
 type CommandOutput = (QueryResult, bool, bool);
 
+/// Runs a query of a program in the session `S`.
+type QueryRunner<'r, S> =
+    &'r mut dyn FnMut(&mut S, &QueryContext<'_>, QueryId) -> SqlResult<CommandOutput>;
+
 /// The source of a query or write, with the variables that it can read. It comes from a delegated
 /// block or from `EXECUTE`.
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +57,7 @@ impl BlockQuery<'_> {
     /// `session` need not be the one with which the block started.
     pub fn run(&self, session: &mut SqlSession<'_>, source: &str) -> SqlResult<QueryResult> {
         let query = BlockQuery { source, ..*self };
-        session.enter(|session| Ok(session.run_source(&query, None, false, usize::MAX)?.0))
+        session.enter(|session| Ok(session.run_source(&query, usize::MAX)?.0))
     }
 
     fn parse(&self) -> SqlResult<ProgramSyntax> {
@@ -115,8 +119,24 @@ impl SqlSession<'_> {
         command: &RowCommand,
         rows_max: usize,
     ) -> SqlResult<CommandOutput> {
+        self.run_command_with(context, command, rows_max, &mut |session, context, id| {
+            session.run_query(context, id, rows_max)
+        })
+    }
+
+    /// Like [`Self::run_command`], but calls `run` for each query that is not delegated.
+    pub(super) fn run_command_with(
+        &mut self,
+        context: &QueryContext<'_>,
+        command: &RowCommand,
+        rows_max: usize,
+        run: QueryRunner<'_, Self>,
+    ) -> SqlResult<CommandOutput> {
         let (script, parameters) = match command {
-            RowCommand::Static(id) => return self.run_query(context, *id, rows_max),
+            RowCommand::Static(id) => {
+                let delegated = self.try_delegate(context, *id, rows_max);
+                return delegated.unwrap_or_else(|| run(self, context, *id));
+            }
             RowCommand::Dynamic(script, parameters) => (*script, parameters),
         };
         let SqlValue::Text(script) = self.evaluate_as(context, script, &SqlType::Text)? else {
@@ -143,7 +163,7 @@ impl SqlSession<'_> {
             } else if is_delegated {
                 self.delegate(&query, rows_max).map(Some)
             } else {
-                self.run_source(&query, context.path, context.is_stable, rows_max).map(Some)
+                self.with_source(&query, context.path, context.is_stable, run).map(Some)
             };
             // Drop the error's position: it refers to the executed string, but would be reported as
             // a position in the function.
@@ -200,25 +220,29 @@ impl SqlSession<'_> {
     pub(super) fn run_generated(&mut self, source: &str) -> SqlResult<()> {
         self.meter.spend(PARSE_STEPS + source.len() * PARSE_STEPS_PER_BYTE)?;
         let query = BlockQuery { source, scope: None, values: &[], types: &[] };
-        self.descend(|session| session.run_source(&query, None, false, 0)).map(drop)
+        self.descend(|session| session.run_source(&query, 0)).map(drop)
     }
 
-    /// Parses, binds and runs `query`. `is_stable` is set inside a function that must not write.
-    fn run_source(
+    /// Parses, binds and runs `query` under the default search path.
+    fn run_source(&mut self, query: &BlockQuery<'_>, rows_max: usize) -> SqlResult<CommandOutput> {
+        let is_stable = false;
+        self.with_source(query, None, is_stable, &mut |session, context, id| {
+            session.run_query(context, id, rows_max)
+        })
+    }
+
+    /// Parses `query` and calls `run`. `is_stable` is set inside a function that must not write.
+    fn with_source(
         &mut self,
         query: &BlockQuery<'_>,
         path: SearchPath<'_>,
         is_stable: bool,
-        rows_max: usize,
+        run: QueryRunner<'_, Self>,
     ) -> SqlResult<CommandOutput> {
         let (program, values, types) =
             (&with_parser_stack(|| query.parse())?, query.values, query.types);
         // The cache stores no plans, so each run is charged for binding.
         let cache = &ProgramCache { variable_types: Vec::new(), plans: Vec::new() };
-        self.run_query(
-            &QueryContext { program, cache, path, values, types, is_stable },
-            0,
-            rows_max,
-        )
+        run(self, &QueryContext { program, cache, path, values, types, is_stable }, 0)
     }
 }

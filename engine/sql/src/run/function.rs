@@ -279,7 +279,7 @@ impl SqlSession<'_> {
         self.call_stack.push(CallFrame::new(program, None));
         let result = self.run_statements(&mut run, &program.body);
         self.call_stack.pop();
-        result.map(drop)
+        result.and_then(|_| run.check_open_cursors())
     }
 
     /// Calls `run` one level deeper, and enforces the limit on call depth.
@@ -350,9 +350,11 @@ impl SqlSession<'_> {
         self.is_in_stored_expression = was_stored;
         self.set_definer(was_definer);
         self.meter.function_bytes = outer_bytes;
+        let flow = flow?;
+        run.check_open_cursors()?;
         // A SQL function that finds no row returns null, even if its result domain forbids nulls.
         let has_no_row = options.is_sql && run.results.is_empty();
-        let result = match flow? {
+        let result = match flow {
             _ if options.returns_set => SqlValue::array(run.results),
             _ if options.is_sql => run.results.pop().unwrap_or_default(),
             ControlFlow::Return(Some(value)) => value,

@@ -74,6 +74,14 @@ pub(crate) struct QueryContext<'p> {
     pub(crate) is_stable: bool,
 }
 
+/// The rows of a query.
+struct ReadResult {
+    result: QueryResult,
+    /// The last row, counted from 1, whose computation has written something, or 0. The end of the
+    /// result counts as one more row.
+    last_writing_row: usize,
+}
+
 /// The state of one running statement.
 #[derive(Default)]
 struct QueryFrame<'p> {
@@ -276,20 +284,48 @@ impl SqlSession<'_> {
             return output;
         }
         self.with_query(context, id, |session, query, frame| {
-            let mut result =
-                QueryResult { row_type: query.row_type.clone(), rows: Vec::new(), row_count: 0 };
-            frame.rows_wanted = (1..usize::MAX).contains(&rows_max).then_some(rows_max);
-            let reads_all = frame.rows_wanted.is_none();
-            session.feed_sink(frame, &query.plan, reads_all, &mut |session, frame| {
-                let row = session.eval_all(frame, &query.outputs)?;
-                result.row_count += 1;
-                if query.returns_rows && result.rows.len() < rows_max {
-                    result.rows.push(session.retain_row(row)?);
-                }
-                Ok(query.is_write || rows_max == 0 || result.rows.len() < rows_max)
-            })?;
-            Ok((result, query.returns_rows, query.is_write))
+            let read = session.read_result(frame, query, &query.plan, &query.outputs, rows_max)?;
+            Ok((read.result, query.returns_rows, query.is_write))
         })
+    }
+
+    /// Runs `plan`, which is all or part of `query`, and evaluates `outputs` for each row.
+    /// `rows_max` is as for [`Self::run_query`].
+    fn read_result(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        query: &BoundQuery,
+        plan: &PlanNode,
+        outputs: &[BoundExpr],
+        rows_max: usize,
+    ) -> SqlResult<ReadResult> {
+        let mut result =
+            QueryResult { row_type: query.row_type.clone(), rows: Vec::new(), row_count: 0 };
+        let mut last_writing_row = 0;
+        let mut known_writes = self.count_all_writes();
+        frame.rows_wanted = (1..usize::MAX).contains(&rows_max).then_some(rows_max);
+        let reads_all = frame.rows_wanted.is_none();
+        self.feed_sink(frame, plan, reads_all, &mut |session, frame| {
+            let row = session.eval_all(frame, outputs)?;
+            result.row_count += 1;
+            if query.returns_rows && result.rows.len() < rows_max {
+                result.rows.push(session.retain_row(row)?);
+            }
+            if known_writes != session.count_all_writes() {
+                known_writes = session.count_all_writes();
+                last_writing_row = result.rows.len();
+            }
+            Ok(query.is_write || rows_max == 0 || result.rows.len() < rows_max)
+        })?;
+        if known_writes != self.count_all_writes() {
+            last_writing_row = result.rows.len() + 1;
+        }
+        Ok(ReadResult { result, last_writing_row })
+    }
+
+    /// Counts the written rows, including temporary ones, and the queued requests and messages.
+    fn count_all_writes(&self) -> u64 {
+        self.meter.written_rows() + self.temporary.now() as u64
     }
 
     /// Evaluates a query that has one column and at most one row.

@@ -5,11 +5,13 @@
 //! Expressions are evaluated as queries with one column.
 
 mod assign;
+mod cursors;
 mod iteration;
 
 use std::collections::BTreeMap;
 
-use self::iteration::{OpenCursor, report_closed_cursor};
+use self::cursors::OpenCursor;
+use self::iteration::report_closed_cursor;
 use super::QueryContext;
 use super::call_stack::ActiveStatement;
 use crate::catalog::{ProgramCache, SearchPath};
@@ -234,6 +236,7 @@ impl SqlSession<'_> {
             StatementKind::Close(cursor) => {
                 let cursor = run.cursors.remove(cursor).ok_or_else(report_closed_cursor)?;
                 self.meter.function_bytes -= cursor.held_bytes;
+                cursor.check_end()?;
             }
             StatementKind::Query { query, into, is_strict, discards_rows } => {
                 self.run_sql_statement(run, query, into, *is_strict, *discards_rows)?;
@@ -326,7 +329,6 @@ impl SqlSession<'_> {
         self.meter.reserve(0)
     }
 
-    /// Reads all rows at once, so that the cursor does not see later writes.
     fn open_cursor(
         &mut self,
         run: &mut ProgramRun<'_>,
@@ -340,11 +342,7 @@ impl SqlSession<'_> {
                 run.program.variables[variable].name
             );
         }
-        let (result, ..) = self.run_command(&run.context(), query, usize::MAX)?;
-        let held_bytes = result.rows.iter().map(|row| SqlValue::count_bytes(row)).sum();
-        self.meter.function_bytes += held_bytes;
-        let cursor =
-            OpenCursor { row_type: result.row_type, rows: result.rows, position: 0, held_bytes };
+        let cursor = self.start_cursor(run, query)?;
         run.cursors.insert(variable, cursor);
         if run.values[variable].is_null() && run.types[variable] == SqlType::Text {
             let name = SqlValue::text(format!("<unnamed portal {}>", run.cursors.len()));
@@ -414,7 +412,15 @@ impl SqlSession<'_> {
             self.run_statements(run, &block.body)
         } else {
             self.meter.spend(8)?;
-            self.with_savepoint(|session| session.run_statements(run, &block.body))
+            let earlier_cursors: Vec<usize> = run.cursors.keys().copied().collect();
+            let outcome = self.with_savepoint(|session| session.run_statements(run, &block.body));
+            for (variable, cursor) in &mut run.cursors {
+                if outcome.is_err() && !earlier_cursors.contains(variable) {
+                    // The rollback has undone what opening the cursor wrote.
+                    cursor.last_writing_row = 0;
+                }
+            }
+            outcome
         };
         let flow = outcome.or_else(|error| {
             let Some((_, handler)) =
@@ -511,22 +517,21 @@ impl SqlSession<'_> {
                         .is_some())
                 })
             }
-            LoopSource::Rows(targets, query) => {
-                let (result, ..) = self.run_command(&run.context(), query, usize::MAX)?;
-                if result.rows.is_empty() {
-                    self.assign_row(run, targets, &result.row_type, Vec::new())?;
+            LoopSource::Rows(targets, query) | LoopSource::Cursor(targets, query) => {
+                let mut cursor = self.start_cursor(run, query)?;
+                if cursor.rows.is_empty() {
+                    self.assign_row(run, targets, &cursor.row_type, Vec::new())?;
                 }
-                let bytes: usize = result.rows.iter().map(|row| SqlValue::count_bytes(row)).sum();
-                self.meter.function_bytes += bytes;
-                let mut rows = result.rows.into_iter();
                 let flow = repeat(self, run, &mut |session, run| {
-                    Ok(rows
-                        .next()
-                        .map(|row| session.assign_row(run, targets, &result.row_type, row))
-                        .transpose()?
-                        .is_some())
+                    let Some(row) = session.take_loop_row(run, source, &mut cursor)? else {
+                        return Ok(false);
+                    };
+                    session.assign_row(run, targets, &cursor.row_type, row).map(|()| true)
                 });
-                self.meter.function_bytes -= bytes;
+                self.meter.function_bytes -= cursor.held_bytes;
+                if flow.is_ok() {
+                    cursor.check_end()?;
+                }
                 flow
             }
             LoopSource::Elements { targets, array, slice } => {

@@ -28,8 +28,18 @@ impl SqlSession<'_> {
         // A top-level statement has only one query.
         let query_id = 0;
         let Some(sink) = sink else {
-            let (result, ..) = self.run_query(context, query_id, usize::MAX)?;
-            return Ok(result);
+            return self.with_query(context, query_id, |session, query, frame| {
+                let rows_max = session.connection.and_then(|it| it.rows_max).unwrap_or(usize::MAX);
+                let read =
+                    session.read_result(frame, query, &query.plan, &query.outputs, rows_max)?;
+                // PostgreSQL also runs a write to its end before it returns the first row.
+                if let Some(connection) = &mut session.connection
+                    && !query.is_write
+                {
+                    connection.last_writing_row = read.last_writing_row;
+                }
+                Ok(read.result)
+            });
         };
         self.with_query(context, query_id, |session, query, frame| {
             if query.returns_rows {

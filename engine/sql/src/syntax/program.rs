@@ -262,6 +262,8 @@ pub(crate) enum LoopSource {
         is_reverse: bool,
     },
     Rows(Vec<AssignTarget>, RowCommand),
+    /// The rows of a declared cursor.
+    Cursor(Vec<AssignTarget>, RowCommand),
     /// `FOREACH`. `slice` is the number of dimensions of each item.
     Elements {
         targets: Vec<AssignTarget>,

@@ -165,6 +165,7 @@ impl ConnectionStatement<'_> {
             StatementMode::Autocommit | StatementMode::Read(_) => {}
         }
         result.sleep_micros = context.sleep_micros.unsigned_abs();
+        result.last_writing_row = context.last_writing_row as u64;
         result.state = Some(self.list_changes(&state));
         Ok(SqlResultSet { row_count, connection: Some(Box::new(result)), ..Default::default() })
     }
@@ -185,7 +186,8 @@ impl ConnectionStatement<'_> {
         let context = ConnectionContext {
             process_id: self.call.process_id,
             elapsed_micros: self.call.statement_start_micros - self.call.transaction_start_micros,
-            sleep_micros: 0,
+            rows_max: self.call.rows_max.map(|count| count as usize),
+            ..ConnectionContext::default()
         };
         session.resume_connection(state, context).map(|()| settings)
     }

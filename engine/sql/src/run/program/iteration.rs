@@ -1,20 +1,9 @@
 //! Moves PL/pgSQL cursors, and divides an array for `FOREACH`.
 
-use std::sync::Arc;
-
 use super::ProgramRun;
+use super::cursors::OpenCursor;
 use crate::syntax::program::*;
-use crate::{RowType, SqlError, SqlResult, SqlSession, SqlType, SqlValue, sqlstate};
-
-/// A cursor with the complete result of its query.
-pub(super) struct OpenCursor {
-    pub(super) row_type: Arc<RowType>,
-    pub(super) rows: Vec<Vec<SqlValue>>,
-    /// The current row, counted from 1. It can also be before the first or after the last.
-    pub(super) position: i64,
-    /// The memory that is counted for `rows`.
-    pub(super) held_bytes: usize,
-}
+use crate::{SqlError, SqlResult, SqlSession, SqlType, SqlValue, sqlstate};
 
 pub(super) fn report_closed_cursor() -> SqlError {
     error!(sqlstate::INVALID_CURSOR_NAME, "the cursor is not open")
@@ -63,6 +52,9 @@ impl SqlSession<'_> {
         };
         let cursor = run.cursors.get_mut(&fetch.cursor).ok_or_else(report_closed_cursor)?;
         let row_count = cursor.move_by(fetch.motion, count);
+        let is_from_end = matches!(fetch.motion, CursorMotion::Absolute) && count < 0;
+        let furthest = if is_from_end { cursor.rows.len() + 1 } else { cursor.position as usize };
+        self.reach_row(cursor, furthest, run.path)?;
         let row_type = cursor.row_type.clone();
         let row = cursor.current_row().cloned().unwrap_or_default();
         self.meter.spend(row.len() / 4)?;

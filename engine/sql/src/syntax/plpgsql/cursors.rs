@@ -106,7 +106,7 @@ impl ProgramParser<'_> {
         };
         *arguments = self.read_cursor_arguments(&cursor)?;
         let row = self.declare_typed(&row, SqlType::Record)?;
-        Ok(Some(LoopSource::Rows(vec![row.into()], RowCommand::Static(cursor.query))))
+        Ok(Some(LoopSource::Cursor(vec![row.into()], RowCommand::Static(cursor.query))))
     }
 
     pub(super) fn read_open(&mut self) -> SqlResult<StatementKind> {

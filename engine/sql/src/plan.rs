@@ -32,6 +32,8 @@ pub(crate) struct BoundQuery {
     /// False for a write without `RETURNING`.
     pub(crate) returns_rows: bool,
     pub(crate) is_write: bool,
+    /// Whether an upsert can find a row that another part of the statement has written.
+    pub(crate) tracks_written_rows: bool,
     /// Whether a function or CTE can write while a scan is open.
     pub(crate) writes_while_reading: bool,
     /// Whether it calls a volatile function, so that the order of evaluation can be observed.

@@ -160,6 +160,8 @@ struct QueryBinder<'a> {
     written_tables: Vec<u32>,
     /// Whether one of the statement's CTEs writes.
     has_writing_cte: bool,
+    /// Whether the statement has an `ON CONFLICT` clause.
+    has_upsert: bool,
     field_uses: field_uses::FieldUses,
     /// The [`BoundRelation::marker`] slots that system columns can read, and what each one holds.
     system_columns: Vec<(usize, system_columns::SystemColumn)>,
@@ -232,6 +234,7 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
             _ => true,
         },
         is_write: !binder.written_tables.is_empty(),
+        tracks_written_rows: binder.has_upsert && binder.has_writing_cte,
         writes_while_reading: binder.writing_calls > 0,
         is_volatile: binder.volatile_calls > 0,
         slot_count: binder.slot_count,
@@ -357,6 +360,7 @@ impl<'a> QueryBinder<'a> {
             read_slots: Vec::new(),
             written_tables: Vec::new(),
             has_writing_cte: false,
+            has_upsert: false,
             field_uses: field_uses::FieldUses::default(),
             system_columns: Vec::new(),
             writing_calls: 0,

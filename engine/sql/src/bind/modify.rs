@@ -384,6 +384,7 @@ impl QueryBinder<'_> {
         let ConflictTarget { indexes, searches, predicate } =
             self.bind_conflict_target(table, conflict, target)?;
         let (excluded, mut scope) = (self.allocate_table(table, "excluded")?, target.clone());
+        self.has_upsert = true;
         let mut bound = ConflictPlan {
             indexes,
             searches,

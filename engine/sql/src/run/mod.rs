@@ -111,6 +111,8 @@ struct QueryFrame<'p> {
     buffers: Vec<Option<Rc<row_table::PackedRows>>>,
     /// Whether scans must finish before their rows are used, because writes invalidate cursors.
     drains_scans: bool,
+    /// Whether `events` records all inserted and updated rows, and not only those of upserts.
+    tracks_written_rows: bool,
     /// Whether the statement has no side effects, so that its rows can be evaluated in batches.
     allows_batches: bool,
     /// A hint for the next scan: how many rows its consumer is likely to need.
@@ -242,6 +244,7 @@ impl SqlSession<'_> {
             slots: vec![SqlValue::Null; query.slot_count],
             used_slots: &query.used_slots,
             buffers: vec![None; query.buffer_count],
+            tracks_written_rows: query.tracks_written_rows,
             drains_scans: query.writes_while_reading,
             allows_batches: !(query.is_write || query.writes_while_reading || query.is_volatile),
             ..QueryFrame::default()

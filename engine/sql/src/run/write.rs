@@ -481,7 +481,7 @@ impl SqlSession<'_> {
             (None, _) => Some(self.store_write(write, &mut expected_writes, &mut frame.events)?),
             (Some(_), None) => None,
             (Some(existing), Some(assignments)) => {
-                if frame.events.upserted_rows(table).contains(&existing.values) {
+                if frame.events.written_rows(table).contains(&existing.values) {
                     bail!(
                         sqlstate::CARDINALITY_VIOLATION,
                         "ON CONFLICT DO UPDATE command cannot affect row a second time"
@@ -515,7 +515,7 @@ impl SqlSession<'_> {
             }
         };
         if conflict.assignments.is_some() {
-            frame.events.upserted_rows(table).extend(stored.clone());
+            frame.events.written_rows(table).extend(stored.clone());
         }
         Ok(stored)
     }

@@ -222,6 +222,9 @@ impl<'a> SqlSession<'a> {
             fill_version(frame, plan, old_base, write.old.as_ref().map(|old| &old.values[..]));
         }
         let stored = self.write_or_upsert(frame, plan, write, queue)?;
+        if frame.tracks_written_rows && !is_delete {
+            frame.events.written_rows(&plan.table).extend(stored.clone());
+        }
         if let Some(VersionSlots { old_base, new_base }) = versions {
             if let Some(existing) = read_row_before_upsert(frame, plan) {
                 fill_version(frame, plan, old_base, Some(&existing));

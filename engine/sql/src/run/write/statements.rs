@@ -47,13 +47,13 @@ struct TargetEvent {
     transitions: Option<Vec<RowChange>>,
 }
 
-/// The AFTER triggers that a statement has queued, and the rows that it has upserted.
+/// The AFTER triggers that a statement has queued, and the rows that it has written.
 #[derive(Default)]
 pub(crate) struct StatementEvents {
     rows: VecDeque<RowEvent>,
     targets: Vec<TargetEvent>,
     /// Keyed by the table's memory address, because temporary tables share one ID.
-    upserted: BTreeMap<usize, BTreeSet<Vec<SqlValue>>>,
+    written: BTreeMap<usize, BTreeSet<Vec<SqlValue>>>,
 }
 
 impl StatementEvents {
@@ -61,9 +61,9 @@ impl StatementEvents {
         self.rows.is_empty() && self.targets.is_empty()
     }
 
-    /// The rows of `table` that `ON CONFLICT DO UPDATE` has written, in any CTE of the statement.
-    pub(super) fn upserted_rows(&mut self, table: &Arc<SqlTable>) -> &mut BTreeSet<Vec<SqlValue>> {
-        self.upserted.entry(Arc::as_ptr(table).addr()).or_default()
+    /// The rows of `table` that the statement has written, which an upsert must not update again.
+    pub(super) fn written_rows(&mut self, table: &Arc<SqlTable>) -> &mut BTreeSet<Vec<SqlValue>> {
+        self.written.entry(Arc::as_ptr(table).addr()).or_default()
     }
 
     fn find_target(&self, (table, operation): WriteTarget<'_>) -> Option<usize> {

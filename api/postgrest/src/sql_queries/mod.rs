@@ -20,7 +20,7 @@ use http::request::Parts;
 
 pub(super) use self::route::{QueryRoute, choose_route};
 pub(super) use self::select::QueryBuilder;
-pub(super) use self::view_writes::write_view;
+pub(super) use self::view_writes::{render_empty_write, write_view};
 pub(super) use self::written::WrittenRowsQuery;
 use crate::error::RestFailure;
 use crate::json_text::JsonText;

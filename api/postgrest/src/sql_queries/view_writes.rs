@@ -240,6 +240,28 @@ impl ViewWrite {
     }
 }
 
+/// Renders an `UPDATE` of `columns`, or a `DELETE`, that matches no row of the table `name`.
+/// Returns `None` for an update without columns, for which PostgREST runs no write.
+pub(crate) fn render_empty_write(
+    catalog: &Catalog,
+    name: &str,
+    action: AccessOperation,
+    columns: &[&str],
+) -> Option<String> {
+    let source = RowSource::find(catalog, name)?;
+    let table = &source.sql_name;
+    if action == AccessOperation::Delete {
+        return Some(format!("delete from {table} where false"));
+    }
+    let names = source.row_type.fields().iter().map(|(name, _)| name.as_str());
+    let assigned = names.filter(|name| columns.contains(name));
+    let assignments: Vec<_> = assigned.map(|it| format!("{} = default", quote_name(it))).collect();
+    if assignments.is_empty() {
+        return None;
+    }
+    Some(format!("update {table} set {} where false", assignments.join(", ")))
+}
+
 /// Responds to a write to the view `name`.
 pub(crate) async fn write_view(
     state: &ApiState,

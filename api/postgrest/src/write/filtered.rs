@@ -9,12 +9,12 @@ use aerodb_engine::filter::Filter;
 use aerodb_engine::json::Value;
 use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_proto::bulk_write::Action;
-use aerodb_proto::{FEATURE_LEVEL_10, ListedRows};
+use aerodb_proto::{FEATURE_LEVEL_10, ListedRows, RunSql};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::{StatusCode, header};
 
-use super::preparation::find_rows_max;
+use super::preparation::{find_rows_max, has_statement_triggers};
 use super::{ROUNDS_MAX, RowWrite, set, too_many_affected};
 use crate::embed::{Embedder, query, query_time};
 use crate::embedding_budget::EMBEDDED_BYTES_MAX;
@@ -22,12 +22,15 @@ use crate::error::{RestError, RestFailure};
 use crate::read::content_range;
 use crate::request::{ROWS_MAX, RowSelection};
 use crate::rows::DocumentRow;
-use crate::sql_queries::{QueryBuilder, QueryRoute, check_readable, choose_route};
+use crate::sql_queries::{
+    QueryBuilder, QueryRoute, check_readable, choose_route, render_empty_write,
+};
 use crate::written_rows::WrittenRows;
 use aerodb_api_core::access::{
     BulkOutcome, BulkSelection, CallerWriter, DocumentReader, WriteScope,
 };
 use aerodb_api_core::postgrest_query::TableSchema;
+use aerodb_api_core::sql::{SqlMode, SqlRequest, run_sql};
 use aerodb_api_core::state::{Freshness, FreshnessMode};
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::ReadRevision;
@@ -57,6 +60,7 @@ impl<'a> RowWrite<'a> {
         }
         if let WriteScope::Nothing(revision) | WriteScope::Unread(revision) = self.scope {
             self.check(0)?;
+            let revision = Box::pin(self.fire_statement_triggers()).await?.unwrap_or(revision);
             return self.answer(StatusCode::NO_CONTENT, WrittenRows::none(revision)).await;
         }
         let RowSelection { limit, offset, .. } = self.query.rows;
@@ -83,6 +87,33 @@ impl<'a> RowWrite<'a> {
             return self.write_listed(all, String::new()).await;
         }
         self.read_and_write(change).await
+    }
+
+    /// Fires the statement triggers of a write that no policy allows for any row. Returns the
+    /// revision after them, unless nothing had to run.
+    async fn fire_statement_triggers(&self) -> Result<Option<u64>, RestFailure> {
+        if self.state.feature_level() < aerodb_proto::FEATURE_LEVEL_9
+            || !has_statement_triggers(self.state, self.collection)
+        {
+            return Ok(None);
+        }
+        let members = self.body.as_object().unwrap_or_default();
+        let columns: Vec<&str> = match &self.query.columns {
+            Some(named) => named.iter().map(String::as_str).collect(),
+            None => members.iter().map(|(name, _)| name.as_str()).collect(),
+        };
+        let statement =
+            render_empty_write(&self.state.catalog(), self.collection, self.action, &columns);
+        let Some(statement) = statement else { return Ok(None) };
+        let sql = RunSql {
+            statements: vec![statement],
+            settings: self.caller.request_settings.as_deref().cloned().unwrap_or_default(),
+            is_generated: true,
+            ..RunSql::default()
+        };
+        let idempotency = self.key.clone();
+        let request = SqlRequest { mode: SqlMode::Writing, idempotency, ..SqlRequest::new(sql) };
+        Ok(Some(run_sql(self.state, self.caller, request).await?.at.revision))
     }
 
     /// Whether the request means the same in SQL. It can use system fields or document operators.

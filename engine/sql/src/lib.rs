@@ -94,7 +94,7 @@ pub use table::{
     ColumnDefinition, ColumnSource, DOCUMENT_ID_COLUMN, DomainColumn, IndexDefinition, IndexKind,
     SqlTable, TableDefinition, TablePartition,
 };
-pub use value::collation::{build_sort_key, collate_text};
+pub use value::collation::{build_prefix_sort_key, build_sort_key, collate_text};
 pub use value::decimal::ExactDecimal;
 pub use value::declared::{DeclaredType, StringType};
 pub use value::decoder::ValueDecoder;

@@ -1,6 +1,7 @@
 //! Rebuilds indexes online. A *replacement* is a copy of an index that is built while the original
 //! stays in place, and is then swapped in. An index is replaced when it lacks entries, when a
-//! vector index has new centroids, or when the schema's `date-time` fields change.
+//! vector index has new centroids, when its sort keys are outdated, or when the schema's
+//! `date-time` fields change.
 //!
 //! `date-time` fields are compared as timestamps instead of strings, and are indexed in a
 //! normalized form. When the set of such fields changes, every affected index gets a replacement.
@@ -15,6 +16,7 @@ use proto::{Collection, DateTimeFields, Index, IndexState, VectorCenters, Vector
 
 use crate::document::date_time::fields_of_schema;
 use crate::document::filter::Filter;
+use crate::document::index::needs_whole_collation;
 use crate::document::json;
 use crate::storage::error::Error;
 
@@ -33,14 +35,16 @@ pub(crate) fn settle(
         return Ok(Vec::new());
     }
     let declared_fields = list_date_time_fields(collection);
-    let mut removed = drop_obsolete(collection, &declared_fields)?;
+    let mut removed = drop_obsolete(collection, &declared_fields, feature_level)?;
     removed.extend(rebuild_references(collection, revision));
     // Start a replacement for each outdated index that has none yet.
     let mut new_replacements = Vec::new();
     for index in collection.indexes.iter().filter(|index| is_replaceable(index)) {
         let read_fields = select_read_fields(index, &declared_fields)?;
         let is_replaced = collection.indexes.iter().any(|other| other.replaces == index.id);
-        if (read_fields != index.date_time_fields || needs_rebuild(index)) && !is_replaced {
+        if (read_fields != index.date_time_fields || needs_rebuild(index, feature_level))
+            && !is_replaced
+        {
             collection.next_index_id += 1;
             new_replacements.push(Index {
                 id: collection.next_index_id,
@@ -50,6 +54,7 @@ pub(crate) fn settle(
                 // Use the current format: exact values, and timestamps compared as instants.
                 tells_values: true,
                 reads_times: true,
+                collates_whole_strings: needs_whole_collation(index, feature_level),
                 date_time_fields: read_fields,
                 replaces: index.id,
                 lacks_entries: false,
@@ -81,10 +86,13 @@ pub(crate) fn settle(
     Ok(removed)
 }
 
-/// Whether no index is outdated or being replaced.
+/// Whether no index is being replaced, or is outdated at the latest feature level.
 pub(crate) fn has_current_indexes(collection: &Collection) -> bool {
     // `replaces` is the ID of the index that a replacement will succeed, and 0 in other indexes.
-    collection.indexes.iter().all(|index| index.replaces == 0 && !needs_rebuild(index))
+    collection
+        .indexes
+        .iter()
+        .all(|index| index.replaces == 0 && !needs_rebuild(index, proto::FEATURE_LEVEL))
         && list_date_time_fields(collection) == collection.date_time_fields()
 }
 
@@ -106,8 +114,10 @@ fn is_replaceable(index: &Index) -> bool {
 }
 
 /// Whether an index needs a rebuild regardless of its fields.
-fn needs_rebuild(index: &Index) -> bool {
-    index.lacks_entries || index.vector.as_ref().is_some_and(|vector| vector.next.is_some())
+fn needs_rebuild(index: &Index, feature_level: u32) -> bool {
+    index.lacks_entries
+        || index.vector.as_ref().is_some_and(|vector| vector.next.is_some())
+        || (!index.collates_whole_strings && needs_whole_collation(index, feature_level))
 }
 
 /// Switches `vector` to its newly trained centroids, if it has any.
@@ -125,6 +135,7 @@ fn with_next_centers(vector: VectorIndex) -> VectorIndex {
 fn drop_obsolete(
     collection: &mut Collection,
     declared_fields: &[String],
+    feature_level: u32,
 ) -> Result<Vec<u32>, Error> {
     let mut removed = Vec::new();
     for replacement in collection.indexes.iter().filter(|index| index.replaces != 0) {
@@ -136,7 +147,7 @@ fn drop_obsolete(
             Some(index) => {
                 let read_fields = select_read_fields(index, declared_fields)?;
                 // A text index may also be rebuilt on request.
-                let may_rebuild = needs_rebuild(index) || index.text.is_some();
+                let may_rebuild = needs_rebuild(index, feature_level) || index.text.is_some();
                 read_fields == replacement.date_time_fields
                     && (read_fields != index.date_time_fields || may_rebuild)
             }

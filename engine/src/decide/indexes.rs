@@ -81,6 +81,7 @@ pub(super) fn create(
         tells_values: true,
         // The filter compares system timestamps as instants, and the TTL accepts any ISO 8601 form.
         reads_times: overlay.feature_level() >= proto::FEATURE_LEVEL_6,
+        collates_whole_strings: crate::document::index::needs_whole_collation(&new, level),
         date_time_fields,
         replaces: 0,
         ..new

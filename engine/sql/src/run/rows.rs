@@ -11,7 +11,6 @@ use super::set_operations::SetOperationRun;
 use super::{QueryFrame, RowList, RowSink};
 use crate::limits::{BYTES_PER_STEP, with_stack};
 use crate::plan::*;
-use crate::value::collation::COLLATED_BYTES_MAX;
 use crate::{SortDirection, SqlResult, SqlSession, SqlState, SqlType, SqlValue, sqlstate};
 
 pub(crate) fn compare_rows(
@@ -33,8 +32,11 @@ pub(crate) fn compare_rows(
 
 /// Returns the extra work, in budget steps, of comparing `value` by collation instead of by bytes.
 pub(super) fn count_collation_steps(value: &SqlValue) -> usize {
+    /// The collator skips a common prefix and stops at the first different letter, so it rarely
+    /// reads more. Comparisons and sorts also pay for the whole length, at a lower rate.
+    const CHARGED_BYTES_MAX: usize = 128;
     match value {
-        SqlValue::Text(text) => 1 + text.len().min(COLLATED_BYTES_MAX) / BYTES_PER_STEP,
+        SqlValue::Text(text) => 1 + text.len().min(CHARGED_BYTES_MAX) / BYTES_PER_STEP,
         SqlValue::Citext(_) | SqlValue::Array(_) | SqlValue::Row(..) => {
             1 + value.measure().0 / BYTES_PER_STEP
         }

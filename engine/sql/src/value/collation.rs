@@ -6,11 +6,14 @@
 use std::cmp::Ordering;
 
 use icu_collator::{Collator, CollatorBorrowed};
+use unicode_normalization::char::is_combining_mark;
 
 use crate::SqlValue;
 
-/// Only this many leading bytes of a string are collated, which bounds the cost of a comparison.
-pub(crate) const COLLATED_BYTES_MAX: usize = 128;
+/// The leading bytes of a string that an index from before feature level 10 collates.
+const PREFIX_KEY_BYTES: usize = 128;
+/// The size of the blocks that [`cut_excessive_marks`] tests. Stored sort keys depend on it.
+const MARK_BLOCK_BYTES: usize = 256;
 
 thread_local! {
     static ROOT_COLLATOR: CollatorBorrowed<'static> =
@@ -18,8 +21,20 @@ thread_local! {
             .expect("the root collation is compiled in");
 }
 
-fn take_prefix(text: &str) -> &str {
-    &text[..text.floor_char_boundary(COLLATED_BYTES_MAX)]
+/// Returns `text` up to the end of its first block that has only combining marks. No language has
+/// such a run, and ICU's time is quadratic in its length.
+fn cut_excessive_marks(text: &str) -> &str {
+    // ICU also treats the half-width voicing marks of katakana as combining.
+    let is_mark = |it: char| is_combining_mark(it) || matches!(it, '\u{ff9e}' | '\u{ff9f}');
+    let mut start = 0;
+    while start + MARK_BLOCK_BYTES < text.len() {
+        let end = text.floor_char_boundary(start + MARK_BLOCK_BYTES);
+        if text[start..end].chars().all(is_mark) {
+            return &text[..end];
+        }
+        start = end;
+    }
+    text
 }
 
 /// Compares strings linguistically. As with PostgreSQL's deterministic collations, code points
@@ -28,15 +43,24 @@ pub fn collate_text(a: &str, b: &str) -> Ordering {
     if a == b {
         return Ordering::Equal;
     }
-    let collated = ROOT_COLLATOR.with(|collator| collator.compare(take_prefix(a), take_prefix(b)));
+    let collated = ROOT_COLLATOR
+        .with(|collator| collator.compare(cut_excessive_marks(a), cut_excessive_marks(b)));
     collated.then_with(|| a.cmp(b))
 }
 
 /// Builds a key whose byte order matches the order of [`collate_text`].
 pub fn build_sort_key(text: &str) -> Vec<u8> {
+    join_sort_key(cut_excessive_marks(text), text)
+}
+
+/// Builds the key of an index from before feature level 10, which collates only a prefix.
+pub fn build_prefix_sort_key(text: &str) -> Vec<u8> {
+    join_sort_key(&text[..text.floor_char_boundary(PREFIX_KEY_BYTES)], text)
+}
+
+fn join_sort_key(collated: &str, text: &str) -> Vec<u8> {
     let mut key: Vec<u8> = Vec::new();
-    let Ok(()) =
-        ROOT_COLLATOR.with(|collator| collator.write_sort_key_to(take_prefix(text), &mut key));
+    let Ok(()) = ROOT_COLLATOR.with(|collator| collator.write_sort_key_to(collated, &mut key));
     // Append the string as a tiebreaker. Zero is a safe separator, because ICU's keys never contain
     // it.
     key.push(0);
@@ -51,12 +75,8 @@ impl SqlValue {
         match (self, other) {
             (Self::Text(a), Self::Text(b)) => collate_text(a, b),
             (Self::Citext(a), Self::Citext(b)) => {
-                let fold = |text: &str| {
-                    text.chars()
-                        .flat_map(char::to_lowercase)
-                        .take(COLLATED_BYTES_MAX)
-                        .collect::<String>()
-                };
+                let fold =
+                    |text: &str| text.chars().flat_map(char::to_lowercase).collect::<String>();
                 collate_text(&fold(a), &fold(b)).then_with(|| self.cmp(other))
             }
             (Self::Array(_), Self::Array(_))
@@ -97,7 +117,7 @@ mod tests {
 
     #[test]
     fn sort_keys_have_the_order_of_their_strings() {
-        let long = "x".repeat(COLLATED_BYTES_MAX - 1);
+        let long = "x".repeat(PREFIX_KEY_BYTES - 1);
         let parts =
             "|a|A|é|e|\u{301}|ß|ss| |-|9|l·|И|\u{306}|Σ|中|한|ᄒ|か|カ|เ|ก|😀|\u{1}|\u{fdfa}";
         let parts: Vec<&str> = parts.split('|').chain([long.as_str()]).collect();
@@ -126,9 +146,26 @@ mod tests {
     }
 
     #[test]
+    fn only_prefix_keys_ignore_the_end_of_a_long_string() {
+        let [first, second] = ["a", "B"].map(|end| "x".repeat(PREFIX_KEY_BYTES) + end);
+        assert!(collate_text(&first, &second).is_lt());
+        assert!(build_sort_key(&first) < build_sort_key(&second));
+        assert!(build_prefix_sort_key(&first) > build_prefix_sort_key(&second));
+        assert_eq!(build_prefix_sort_key(&first[1..]), build_sort_key(&first[1..]));
+    }
+
+    #[test]
+    fn only_an_excessive_run_of_marks_is_cut() {
+        let accented = "e\u{301}".repeat(1_000);
+        assert_eq!(cut_excessive_marks(&accented), accented);
+        let run = format!("e{}", "\u{301}".repeat(1_000));
+        assert!(cut_excessive_marks(&run).len() <= 2 * MARK_BLOCK_BYTES);
+    }
+
+    #[test]
     fn only_identical_strings_are_equal() {
         assert!(collate_text("e\u{301}", "\u{e9}").is_lt());
-        let long = "€".repeat(COLLATED_BYTES_MAX);
+        let long = "€".repeat(PREFIX_KEY_BYTES);
         assert!(collate_text(&format!("{long}a"), &format!("{long}b")).is_lt());
     }
 }

@@ -18,6 +18,8 @@ const VALUE_STEPS: usize = 8;
 const EDGE_STEPS: usize = 2;
 /// Steps that `$text` costs for each byte that it splits into words.
 const TEXT_BYTE_STEPS: usize = 16;
+/// The total length of two collated strings above which each byte costs a step.
+const PREPAID_COLLATION_BYTES: usize = 256;
 
 impl Filter {
     /// Whether `document` satisfies every condition.
@@ -204,7 +206,17 @@ impl<'v, M: Metering> TestSubject<'v, M> {
             TestSubject::Field { path, .. } => path.compare_values(value, operand),
             TestSubject::Element { .. } => value.compare(operand),
         };
-        self.any_compared(|value| value.kind() == operand.kind() && expected(compare(value)))
+        let charge_collation = |value: &Value| match (self, value, operand) {
+            (TestSubject::Field { path, meter, .. }, Value::String(a), Value::String(b))
+                if path.string_order().is_some() =>
+            {
+                meter.allows((a.len() + b.len()).saturating_sub(PREPAID_COLLATION_BYTES))
+            }
+            _ => true,
+        };
+        self.any_compared(|value| {
+            value.kind() == operand.kind() && charge_collation(value) && expected(compare(value))
+        })
     }
 
     fn any_string(self, test: impl Fn(&str) -> bool) -> bool {

@@ -14,7 +14,7 @@ use crate::document::filter::comparison::{ColumnComparison, JsonStep};
 use crate::document::index::SubstringSet;
 use crate::document::json::{self, Value};
 
-/// The steps for one linguistic comparison.
+/// The steps for one linguistic comparison. Longer strings cost a step for each byte.
 const COLLATION_STEPS: usize = 256;
 
 /// A comparison with its literal in the stored form. The `Array` variants apply to an array column,
@@ -127,7 +127,8 @@ impl TypedShortcut {
                 operand.contains(&Value::String(value.to_string()))
             }
             (Self::TextCompares(other, accepts), Value::String(text)) => {
-                meter.allows(COLLATION_STEPS) && accepts(collate_text(text, other))
+                meter.allows(COLLATION_STEPS.max(text.len() + other.len()))
+                    && accepts(collate_text(text, other))
             }
             (Self::TextLike(parts), Value::String(text)) if !parts.occurs_in(text, meter) => false,
             (_, Value::Array(items)) => self.compare_array(items, meter)?,

@@ -113,10 +113,10 @@ fn encode_string(text: &str, out: &mut Vec<u8>) {
     out.extend_from_slice(STRING_END);
 }
 
-/// Appends a string that sorts as `text` does linguistically. It cannot be decoded.
-pub(super) fn encode_collated(text: &str, out: &mut Vec<u8>) {
+/// Appends a string by its linguistic sort key. It cannot be decoded.
+pub(super) fn encode_collated(sort_key: &[u8], out: &mut Vec<u8>) {
     out.push(STRING);
-    for byte in aerodb_sql::build_sort_key(text) {
+    for &byte in sort_key {
         out.push(byte);
         out.extend((byte == 0).then_some(u8::MAX));
     }

@@ -153,6 +153,12 @@ pub(crate) fn split_key_functions(mut path: &str) -> (&str, Vec<KeyFunction>) {
     (path, functions)
 }
 
+/// Whether `index` needs `collates_whole_strings` if it is built at `feature_level`.
+pub(crate) fn needs_whole_collation(index: &Index, feature_level: u32) -> bool {
+    let mut functions = index.fields.iter().flat_map(|field| split_key_functions(&field.path).1);
+    feature_level >= FEATURE_LEVEL_10 && functions.any(|function| function == KeyFunction::Collate)
+}
+
 pub(crate) fn has_key_function(path: &str) -> bool {
     !split_key_functions(path).1.is_empty()
 }

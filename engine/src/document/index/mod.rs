@@ -35,7 +35,7 @@ pub(crate) use crate::storage::state::entry_role::{EntryRole, EntryRoles};
 pub(crate) use decode::EntryDecoder;
 pub(crate) use functions::{
     KeyFunction, TextTransform, find_function_level, find_function_problem, has_key_function,
-    split_key_functions,
+    needs_whole_collation, split_key_functions,
 };
 pub(crate) use implication::FilterPremises;
 pub(crate) use place::{
@@ -71,6 +71,9 @@ pub const INDEX_ENTRY_BYTES_MAX: usize = 1_024;
 /// The same limit for scalars in a non-unique index with functions. A sort key can be many times as
 /// long as its string.
 const FUNCTION_ENTRY_BYTES_MAX: usize = 32 << 10;
+/// Multiplies both size limits for the sort keys of whole strings, so that a string still fits when
+/// an index with the keys of prefixes is rebuilt.
+const WHOLE_COLLATION_FACTOR: usize = 4;
 
 /// The maximum number of distinct words of one document in a text index.
 pub const TEXT_WORDS_MAX: usize = 40_000;
@@ -104,6 +107,8 @@ pub(crate) struct IndexedField {
     pub(crate) path: FieldPath,
     pub(crate) direction: SortDirection,
     functions: Vec<KeyFunction>,
+    /// Whether it has linguistic sort keys of whole strings, as opposed to prefixes or none.
+    collates_whole_strings: bool,
 }
 
 /// A field's encoded values, and the one that the document is sorted by.
@@ -155,7 +160,9 @@ impl CompiledIndex {
             if !definition.unique && functions.iter().any(KeyFunction::is_lossy) {
                 functions.push(KeyFunction::Shorten);
             }
-            Ok::<_, Error>(IndexedField { path, direction, functions })
+            let collates_whole_strings =
+                definition.collates_whole_strings && functions.contains(&KeyFunction::Collate);
+            Ok::<_, Error>(IndexedField { path, direction, functions, collates_whole_strings })
         };
         let mut fields =
             definition.fields.iter().map(field).collect::<Result<Vec<IndexedField>, _>>()?;
@@ -279,7 +286,8 @@ impl CompiledIndex {
                 values.iter().map(|value| [&before[..], value].concat()).collect::<Vec<_>>()
             };
             combinations = combinations.iter().flat_map(append_values).collect();
-            if combinations.iter().any(|values| values.len() > INDEX_ENTRY_BYTES_MAX) {
+            let bytes_max = self.scale_size_limit(INDEX_ENTRY_BYTES_MAX);
+            if combinations.iter().any(|values| values.len() > bytes_max) {
                 return Err(IndexingError::TooLarge(self.definition.name.clone()));
             }
         }
@@ -329,7 +337,15 @@ impl CompiledIndex {
         let has_functions = self.fields.iter().any(|field| !field.functions.is_empty());
         let is_extended = has_functions && !self.definition.unique;
         let bytes_max = if is_extended { FUNCTION_ENTRY_BYTES_MAX } else { INDEX_ENTRY_BYTES_MAX };
-        (values.len() - begin <= bytes_max).then_some(role)
+        (values.len() - begin <= self.scale_size_limit(bytes_max)).then_some(role)
+    }
+
+    fn scale_size_limit(&self, bytes_max: usize) -> usize {
+        if self.definition.collates_whole_strings {
+            bytes_max * WHOLE_COLLATION_FACTOR
+        } else {
+            bytes_max
+        }
     }
 
     /// Refuses a document whose uniqueness cannot be checked, because an object or array is too
@@ -414,7 +430,12 @@ impl IndexedField {
         let result = functions::apply_key_functions(&self.functions, value);
         match result.as_ref().unwrap_or(value) {
             value if self.path.is_date_time() => encode::encode(&comparable(value), out),
-            Value::String(text) if self.is_collated() => encode::encode_collated(text, out),
+            Value::String(text) if self.collates_whole_strings => {
+                encode::encode_collated(&aerodb_sql::build_sort_key(text), out);
+            }
+            Value::String(text) if self.is_collated() => {
+                encode::encode_collated(&aerodb_sql::build_prefix_sort_key(text), out);
+            }
             value => encode::encode(value, out),
         }
     }
@@ -438,10 +459,11 @@ impl IndexedField {
     /// The encoded values of the document in this field, and the one that it is sorted by, if there
     /// is one. `None` if a value is too long.
     fn encode_values(&self, document: &Value) -> Option<FieldValues> {
+        let factor = if self.collates_whole_strings { WHOLE_COLLATION_FACTOR } else { 1 };
         let encoded = |value: &Value| {
             let mut out = Vec::new();
             self.encode(value, &mut out);
-            Some(out).filter(|out| out.len() <= INDEX_ENTRY_BYTES_MAX)
+            Some(out).filter(|out| out.len() <= INDEX_ENTRY_BYTES_MAX * factor)
         };
         if self.is_sql_path() {
             let key = encoded(&self.read_sql_path(document))?;

@@ -1,7 +1,7 @@
 //! Indexes with functions, under random writes, an online build and a replay of the log.
 
 use super::*;
-use crate::testing::replay;
+use crate::testing::{index_upkeep, replay};
 
 const PARTS: [&str; 10] = ["a", "aa", "B", "ab", "İ", "Σ", "ς", "é", " ", "Kab"];
 const FUNCTIONS: [&str; 3] = ["substrings", "lower", "collate1"];
@@ -52,6 +52,32 @@ fn indexes_with_functions_are_complete_and_deterministic() {
         }
     }
     assert_eq!(replay(&leader.log, dice).digest(), leader.node.digest());
+}
+
+#[test]
+fn prefix_sort_keys_are_replaced_at_feature_level_10() {
+    let build_body = |end: &str| format!(r#"{{"a":"{}{end}"}}"#, "x".repeat(20_000));
+    let list_formats = |leader: &TestLeader| -> Vec<bool> {
+        let view = leader.node.view();
+        let collection = view.collection("c").unwrap();
+        assert_eq!(view.index_problems(&collection).unwrap(), Vec::<String>::new());
+        assert_eq!(view.find_due_rebuild().unwrap(), None);
+        collection.indexes.iter().map(|index| index.collates_whole_strings).collect()
+    };
+    let mut leader = TestLeader::at_first_level();
+    leader.submit(&put("c", "first", &build_body("a")));
+    super::tokenizers::raise_level(&mut leader, 9);
+    leader.submit(&define_index("collate1"));
+    leader.build(10);
+    assert_eq!(list_formats(&leader), [false]);
+
+    super::tokenizers::raise_level(&mut leader, 10);
+    leader.apply();
+    let due = leader.node.view().find_due_rebuild().unwrap().expect("the keys are outdated");
+    leader.submit(&index_upkeep(due));
+    assert!(leader.submit(&put("c", "first", &build_body("B"))).changed);
+    leader.build(10);
+    assert_eq!(list_formats(&leader), [true]);
 }
 
 #[test]

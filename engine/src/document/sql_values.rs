@@ -11,7 +11,7 @@ use aerodb_sql::{
 };
 
 use crate::document::ids::{format_integer_id, parse_integer_id};
-use crate::document::json::{self, Value, VerbatimJson};
+use crate::document::json::{self, ArrayDimension, Value, VerbatimJson};
 
 /// The estimated memory of any converted JSON value, and the additional memory of an integer.
 /// Conversions report such estimates to a `charge` callback, which fails if a budget is exceeded.
@@ -47,7 +47,7 @@ enum NumberPrecision {
 pub(crate) struct ColumnFidelity {
     /// Whether numbers that exceed 64 bits are stored exactly instead of rounded.
     pub(crate) is_exact: bool,
-    /// Whether JSON `null` and the text of `json` are stored as [`VerbatimJson`].
+    /// Whether JSON `null`, the text of `json` and array shapes are stored as [`VerbatimJson`].
     pub(crate) is_verbatim: bool,
 }
 
@@ -147,8 +147,8 @@ fn round_numbers(value: &mut Value) {
     }
 }
 
-/// Replaces the parts of `stored` that would not be read back as the JSON in `value`.
-fn preserve_json(value: &SqlValue, stored: &mut Value) -> SqlResult<()> {
+/// Replaces the parts of `stored` that would not be read back as those of `value`.
+fn preserve_json(value: &SqlValue, value_type: &SqlType, stored: &mut Value) -> SqlResult<()> {
     match (value, stored) {
         (SqlValue::Json(JsonValue::Null), stored) => {
             *stored = Value::Verbatim(VerbatimJson::null())
@@ -158,14 +158,24 @@ fn preserve_json(value: &SqlValue, stored: &mut Value) -> SqlResult<()> {
         {
             *stored = Value::Verbatim(VerbatimJson::encode(text)?);
         }
-        (SqlValue::Array(values), Value::Array(items)) => {
-            for (value, item) in values.iter().zip(items) {
-                preserve_json(value, item)?;
+        (SqlValue::Array(values), stored) => {
+            let Value::Array(items) = &mut *stored else { return Ok(()) };
+            let element =
+                if let SqlType::Array(element) = value_type { &**element } else { value_type };
+            for (value, item) in values.iter().zip(items.iter_mut()) {
+                preserve_json(value, element, item)?;
+            }
+            let starts_at_zero = value.has_explicit_bounds();
+            // Only a subarray arrives with the type of the elements.
+            if starts_at_zero || value_type.is_json() {
+                let dimension = ArrayDimension { starts_at_zero, items: std::mem::take(items) };
+                *stored = Value::Verbatim(VerbatimJson::encode_dimension(dimension));
             }
         }
-        (SqlValue::Row(_, values), Value::Object(members)) => {
-            for (value, (_, member)) in values.iter().zip(members) {
-                preserve_json(value, member)?;
+        (SqlValue::Row(row_type, values), Value::Object(members)) => {
+            let fields = values.iter().zip(row_type.fields());
+            for ((value, (_, field_type)), (_, member)) in fields.zip(members) {
+                preserve_json(value, field_type, member)?;
             }
         }
         _ => {}
@@ -221,6 +231,28 @@ fn is_negative_zero(float: f64) -> bool {
     float == 0.0 && float.is_sign_negative()
 }
 
+/// Whether `item` of a stored array is a further dimension instead of an `element`.
+fn is_subarray(item: &Value, element: &SqlType) -> bool {
+    match item {
+        Value::Verbatim(verbatim) => verbatim.is_dimension(),
+        // An element of these types can itself be a JSON array.
+        Value::Array(_) => !matches!(
+            element,
+            SqlType::Json | SqlType::Jsonb | SqlType::Dynamic | SqlType::Vector(_)
+        ),
+        _ => false,
+    }
+}
+
+/// Whether `value` is a list of strings that starts at 0, like the `TG_ARGV` that audit triggers
+/// store. Other bounds are refused, because document filters do not see them.
+fn is_argument_list(value: &SqlValue) -> bool {
+    let SqlValue::Array(items) = value else { return false };
+    let is_string =
+        |item: &SqlValue| matches!(item, SqlValue::Text(_) | SqlValue::Citext(_) | SqlValue::Null);
+    value.lower_bound() == 0 && items.iter().all(is_string)
+}
+
 /// Reads a stored value.
 pub(crate) fn read_value(
     stored: &Value,
@@ -246,8 +278,12 @@ pub(crate) fn read_value_within(
             SqlValue::parse_within(&text.decode(), column_type, charge)
         }
         (_, SqlType::Json) => SqlValue::parse_within(&stored.to_string(), column_type, charge),
+        // A conversion through `jsonb` would lose the order of keys and the sign of zero.
         (Value::Object(_), SqlType::Row(row))
-            if column_type.holds(&SqlType::Json) || stored.has_verbatim() =>
+            if column_type.holds(&SqlType::Json)
+                || column_type.holds(&SqlType::Float4)
+                || column_type.holds(&SqlType::Float8)
+                || stored.has_verbatim() =>
         {
             charge(row.fields().len() * size_of::<SqlValue>())?;
             let values = row.fields().iter().map(|(name, field_type)| {
@@ -273,12 +309,28 @@ pub(crate) fn read_value_within(
         (Value::Float(float), SqlType::Float4) if is_negative_zero(*float) => {
             Ok(SqlValue::Real(-0.0))
         }
-        (Value::Array(items), SqlType::Array(element))
-            if element.is_json() || !items.iter().any(|item| matches!(item, Value::Array(_))) =>
-        {
+        (Value::Array(items), SqlType::Array(element)) => {
             charge(items.len() * size_of::<SqlValue>())?;
-            let items = items.iter().map(|item| read_value_within(item, element, form, charge));
-            items.collect::<SqlResult<_>>().map(SqlValue::array)
+            let values = items.iter().map(|item| {
+                let item_type = if is_subarray(item, element) { column_type } else { &**element };
+                read_value_within(item, item_type, form, charge)
+            });
+            let values = values.collect::<SqlResult<Vec<_>>>()?;
+            if items.iter().any(|item| is_subarray(item, element)) {
+                SqlValue::build_rectangular(values)
+            } else {
+                Ok(SqlValue::array(values))
+            }
+        }
+        (Value::Verbatim(verbatim), SqlType::Array(_))
+            if let Some(ArrayDimension { starts_at_zero, items }) = verbatim.decode_dimension() =>
+        {
+            Ok(match read_value_within(&Value::Array(items), column_type, form, charge)? {
+                SqlValue::Array(values) if starts_at_zero => {
+                    SqlValue::array_from(0, values.to_vec())
+                }
+                array => array,
+            })
         }
         _ => SqlValue::from_json_within(&to_sql_json_within(stored, charge)?, column_type, charge),
     }
@@ -314,7 +366,7 @@ pub(crate) fn store_value(
         if fidelity.is_exact { NumberPrecision::Scaled } else { NumberPrecision::Rounded };
     let mut stored = write_form(value, column_type, form, precision)?;
     if fidelity.is_verbatim {
-        preserve_json(value, &mut stored)?;
+        preserve_json(value, column_type, &mut stored)?;
     }
     Ok(stored)
 }
@@ -392,7 +444,7 @@ fn write_plain(
             JsonValue::String(text) => Value::String(text.replace("+00:00", "Z")),
             other => from_sql_json(&other)?,
         },
-        (SqlValue::Array(_), _) if value.has_explicit_bounds() => {
+        (SqlValue::Array(_), _) if value.has_explicit_bounds() && !is_argument_list(value) => {
             let message = "storing an array whose first subscript is not 1 is not supported";
             let mut error = SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message);
             error.hint = Some("Assign element 1 first, or renumber the array with [:].".to_owned());
@@ -419,6 +471,8 @@ mod tests {
             (SqlType::Jsonb, "null", "null"),
             (SqlType::Json, "[1, 2]", "[1,2]"),
             (SqlType::Jsonb.to_array(), r#"{"null",NULL}"#, "[null,null]"),
+            (SqlType::Jsonb.to_array(), r#"{{"[1]"},{"null"}}"#, "[[[1]],[null]]"),
+            (SqlType::Text.to_array(), "[0:1]={a,b}", r#"["a","b"]"#),
         ] {
             let value = SqlValue::parse(text, &column).unwrap();
             let [old, new] = [false, true].map(|is_verbatim| {
@@ -426,6 +480,7 @@ mod tests {
                 store_value(&value, &column, StoredForm::Plain, fidelity).unwrap()
             });
             assert_eq!(old.to_string(), plain);
+            assert_eq!(json::parse_restored(&new.to_bytes(), &json::EXACT).unwrap(), new);
             assert_eq!(read_value(&new, &column, StoredForm::Plain).unwrap(), value);
         }
     }

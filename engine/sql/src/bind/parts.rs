@@ -72,19 +72,6 @@ pub(super) fn convert_subscripts(operands: &mut [BoundExpr]) -> SqlResult<()> {
 }
 
 impl QueryBinder<'_> {
-    /// Binds `TG_ARGV` as the value of a column. Its subscripts start at 0, but those of a stored
-    /// array must start at 1. To keep existing triggers working, it is bound as `TG_ARGV[:]`, which
-    /// renumbers the elements.
-    fn bind_stored_arguments(&mut self, name: &SyntaxExpr) -> SqlResult<BoundExpr> {
-        let arguments = self.bind_expr(name)?;
-        if arguments.result.element().is_none() {
-            return Ok(arguments);
-        }
-        let [lower, upper] =
-            OMITTED_BOUNDS.map(|bound| BoundExpr::constant(SqlValue::Int(bound), SqlType::Int8));
-        self.bind_built_in_operator("[:]", vec![arguments, lower, upper])
-    }
-
     /// Binds the value that is assigned to a column. The caller must cast it with [`assign_whole`].
     /// `column` is set for an `UPDATE`, which keeps the other parts of that column's current value.
     pub(super) fn bind_parts(
@@ -94,9 +81,6 @@ impl QueryBinder<'_> {
     ) -> SqlResult<BoundExpr> {
         let operands = match value {
             SyntaxExpr::Operator(symbol, operands, _) if symbol == ASSIGN_PART => operands,
-            SyntaxExpr::Name(path, _) if path[..] == ["tg_argv"] => {
-                return self.bind_stored_arguments(value);
-            }
             _ => return self.bind_expr(value),
         };
         // `old_value` is an earlier assignment to the same column, or else a placeholder constant.

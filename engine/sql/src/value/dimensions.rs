@@ -61,7 +61,7 @@ impl SqlValue {
     }
 
     /// An array whose first subscript is `first`.
-    pub(crate) fn array_from(first: i64, items: Vec<Self>) -> Self {
+    pub fn array_from(first: i64, items: Vec<Self>) -> Self {
         let first = if items.is_empty() { 1 } else { first };
         Self::build_array(items, ArrayForm::StartingAt(first))
     }
@@ -72,7 +72,7 @@ impl SqlValue {
     }
 
     /// The first subscript of an array.
-    pub(crate) fn lower_bound(&self) -> i64 {
+    pub fn lower_bound(&self) -> i64 {
         match self {
             Self::Array(list) if let ArrayForm::StartingAt(first) = list.0.form => first,
             Self::Array(list) if !list.is_empty() => 0,
@@ -147,7 +147,7 @@ impl SqlValue {
     }
 
     /// An array of parsed `items`. If they are arrays, they must all have the same dimensions.
-    pub(crate) fn build_rectangular(items: Vec<Self>) -> SqlResult<Self> {
+    pub fn build_rectangular(items: Vec<Self>) -> SqlResult<Self> {
         let is_empty = Self::check_rectangular(&items)?.contains(&0);
         Ok(Self::array(if is_empty { Vec::new() } else { items }))
     }

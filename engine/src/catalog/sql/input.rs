@@ -117,8 +117,8 @@ impl MappedTable {
         Ok(())
     }
 
-    /// Keeps the old value of each JSON column that `fields` repeat. A client that writes back a
-    /// document cannot express JSON `null` or the text of `json`.
+    /// Keeps the old value of each column that `fields` repeat. A client that writes back a
+    /// document cannot express JSON `null`, the text of `json` or the bounds of an array.
     pub(crate) fn keep_unchanged_json(
         &self,
         old: &[SqlValue],
@@ -128,7 +128,9 @@ impl MappedTable {
         let columns = self.table.definition.columns.iter().zip(&self.layout.columns);
         for (at, (column, storage)) in columns.enumerate() {
             let column_type = &column.column_type;
-            if (column_type.holds(&SqlType::Json) || column_type.holds(&SqlType::Jsonb))
+            if (column_type.holds(&SqlType::Json)
+                || column_type.holds(&SqlType::Jsonb)
+                || old[at].has_explicit_bounds())
                 && let Some(sent) = fields.get(&storage.field)
                 && write_value(&old[at], column_type, storage.form)
                     .is_ok_and(|plain| plain == *sent)

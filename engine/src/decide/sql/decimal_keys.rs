@@ -1,5 +1,5 @@
 //! Finds a row by a `numeric` primary key. The row's ID keeps the key's trailing zeros, so a lookup
-//! by ID would miss `1.50` for `1.5`.
+//! by ID would miss `1.50` for `1.5`. Likewise, the floating-point keys `0` and `-0` are equal.
 
 use aerodb_sql::{LockMode, ScanCondition, ScanRequest, SqlMeter, SqlValue, TableField};
 
@@ -10,8 +10,8 @@ use crate::decide::locks::LockTarget;
 use crate::query::sql;
 
 impl OverlayHost<'_, '_> {
-    /// Returns the ID of a row, other than `own_id`, whose `numeric` primary key equals that of the
-    /// row `values`. Returns `None` if there is none, or if the key has another type.
+    /// Returns the ID of a row, other than `own_id`, whose primary key equals that of the row
+    /// `values`. Returns `None` if there is none, or if equal keys always have the same ID.
     pub(super) fn find_equal_decimal_key(
         &self,
         table: &MappedTable,
@@ -19,6 +19,11 @@ impl OverlayHost<'_, '_> {
         own_id: Option<&str>,
         meter: &mut SqlMeter,
     ) -> Result<Option<String>, HostError> {
+        let key = table.id_column().map(|at| &values[at]);
+        // These patterns also match `-0`.
+        if matches!(key, Some(SqlValue::Float(0.0) | SqlValue::Real(0.0))) {
+            return self.find_zero_key(table, own_id);
+        }
         let Some(column) = table.decimal_id_column().filter(|at| !values[*at].is_null()) else {
             return Ok(None);
         };
@@ -44,5 +49,21 @@ impl OverlayHost<'_, '_> {
             }
             cursor = page.next;
         }
+    }
+
+    /// Returns the ID of a row, other than `own_id`, whose key is a zero of either sign.
+    fn find_zero_key(
+        &self,
+        table: &MappedTable,
+        own_id: Option<&str>,
+    ) -> Result<Option<String>, HostError> {
+        let lock_target = LockTarget::of_value(table.id(), "0");
+        self.writer.overlay.request_lock(lock_target, LockMode::Exclusive);
+        for id in ["0", "-0"] {
+            if own_id != Some(id) && self.writer.overlay.document(table.id(), id)?.is_some() {
+                return Ok(Some(id.to_owned()));
+            }
+        }
+        Ok(None)
     }
 }

@@ -28,6 +28,7 @@ pub use path::{FieldPath, PATH_BYTES_MAX, PATH_SEGMENTS_MAX, PathError, PathMatc
 pub use stored::{RawMember, each_member, member_as_text, members_as_text};
 pub(crate) use stored::{locate_expected, parse_into};
 pub use value::{JsonType, Value};
+pub(crate) use verbatim::ArrayDimension;
 pub use verbatim::VerbatimJson;
 
 pub(crate) use floats::read_floats;

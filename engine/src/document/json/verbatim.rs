@@ -1,4 +1,5 @@
-//! The stored form of JSON `null`, and of the exact text of `json`, in the columns of SQL tables.
+//! The stored form of what plain JSON loses in the columns of SQL tables: JSON `null`, the exact
+//! text of `json`, and the shape of some arrays.
 //!
 //! Documents are returned as they are stored, so the form must be the same value to every JSON
 //! parser. It therefore differs from ordinary JSON only in white space, which canonical documents
@@ -8,6 +9,9 @@
 //! - A byte that readers must not see is written as a tab and its eight bits, with a space for 0
 //!   and a tab for 1. Such bytes are line breaks, which would split a line of an export or an event
 //!   stream, tabs, and the members that a duplicate key overrides.
+//! - A hidden digit before an array makes it a dimension of a SQL array, and is its first
+//!   subscript. It marks an array that starts at 0, and the subarrays of an array of JSON, which
+//!   would otherwise be taken for elements.
 //!
 //! Being part of its member, the form is renamed, hidden and erased with the column. Writing it
 //! needs feature level 10.
@@ -17,10 +21,22 @@ use aerodb_sql::{JsonText, SqlResult};
 use super::{JsonType, Value};
 
 const MARKER: &str = " \t";
+/// The marker and the hidden digit `0`.
+const DIMENSION_FROM_0: &str = " \t\t  \t\t    ";
+/// The marker and the hidden digit `1`.
+const DIMENSION_FROM_1: &str = " \t\t  \t\t   \t";
 
 /// A value in the form that this module describes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerbatimJson(Box<str>);
+
+/// One dimension of a SQL array.
+pub(crate) struct ArrayDimension {
+    /// Whether its first subscript is 0 instead of 1.
+    pub(crate) starts_at_zero: bool,
+    /// Its elements or subarrays, in their stored form.
+    pub(crate) items: Vec<Value>,
+}
 
 impl VerbatimJson {
     pub(crate) fn null() -> Self {
@@ -61,8 +77,34 @@ impl VerbatimJson {
         String::from_utf8_lossy(&text).into_owned()
     }
 
-    /// Whether [`Self::encode`] could have produced it, so that its text and its value agree.
+    pub(crate) fn encode_dimension(dimension: ArrayDimension) -> Self {
+        let prefix = if dimension.starts_at_zero { DIMENSION_FROM_0 } else { DIMENSION_FROM_1 };
+        Self(format!("{prefix}{}", Value::Array(dimension.items)).into())
+    }
+
+    /// Whether it is a dimension of a SQL array instead of a JSON value.
+    pub(crate) fn is_dimension(&self) -> bool {
+        self.0.starts_with(DIMENSION_FROM_0) || self.0.starts_with(DIMENSION_FROM_1)
+    }
+
+    /// The dimension that was encoded, if it is one.
+    pub(crate) fn decode_dimension(&self) -> Option<ArrayDimension> {
+        if !self.is_dimension() {
+            return None;
+        }
+        let Ok(Value::Array(items)) = super::parse_row(self.0.trim_ascii_start().as_bytes()) else {
+            return None;
+        };
+        Some(ArrayDimension { starts_at_zero: self.0.starts_with(DIMENSION_FROM_0), items })
+    }
+
+    /// Whether encoding could have produced it, so that its text and its value agree.
     pub(super) fn is_well_formed(&self) -> bool {
+        if let Some(dimension) = self.decode_dimension() {
+            let is_malformed = |item: &Value| item.has_verbatim_where(|it| !it.is_well_formed());
+            return !dimension.items.iter().any(is_malformed)
+                && Self::encode_dimension(dimension) == *self;
+        }
         JsonText::parse(&self.decode())
             .and_then(|json| Self::encode(&json))
             .is_ok_and(|encoded| encoded == *self)

@@ -97,6 +97,11 @@ impl ResultWriter {
                 self.json.extend_from_slice(json.to_compact()?.as_bytes());
                 Ok(())
             }
+            // The patterns also match `-0`, whose sign `jsonb` would lose.
+            SqlValue::Float(0.0) | SqlValue::Real(0.0) => {
+                self.json.extend_from_slice(value.to_string().as_bytes());
+                Ok(())
+            }
             other => self.write_json(&other.to_json()?),
         }
     }

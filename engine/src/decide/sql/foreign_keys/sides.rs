@@ -7,9 +7,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use aerodb_sql::{ScanCondition, ScanRequest, SqlMeter, SqlValue, StoredRow, TableField};
+use aerodb_sql::{ScanCondition, ScanRequest, SqlMeter, SqlType, SqlValue, StoredRow, TableField};
 
 use crate::catalog::policy::DocumentAccess;
+use crate::catalog::sql::rows::parse_document;
 use crate::catalog::sql::{MappedTable, TableKind};
 use crate::decide::references::{check_not_restoring, exists};
 use crate::decide::sql::changes::DocumentVersion;
@@ -91,8 +92,13 @@ impl KeySide {
             }
             Self::Columns { table, columns, members } => {
                 // Parse only the key's fields, except in a built-in table such as `auth.users`,
-                // which computes columns from other fields.
-                let fields = if table.kind == TableKind::Collection {
+                // which computes columns from other fields. Only a whole row has array shapes.
+                let is_array = |at: &usize| {
+                    matches!(table.table.definition.columns[*at].column_type, SqlType::Array(_))
+                };
+                let fields = if columns.iter().any(is_array) {
+                    parse_document(&record.body)?
+                } else if table.kind == TableKind::Collection {
                     parse_members(record, members)?
                 } else {
                     parse_stored(record)?

@@ -5,7 +5,7 @@ export interface AnyNodeOptions {
   WebSocket?: { new (url: string, protocols?: string | string[]): any }
   /**
    * How long one node may take for a request that can be repeated, milliseconds; 10,000 by default.
-   * Copies for apps without a network leave a node that is silent for 3,000.
+   * Offline sync fails over if a node does not respond for 3,000 milliseconds.
    */
   attemptMs?: number
   /** How long all attempts may take together, milliseconds. */

@@ -77,7 +77,7 @@ export interface ChangeSet<T extends OfflineDocument> {
   delete(id: string): void
 }
 
-/** A copy of a collection that is read and written without a network, the same in all tabs. */
+/** A local copy of a collection that can be read and written offline. All tabs share it. */
 export interface OfflineCollection<T extends OfflineDocument> {
   get(id: string): Promise<T | undefined>
   list(options?: ListOptions<T>): Promise<T[]>
@@ -112,5 +112,5 @@ export function offline<T extends OfflineDocument = OfflineDocument & Record<str
   options?: OfflineOptions<T>,
 ): Promise<OfflineCollection<T>>
 
-/** The id of the user who is signed in, also without a network; null: nobody. */
+/** Returns the ID of the signed-in user, or null if there is none. It also works offline. */
 export function signedInUser(supabase: OfflineClient): Promise<string | null>

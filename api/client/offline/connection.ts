@@ -26,9 +26,9 @@ export function connection(client: OfflineClient): { url: string; fetch: typeof 
 }
 
 /**
- * The id of the user who is signed in; null: nobody. Without a network, supabase-js tries for half a
- * minute to renew a session that has expired, and then says that there is none: what it has stored
- * comes first.
+ * Returns the ID of the signed-in user, or null if there is none. The stored session is read first,
+ * because an offline supabase-js tries to refresh an expired session for half a minute, and then
+ * reports that there is none.
  */
 export async function signedInUser(client: OfflineClient): Promise<string | null> {
   const { storage, storageKey } = (client as unknown as ClientParts).auth;

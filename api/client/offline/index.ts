@@ -1,4 +1,4 @@
-// A copy of a collection that is read and written without a network: what apps call.
+// The public API of offline sync: a local copy of a collection that apps read and write.
 import Dexie, { liveQuery } from 'dexie';
 import type {
   ChangeSet,

@@ -1,4 +1,4 @@
-/** The to-do list of the manual goes on without a network, in two tabs. */
+/** The manual's to-do app keeps working offline, in two tabs. */
 import { existsSync, readFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';

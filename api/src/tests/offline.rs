@@ -1,5 +1,5 @@
-//! Copies of a collection, as clients without a network keep them: a naive client pulls, compares
-//! and pushes, and ends with exactly what its user may see.
+//! Tests the offline sync protocol. A minimal client pulls, compares and pushes, and its local copy
+//! must end with exactly the documents that its user may read.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A leader without a network, for the benches: it decides, and applies at once what it decided.
+//! An in-process leader for benchmarks. It decides each command and applies it at once.
 
 use std::hint::black_box;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! A leader without a network: decides, keeps a log, and applies it as late as a test likes.
+//! An in-process leader for tests. It decides commands into a log, which a test applies on demand.
 
 use aerodb_proto as proto;
 use prost::Message;

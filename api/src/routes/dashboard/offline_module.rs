@@ -1,4 +1,4 @@
-//! `/offline.js`: apps that work without a network. It is built together with the dashboard.
+//! `/offline.js`: the client library for offline sync. It is built together with the dashboard.
 
 use axum::response::Response;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};

@@ -144,7 +144,7 @@ impl LockLedger {
         for &(collection, ref row) in rows {
             let id = row["id"].as_str().unwrap_or_default().to_owned();
             match collection {
-                // The team exists only to be locked, and whoever joins first inserts it.
+                // A team's row is only a lock target. The first transaction to need it inserts it.
                 TEAMS => {}
                 TOKENS => tokens.push(id),
                 _ => {

@@ -55,7 +55,7 @@ async fn only_a_login_with_its_own_key_connects() -> Result<()> {
 async fn plaintext_is_refused_unless_it_comes_from_loopback() -> Result<()> {
     let addresses = String::from_utf8(Command::new("hostname").arg("-I").output().await?.stdout)?;
     let own = addresses.split_whitespace().find_map(|address| address.parse::<Ipv4Addr>().ok());
-    // A machine without a network has no other source address. The unit test
+    // A machine with only a loopback interface has no other source address. The unit test
     // `plaintext_is_accepted_only_from_loopback` checks the decision on every machine.
     let Some(own) = own else { return Ok(()) };
     let (cluster, login) = start_cluster(1).await?;

@@ -171,7 +171,8 @@ fn list_missing_names(
     Ok(missing)
 }
 
-/// A call of the extension `http` fails as it does without a network, which its handlers expect.
+/// Whether `name` is a request function of the extension `http`. These always fail here, but an
+/// exception handler around one already expects requests to fail.
 fn is_http_call(name: &str) -> bool {
     let name = name.strip_prefix("extensions.").unwrap_or(name);
     ["http", "http_delete", "http_get", "http_head", "http_patch", "http_post", "http_put"]

@@ -1,4 +1,4 @@
-//! A sender and a receiver in two directories, without a network.
+//! Tests snapshot transfers between two directories, with the sender and receiver in one process.
 
 use std::fs;
 use std::path::{Path, PathBuf};

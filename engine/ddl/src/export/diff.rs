@@ -149,10 +149,8 @@ impl CatalogPair<'_> {
                 {
                     statements.extend(table.removals.clone());
                 }
-            } else if object.kind <= ObjectKind::Sequence
-                && !wanted.contains_key(&object.identity())
-            {
-                // Roles, schemas, types and sequences can be in use until tables are altered.
+            } else if is_table_prerequisite(object) && !wanted.contains_key(&object.identity()) {
+                // It can be in use until the tables are altered.
                 final_drops.extend(object.drop.clone());
             } else if !dropped_tables.contains(&object.key) || !is_dropped_with_table(object) {
                 statements.extend(object.drop.clone());
@@ -187,8 +185,7 @@ impl CatalogPair<'_> {
     /// Records the objects and columns that are dropped, whose comments must be set again.
     fn note_replaced(&mut self, dropped: &[&SchemaObject]) {
         for object in dropped {
-            // The kinds up to `View` are whole objects. The later ones are parts of an object.
-            if object.kind <= ObjectKind::View {
+            if is_whole_object(object) {
                 self.replaced.insert((object.key.clone(), None));
             } else if !object.detail.is_empty() {
                 self.replaced.insert((object.key.clone(), Some(object.detail.clone())));
@@ -295,8 +292,8 @@ impl CatalogPair<'_> {
 
     /// Whether `object` must be recreated, usually because one of its dependencies is dropped.
     fn must_recreate(&self, object: &SchemaObject, dropped: &[&SchemaObject]) -> bool {
-        // Tables, and the kinds that precede them, are never recreated for a dependency.
-        if object.kind <= ObjectKind::Table {
+        // These objects are never recreated for a dependency.
+        if object.kind == ObjectKind::Table || is_table_prerequisite(object) {
             return false;
         }
         if object.kind == ObjectKind::EventTrigger {
@@ -316,7 +313,7 @@ impl CatalogPair<'_> {
         let needs_dropped = dropped.iter().any(|other| {
             if object.kind == ObjectKind::Privileges {
                 // Dropping a whole object, rather than a part of it, removes its privileges.
-                other.kind <= ObjectKind::View && other.key == object.key
+                is_whole_object(other) && other.key == object.key
             } else {
                 object.needs.contains(other)
             }
@@ -344,6 +341,16 @@ impl CatalogPair<'_> {
             is_referenced && dropped.iter().any(|it| it.key == *target && it.detail == index.name)
         })
     }
+}
+
+/// Whether `object` is a role, membership, schema, type or sequence, which a table can need.
+fn is_table_prerequisite(object: &SchemaObject) -> bool {
+    object.kind < ObjectKind::Table
+}
+
+/// Whether `object` stands by itself, as a table or view does, unlike a part such as an index.
+fn is_whole_object(object: &SchemaObject) -> bool {
+    object.kind <= ObjectKind::View
 }
 
 /// Line endings are not compared, because a migration file cannot keep them.

@@ -94,7 +94,8 @@ pub(crate) fn plan_changes(
     };
     // Created and altered tables, with referenced ones first.
     let tables = wanted.records.iter().filter_map(|(name, (key, record))| {
-        let plan = owned.kept.get(name).unwrap_or(&derivation.tables.get(key)?.translation.native);
+        let plan =
+            owned.overrides.get(name).unwrap_or(&derivation.tables.get(key)?.translation.native);
         Some(WantedTable { key, table: model.tables.get(key)?, record, plan })
     });
     let mut tables: Vec<_> = tables.collect();

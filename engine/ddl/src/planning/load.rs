@@ -60,47 +60,56 @@ pub(crate) fn apply_files(
     for group in numbered.chunk_by(|a, b| find_phase(a.1) == find_phase(b.1)) {
         let mut pending = group.to_vec();
         pending.append(&mut waiting_types);
-        type_failure = None;
-        while !pending.is_empty() {
-            let count = pending.len();
-            let mut first_failure = None;
-            for (index, statement) in std::mem::take(&mut pending) {
-                // Objects record the statement that changed them, so that later errors can name it.
-                reader.origin = Some(index);
-                let Err(error) = reader.apply(statement.text) else {
-                    order.push(index);
-                    continue;
-                };
-                let can_wait = matches!(
-                    &*statement.command,
-                    "CREATE VIEW" | "CREATE FUNCTION" | "CREATE TYPE"
-                ) && matches!(
-                    error.code,
-                    sqlstate::UNDEFINED_TABLE
-                        | sqlstate::UNDEFINED_OBJECT
-                        | sqlstate::UNDEFINED_FUNCTION
-                );
-                let failure = DefinitionError { error, statement: Some(index), file: None };
-                if !can_wait {
-                    return Err(failure);
-                }
-                first_failure.get_or_insert(failure);
-                pending.push((index, statement));
+        match apply_phase(reader, &mut pending, &mut order)? {
+            Some(failure) if pending.iter().any(|(_, it)| it.command != "CREATE TYPE") => {
+                return Err(failure);
             }
-            // Retrying ends after a pass in which no statement succeeds.
-            if let Some(failure) = first_failure
-                && pending.len() == count
-            {
-                // A composite type can contain the row type of a table, which comes later.
-                if pending.iter().any(|(_, it)| it.command != "CREATE TYPE") {
-                    return Err(failure);
-                }
-                waiting_types = std::mem::take(&mut pending);
-                type_failure = Some(failure);
-            }
+            failure => type_failure = failure,
         }
+        // A composite type can contain the row type of a table, which comes in a later phase.
+        waiting_types = pending;
     }
     type_failure.map_or(Ok(order), Err)
+}
+
+/// Applies the numbered statements in `pending` repeatedly, until a pass makes no progress. Each
+/// one that succeeds moves its index to `order`. If some still name a missing object, they stay in
+/// `pending`, and the result is the error of the first.
+fn apply_phase(
+    reader: &mut DefinitionReader,
+    pending: &mut Vec<(usize, &ScriptStatement<'_>)>,
+    order: &mut Vec<usize>,
+) -> Result<Option<DefinitionError>, DefinitionError> {
+    loop {
+        let count_before = pending.len();
+        let mut first_failure = None;
+        for (index, statement) in std::mem::take(pending) {
+            // Objects record the statement that changed them, so that later errors can name it.
+            reader.origin = Some(index);
+            let Err(error) = reader.apply(statement.text) else {
+                order.push(index);
+                continue;
+            };
+            let failure = DefinitionError { error, statement: Some(index), file: None };
+            if !can_retry(statement, &failure) {
+                return Err(failure);
+            }
+            first_failure.get_or_insert(failure);
+            pending.push((index, statement));
+        }
+        if pending.is_empty() || pending.len() == count_before {
+            return Ok(first_failure);
+        }
+    }
+}
+
+/// Whether `statement` has failed for lack of an object that a later statement may create.
+fn can_retry(statement: &ScriptStatement<'_>, failure: &DefinitionError) -> bool {
+    matches!(&*statement.command, "CREATE VIEW" | "CREATE FUNCTION" | "CREATE TYPE")
+        && matches!(
+            failure.error.code,
+            sqlstate::UNDEFINED_TABLE | sqlstate::UNDEFINED_OBJECT | sqlstate::UNDEFINED_FUNCTION
+        )
 }
 
 /// Refuses a `REVOKE` on all objects of a schema. It would run before every `GRANT` on one object,

@@ -17,7 +17,8 @@
 use std::collections::BTreeMap;
 
 use aerodb_proto::{
-    NativeTable, Policy, SqlDefinitions, SqlTableSchema, SqlTranslation, SqlUpgradeOutcome,
+    NativeTable, Policy, SqlDefinitions, SqlTableSchema, SqlTranslation, SqlUpgradeFinding,
+    SqlUpgradeOutcome,
 };
 use aerodb_sql::SqlResult;
 
@@ -42,7 +43,7 @@ pub(crate) struct OwnedDefinitions {
     pub(crate) before: BTreeMap<String, NativeTable>,
     /// The translations to install instead of the derived ones, because they keep the policies of
     /// an earlier release or avoid the names of a user's policies.
-    pub(crate) kept: BTreeMap<String, NativeTable>,
+    pub(crate) overrides: BTreeMap<String, NativeTable>,
     pub(crate) warnings: Vec<String>,
     pub(crate) file_policies_before: Vec<Policy>,
     pub(crate) file_policies_after: Vec<Policy>,
@@ -67,7 +68,7 @@ impl RecordedChange<'_> {
         let Self { old, wanted, origins } = *self;
         let mut owned = OwnedDefinitions {
             before: BTreeMap::new(),
-            kept: BTreeMap::new(),
+            overrides: BTreeMap::new(),
             warnings: self.list_pre_upgrade_warnings(),
             file_policies_before: old.files.native.policies.clone(),
             file_policies_after: wanted.files.native.policies.clone(),
@@ -103,7 +104,7 @@ impl RecordedChange<'_> {
             definitions.file_translation = has_shared_objects(definitions).then_some(translation);
             // `update_translation` has listed them like a table, but they have their own fields.
             owned.file_policies_before = owned.before.remove(OBJECTS).unwrap_or_default().policies;
-            owned.file_policies_after = owned.kept.remove(OBJECTS).unwrap_or(derived).policies;
+            owned.file_policies_after = owned.overrides.remove(OBJECTS).unwrap_or(derived).policies;
         }
         Ok(owned)
     }
@@ -162,26 +163,36 @@ impl RecordedChange<'_> {
                 findings.iter().filter(|it| it.outcome() == SqlUpgradeOutcome::Ambiguous);
             let user_policies: Vec<_> = ambiguous.map(|it| it.policy.clone()).collect();
             avoid_names(&mut after.policies, &user_policies);
-            // The calls that resolve to a different function since feature level 10. A `Rebound`
-            // finding describes such a call in its field `policy`.
-            let rebound = std::cell::LazyCell::new(|| list_rebound(self.wanted));
-            // An upgrade's finding stays only while what it describes is unchanged.
-            findings.retain(|finding| match finding.outcome() {
-                SqlUpgradeOutcome::Changed => before.policies == after.policies,
-                SqlUpgradeOutcome::Rebuilt | SqlUpgradeOutcome::RebuildRefused => before == after,
-                SqlUpgradeOutcome::Rebound => {
-                    rebound.get(&after.name).is_some_and(|all| all.contains(&finding.policy))
-                }
-                SqlUpgradeOutcome::Kept => false,
-                SqlUpgradeOutcome::Ambiguous => true,
-            });
+            self.remove_outdated_findings(&mut findings, &before, &after);
         }
         let translation = encode_translation(&after, findings);
         owned.before.insert(stored_name.to_owned(), before);
         if after != *derived {
-            owned.kept.insert(derived.name.clone(), after);
+            owned.overrides.insert(derived.name.clone(), after);
         }
         Box::new(translation)
+    }
+
+    /// Removes the findings that no longer apply once the translation `after` replaces `before`.
+    fn remove_outdated_findings(
+        &self,
+        findings: &mut Vec<SqlUpgradeFinding>,
+        before: &NativeTable,
+        after: &NativeTable,
+    ) {
+        // The calls that resolve to a different function since feature level 10. A `Rebound`
+        // finding describes such a call in its field `policy`.
+        let rebound = std::cell::LazyCell::new(|| list_rebound(self.wanted));
+        // An upgrade's finding stays only while what it describes is unchanged.
+        findings.retain(|finding| match finding.outcome() {
+            SqlUpgradeOutcome::Changed => before.policies == after.policies,
+            SqlUpgradeOutcome::Rebuilt | SqlUpgradeOutcome::RebuildRefused => before == after,
+            SqlUpgradeOutcome::Rebound => {
+                rebound.get(&after.name).is_some_and(|all| all.contains(&finding.policy))
+            }
+            SqlUpgradeOutcome::Kept => false,
+            SqlUpgradeOutcome::Ambiguous => true,
+        });
     }
 }
 

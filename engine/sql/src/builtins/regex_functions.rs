@@ -96,7 +96,8 @@ fn replace_matches(
         match_number = read_parameter("n", number, 0)?;
     }
     call.matches_max = if match_number == 0 { usize::MAX } else { match_number };
-    call.needs_groups = arguments[2].str().contains('\\');
+    let replacement = arguments[2].str();
+    call.needs_groups = replacement.contains('\\');
 
     let mut output = String::new();
     let mut copied_until = 0;
@@ -105,23 +106,42 @@ fn replace_matches(
         output += &call.text[copied_until..whole.start];
         copied_until = whole.end;
 
-        // Expand the replacement, in which `\1` to `\9` are groups and `\&` is the whole match.
-        let mut replacement = arguments[2].str().chars().peekable();
-        while let Some(character) = replacement.next() {
-            let before = output.len();
-            let is_escaped = |it: &char| character == '\\' && matches!(it, '1'..='9' | '&' | '\\');
-            match replacement.next_if(is_escaped) {
-                None | Some('\\') => output.push(character),
-                Some(group) => {
-                    let range = groups.get(group.to_digit(10).unwrap_or(0) as usize);
-                    output += &call.text[range.cloned().flatten().unwrap_or_default()];
-                }
-            }
-            context.meter().retain(output.len() - before + 4)?;
-            context.spend(1)?;
-        }
+        append_replacement(context, replacement, call.text, &groups, &mut output)?;
     }
     Ok(SqlValue::text(output + &call.text[copied_until..]))
+}
+
+/// Appends `replacement` for one match in `text`. It can contain `\1` to `\9` for the `groups`,
+/// `\&` for the whole match (group 0), and `\\` for a backslash.
+fn append_replacement(
+    context: &mut CallContext<'_, '_>,
+    replacement: &str,
+    text: &str,
+    groups: &[Option<Range<usize>>],
+    output: &mut String,
+) -> SqlResult<()> {
+    let mut characters = replacement.chars().peekable();
+    while let Some(character) = characters.next() {
+        let length_before = output.len();
+        let escaped = if character == '\\' {
+            characters.next_if(|it| matches!(it, '1'..='9' | '&' | '\\'))
+        } else {
+            None
+        };
+        match escaped {
+            None | Some('\\') => output.push(character),
+            Some(reference) => {
+                let number = reference.to_digit(10).unwrap_or(0) as usize;
+                // A group that does not exist or has not matched adds nothing.
+                if let Some(Some(range)) = groups.get(number) {
+                    output.push_str(&text[range.clone()]);
+                }
+            }
+        }
+        context.meter().retain(output.len() - length_before + 4)?;
+        context.spend(1)?;
+    }
+    Ok(())
 }
 
 fn split_at_matches(
@@ -157,6 +177,7 @@ fn translate_similar(
     }
 
     // These replace the two escaped double quotes, which open and close the captured group.
+    // `{1,1}?` makes the part before the group non-greedy, and `{1,1}` makes the group greedy.
     let mut separators = ["){1,1}?(", "){1,1}(?:"].into_iter();
     let mut regex = "^(?:".to_owned();
     let mut characters = arguments[0].str().chars();

@@ -35,7 +35,8 @@ pub(crate) struct BoundExpr {
     pub(crate) result: SqlType,
     /// Receives the type to which a string literal or an untyped parameter is converted.
     pub(crate) inferred_type: Option<Arc<std::sync::OnceLock<SqlType>>>,
-    /// Completes `result`. An implicit cast that only changes `result` leaves it as it is.
+    /// The details of the type that `result` omits, such as a domain. An implicit cast that only
+    /// changes `result` keeps them.
     pub(crate) declared: crate::DeclaredType,
 }
 
@@ -163,16 +164,21 @@ impl ValueComparison {
         Some(Self { accepts, nulls })
     }
 
+    /// Compares two values. `None` is SQL's null.
     pub(crate) fn test(self, a: &SqlValue, b: &SqlValue) -> Option<bool> {
         let accepts = |ordering: Ordering| self.accepts[(ordering as i8 + 1) as usize];
+        let [if_less, if_equal, if_greater] = self.accepts;
+        let is_equality = if_less == if_greater;
         match self.nulls {
             NullHandling::Comparable => Some(accepts(a.cmp(b))),
             _ if a.is_null() || b.is_null() => None,
             // `=` and `<>` treat less and greater alike, so they need no collation.
-            NullHandling::Strict if self.accepts[0] == self.accepts[2] => Some(accepts(a.cmp(b))),
+            NullHandling::Strict if is_equality => Some(accepts(a.cmp(b))),
             NullHandling::Strict => Some(accepts(a.collate(b))),
             NullHandling::Fieldwise => {
-                let (is_equality, mut has_null) = (self.accepts[0] == self.accepts[2], false);
+                // The first unequal fields decide. A null before them makes an ordering unknown,
+                // but the rows are certainly not equal.
+                let mut has_null = false;
                 for (a, b) in a.items().iter().zip(b.items()) {
                     if a.is_null() || b.is_null() {
                         has_null = true;
@@ -180,7 +186,7 @@ impl ValueComparison {
                         return (is_equality || !has_null).then(|| accepts(a.collate(b)));
                     }
                 }
-                (!has_null).then_some(self.accepts[1])
+                (!has_null).then_some(if_equal)
             }
         }
     }
@@ -208,6 +214,7 @@ impl BoundExpr {
         if let ExprKind::Slot(slot) = self.kind { Some(slot) } else { None }
     }
 
+    /// Whether this node or any operand below it passes `test`. Subqueries are not entered.
     pub(crate) fn any(&self, test: &mut impl FnMut(&ExprKind) -> bool) -> bool {
         test(&self.kind) || with_stack(|| self.operands.iter().any(|operand| operand.any(test)))
     }
@@ -271,7 +278,7 @@ pub(crate) enum SubqueryReuse {
     Never,
     /// The result for equal outer values.
     Results,
-    /// That, and the rows that it reads.
+    /// Those results, and the inner rows, which are read once and grouped by the correlation key.
     Partitions(Box<DecorrelatedPlan>),
 }
 

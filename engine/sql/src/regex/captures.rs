@@ -27,6 +27,8 @@ const REPETITION_BYTES: usize = 48;
 /// How many end positions a non-greedy repetition lists at first. The first can be that of an empty
 /// match, so two include one that makes progress.
 const FIRST_ENDS: usize = 2;
+/// Searching this many entries of the trail costs one step of the work budget.
+const TRAIL_ENTRIES_PER_STEP: usize = 8;
 
 /// A repetition, with the ends that are left to try for it.
 struct OpenRepetition {
@@ -34,6 +36,23 @@ struct OpenRepetition {
     ends: std::vec::IntoIter<usize>,
     /// Whether `ends` started with only the [`FIRST_ENDS`] shortest matches.
     is_partial: bool,
+}
+
+/// Whether another repetition may follow the first `repetitions`, of which the latest has matched
+/// `latest`. Together, all repetitions must reach the position `end`.
+fn can_repeat_again(
+    count: RepeatCount,
+    repetitions: usize,
+    latest: Range<usize>,
+    end: usize,
+) -> bool {
+    let remaining_bytes = end - latest.end;
+    if remaining_bytes == 0 || count.max == Some(repetitions) {
+        return false;
+    }
+    // A repetition may be empty only if too little text remains to reach the minimum otherwise.
+    let missing_repetitions = count.min.saturating_sub(repetitions);
+    !latest.is_empty() || missing_repetitions >= remaining_bytes
 }
 
 impl RegexSearch<'_> {
@@ -117,6 +136,7 @@ impl RegexSearch<'_> {
         let regex = self.regex;
         let empty = PartialMatch { end: start, ..PartialMatch::default() };
         let Some(matches) = self.extend_match(&regex.plan, &empty)? else {
+            // There are too many partial matches to list, so try every end of the automaton.
             return self.list_ends(&regex.plan, start..self.text.len());
         };
         let possible: BTreeSet<usize> = matches.iter().map(|it| it.end).collect();
@@ -159,7 +179,7 @@ impl RegexSearch<'_> {
                 search.assign(body, range, trail)
             }
             CaptureStep::BackReference(number, count) => {
-                search.budget.spend_steps(trail.len() / 8)?;
+                search.budget.spend_steps(trail.len() / TRAIL_ENTRIES_PER_STEP)?;
                 let Some(group) = find_group(trail, *number) else { return Ok(false) };
                 Ok(search.list_copy_ends(group, range.clone(), *count)?.last() == Some(&range.end))
             }
@@ -273,16 +293,13 @@ impl RegexSearch<'_> {
             };
             let repetitions = stack.len();
             let is_last = end == range.end && repetitions >= count.min;
-            // A repetition before the last must leave text for the next. It may be empty only if
-            // too little text remains to reach the minimum count otherwise.
-            let is_useless = end == range.end
-                || (end == start && count.min.saturating_sub(repetitions) < range.end - end);
             // Without a maximum, all counts from the minimum on are equivalent.
-            let progress =
-                (end, if count.max.is_some() { repetitions } else { repetitions.min(count.min) });
-            if !is_last
-                && (is_useless || count.max == Some(repetitions) || tried.contains(&progress))
-            {
+            let distinct_count =
+                if count.max.is_some() { repetitions } else { repetitions.min(count.min) };
+            let progress = (end, distinct_count);
+            let is_dead_end = !can_repeat_again(count, repetitions, start..end, range.end)
+                || tried.contains(&progress);
+            if !is_last && is_dead_end {
                 continue;
             }
             trail.truncate(mark);

@@ -2,6 +2,9 @@
 //!
 //! A sample has only rows that the scan could return, and only simple tests are evaluated on it
 //! ([`is_simple_test`]). Their errors are ignored.
+//!
+//! A [`RowEstimate`] has the `total` rows without any condition, the rows `examined` by the access
+//! path, and the `rows` that remain. Its `cost` is 1 for each row of a full scan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,6 +38,14 @@ pub(super) struct EstimateContext {
     /// Whether a table could not be estimated, which invalidates the result.
     pub(super) is_incomplete: bool,
     pub(super) visited_nodes: usize,
+}
+
+impl EstimateContext {
+    /// Invalidates the whole estimate, and returns a placeholder for the current plan node.
+    fn abandon(&mut self) -> RowEstimate {
+        self.is_incomplete = true;
+        RowEstimate::default()
+    }
 }
 
 /// Estimates the distinct values of a column from how often two sampled rows share one.
@@ -242,16 +253,13 @@ impl SqlSession<'_> {
         let sample_rows = if columns.contains(&true) { context.sample_rows } else { 0 };
 
         // Get the sample and the best access path. The estimate needs both.
-        let sample = self.read_sample(frame, scan, &columns, sample_rows)?;
-        let path = if sample.is_some() {
-            Some(self.estimate_scan(frame, scan, usize::MAX)?)
-        } else {
-            None
+        let Some(sample) = self.read_sample(frame, scan, &columns, sample_rows)? else {
+            return Ok(context.abandon());
         };
-        let Some((sample, path)) = sample.zip(path.filter(|it| it.is_complete)) else {
-            context.is_incomplete = true;
-            return Ok(RowEstimate::default());
-        };
+        let path = self.estimate_scan(frame, scan, usize::MAX)?;
+        if !path.is_complete {
+            return Ok(context.abandon());
+        }
 
         // Record the distinct values of each key.
         let total = sample.table_rows as f64;
@@ -270,10 +278,11 @@ impl SqlSession<'_> {
             let assumed = if tests.is_empty() { 1.0 } else { DEFAULT_SELECTIVITY };
             let selectivity =
                 self.measure_selectivity(frame, scan, &tests, sample)?.unwrap_or(assumed);
-            rows = untested
-                .iter()
-                .fold(total * selectivity, |rows, _| rows * DEFAULT_SELECTIVITY)
-                .min(examined);
+            let mut matching_rows = total * selectivity;
+            for _ in &untested {
+                matching_rows *= DEFAULT_SELECTIVITY;
+            }
+            rows = matching_rows.min(examined);
         }
         let access = AccessCosts::under(&self.meter.limits);
         // A full scan costs 1 per row, which caps the cost of fetching rows through an index.

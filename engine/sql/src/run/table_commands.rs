@@ -190,9 +190,24 @@ impl SqlSession<'_> {
                 tables.push(self.catalog.find_table(name, context.path)?.clone());
             }
         }
-        let mut deletions = Vec::new();
-        // `tables` is a work list: `CASCADE` appends the tables that reference the current one.
-        while let Some(table) = tables.get(deletions.len()).cloned() {
+        if !self.add_referencing_tables(&mut tables, syntax)? {
+            return Ok(false);
+        }
+        if !tables.is_empty() {
+            self.delete_without_triggers(&tables)?;
+        }
+        Ok(true)
+    }
+
+    /// Checks each of `tables`, and appends the tables that `CASCADE` reaches through foreign keys.
+    /// Returns false if the host cannot truncate one of them.
+    fn add_referencing_tables(
+        &mut self,
+        tables: &mut Vec<Arc<SqlTable>>,
+        syntax: &TruncateSyntax,
+    ) -> SqlResult<bool> {
+        let mut visited = 0;
+        while let Some(table) = tables.get(visited).cloned() {
             let Some(referrers) = self.host.list_truncated_with(&table) else { return Ok(false) };
             self.check_truncation(&table, syntax)?;
             for referrer in referrers {
@@ -208,21 +223,22 @@ impl SqlSession<'_> {
                 }
                 tables.push(referrer);
             }
-            deletions.push(format!(
-                "d{} as (delete from {})",
-                deletions.len(),
-                quote_table(&table)
-            ));
+            visited += 1;
         }
-        if deletions.is_empty() {
-            return Ok(true);
+        Ok(true)
+    }
+
+    /// Empties all `tables` in one statement, because foreign keys are checked when it ends.
+    fn delete_without_triggers(&mut self, tables: &[Arc<SqlTable>]) -> SqlResult<()> {
+        let mut deletions = Vec::new();
+        for (number, table) in tables.iter().enumerate() {
+            deletions.push(format!("d{number} as (delete from {})", quote_table(table)));
         }
-        // Foreign keys are checked when a statement ends, so one statement empties all tables.
         let skipped_triggers = self.host.skips_triggers();
         self.host.set_skips_triggers(true);
         let result = self.run_generated(&format!("with {} select 1", deletions.join(", ")));
         self.host.set_skips_triggers(skipped_triggers);
-        result.map(|()| true)
+        result
     }
 
     /// Refuses the cases in which a `DELETE` without triggers would not behave like `TRUNCATE`.

@@ -2,6 +2,10 @@
 //!
 //! A release grants the lock to the next waiters at once. A waiting connection is woken only when
 //! the previous holder's commit is also applied, so that its next snapshot contains that commit.
+//!
+//! An *owner* of locks is a connection or a *command*: a write that the leader decides as a whole,
+//! such as an HTTP request. Each release is remembered with its revision, so that a later holder
+//! can tell whether its snapshot has missed a commit under a conflicting lock.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::task::Waker;

@@ -128,29 +128,13 @@ impl OverlayHost<'_, '_> {
         // Find the ID of the document that may already have the key. A unique key without a stored
         // index includes the document ID, so the ID can be derived from the row.
         let equal_id = self.find_equal_decimal_key(table, values, None, meter)?;
-        let mut conflicting_id = equal_id.or(table.derive_id(values)?);
-        // With a stored index, search that instead. The derived ID is then only a field of the key.
-        if let Some(index_id) = table.native_index(position) {
-            let mut fields = table.write_fields(&mut values.to_vec(), None)?;
-            fields.expand_verbatim();
-            if let (Value::Object(members), Some(id)) = (&mut fields, conflicting_id.take()) {
-                members.push(("id".to_owned(), Value::String(id)));
+        let derived_id = equal_id.or(table.derive_id(values)?);
+        let conflicting_id = match table.native_index(position) {
+            Some(index_id) => {
+                self.find_indexed_duplicate(table, index_id, values, derived_id, meter)?
             }
-            let indexes = self.writer.overlay.catalog().indexes(table.id());
-            let Some(index) = indexes.iter().find(|index| index.definition.id == index_id) else {
-                return Ok(None);
-            };
-            // Values that do not fit the index are refused when they are written.
-            let entries = index.entries(&fields).unwrap_or_default();
-            // The row is not stored yet, so `except` is empty and excludes no document.
-            for values in entries.keys() {
-                conflicting_id =
-                    self.find_equal_key((table.id(), index), values, &fields, "", meter)?;
-                if conflicting_id.is_some() {
-                    break;
-                }
-            }
-        }
+            None => derived_id,
+        };
 
         let Some(id) = conflicting_id else { return Ok(None) };
         let row = meter.convert(table.table.definition.columns.len(), |charge| {
@@ -173,6 +157,39 @@ impl OverlayHost<'_, '_> {
                 TableField::Undeclared(_) => false,
             })
         }))
+    }
+
+    /// Returns the ID of a document that has the key of the proposed `row` in the index `index_id`.
+    /// `row_id` is the ID that `row` would get, which can be a field of that key.
+    fn find_indexed_duplicate(
+        &self,
+        table: &MappedTable,
+        index_id: u32,
+        row: &[SqlValue],
+        row_id: Option<String>,
+        meter: &mut SqlMeter,
+    ) -> Result<Option<String>, HostError> {
+        let mut fields = table.write_fields(&mut row.to_vec(), None)?;
+        fields.expand_verbatim();
+        if let (Value::Object(members), Some(id)) = (&mut fields, row_id) {
+            members.push(("id".to_owned(), Value::String(id)));
+        }
+        let indexes = self.writer.overlay.catalog().indexes(table.id());
+        let Some(index) = indexes.iter().find(|index| index.definition.id == index_id) else {
+            return Ok(None);
+        };
+        // Values that do not fit the index are refused when they are written.
+        let entries = index.entries(&fields).unwrap_or_default();
+        // The row is not stored yet, so no document is excluded from the search.
+        let except = "";
+        for key in entries.keys() {
+            let duplicate =
+                self.find_equal_key((table.id(), index), key, &fields, except, meter)?;
+            if duplicate.is_some() {
+                return Ok(duplicate);
+            }
+        }
+        Ok(None)
     }
 
     /// Checks the unique values that `change` has added, if its document still has them.

@@ -24,8 +24,10 @@ use crate::system_catalog::uses_catalog;
 pub(super) const MARKER: &str = "aerodb_deferred";
 /// PL/pgSQL's variable `FOUND`. The analysis treats a use of `ROW_COUNT` as a use of it.
 const FOUND: &str = "found";
-/// The pseudo-label to which `RETURN` jumps. An unlabeled `EXIT` or `CONTINUE` jumps to `""`.
+/// The pseudo-label to which `RETURN` jumps.
 const BLOCK_END: &str = " ";
+/// The pseudo-label to which an unlabeled `EXIT` or `CONTINUE` jumps.
+const INNERMOST_LOOP: &str = "";
 
 type NameSet = BTreeSet<String>;
 
@@ -102,7 +104,9 @@ impl BlockNode {
         match kind {
             OutlineKind::Command => node.assigns.extend([FOUND.to_owned()]),
             OutlineKind::Return => node.jumps.extend([BLOCK_END.to_owned()]),
-            OutlineKind::Exit(label) => node.jumps.extend([label.clone().unwrap_or_default()]),
+            OutlineKind::Exit(label) => {
+                node.jumps.extend([label.as_deref().unwrap_or(INNERMOST_LOOP).to_owned()])
+            }
             // Printing a variable does not keep it live; `divide_block` removes such a notice.
             OutlineKind::Notice => node.printed_names = std::mem::take(&mut node.reads),
             _ => {}
@@ -134,9 +138,36 @@ impl BlockNode {
             node.jumps.remove(label);
         }
         if node.is_loop {
-            node.jumps.remove("");
+            node.jumps.remove(INNERMOST_LOOP);
         }
         node
+    }
+
+    /// Returns the variables that are live after the nested `list`, given those that are `live`
+    /// after this whole statement.
+    fn list_live_after(&self, list: &[Self], live: &NameSet) -> NameSet {
+        let mut live_after = live.clone();
+        if self.is_loop {
+            // The next iteration can read what this one assigns.
+            live_after.extend(list_live(list, self.reads.clone()));
+            live_after.extend(self.reads.iter().cloned());
+        }
+        if self.handlers.is_some() {
+            // An exception handler can read what the body has assigned.
+            for handler in &self.lists[1..] {
+                live_after.extend(list_live(handler, NameSet::new()));
+            }
+        }
+        live_after
+    }
+
+    /// Whether the exception handlers can run later, with the deferred part of the body. `is_last`
+    /// says that nothing runs after this statement, so that a jump out of it skips nothing.
+    fn can_defer_handlers(&self, live: &NameSet, is_last: bool) -> bool {
+        let can_defer = |it: &Self| {
+            !it.needs_planner && it.assigns.is_disjoint(live) && (is_last || it.jumps.is_empty())
+        };
+        !self.has_ddl_or_loop && self.lists[1..].iter().flatten().all(can_defer)
     }
 }
 
@@ -150,10 +181,16 @@ pub(super) struct DividedBlock {
     pub(super) reads_row_count: bool,
 }
 
+/// Consecutive statements that one marker replaces.
+struct DeferredPart<'n> {
+    nodes: &'n [BlockNode],
+    /// The bytes of the `EXCEPTION` clause that is deferred with them.
+    handlers: Option<Range<usize>>,
+}
+
 #[derive(Default)]
 struct BlockDivider<'n> {
-    /// The deferred parts, each with the `EXCEPTION` clause that is deferred with it.
-    parts: Vec<(&'n [BlockNode], Option<Range<usize>>)>,
+    parts: Vec<DeferredPart<'n>>,
     /// The `RAISE NOTICE` statements that stay in the block and print variables.
     notices: Vec<&'n BlockNode>,
 }
@@ -184,31 +221,18 @@ impl<'n> BlockDivider<'n> {
     /// Finds the parts inside a statement that stays in the block.
     fn divide_node(&mut self, node: &'n BlockNode, live: &NameSet, is_last: bool) {
         for (list_index, list) in node.lists.iter().enumerate() {
-            let mut live_after = live.clone();
             let parts_before = self.parts.len();
-            if node.is_loop {
-                // The next iteration can read what this one assigns.
-                live_after.extend(list_live(list, node.reads.clone()));
-                live_after.extend(node.reads.iter().cloned());
-            }
-            if node.handlers.is_some() {
-                // An exception handler can read what the body has assigned.
-                for handler in &node.lists[1..] {
-                    live_after.extend(list_live(handler, NameSet::new()));
-                }
-            }
-            self.divide_list(list, live_after, is_last && !node.is_loop);
+            self.divide_list(list, node.list_live_after(list, live), is_last && !node.is_loop);
+
             // If the body has exactly one part, it gets a copy of the handlers, so that they can
-            // catch its errors when it runs. The handlers must be deferrable themselves, and the
-            // part must not have those of an inner block already. List 0 is the body.
-            let mut handlers = node.lists[1..].iter().flatten();
-            let can_defer = |it: &BlockNode| !it.needs_planner && it.assigns.is_disjoint(live);
-            if let [(_, clause @ None)] = &mut self.parts[parts_before..]
-                && list_index == 0
-                && !node.has_ddl_or_loop
-                && handlers.all(|it| can_defer(it) && (is_last || it.jumps.is_empty()))
+            // catch its errors when it runs. A part keeps the handlers of an inner block.
+            let is_body = list_index == 0;
+            if is_body
+                && let [part] = &mut self.parts[parts_before..]
+                && part.handlers.is_none()
+                && node.can_defer_handlers(live, is_last)
             {
-                clause.clone_from(&node.handlers);
+                part.handlers.clone_from(&node.handlers);
             }
         }
     }
@@ -217,7 +241,7 @@ impl<'n> BlockDivider<'n> {
     fn add_series(&mut self, series: &'n [BlockNode]) {
         let first = series.iter().position(|node| node.touches_rows).unwrap_or(series.len());
         if first < series.len() {
-            self.parts.push((&series[first..], None));
+            self.parts.push(DeferredPart { nodes: &series[first..], handlers: None });
         }
         let mut pending: Vec<_> = series[..first].iter().collect();
         while let Some(node) = pending.pop() {
@@ -242,7 +266,7 @@ pub(super) fn divide_block(body: &str, catalog: &SqlCatalog) -> SqlResult<Divide
     let mut edits: Vec<(Range<usize>, String)> = Vec::new();
     let mut divided = DividedBlock::default();
     let mut deferred_variables = BTreeSet::new();
-    for (index, (part, handlers)) in divider.parts.iter().enumerate() {
+    for (index, DeferredPart { nodes: part, handlers }) in divider.parts.iter().enumerate() {
         let range = part[0].range.start..part[part.len() - 1].range.end;
         // Unlike PERFORM, this leaves FOUND as it is.
         edits.push((range, format!("if {MARKER}({index}) then end if;")));

@@ -41,11 +41,19 @@ pub(super) struct OutputTest<'v> {
     pub(super) is_scalar: bool,
 }
 
+/// The paths of two fields that must be equal.
+#[derive(Clone)]
+struct LookupLink {
+    /// The field that the filter tests.
+    outer: String,
+    /// The field whose values the lookup lists.
+    inner: String,
+}
+
 /// The conditions of a query, sorted by the rows that they read.
 #[derive(Default)]
 struct LookupParts {
-    /// Pairs of equal fields: one of the outer row, and one of the query's row.
-    links: Vec<(String, String)>,
+    links: Vec<LookupLink>,
     /// Conditions on the inner row, which become the lookup's `where`.
     inner: Vec<Formula>,
     /// Conditions on the outer row only, which are tested beside the lookup.
@@ -78,6 +86,7 @@ impl FilterTranslator<'_> {
             return Err(FilterObstacle::new(reason)
                 .advise("use `$auth` for the user's ID, email address, role and metadata"));
         };
+        // Each nested subquery gives its row the next number, so `last_row` is the depth.
         if self.last_row >= SUBQUERY_DEPTH_MAX {
             return Err(FilterObstacle::new("subqueries are nested too deeply"));
         }
@@ -113,18 +122,8 @@ impl FilterTranslator<'_> {
         if is_empty {
             return Ok(Formula::constant(!wanted));
         }
-        // The size of a lookup's list is limited, unlike the result of a subquery. Only the rows
-        // that belong to one caller are assumed to be few enough. `may_lack` means that the
-        // conditions use a JWT claim which some callers do not have.
-        if self.is_exact() && (conditions.may_lack() || !is_callers_own(&conditions)) {
-            return Err(FilterObstacle::new(
-                "the lookup could list more values than a filter can have",
-            ));
-        }
-        if conditions.lists_deep() >= LISTS_DEEP_MAX {
-            let reason = "the policy has too many nested lookups in other collections";
-            return Err(FilterObstacle::in_lookup(reason));
-        }
+        self.check_lookup_limits(&conditions)?;
+
         // The lookup would miss values that differ only in case. Under a negation, that would admit
         // too many rows.
         if (sides.inner.is_negated || self.is_exact()) && parts.ignores_case {
@@ -137,11 +136,29 @@ impl FilterTranslator<'_> {
             let reason = "the negated lookup can give a different result when a value is null";
             return Err(FilterObstacle::new(reason).advise("use `IN` instead of a negated lookup"));
         }
-        let (field, listed) = choose_link(&parts.links, &conditions)?;
-        let list = json!({ "$from": collection, "field": listed, "where": conditions.to_filter() });
+        let link = choose_link(&parts.links, &conditions)?;
+        let list =
+            json!({ "$from": collection, "field": link.inner, "where": conditions.to_filter() });
         let test = if wanted { json!({ "$in": list }) } else { json!({ "$nin": list }) };
-        let lookup = FieldCondition { field, test, may_lack: conditions.may_lack() };
+        let lookup = FieldCondition { field: link.outer, test, may_lack: conditions.may_lack() };
         Ok(Formula::all([outer_conditions, Formula::Test(lookup)]))
+    }
+
+    /// Fails if a lookup with these `conditions` could be too large or too deeply nested.
+    fn check_lookup_limits(&self, conditions: &Formula) -> Result<(), FilterObstacle> {
+        // The size of a lookup's list is limited, unlike the result of a subquery. Only the rows
+        // that belong to one caller are assumed to be few enough. `may_lack` means that the
+        // conditions use a JWT claim which some callers do not have.
+        if self.is_exact() && (conditions.may_lack() || !is_callers_own(conditions)) {
+            return Err(FilterObstacle::new(
+                "the lookup could list more values than a filter can have",
+            ));
+        }
+        if conditions.lists_deep() >= LISTS_DEEP_MAX {
+            let reason = "the policy has too many nested lookups in other collections";
+            return Err(FilterObstacle::in_lookup(reason));
+        }
+        Ok(())
     }
 }
 
@@ -216,7 +233,10 @@ impl LookupSides<'_> {
                 }
                 parts.ignores_case |= outer_field.kind == ColumnKind::Text
                     && !(outer_field.is_plain_text() && inner_field.is_plain_text());
-                parts.links.push((outer_field.path.clone(), inner_field.path.clone()));
+                parts.links.push(LookupLink {
+                    outer: outer_field.path.clone(),
+                    inner: inner_field.path.clone(),
+                });
             }
             (Some(_), _) => parts.outer.push(self.outer.compare(left, comparison, right)?),
             (None, _) => parts.inner.push(self.inner.compare(left, comparison, right)?),
@@ -227,13 +247,10 @@ impl LookupSides<'_> {
 
 /// Returns the outer field to test and the inner field to list. Without a link, as in
 /// `EXISTS (SELECT FROM admins WHERE id = auth.uid())`, the caller's ID is tested instead.
-fn choose_link(
-    links: &[(String, String)],
-    conditions: &Formula,
-) -> Result<(String, String), FilterObstacle> {
+fn choose_link(links: &[LookupLink], conditions: &Formula) -> Result<LookupLink, FilterObstacle> {
     match (links, find_user_id_field(conditions)) {
         ([link], _) => Ok(link.clone()),
-        ([], Some(listed)) => Ok(("$auth.uid".to_owned(), listed)),
+        ([], Some(inner)) => Ok(LookupLink { outer: "$auth.uid".to_owned(), inner }),
         ([], None) => {
             Err(FilterObstacle::new("the subquery depends on neither the document nor the user ID"))
         }
@@ -244,7 +261,7 @@ fn choose_link(
 }
 
 /// Whether `links` and `conditions` fix a unique key of `table`.
-fn is_one_row(table: &TableLayout, links: &[(String, String)], conditions: &[Formula]) -> bool {
+fn is_one_row(table: &TableLayout, links: &[LookupLink], conditions: &[Formula]) -> bool {
     let conditions = conditions.iter().flat_map(Formula::conjuncts);
     let equal = conditions.filter_map(|condition| match condition {
         Formula::Test(test) if test.test.get("$eq").is_some_and(|value| !value.is_null()) => {
@@ -252,7 +269,7 @@ fn is_one_row(table: &TableLayout, links: &[(String, String)], conditions: &[For
         }
         _ => None,
     });
-    let fixed: Vec<&str> = equal.chain(links.iter().map(|(_, listed)| listed.as_str())).collect();
+    let fixed: Vec<&str> = equal.chain(links.iter().map(|link| link.inner.as_str())).collect();
     // In a filter, an array equals each of its elements.
     let is_fixed = |column: &str| {
         table.find_field(column).is_some_and(|field| {

@@ -158,41 +158,23 @@ fn translate_for_each_role(
     let mut refused: Vec<(Refusal, Vec<String>)> = Vec::new();
     for caller in list_callers(policy, notes) {
         let role = caller.role().to_owned();
-        let translated =
-            translate_policy(facts, table, policy, &caller).unwrap_or_else(|refusal| {
-                let is_reachable = ROW_OPERATIONS.iter().any(|operation| {
-                    ["all", *operation].contains(&policy.operation.as_str())
-                        && access.allows(&role, operation)
-                });
-                // Roles that fail for the same reason share one note.
-                match refused.iter_mut().find(|(known, _)| known.text == refusal.text) {
-                    // No note is needed if the role is denied before the policy is evaluated.
-                    _ if facts.has_interpreter() && !is_reachable => {}
-                    Some((_, roles)) => roles.push(role.clone()),
-                    None => refused.push((refusal, vec![role.clone()])),
+        let translated = match translate_policy(facts, table, policy, &caller) {
+            Ok(translated) if policy.restrictive => translated,
+            Ok(translated) => limit_to_grants(facts, access, policy, &role, translated),
+            Err(refusal) => {
+                // No note is needed if the role is denied before the policy is evaluated.
+                if !facts.has_interpreter() || can_reach_policy(access, policy, &role) {
+                    // Roles that fail for the same reason share one note.
+                    match refused.iter_mut().find(|(known, _)| known.text == refusal.text) {
+                        Some((_, roles)) => roles.push(role.clone()),
+                        None => refused.push((refusal, vec![role.clone()])),
+                    }
                 }
                 // Fail closed: a restrictive policy denies all rows, a permissive one adds none.
                 let rule = PolicyRule::new(&policy.operation, Formula::NEVER);
                 if policy.restrictive { vec![rule] } else { Vec::new() }
-            });
-
-        let translated = if policy.restrictive {
-            translated
-        } else {
-            // A native policy for `authenticated` applies to all users, but in PostgreSQL
-            // it excludes those who have a custom role.
-            let excluded_roles = facts.user_roles.iter().filter(|it| !is_for(policy, it));
-            let role_condition = match role.as_str() {
-                "authenticated" if !facts.model.postgres_rules => {
-                    about_roles(excluded_roles, false)
-                }
-                _ => Formula::ALWAYS,
-            };
-            // Collections have no grants, so each rule is limited to the granted operations.
-            let granted = translated.into_iter().flat_map(|rule| access.bound(rule, &role));
-            granted.map(|rule| rule.restrict_to(&role_condition)).collect()
+            }
         };
-
         match rules.iter_mut().find(|(_, known)| *known == translated) {
             Some((roles, _)) => roles.push(role),
             None => rules.push((vec![role], translated)),
@@ -206,6 +188,35 @@ fn translate_for_each_role(
         }
     }));
     rules
+}
+
+/// Whether `role` is granted an operation to which `policy` applies.
+fn can_reach_policy(access: &TableAccess, policy: &PolicyStatement, role: &str) -> bool {
+    ROW_OPERATIONS.iter().any(|operation| {
+        ["all", *operation].contains(&policy.operation.as_str()) && access.allows(role, operation)
+    })
+}
+
+/// Limits the `rules` of a permissive `policy` to the operations that `role` is granted, because
+/// collections have no grants of their own.
+fn limit_to_grants(
+    facts: &DatabaseFacts<'_>,
+    access: &TableAccess,
+    policy: &PolicyStatement,
+    role: &str,
+    rules: Vec<PolicyRule>,
+) -> Vec<PolicyRule> {
+    // A native policy for `authenticated` applies to all users, but in PostgreSQL it excludes those
+    // who have a custom role.
+    let role_condition = if role == "authenticated" && !facts.model.postgres_rules {
+        let other_roles = facts.user_roles.iter().filter(|it| !is_for(policy, it));
+        let is_wanted = false;
+        about_roles(other_roles, is_wanted)
+    } else {
+        Formula::ALWAYS
+    };
+    let granted = rules.into_iter().flat_map(|rule| access.bound(rule, role));
+    granted.map(|rule| rule.restrict_to(&role_condition)).collect()
 }
 
 /// What a policy allows one class of callers.

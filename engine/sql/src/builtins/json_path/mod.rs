@@ -1,20 +1,22 @@
-//! Evaluates SQL/JSON paths: the `jsonb_path_*` functions and the operators `@?` and `@@`.
+//! Evaluates SQL/JSON paths. [`PathQuery`] is the entry point.
 //!
 //! A path yields a sequence of JSON values, called items. Evaluation is depth-first: each item that
 //! an accessor produces passes through the remaining accessors, and ends up in [`FoundItems`]. In
 //! lax mode, the default, arrays are unwrapped as needed and missing members yield nothing. In
 //! strict mode, such a mismatch is an error.
 
+mod functions;
 mod items;
 mod times;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+pub(super) use self::functions::register;
 pub(super) use self::items::PathItem;
 use self::times::{PathTime, PathZone};
-use super::{CallContext, FunctionRegistry, patterns, sizes};
-use crate::SqlValue::{self, Bool, Json, Null};
+use super::{CallContext, patterns, sizes};
+use crate::SqlValue::{self, Json};
 use crate::limits::{BYTES_PER_STEP, with_stack};
 use crate::value::decimal::RoundingMode;
 use crate::value::json_path::{
@@ -144,13 +146,14 @@ impl PathRun<'_, '_, '_> {
     ) -> SqlResult<()> {
         let item = match expr {
             PathExpr::Root => self.root.clone(),
-            PathExpr::Current => return self.follow(scope.current, rest, scope, found),
+            PathExpr::Current => return self.apply_chain(scope.current, rest, scope, found),
             PathExpr::Last => JsonValue::Number(scope.last.into()),
             PathExpr::Literal(value) => value.clone(),
             PathExpr::Variable(name) => {
                 let item = self.read_variable(name)?;
-                return self.follow(&item, rest, scope, found);
+                return self.apply_chain(&item, rest, scope, found);
             }
+            // `rest` is empty here, because the parser merges nested chains into one.
             PathExpr::Chain(head, accessors) => {
                 return self.evaluate(head, accessors, scope, found);
             }
@@ -173,12 +176,12 @@ impl PathRun<'_, '_, '_> {
                             "the operand of {sign} in a JSON path is not a number"
                         ),
                     };
-                    self.follow(&signed.into(), rest, scope, found)?;
+                    self.apply_chain(&signed.into(), rest, scope, found)?;
                 }
                 return Ok(());
             }
         };
-        self.follow(&item.into(), rest, scope, found)
+        self.apply_chain(&item.into(), rest, scope, found)
     }
 
     /// Returns the items of an operand. Strict mode never unwraps arrays.
@@ -195,7 +198,7 @@ impl PathRun<'_, '_, '_> {
             return Ok(found.items);
         }
         for item in &found.items {
-            self.apply(item, &PathAccessor::AllElements, &[], scope, &mut unwrapped)?;
+            self.apply_accessor(item, &PathAccessor::AllElements, &[], scope, &mut unwrapped)?;
         }
         Ok(unwrapped.items)
     }
@@ -239,7 +242,7 @@ impl PathRun<'_, '_, '_> {
     }
 
     /// Applies `accessors` to `item`, and adds the results to `found`.
-    fn follow(
+    fn apply_chain(
         &mut self,
         item: &PathItem,
         accessors: &[PathAccessor],
@@ -257,6 +260,7 @@ impl PathRun<'_, '_, '_> {
             found.items.push(item.clone());
             return self.context.meter().check_memory(found.bytes);
         };
+        // In lax mode, an accessor that does not expect an array applies to each of its elements.
         let takes_arrays = matches!(
             accessor,
             PathAccessor::AllElements
@@ -266,13 +270,13 @@ impl PathRun<'_, '_, '_> {
         );
         let items = match &item.json {
             JsonValue::Array(elements) if !self.is_strict && !takes_arrays => &elements[..],
-            _ => return with_stack(|| self.apply(item, accessor, rest, scope, found)),
+            _ => return with_stack(|| self.apply_accessor(item, accessor, rest, scope, found)),
         };
         for item in items {
             if found.is_complete() {
                 break;
             }
-            with_stack(|| self.apply(&item.clone().into(), accessor, rest, scope, found))?;
+            with_stack(|| self.apply_accessor(&item.clone().into(), accessor, rest, scope, found))?;
         }
         Ok(())
     }
@@ -290,7 +294,7 @@ impl PathRun<'_, '_, '_> {
         // `.**{last}` selects the scalars at any depth.
         let is_leaf = level > 0 && item.json.is_scalar();
         if levels.contains(&level) || (is_leaf && *levels == (LAST_LEVEL..=LAST_LEVEL)) {
-            self.follow(item, rest, scope, found)?;
+            self.apply_chain(item, rest, scope, found)?;
         }
         let elements =
             if let JsonValue::Array(elements) = &item.json { &elements[..] } else { &[] };
@@ -306,7 +310,7 @@ impl PathRun<'_, '_, '_> {
     }
 
     /// `keyvalue()`: passes an object for each member on to `rest`.
-    fn follow_members(
+    fn apply_keyvalue(
         &mut self,
         object: &JsonValue,
         rest: &[PathAccessor],
@@ -327,13 +331,13 @@ impl PathRun<'_, '_, '_> {
                 ("key".into(), JsonValue::String(key.clone())),
                 ("value".into(), value.clone()),
             ]);
-            self.follow(&pair.into(), rest, scope, found)?;
+            self.apply_chain(&pair.into(), rest, scope, found)?;
         }
         Ok(())
     }
 
     /// Applies one accessor to `item`, and passes each result on to the accessors in `rest`.
-    fn apply(
+    fn apply_accessor(
         &mut self,
         item: &PathItem,
         accessor: &PathAccessor,
@@ -353,7 +357,7 @@ impl PathRun<'_, '_, '_> {
         };
         match (accessor, elements) {
             (PathAccessor::Member(name), _) => match item.json.get(name) {
-                Some(member) => self.follow(&to_item(member), rest, scope, found),
+                Some(member) => self.apply_chain(&to_item(member), rest, scope, found),
                 None => scope.report_mismatch(
                     sqlstate::SQL_JSON_MEMBER_NOT_FOUND,
                     "names a member that does not exist",
@@ -363,13 +367,13 @@ impl PathRun<'_, '_, '_> {
                 .json
                 .members()
                 .iter()
-                .try_for_each(|it| self.follow(&to_item(&it.1), rest, scope, found)),
+                .try_for_each(|it| self.apply_chain(&to_item(&it.1), rest, scope, found)),
             (PathAccessor::AllMembers, _) => {
                 scope.report_mismatch(sqlstate::SQL_JSON_OBJECT_NOT_FOUND, "needs an object")
             }
-            (PathAccessor::AllElements, Some(elements)) => {
-                elements.iter().try_for_each(|it| self.follow(&to_item(it), rest, scope, found))
-            }
+            (PathAccessor::AllElements, Some(elements)) => elements
+                .iter()
+                .try_for_each(|it| self.apply_chain(&to_item(it), rest, scope, found)),
             (PathAccessor::Elements(ranges), Some(elements)) => {
                 let scope = PathScope { last: elements.len() as i64 - 1, ..scope };
                 for (from, to) in ranges {
@@ -385,12 +389,12 @@ impl PathRun<'_, '_, '_> {
                         )?;
                     }
                     for index in from.max(0)..=to.min(scope.last) {
-                        self.follow(&to_item(&elements[index as usize]), rest, scope, found)?;
+                        self.apply_chain(&to_item(&elements[index as usize]), rest, scope, found)?;
                     }
                 }
                 Ok(())
             }
-            (PathAccessor::Method("size", _), Some(elements)) => self.follow(
+            (PathAccessor::Method("size", _), Some(elements)) => self.apply_chain(
                 &JsonValue::Number((elements.len() as i64).into()).into(),
                 rest,
                 scope,
@@ -407,17 +411,17 @@ impl PathRun<'_, '_, '_> {
                 self.descend((item, 0), levels, rest, scope, found)
             }
             (PathAccessor::Method("keyvalue", _), _) => {
-                self.follow_members(&item.json, rest, scope, found)
+                self.apply_keyvalue(&item.json, rest, scope, found)
             }
             (PathAccessor::Method(method, arguments), _) => {
                 let template_bytes = arguments.first().map_or(0, |it| it.measure().0);
                 self.context.meter().spend(METHOD_STEPS + template_bytes)?;
                 let result = item.call_method(method, arguments, &self.zone)?;
-                self.follow(&result, rest, scope, found)
+                self.apply_chain(&result, rest, scope, found)
             }
             (PathAccessor::Filter(condition), _) => {
                 if self.test(condition, PathScope { current: item, ..scope })? == Some(true) {
-                    self.follow(item, rest, scope, found)?;
+                    self.apply_chain(item, rest, scope, found)?;
                 }
                 Ok(())
             }
@@ -438,7 +442,8 @@ impl PathRun<'_, '_, '_> {
                     return Ok(left);
                 }
                 let right = self.test(&sides[1], scope)?;
-                if right == Some(!*is_or) { left } else { right }
+                let neutral = Some(!*is_or);
+                if right == neutral { left } else { right }
             }
             PathPredicate::Exists(expr) => {
                 let mut found =
@@ -482,7 +487,7 @@ impl PathRun<'_, '_, '_> {
         test: impl Fn(&mut Self, T) -> SqlResult<Option<bool>>,
     ) -> SqlResult<Option<bool>> {
         let mut outcome = Some(false);
-        let decisive = (!self.is_strict).then_some(true);
+        let decisive = if self.is_strict { None } else { Some(true) };
         for candidate in candidates {
             match test(self, candidate)? {
                 result if result == decisive => return Ok(result),
@@ -565,94 +570,4 @@ impl PathQuery<'_> {
             PathScope { current: &root.clone().into(), last: 0, reports_mismatches: is_strict };
         run.evaluate(&expr, &[], scope, found)
     }
-}
-
-#[derive(Clone, Copy, PartialEq)]
-enum PathGoal {
-    AllItems,
-    Existence,
-}
-
-struct PathOutcome {
-    items: Vec<JsonValue>,
-    /// Whether a suppressed error ended the evaluation early.
-    has_failed: bool,
-}
-
-/// Evaluates a path. `USES_ZONE` is set for the `_tz` variants of the functions.
-/// `a` is `[target, path, vars, silent]`, or `[target, path]` for an operator, which is silent.
-fn run_path<const USES_ZONE: bool>(
-    context: &mut CallContext<'_, '_>,
-    a: &[SqlValue],
-    goal: PathGoal,
-) -> SqlResult<PathOutcome> {
-    let tests_existence = goal == PathGoal::Existence;
-    a.get(2).map_or(Ok(()), |variables| variables.require_json_type("object"))?;
-    let variables = a.get(2).unwrap_or(&Null);
-    let query = PathQuery { path: &a[1], variables, uses_zone: USES_ZONE, tests_existence };
-    let mut found = FoundItems::default();
-    match query.run(context, a[0].json(), &mut found) {
-        Err(error) if !is_silent(a) || !is_suppressible(&error) => Err(error),
-        result => Ok(PathOutcome {
-            items: found.items.into_iter().map(|item| item.json).collect(),
-            has_failed: result.is_err(),
-        }),
-    }
-}
-
-fn is_silent(a: &[SqlValue]) -> bool {
-    a.get(3).is_none_or(SqlValue::is_true)
-}
-
-fn test_existence<const USES_ZONE: bool>(
-    context: &mut CallContext<'_, '_>,
-    a: &[SqlValue],
-) -> SqlResult<SqlValue> {
-    let outcome = run_path::<USES_ZONE>(context, a, PathGoal::Existence)?;
-    Ok(if outcome.has_failed { Null } else { Bool(!outcome.items.is_empty()) })
-}
-
-fn test_predicate<const USES_ZONE: bool>(
-    context: &mut CallContext<'_, '_>,
-    a: &[SqlValue],
-) -> SqlResult<SqlValue> {
-    match &run_path::<USES_ZONE>(context, a, PathGoal::AllItems)?.items[..] {
-        [JsonValue::Bool(result)] => Ok(Bool(*result)),
-        [JsonValue::Null] => Ok(Null),
-        _ if is_silent(a) => Ok(Null),
-        _ => bail!(sqlstate::SINGLETON_SQL_JSON_ITEM_REQUIRED, "single boolean result is expected"),
-    }
-}
-
-fn register_functions<const USES_ZONE: bool>(r: &mut FunctionRegistry) {
-    const TEST: &str =
-        "target: jsonb, path: jsonpath, vars: jsonb = {}, silent: bool = false -> bool";
-    const ONE: &str =
-        "target: jsonb, path: jsonpath, vars: jsonb = {}, silent: bool = false -> jsonb";
-    const SET: &str =
-        "target: jsonb, path: jsonpath, vars: jsonb = {}, silent: bool = false -> setof jsonb";
-    let name = |base: &str| [base, if USES_ZONE { "_tz" } else { "" }].concat();
-    r.add(&name("jsonb_path_exists"), TEST, test_existence::<USES_ZONE>);
-    r.add(&name("jsonb_path_match"), TEST, test_predicate::<USES_ZONE>);
-    r.add(&name("jsonb_path_query"), SET, |c, a| {
-        let items = run_path::<USES_ZONE>(c, a, PathGoal::AllItems)?.items;
-        c.collect(items.into_iter().map(|item| Ok(Json(item))))
-    });
-    r.add(&name("jsonb_path_query_array"), ONE, |c, a| {
-        Ok(Json(JsonValue::array(run_path::<USES_ZONE>(c, a, PathGoal::AllItems)?.items)))
-    });
-    r.add(&name("jsonb_path_query_first"), ONE, |c, a| {
-        Ok(run_path::<USES_ZONE>(c, a, PathGoal::AllItems)?
-            .items
-            .into_iter()
-            .next()
-            .map_or(Null, Json))
-    });
-}
-
-pub(super) fn register(r: &mut FunctionRegistry) {
-    r.add("@?", "jsonb, jsonpath -> bool", test_existence::<false>);
-    r.add_typed("@@", "jsonb, jsonpath -> bool", test_predicate::<false>);
-    register_functions::<false>(r);
-    register_functions::<true>(r);
 }

@@ -243,6 +243,11 @@ impl SqlMeter {
         self.written_rows
     }
 
+    /// Whether the call is a read that is limited by time instead of steps.
+    pub fn is_timed(&self) -> bool {
+        self.limits.is_timed
+    }
+
     /// The steps that are left.
     pub fn remaining_steps(&self) -> u64 {
         self.last_step.saturating_sub(self.steps)

@@ -28,6 +28,11 @@ use crate::query::view::plan::{ALL, IdRangeScan, PlannedAccess};
 /// A scan with a `LIMIT` of at most this many rows can run even if its collection forbids full
 /// scans.
 const LIMITED_ROWS_MAX: usize = 255;
+/// The rows that an index scan reads in index order before it starts to read sorted runs.
+const UNSORTED_ROWS_MAX: u64 = 1_024;
+/// A sorted run has at most this many IDs for each row that was read before it. That bounds the
+/// wasted work if the query stops early.
+const RUN_GROWTH: u64 = 32;
 
 /// The unread keys of a scan.
 enum RemainingKeys {
@@ -35,6 +40,14 @@ enum RemainingKeys {
     Ids(Vec<Vec<u8>>),
     /// Key ranges that are read incrementally.
     Walk(KeyWalk),
+    /// An index scan whose order does not matter. Once it proves long, it sorts a *run* of IDs
+    /// before it fetches their documents. In index order, a table that is larger than the cache
+    /// would have one block decompressed for each row.
+    SortedRuns {
+        walk: KeyWalk,
+        /// The unread IDs of the current run, in descending order.
+        run: Vec<Vec<u8>>,
+    },
 }
 
 /// A planned scan and its current position.
@@ -56,7 +69,7 @@ pub(super) struct TableScan {
     examined: u64,
     matched: u64,
     /// Keeps the collected IDs counted against the memory budget until the scan is dropped.
-    _lease: MemoryLease,
+    lease: MemoryLease,
 }
 
 impl TableScan {
@@ -88,7 +101,15 @@ impl TableScan {
         let keys = loop {
             match &access {
                 PlannedAccess::Index(scan) => {
-                    break RemainingKeys::Walk(KeyWalk::over_index(collection.id, scan));
+                    let walk = KeyWalk::over_index(collection.id, scan);
+                    // Sorting saves time but costs steps, so only timed reads gain from it.
+                    let is_report = meter.is_timed() && source.as_view().is_some();
+                    // Pages by `LIMIT` and `OFFSET` keep the index order, so that they agree.
+                    let needs_order = scan.sequence.sorted_keys > 0 || query.limit < ALL;
+                    if is_report && !scan.index_only && !needs_order {
+                        break RemainingKeys::SortedRuns { walk, run: Vec::new() };
+                    }
+                    break RemainingKeys::Walk(walk);
                 }
                 PlannedAccess::Ids(by_id) if by_id.points().is_none() => {
                     let walk =
@@ -157,7 +178,7 @@ impl TableScan {
             limit: query.limit as u64,
             examined: 0,
             matched: 0,
-            _lease: lease,
+            lease,
         })
     }
 
@@ -182,10 +203,17 @@ impl TableScan {
         if let Some(decoder) = &mut self.selection.decoder {
             decoder.reuse_rows(spare_rows);
         }
+        self.refill_run(scanned, meter)?;
         let mut page = PageReader::new(scanned, &mut self.selection, rows_wanted, meter);
         let is_complete = match &mut self.keys {
             RemainingKeys::Ids(ids) => page.read_ids(ids),
-            RemainingKeys::Walk(walk) => page.read_walk(walk, self.is_index_only),
+            // The walk can have more keys after this run.
+            RemainingKeys::SortedRuns { run, .. } if !run.is_empty() => {
+                page.read_ids(run).map(|_| false)
+            }
+            RemainingKeys::Walk(walk) | RemainingKeys::SortedRuns { walk, .. } => {
+                page.read_walk(walk, self.is_index_only)
+            }
         };
         self.rows_allowed = self.rows_allowed.saturating_sub(page.examined);
         let (examined, rows) = (page.examined as u64, std::mem::take(&mut page.rows));
@@ -199,6 +227,23 @@ impl TableScan {
         }
         trace_page(&scanned.collection.name, &self.path, examined, advice);
         Ok((rows, is_complete?))
+    }
+
+    /// Collects the next sorted run, if the scan needs one.
+    fn refill_run(
+        &mut self,
+        scanned: ScannedTable<'_>,
+        meter: &mut SqlMeter,
+    ) -> Result<(), ScanError> {
+        if let RemainingKeys::SortedRuns { walk, run } = &mut self.keys
+            && run.is_empty()
+            && self.examined >= UNSORTED_ROWS_MAX
+        {
+            let collector =
+                IdCollector::new(scanned.source, scanned.collection.id, meter, &self.lease);
+            *run = collector.collect_run(walk, self.examined * RUN_GROWTH)?;
+        }
+        Ok(())
     }
 
     fn suggest_index(&self, scanned: ScannedTable<'_>) -> Option<IndexAdvice> {

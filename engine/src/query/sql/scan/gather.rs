@@ -1,5 +1,6 @@
-//! Collects the document IDs of an index union or intersection for a SQL scan. On the leader, they
-//! include documents whose changes are not applied yet.
+//! Collects and sorts document IDs for a SQL scan: those of an index union or intersection, or the
+//! next part of a long index scan. On the leader, they include documents whose changes are not
+//! applied yet.
 
 use aerodb_sql::{MemoryLease, SqlMeter};
 
@@ -46,12 +47,12 @@ impl<'a> IdCollector<'a> {
             PlannedAccess::Ids(by_id) => match by_id.points() {
                 Some(points) => return Ok(Some(points.map(<[u8]>::to_vec).collect())),
                 None => self.append_ids(
-                    KeyWalk::over_ids(self.collection, by_id.ranges.clone(), false),
+                    &mut KeyWalk::over_ids(self.collection, by_id.ranges.clone(), false),
                     &mut ids,
                 )?,
             },
             PlannedAccess::Index(scan) => {
-                self.append_ids(KeyWalk::over_index(self.collection, scan), &mut ids)?
+                self.append_ids(&mut KeyWalk::over_index(self.collection, scan), &mut ids)?
             }
             PlannedAccess::Merged(merged) => {
                 for (at, part) in merged.parts.iter().enumerate() {
@@ -74,8 +75,26 @@ impl<'a> IdCollector<'a> {
         Ok(is_complete.then_some(ids))
     }
 
+    /// Advances `walk` by up to `ids_max` keys, and returns their IDs in descending order. The list
+    /// is empty only at the end of the walk.
+    pub(super) fn collect_run(
+        mut self,
+        walk: &mut KeyWalk,
+        ids_max: u64,
+    ) -> Result<Vec<Vec<u8>>, ScanError> {
+        self.ids_left = self.ids_left.min(ids_max);
+        let mut ids = Vec::new();
+        self.append_ids(walk, &mut ids)?;
+        ids.sort_unstable_by(|a, b| b.cmp(a));
+        Ok(ids)
+    }
+
     /// Appends the IDs of `walk`. Returns false if it reaches a limit.
-    fn append_ids(&mut self, mut walk: KeyWalk, ids: &mut Vec<Vec<u8>>) -> Result<bool, ScanError> {
+    fn append_ids(
+        &mut self,
+        walk: &mut KeyWalk,
+        ids: &mut Vec<Vec<u8>>,
+    ) -> Result<bool, ScanError> {
         let source = self.source;
         let is_complete = walk.visit_keys::<ScanError>(source, |key| {
             self.meter.spend(ID_STEPS)?;
@@ -85,7 +104,7 @@ impl<'a> IdCollector<'a> {
             ids.push(key.id.as_bytes().to_vec());
             Ok(self.ids_left > 0 && self.bytes < GATHERED_BYTES_MAX)
         })?;
-        self.meter.spend(walk.steps)?;
+        self.meter.spend(std::mem::take(&mut walk.steps))?;
         Ok(is_complete)
     }
 }

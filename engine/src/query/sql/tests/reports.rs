@@ -171,6 +171,30 @@ fn a_scan_of_many_ranges_resumes_between_pages() {
 }
 
 #[test]
+fn a_long_index_scan_fetches_rows_in_stored_order() {
+    crate::query::view::CHEAP.set(crate::query::view::TestCosts::Fetches);
+    let mut leader = create_sales(Limits::default());
+    accept(&mut leader, &create_index("c", r#"{"name":"by_price","fields":["price"]}"#));
+    leader.build(ROWS);
+    let read_numbers = |clause: &str| -> Vec<usize> {
+        let rows = query(&leader, &format!("select n from c where price >= 1 {clause}"));
+        serde_json::from_str::<Vec<Vec<usize>>>(&rows).unwrap().concat()
+    };
+    let expected: Vec<_> = (0..ROWS).filter(|n| n % 100 >= 4).collect();
+
+    // The first pages follow the index, and the rest follows the IDs, which ascend with `n`.
+    let mut numbers = read_numbers("");
+    assert!(!numbers[..100].is_sorted());
+    assert!(numbers[numbers.len() - 100..].is_sorted());
+    numbers.sort_unstable();
+    assert_eq!(numbers, expected);
+
+    let by_price = read_numbers("order by price");
+    assert_eq!(by_price.len(), expected.len());
+    assert!(by_price.is_sorted_by_key(|n| n % 100));
+}
+
+#[test]
 fn direct_decoding_agrees_with_the_general_conversion() {
     let stored = r#"null|true|0|-0|0.0|-0.0|7|-32768|32768|2147483648|999999999999999999|26.0|1.50
         |0.005|-99.99|999.99|1000|1e21|0.30000000000000004|99999999999999.99e0|[1]|""|"a  "|"abcd"

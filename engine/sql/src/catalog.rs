@@ -357,6 +357,10 @@ impl SqlCatalog {
             || self.functions().any(|function| function.name().1 == name)
     }
 
+    pub(crate) fn all_tables(&self) -> impl Iterator<Item = &Arc<SqlTable>> {
+        self.tables.values()
+    }
+
     /// The triggers of a table.
     pub fn triggers(&self, table: &SqlTable) -> &[SqlTrigger] {
         self.triggers.get(&table.definition.id).map_or(&[], Vec::as_slice)

@@ -1,11 +1,17 @@
 //! Carries a transaction's settings and deferred triggers from one [`SqlSession`] to the next. A
 //! session borrows its catalog, so a transaction needs a new session after each schema change.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::builtins::{SeededGenerator, SequenceValues, SessionSettings};
 use crate::run::write::RowChange;
-use crate::{SessionZone, SqlResult, SqlSession, is_identity_setting};
+use crate::{
+    SessionZone, SqlCatalog, SqlResult, SqlSession, SqlTable, SqlType, SqlValue,
+    is_identity_setting, sqlstate,
+};
+
+const PENDING_TRIGGERS_HINT: &str = "Run SET CONSTRAINTS ALL IMMEDIATE first.";
 
 /// The settings, the time zone, the effect of `setseed` and the values of `currval`.
 #[derive(Clone, Default)]
@@ -14,7 +20,7 @@ pub struct SessionState {
     zone: SessionZone,
     seeded_generator: Option<SeededGenerator>,
     sequence_values: SequenceValues,
-    /// The triggers that the statements of a connection have deferred until the commit.
+    /// The triggers that earlier statements have deferred until the commit.
     /// They are kept in shared batches. Each entry is a changed row and the position of a trigger
     /// among those of its table.
     deferred_triggers: Vec<Arc<[(RowChange, usize)]>>,
@@ -29,12 +35,87 @@ impl SessionState {
         !self.deferred_triggers.is_empty()
     }
 
+    /// Replaces the deferred triggers by those of `source`, which is left without any.
+    pub fn take_triggers_from(&mut self, source: &mut Self) {
+        self.deferred_triggers = std::mem::take(&mut source.deferred_triggers);
+    }
+
+    /// Keeps the deferred triggers pending after DDL has changed the catalog from `former` to
+    /// `current`. Fails if one of them could no longer fire.
+    pub fn rebind_triggers(&mut self, former: &SqlCatalog, current: &SqlCatalog) -> SqlResult<()> {
+        let tables: BTreeMap<_, _> =
+            current.all_tables().map(|it| (it.definition.id, it)).collect();
+        for batch in &mut self.deferred_triggers {
+            for (change, at) in Arc::make_mut(batch) {
+                let name = former.triggers(&change.table).get(*at).map_or("", |it| it.name());
+                let table = tables.get(&change.table.definition.id);
+                let Some(rebound) = table.and_then(|table| convert_change(change, table)) else {
+                    let mut error = error!(
+                        sqlstate::OBJECT_IN_USE,
+                        "cannot alter or drop table \"{}\" because it has pending trigger events",
+                        change.table.definition.name
+                    );
+                    error.hint = Some(PENDING_TRIGGERS_HINT.to_owned());
+                    return Err(error);
+                };
+                let triggers = current.triggers(&rebound.table);
+                let Some(position) = triggers.iter().position(|it| it.name() == name) else {
+                    refuse!(
+                        format!("changing the trigger \"{name}\" while it has pending events"),
+                        PENDING_TRIGGERS_HINT
+                    );
+                };
+                *change = rebound;
+                *at = position;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns a copy without any role or JWT claims that SQL has set, so the caller's own apply.
     #[must_use]
     pub fn without_identity(&self) -> Self {
         let mut state = self.clone();
         Arc::make_mut(&mut state.settings).retain(|name, _| !is_identity_setting(name));
         state
+    }
+}
+
+/// Gives `change` the rows of `table`, a later version of its own. Returns `None` if they no longer
+/// fit.
+fn convert_change(change: &RowChange, table: &Arc<SqlTable>) -> Option<RowChange> {
+    let former = SqlType::Row(change.table.row_type.clone());
+    let current = SqlType::Row(table.row_type.clone());
+    Some(RowChange {
+        table: table.clone(),
+        operation: change.operation,
+        old: convert_value(&change.old, &former, &current)?,
+        new: convert_value(&change.new, &former, &current)?,
+    })
+}
+
+/// Converts `value` to a later version of its type, with other names or further enum labels.
+fn convert_value(value: &SqlValue, former: &SqlType, current: &SqlType) -> Option<SqlValue> {
+    if value.is_null() || former == current {
+        return Some(value.clone());
+    }
+    match (value, former, current) {
+        (SqlValue::Enum(known, at), _, SqlType::Enum(changed)) => {
+            let position = changed.labels.iter().position(|label| *label == known.labels[*at])?;
+            Some(SqlValue::Enum(changed.clone(), position))
+        }
+        (_, SqlType::Array(former), SqlType::Array(current)) => {
+            let items = value.items().iter().map(|item| convert_value(item, former, current));
+            Some(value.with_items(items.collect::<Option<_>>()?))
+        }
+        (_, SqlType::Row(former), SqlType::Row(current))
+            if former.fields.len() == current.fields.len() =>
+        {
+            let fields = value.items().iter().zip(&former.fields).zip(&current.fields);
+            let items = fields.map(|((item, (_, from)), (_, to))| convert_value(item, from, to));
+            Some(SqlValue::row(current, items.collect::<Option<_>>()?))
+        }
+        _ => None,
     }
 }
 
@@ -77,13 +158,16 @@ impl SqlSession<'_> {
         Ok(())
     }
 
-    /// Fires the deferred triggers in `state`. The definitions of their tables must be unchanged.
+    /// Takes the deferred triggers out of `state`, for [`Self::postpone_triggers`] to put back.
+    pub fn resume_triggers(&mut self, state: &mut SessionState) {
+        self.deferred_triggers = std::mem::take(&mut state.deferred_triggers).concat();
+    }
+
+    /// Fires the deferred triggers in `state`.
     pub fn fire_postponed_triggers(&mut self, state: &mut SessionState) -> SqlResult<()> {
-        self.deferred_triggers = state.deferred_triggers.concat();
+        self.resume_triggers(state);
         self.is_in_script = true;
-        self.enter(Self::fire_deferred)?;
-        state.deferred_triggers.clear();
-        Ok(())
+        self.enter(Self::fire_deferred)
     }
 
     /// Continues an earlier session, with the role that it has set.

@@ -170,8 +170,6 @@ impl DatabaseSession {
     /// Plans one DDL statement and stages it on the leader. The first one in a transaction takes
     /// the catalog lock.
     async fn stage_definition(&mut self, text: &str) -> SqlResult<()> {
-        // Pending trigger events hold rows of the current tables, which this statement can alter.
-        self.fire_deferred_triggers().await?;
         let earlier = match self.transaction.effects.definitions.clone() {
             Some(earlier) => earlier,
             None => {
@@ -189,8 +187,8 @@ impl DatabaseSession {
             planned.map_err(|problem| self.report_problem(&problem))?;
         let results = self.attempt_step(Action::Define(operation)).await?;
         let results = results.map_err(|it| self.report_problem(&staged.explain_refusal(it)))?;
-        self.notices.extend(notices.into_iter().chain(results.notices));
+        self.notices.extend(notices);
         self.transaction.effects.definitions = Some(staged);
-        Ok(())
+        self.accept_results(results).await.map(drop)
     }
 }

@@ -180,7 +180,7 @@ impl DatabaseSession {
     }
 
     /// Runs the pending deferred triggers. A request without statements tells the leader to do so.
-    pub(super) async fn fire_deferred_triggers(&mut self) -> SqlResult<()> {
+    async fn fire_deferred_triggers(&mut self) -> SqlResult<()> {
         if self.transaction.effects.has_deferred_triggers {
             let mut request = self.build_request(&BoundQuery::default());
             request.statements.clear();

@@ -37,10 +37,10 @@ type FieldValues<'f> = Vec<(&'f TableField, Option<SqlValue>)>;
 /// A change of one row, as triggers see it. A statement trigger sees neither version.
 #[derive(Clone)]
 pub(crate) struct RowChange {
-    pub(super) table: Arc<SqlTable>,
-    pub(super) operation: RowOperation,
-    pub(super) old: SqlValue,
-    pub(super) new: SqlValue,
+    pub(crate) table: Arc<SqlTable>,
+    pub(crate) operation: RowOperation,
+    pub(crate) old: SqlValue,
+    pub(crate) new: SqlValue,
 }
 
 /// A row change that is not stored yet. An insert has no `old` row, and a delete has no `new` one.

@@ -11,7 +11,9 @@ use std::sync::atomic::AtomicBool;
 use aerodb_proto::command::Op;
 use aerodb_proto::sql_transaction_step::Action as SubstepAction;
 use aerodb_proto::transaction_step::Action;
-use aerodb_proto::{Command, SqlResults, SqlTransaction, TransactionStep};
+use aerodb_proto::{
+    Command, SqlConnectionResult, SqlResultSet, SqlResults, SqlTransaction, TransactionStep,
+};
 
 use super::open_run::OpenRun;
 use super::read_set::RecordingSnapshot;
@@ -74,8 +76,17 @@ impl OpenRun {
                 self.context.write(|writer| sql::run_step(writer, request, &mut self.connection))
             }
             Some(Action::Define(definitions)) => {
+                self.statements.session.take_triggers_from(&mut self.connection);
                 let defined = self.run_definitions(definitions);
-                let results = std::mem::take(&mut self.statements).into_results();
+                self.connection.take_triggers_from(&mut self.statements.session);
+                let mut results = std::mem::take(&mut self.statements).into_results();
+                // The writes of a `DO` block can have deferred the transaction's first triggers.
+                if self.connection.has_deferred_triggers() {
+                    let pending =
+                        SqlConnectionResult { has_deferred_triggers: true, ..Default::default() };
+                    let connection = Some(Box::new(pending));
+                    results.results.push(SqlResultSet { connection, ..Default::default() });
+                }
                 defined.map(|()| results)
             }
             Some(Action::LockCatalog(_)) => {

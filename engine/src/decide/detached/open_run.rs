@@ -11,8 +11,8 @@ use std::sync::atomic::AtomicBool;
 
 use aerodb_proto::sql_transaction_step::Action;
 use aerodb_proto::{
-    ChangeCatalog, Command, Outcome, Refusal, SqlTransaction, SqlTransactionStep, SystemWrite,
-    outcome,
+    ChangeCatalog, Command, Outcome, Refusal, SqlStatementStep, SqlTransaction, SqlTransactionStep,
+    SystemWrite, outcome,
 };
 use aerodb_sql::{SessionState, SqlLimits};
 
@@ -26,6 +26,7 @@ use super::{
 use crate::base::work::WorkMeter;
 use crate::catalog::credential::Principal;
 use crate::catalog::policy::SettingScope;
+use crate::catalog::sql::to_refusal;
 use crate::decide::error::DecideError;
 use crate::decide::locks::LockRole;
 use crate::decide::overlay::Overlay;
@@ -188,6 +189,10 @@ impl OpenRun {
         overlay.sql.begin_command(command);
         let _settings = SettingScope::begin();
         transaction.steps.iter().try_for_each(|step| self.step(step))?;
+        if self.statements.session.has_deferred_triggers() {
+            let firing = SqlStatementStep::default();
+            self.context.write(|writer| self.statements.run(writer, &firing))?;
+        }
         self.end_steps(command.audit.as_ref())
     }
 
@@ -196,9 +201,7 @@ impl OpenRun {
         match &step.action {
             Some(Action::Run(run)) => self.context.write(|writer| self.statements.run(writer, run)),
             Some(Action::Define(change)) => {
-                let definitions = self.definitions.get_or_insert_default();
-                self.context
-                    .write(|writer| definitions.run(writer, change))
+                self.define(change)
                     .map_err(|error| error.with_index(self.statements.position()))?;
                 self.statements.push_empty_result();
                 Ok(())
@@ -208,6 +211,21 @@ impl OpenRun {
                 Err(refusal("unknown_operation", detail).into())
             }
         }
+    }
+
+    /// Changes the transaction's catalog. Its deferred triggers stay pending.
+    fn define(&mut self, change: &ChangeCatalog) -> Result<(), DecideError> {
+        let has_triggers = self.statements.session.has_deferred_triggers();
+        let former = has_triggers.then(|| self.overlay().catalog().sql().clone());
+        let definitions = self.definitions.get_or_insert_default();
+        self.context.write(|writer| definitions.run(writer, change))?;
+        if let Some(former) = former {
+            let current = self.context.decider.overlay.catalog().sql();
+            let session = &mut self.statements.session;
+            let rebound = session.rebind_triggers(former.catalog(), current.catalog());
+            rebound.map_err(|error| to_refusal(&error))?;
+        }
+        Ok(())
     }
 
     /// Completes the steps of a SQL transaction, and returns their results.

@@ -14,7 +14,7 @@ use crate::query::sql::{NoticeLog, SqlOrigin};
 /// The session state, notices and results that the steps of one transaction accumulate.
 #[derive(Default)]
 pub(in crate::decide) struct StatementSteps {
-    session: SessionState,
+    pub(in crate::decide) session: SessionState,
     notices: NoticeLog,
     results: Vec<SqlResultSet>,
     result_bytes: usize,
@@ -32,7 +32,8 @@ impl StatementSteps {
     }
 
     /// Runs the statements of `step`, and appends their results. A step with a `violation_sqlstate`
-    /// validates a constraint: it fails if its query returns any row.
+    /// validates a constraint: it fails if its query returns any row. A step without statements
+    /// fires the deferred triggers.
     pub(in crate::decide) fn run(
         &mut self,
         writer: &mut OverlayWriter<'_>,
@@ -51,6 +52,9 @@ impl StatementSteps {
         let results =
             run_request(writer, &request, principal, &mut self.notices, bytes_max, Some(session));
         writer.overlay.sql.skips_triggers = false;
+        if let Some(internal) = &mut internal {
+            self.session.take_triggers_from(internal);
+        }
         for result in results.map_err(|error| error.with_index_offset(position))? {
             if !step.violation_sqlstate.is_empty() && result.row_count > 0 {
                 return Err(report_violation(step, &result).with_index(self.position()));

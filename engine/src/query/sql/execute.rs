@@ -115,7 +115,8 @@ pub fn execute(
     execute_with_state(schema, host, run, who, limits, result_bytes_max, None)
 }
 
-/// Like [`execute`]. With a `state`, the session starts from it and updates it.
+/// Like [`execute`]. With a `state`, the session starts from it and updates it, and deferred
+/// triggers stay pending until a request without statements.
 pub(crate) fn execute_with_state(
     schema: &SqlSchema,
     host: &mut dyn SqlHost,
@@ -140,6 +141,7 @@ pub(crate) fn execute_with_state(
         steps_max: limits.steps_max,
         parsed_bytes: 0,
         statement: None,
+        is_step: state.is_some(),
     };
     let zone = SessionZone::find(run.settings.get("timezone").map_or("UTC", String::as_str));
     let result = zone.map(|zone| execution.session.set_zone(zone));
@@ -164,13 +166,14 @@ pub(crate) fn execute_with_state(
             if who.is_developer() {
                 execution.session.allow_identity_changes();
             }
-            if let Some(state) = &state {
-                execution.session.restore_state(state)?;
-            }
+            let results = match state {
+                Some(state) => execution.run_step(&run.statements, state),
+                None => execution.run_statements(&run.statements),
+            };
             // Keep failed statements out of the query statistics, unless a limit or the host caused
             // the failure. In invalid SQL, a value can look like an identifier, as in `values
             // ("secret")`, and would not be redacted.
-            execution.run_statements(&run.statements).inspect_err(|error| {
+            results.inspect_err(|error| {
                 if !matches!(error.kind, ErrorKind::Limit | ErrorKind::Host) {
                     super::trace::discard_trace();
                 }
@@ -181,9 +184,6 @@ pub(crate) fn execute_with_state(
             "only owners and developers can run SQL statements",
         )),
     });
-    if let Some(state) = state {
-        *state = execution.session.save_state();
-    }
     let steps = execution.session.meter().steps() + execution.parsed_bytes * PARSE_STEPS_PER_BYTE;
     super::trace_session(execution.session.meter());
     let failed_statement = execution.statement.filter(|_| result.is_err());
@@ -238,6 +238,8 @@ struct RequestExecution<'a> {
     parsed_bytes: u64,
     /// The position of the running statement.
     statement: Option<u32>,
+    /// Whether the transaction continues after the request.
+    is_step: bool,
 }
 
 impl RequestExecution<'_> {
@@ -353,12 +355,28 @@ impl RequestExecution<'_> {
         Ok(results)
     }
 
+    /// Runs statements in the transaction of `state`, or its deferred triggers if there are none.
+    fn run_step(
+        &mut self,
+        sources: &[String],
+        state: &mut SessionState,
+    ) -> SqlResult<Vec<SqlResultSet>> {
+        self.session.restore_state(state)?;
+        if sources.is_empty() {
+            return self.session.fire_postponed_triggers(state).map(|()| Vec::new());
+        }
+        self.session.resume_triggers(state);
+        let results = self.run_statements(sources)?;
+        *state = self.session.save_state();
+        self.session.postpone_triggers(state).map(|()| results)
+    }
+
     /// Runs statements. Each result has a list of columns and one JSON array per row.
     fn run_statements(&mut self, sources: &[String]) -> SqlResult<Vec<SqlResultSet>> {
         let mut results = Vec::with_capacity(sources.len());
         for (position, source) in (0..).zip(sources) {
             self.statement = Some(position);
-            self.session.set_has_next_statement(results.len() + 1 < sources.len());
+            self.session.set_has_next_statement(self.is_step || results.len() + 1 < sources.len());
             let mut result = self.run_source(source, &[])?;
             for row in &mut result.rows {
                 for (value, (_, column_type)) in row.iter_mut().zip(result.row_type.fields()) {

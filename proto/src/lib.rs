@@ -36,6 +36,8 @@ pub const FEATURE_LEVEL_10: u32 = 10;
 /// The value of `Index::replaces` that makes a `CreateIndex` command rebuild the existing text
 /// index of the same name. It is never stored.
 pub const REPLACES_BY_NAME: u32 = u32::MAX;
+/// The value of `Index::replaces` in a [staged](Index::is_staged) index. It needs feature level 10.
+pub const REPLACES_LATER: u32 = u32::MAX - 1;
 /// The SQLSTATE of a table in `SqlDefinitions::unavailable`. Its HTTP status is 503.
 pub const SQLSTATE_UNAVAILABLE: &str = "57P03";
 /// From this level on, events record the total bytes of history written before them.
@@ -49,6 +51,23 @@ impl refusal_reason::Kind {
     /// The value of a `reason` field, which can be boxed.
     pub fn into_field<T: From<RefusalReason>>(self) -> Option<T> {
         Some(RefusalReason { kind: Some(self) }.into())
+    }
+}
+
+impl Index {
+    /// Whether this is a replacement that is built in advance, beside any index of the same name.
+    /// Once it is ready, a `CreateIndex` with its definition adopts it instead of starting a build.
+    /// Until then, any change of the table's SQL definition discards it.
+    pub fn is_staged(&self) -> bool {
+        self.replaces == REPLACES_LATER
+    }
+
+    /// Whether both have the same name, fields, uniqueness and filter.
+    pub fn has_same_key(&self, other: &Self) -> bool {
+        self.name == other.name
+            && self.fields == other.fields
+            && self.unique == other.unique
+            && self.filter == other.filter
     }
 }
 

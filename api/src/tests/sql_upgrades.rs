@@ -7,7 +7,10 @@
 use aerodb_api_core::caller::{Caller, RouteAccess};
 use aerodb_api_core::catalog_change::{CatalogChangeSet, change_catalog};
 use aerodb_proto::catalog_change::Change;
-use aerodb_proto::{ChangePolicies, ChangeSql, ChangeSqlTable, SqlTableSchema, change_policies};
+use aerodb_proto::{
+    ChangePolicies, ChangeSql, ChangeSqlTable, CreateIndex, DropIndex, SqlTableSchema,
+    change_policies,
+};
 use serde_json::json;
 
 use super::*;
@@ -38,6 +41,16 @@ impl TestApi {
                 ..ChangePolicies::default()
             }));
         }
+        self.edit_record(name, edit, changes).await;
+    }
+
+    /// Replaces the record of a table, together with other `changes`.
+    async fn edit_record(
+        &self,
+        name: &str,
+        edit: fn(&mut SqlTableSchema),
+        mut changes: Vec<Change>,
+    ) {
         let view = self.state.local().unwrap();
         let mut record = *view.collection(name).unwrap().sql_table.clone().unwrap();
         edit(&mut record);
@@ -206,5 +219,124 @@ async fn an_upgrade_keeps_native_policies_builds_indexes_and_reports_changed_cal
     api.run_sql("drop policy p on contested").await;
     assert_eq!(api.list_policy_names("contested"), ["p 2"]);
     assert_eq!(find("contested").policies[0].using, "{}");
+    api.end().await;
+}
+
+impl TestApi {
+    /// Gives a table the record and the unique indexes of feature level 9.
+    async fn downgrade_keys(&self, name: &str) {
+        let mut changes = Vec::new();
+        let table = self.state.local().unwrap().collection(name).unwrap();
+        for mut index in table.indexes.clone() {
+            let drop = DropIndex { collection: name.to_owned(), name: index.name.clone() };
+            changes.push(Change::DropIndex(drop));
+            for field in &mut index.fields {
+                field.path = field.path.replace(".$interval", "").replace(".$text", "");
+            }
+            if index.unique && index.fields[0].path != "id" {
+                let create = CreateIndex { collection: name.to_owned(), index: Some(index) };
+                changes.push(Change::CreateIndex(create));
+            }
+        }
+        self.edit_record(name, remove_typed_records, changes).await;
+        let is_building = || !self.state.local().unwrap().builds().unwrap().is_empty();
+        let built = async {
+            while is_building() {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        timeout(PATIENCE, built).await.unwrap();
+    }
+
+    /// Waits until no check of the advisor `kind` is pending, and returns its warnings.
+    async fn wait_for_warnings(&self, kind: &str) -> Vec<Value> {
+        let checked = async {
+            loop {
+                let report = self.get("/admin/advisors").await.json();
+                let mut findings = report["items"].as_array().unwrap().clone();
+                findings.retain(|finding| finding["kind"] == kind);
+                if findings.iter().all(|finding| finding["severity"] == "warning") {
+                    return findings;
+                }
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        };
+        timeout(PATIENCE, checked).await.unwrap()
+    }
+
+    async fn assert_duplicate(&self, insert: &str) {
+        let error = self.fail_sql(insert, 409).await.to_string();
+        assert!(error.contains("23505"), "{insert}: {error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upgrade_converts_unique_keys_unless_rows_conflict() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "create table plans (span interval primary key, data jsonb);
+         create unique index plans_code on plans ((data ->> 'code'));
+         create table clashing (id int primary key, span interval unique)",
+    )
+    .await;
+    api.run_sql(r#"insert into plans values ('1 day', '{"code": 1}')"#).await;
+    api.downgrade_keys("plans").await;
+    api.downgrade_keys("clashing").await;
+    api.run_sql("insert into clashing values (1, '1 day'), (2, '24 hours')").await;
+
+    api.run_upgrade().await;
+    let warnings = api.wait_for_warnings("unique_key_outdated").await;
+    let [warning] = &warnings[..] else { panic!("{warnings:?}") };
+    assert_eq!(warning["object"], "unique keys on clashing");
+    api.assert_duplicate("insert into plans values ('24 hours')").await;
+    api.assert_duplicate(r#"insert into plans values ('2 days', '{"code": "1"}')"#).await;
+    api.assert_duplicate("insert into clashing values (3, '1 day')").await;
+
+    // Later DDL rebuilds nothing, and the failed conversion has left no index behind.
+    let list_indexes =
+        |name: &str| api.state.local().unwrap().collection(name).unwrap().indexes.clone();
+    let converted = list_indexes("plans");
+    api.run_sql("alter table plans add note text").await;
+    assert_eq!(list_indexes("plans"), converted);
+    assert_eq!(list_indexes("clashing").len(), 1);
+
+    api.run_sql("delete from clashing where id = 2").await;
+    api.run_sql(warning["sql"].as_str().unwrap()).await;
+    assert!(api.wait_for_warnings("unique_key_outdated").await.is_empty());
+    api.assert_duplicate("insert into clashing values (2, '24 hours')").await;
+    api.end().await;
+}
+
+/// Changes the result of an expression for the last row, as a corrected function would.
+fn correct_expression(record: &mut SqlTableSchema) {
+    remove_typed_records(record);
+    record.source = record.source.replace("1499", "1500");
+    for column in &mut record.columns {
+        column.expression = column.expression.replace("1499", "1500");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upgrade_reports_stale_generated_values_with_their_repair() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "create table scores (
+           id int primary key,
+           half numeric generated always as (id / 2.0) stored,
+           capped int generated always as (least(id, 1499)) stored)",
+    )
+    .await;
+    api.run_sql("insert into scores (id) select generate_series(1, 1500)").await;
+    api.edit_record("scores", correct_expression, Vec::new()).await;
+
+    api.run_upgrade().await;
+    let warnings = api.wait_for_warnings("generated_value_stale").await;
+    let [warning] = &warnings[..] else { panic!("{warnings:?}") };
+    assert_eq!(warning["object"], "column capped of scores");
+    assert_eq!(api.run_sql("select max(capped) from scores").await, json!([[1499]]));
+
+    api.run_sql(warning["sql"].as_str().unwrap()).await;
+    assert!(api.wait_for_warnings("generated_value_stale").await.is_empty());
+    assert_eq!(api.run_sql("select max(capped) from scores").await, json!([[1500]]));
     api.end().await;
 }

@@ -46,6 +46,7 @@ pub use export::{
     SchemaAdvisor, SchemaDiff, SchemaFinding, TableRelationship, ViewExposure, describe_remainder,
     diff_catalogs, list_relationships, list_storage_policies, plan_dump, render_attempt,
 };
+pub use migration::row_selections::{GeneratedColumn, render_reindex};
 pub use migration::script_parts::{ScriptPart, ScriptSplitter, ScriptSummary};
 pub use migration::test_script::{
     TestAction, TestInclude, TestLibrary, TestStatement, find_test_includes, read_test_script,
@@ -71,8 +72,8 @@ pub use planning::search_path::qualify_definition;
 pub use planning::stored_state::PlannerCache;
 pub use planning::table_changes::CollectionOrigins;
 pub use planning::upgrade::{
-    CatalogUpgrade, InferredOwners, NewTranslation, are_definitions_outdated, infer_policy_owners,
-    is_table_outdated, plan_upgrade, read_translations,
+    CatalogUpgrade, InferredOwners, KeyConversion, NewTranslation, are_definitions_outdated,
+    infer_policy_owners, is_table_outdated, plan_key_conversion, plan_upgrade, read_translations,
 };
 pub use planning::{
     CollectionChange, DefinitionError, DefinitionPlan, SqlFile, StoredCatalog, StoredCollection,

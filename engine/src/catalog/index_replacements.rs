@@ -9,6 +9,8 @@
 //! everything switches at one revision. The replacement of a unique index fails if two strings
 //! denote the same timestamp. Nothing switches then, and the index reports the reason.
 //!
+//! A [staged](Index::is_staged) replacement waits for a command, so it is not swapped in here.
+//!
 //! A *reference* is a foreign key. It is stored as an index on the referring field.
 
 use aerodb_proto as proto;
@@ -66,7 +68,7 @@ pub(crate) fn settle(
     collection.indexes.extend(new_replacements);
     // Swap in all replacements together, once the last one is ready.
     let failed = find_failed_rebuilds(collection);
-    let is_pending = |index: &Index| index.replaces != 0 && !failed.contains(&index.id);
+    let is_pending = |index: &Index| is_automatic_replacement(index) && !failed.contains(&index.id);
     let mut replacements = collection.indexes.iter().filter(|index| is_pending(index));
     if !replacements.all(|index| index.state() == IndexState::Ready) {
         return Ok(removed);
@@ -88,11 +90,9 @@ pub(crate) fn settle(
 
 /// Whether no index is being replaced, or is outdated at the latest feature level.
 pub(crate) fn has_current_indexes(collection: &Collection) -> bool {
+    let mut indexes = collection.indexes.iter().filter(|index| !index.is_staged());
     // `replaces` is the ID of the index that a replacement will succeed, and 0 in other indexes.
-    collection
-        .indexes
-        .iter()
-        .all(|index| index.replaces == 0 && !needs_rebuild(index, proto::FEATURE_LEVEL))
+    indexes.all(|index| index.replaces == 0 && !needs_rebuild(index, proto::FEATURE_LEVEL))
         && list_date_time_fields(collection) == collection.date_time_fields()
 }
 
@@ -111,6 +111,11 @@ fn list_date_time_fields(collection: &Collection) -> Vec<String> {
 /// Whether an index can be replaced: it is not a replacement, a reference or a failed index.
 fn is_replaceable(index: &Index) -> bool {
     index.replaces == 0 && index.reference.is_none() && index.state() != IndexState::Failed
+}
+
+/// Whether an index is a replacement that [`settle`] swaps in.
+fn is_automatic_replacement(index: &Index) -> bool {
+    index.replaces != 0 && !index.is_staged()
 }
 
 /// Whether an index needs a rebuild regardless of its fields.
@@ -138,7 +143,7 @@ fn drop_obsolete(
     feature_level: u32,
 ) -> Result<Vec<u32>, Error> {
     let mut removed = Vec::new();
-    for replacement in collection.indexes.iter().filter(|index| index.replaces != 0) {
+    for replacement in collection.indexes.iter().filter(|index| is_automatic_replacement(index)) {
         let replaced = collection
             .indexes
             .iter()

@@ -29,7 +29,7 @@ use crate::storage::state::keys;
 /// step was prepared. If there are more, the step is refused and prepared again.
 const EVENTS_MAX: usize = 50_000;
 
-/// Creates an index and starts its build.
+/// Creates an index and starts its build, or adopts a staged index with the same definition.
 pub(super) fn create(
     overlay: &mut Overlay,
     create: &proto::CreateIndex,
@@ -47,14 +47,18 @@ pub(super) fn create(
     }
     let level = overlay.feature_level();
     new.text = new.text.map(|text| index_rebuilds::with_latest_tokenizer(text, level));
-    if collection.indexes.iter().any(|index| index.name == new.name) {
+    let is_staged = new.is_staged();
+    if is_staged {
+        overlay.require_level(proto::FEATURE_LEVEL_10, "Staging an index")?;
+    }
+    if collection.indexes.iter().any(|it| it.name == new.name && it.is_staged() == is_staged) {
         let detail =
             format!("collection {:?} already has an index named {:?}", collection.name, new.name);
         return Err(refusal("index_exists", detail).into());
     }
     // A temporary index that is being built to replace another does not count against the limit.
     let others = collection.indexes.iter().filter(|index| index.replaces == 0);
-    if others.count() >= limits.indexes_max {
+    if !is_staged && others.count() >= limits.indexes_max {
         let detail = format!(
             "the collection has reached the limit of {} indexes: drop one first",
             limits.indexes_max
@@ -66,6 +70,13 @@ pub(super) fn create(
     }
     if let Some(level) = crate::document::index::find_function_level(&new) {
         overlay.require_level(level, "An index with a function")?;
+    }
+    if let Some(staged) = collection.indexes.iter_mut().find(|it| it.has_same_key(&new))
+        && staged.is_staged()
+        && staged.state() == IndexState::Ready
+    {
+        staged.replaces = 0;
+        return replace_collection(overlay, collection, stamp, Vec::new(), Vec::new());
     }
     let date_time_fields =
         index_replacements::select_read_fields(&new, collection.date_time_fields())?;
@@ -83,7 +94,7 @@ pub(super) fn create(
         reads_times: overlay.feature_level() >= proto::FEATURE_LEVEL_6,
         collates_whole_strings: crate::document::index::needs_whole_collation(&new, level),
         date_time_fields,
-        replaces: 0,
+        replaces: if is_staged { proto::REPLACES_LATER } else { 0 },
         ..new
     });
     replace_collection(overlay, collection, stamp, Vec::new(), Vec::new())
@@ -97,7 +108,8 @@ pub(super) fn drop(
 ) -> Result<OperationDecision, DecideError> {
     let mut collection =
         load_writable_collection(overlay, &drop.collection, "nothing was dropped")?;
-    let Some(at) = collection.indexes.iter().position(|index| index.name == drop.name) else {
+    let is_requested = |index: &proto::Index| index.name == drop.name && !index.is_staged();
+    let Some(at) = collection.indexes.iter().position(is_requested) else {
         let detail = format!("collection {:?} has no index named {:?}", collection.name, drop.name);
         return Err(refusal("index_not_found", detail).into());
     };

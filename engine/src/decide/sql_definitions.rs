@@ -166,10 +166,15 @@ fn check_typed_records(overlay: &Overlay, bytes: usize) -> Result<(), DecideErro
     Ok(check_size("the SQL records and comments", bytes, TYPED_RECORDS_BYTES_MAX)?)
 }
 
-fn store_record(overlay: &mut Overlay, collection: Collection) -> Result<Effect, DecideError> {
+/// Stores `collection` without its staged indexes, which were planned for the earlier definition.
+fn store_record(overlay: &mut Overlay, mut collection: Collection) -> Result<Effect, DecideError> {
+    let mut cleared_indexes = Vec::new();
+    for index in collection.indexes.extract_if(.., |index| index.is_staged()) {
+        overlay.forget_owners(keys::index_prefix(collection.id, index.id));
+        cleared_indexes.push(index.id);
+    }
     overlay.catalog_mut().insert(collection.clone())?;
-    let change =
-        proto::ChangeCollection { collection: Some(collection), cleared_indexes: Vec::new() };
+    let change = proto::ChangeCollection { collection: Some(collection), cleared_indexes };
     Ok(Effect { kind: Some(Kind::ChangeCollection(change)) })
 }
 

@@ -36,6 +36,11 @@ const KINDS: Record<Finding['kind'], { title: string; tab?: string; danger?: str
   policy_owner_unknown: { title: 'Policy may be left over from SQL', tab: 'policies' },
   function_call_changed: { title: 'Call now reaches your function' },
   index_translation_changed: { title: 'Index changed by an upgrade', tab: 'indexes' },
+  unique_key_outdated: { title: 'Unique key compares stored values', tab: 'indexes' },
+  generated_value_stale: {
+    title: 'Generated values may be outdated',
+    danger: 'Stored values change, and the update fires triggers and webhooks.',
+  },
   policy_translation_changed: { title: 'Upgrade changed a policy', tab: 'policies' },
   anonymous_definer: {
     title: 'Definer function is open to anonymous callers',

@@ -528,13 +528,15 @@ fn read_assigned_columns(
 
 impl DefinitionReader {
     /// `REINDEX` marks indexes as new, so that the planner gives them the key forms of this
-    /// release, such as trigrams. Indexes that already have those are not rebuilt.
+    /// release, such as trigrams. Indexes that already have those are not rebuilt. `REINDEX TABLE`
+    /// also repeats the checks of rows that failed during an upgrade.
     pub(crate) fn reindex(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         cursor.is_at("(").then(|| cursor.take_group()).transpose()?;
         if cursor.eat_any(&["index", "table"]).is_some() {
             cursor.eat("concurrently");
             let (schema, name) = cursor.read_key()?;
             for (key, table) in self.model.tables.iter_mut().filter(|(key, _)| key.0 == schema) {
+                table.is_reindexed |= key.1 == name;
                 for index in table.indexes.iter_mut().filter(|it| key.1 == name || it.name == name)
                 {
                     index.origin = self.origin;

@@ -135,6 +135,7 @@ fn remove_history(table: &ModelTable) -> ModelTable {
     let mut table = table.clone();
     table.origin = None;
     table.is_new = false;
+    table.is_reindexed = false;
     table.stored_key = None;
     table.column_edits.clear();
     table.rewritten_columns.clear();

@@ -200,6 +200,8 @@ pub struct TableDeclaration {
     pub(crate) origin: StatementOrigin,
     /// One of the current statements created it.
     pub(crate) is_new: bool,
+    /// One of the current statements is a `REINDEX TABLE` of it.
+    pub(crate) is_reindexed: bool,
     /// The table's stored name, if the current statements have renamed it.
     pub(crate) stored_key: Option<ObjectKey>,
     /// The columns that the current statements add, rename and drop, in order.

@@ -25,8 +25,13 @@ fn needs_normalized_keys(model: &DefinitionModel, table: &ModelTable) -> bool {
         })
 }
 
+/// Whether `table` has keys from below feature level 10 that are not yet normalized.
+pub(super) fn has_outdated_keys(model: &DefinitionModel, table: &ModelTable) -> bool {
+    !table.has_normalized_keys && needs_normalized_keys(model, table)
+}
+
 /// Sets `has_normalized_keys` on the changed tables that need it. A table with such keys from below
-/// feature level 10 keeps its indexes, because its rows could make a rebuild fail.
+/// feature level 10 is left to the upgrade, because its rows could make a rebuild fail.
 fn choose_normalized_keys(
     old: &DefinitionModel,
     model: &mut DefinitionModel,
@@ -43,7 +48,7 @@ fn choose_normalized_keys(
             None => old.tables.get(key),
         };
         let is_normalized = needs_normalized_keys(model, table)
-            && stored.is_none_or(|it| it.has_normalized_keys || !needs_normalized_keys(old, it));
+            && stored.is_none_or(|it| !has_outdated_keys(old, it));
         if is_normalized != table.has_normalized_keys {
             chosen.push((key.clone(), is_normalized));
         }

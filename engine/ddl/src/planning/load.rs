@@ -202,7 +202,7 @@ fn find_phase(statement: &ScriptStatement<'_>) -> LoadPhase {
 
 /// Returns the name of the SQL table that `collection` stores. Returns `None` for a collection that
 /// SQL did not create, including a copy whose record still describes the original.
-pub(super) fn find_table_key(collection: &str, record: &SqlTableSchema) -> Option<ObjectKey> {
+pub(crate) fn find_table_key(collection: &str, record: &SqlTableSchema) -> Option<ObjectKey> {
     let schema = if record.schema.is_empty() { "public" } else { &record.schema };
     let name = if record.name.is_empty() { collection } else { &record.name };
     let key = (schema.to_owned(), name.to_owned());

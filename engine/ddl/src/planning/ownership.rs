@@ -25,6 +25,7 @@ use aerodb_sql::SqlResult;
 use super::rebound_calls::list_rebound;
 use super::stored_state::StoredState;
 use super::table_changes::CollectionOrigins;
+use super::upgrade::repeat_row_checks;
 use crate::derivation::CatalogDerivation;
 use crate::derivation::codec::{decode_translation, encode_translation};
 use crate::derivation::typed_records::{RecordEncoder, has_shared_objects};
@@ -92,6 +93,11 @@ impl RecordedChange<'_> {
                     recorded,
                     &mut owned,
                 ));
+            }
+            if let Some(translation) = &mut record.translation
+                && let Some(table) = wanted.model.tables.get(&*key)
+            {
+                repeat_row_checks(&wanted.model, table, &mut translation.findings);
             }
         }
         encoder.complete_definitions(definitions)?;
@@ -192,6 +198,11 @@ impl RecordedChange<'_> {
             }
             SqlUpgradeOutcome::Kept => false,
             SqlUpgradeOutcome::Ambiguous => true,
+            // Only the leader, which reads the rows, can resolve these.
+            SqlUpgradeOutcome::KeysPending
+            | SqlUpgradeOutcome::KeysKept
+            | SqlUpgradeOutcome::ValuesPending
+            | SqlUpgradeOutcome::ValuesStale => true,
         });
     }
 }

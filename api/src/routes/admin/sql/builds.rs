@@ -133,7 +133,9 @@ pub(super) fn is_building(collection: &proto::Collection) -> Result<bool, Proble
 
 fn is_in_progress(collection: &proto::Collection, work: &BackgroundWork) -> Result<bool, Problem> {
     let table = &collection.name;
-    let mut failed = collection.indexes.iter().filter(|it| it.state() == IndexState::Failed);
+    // No statement depends on a staged index, which belongs to an upgrade.
+    let mut indexes = collection.indexes.iter().filter(|index| !index.is_staged());
+    let mut failed = indexes.clone().filter(|it| it.state() == IndexState::Failed);
     match work {
         BackgroundWork::Index(name) | BackgroundWork::UniqueIndex(name) => {
             if let Some(index) = failed.find(|index| index.name == *name) {
@@ -141,7 +143,6 @@ fn is_in_progress(collection: &proto::Collection, work: &BackgroundWork) -> Resu
                     format!("could not build index \"{name}\" of \"{table}\": {}", index.failure);
                 return Err(Problem::new(Code::IndexFailed, detail).with(OBJECT, table.as_str()));
             }
-            let mut indexes = collection.indexes.iter();
             Ok(indexes.any(|index| index.name == *name && index.state() == IndexState::Building))
         }
         BackgroundWork::References => {

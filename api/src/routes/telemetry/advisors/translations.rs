@@ -3,8 +3,9 @@
 //! After an upgrade, the leader translates each SQL table into native policies and indexes again,
 //! and stores what changed or failed with the translation. This module explains those entries.
 
+use aerodb_ddl::{GeneratedColumn, render_reindex};
 use aerodb_engine::StateView;
-use aerodb_proto::{Collection, SqlTranslation, SqlUpgradeOutcome};
+use aerodb_proto::{Collection, SqlTranslation, SqlUpgradeFinding, SqlUpgradeOutcome};
 
 use super::{AdvisorFinding, AdvisorKind, AdvisorSeverity};
 
@@ -74,6 +75,30 @@ fn describe_findings(collection: &Collection, translation: &SqlTranslation) -> V
                  those of the earlier release stay in force. Compare `aerodb index list` with the \
                  table's definition, and drop and create any index that is missing.",
             ),
+            SqlUpgradeOutcome::KeysPending => (
+                AdvisorKind::UniqueKeyOutdated,
+                AdvisorSeverity::Info,
+                "An upgrade is converting the keys on intervals and JSON paths to compare as SQL \
+                 does. They stay enforced meanwhile.",
+            ),
+            SqlUpgradeOutcome::KeysKept => (
+                AdvisorKind::UniqueKeyOutdated,
+                AdvisorSeverity::Warning,
+                "The keys on intervals and JSON paths still compare stored values, so '24 hours' \
+                 differs from '1 day', and 1 from \"1\".",
+            ),
+            SqlUpgradeOutcome::ValuesPending => (
+                AdvisorKind::GeneratedValueStale,
+                AdvisorSeverity::Info,
+                "An upgrade is comparing the stored values with their expressions.",
+            ),
+            SqlUpgradeOutcome::ValuesStale => (
+                AdvisorKind::GeneratedValueStale,
+                AdvisorSeverity::Warning,
+                "An upgrade can correct the result of a function, but rewrites no rows. The fix \
+                 updates them, which fires triggers and webhooks, and then repeats this check. For \
+                 a large table, run it with `aerodb sql --batched`.",
+            ),
         };
         // For outcomes that are not about a policy, the field `policy` describes the definition.
         let subject = &found.policy;
@@ -82,6 +107,11 @@ fn describe_findings(collection: &Collection, translation: &SqlTranslation) -> V
             SqlUpgradeOutcome::Rebuilt | SqlUpgradeOutcome::RebuildRefused => {
                 format!("{subject} on {}", collection.name)
             }
+            SqlUpgradeOutcome::KeysPending | SqlUpgradeOutcome::KeysKept => {
+                format!("unique keys on {}", collection.name)
+            }
+            SqlUpgradeOutcome::ValuesPending => format!("generated columns of {}", collection.name),
+            SqlUpgradeOutcome::ValuesStale => format!("column {subject} of {}", collection.name),
             _ => format!("policy {subject:?} on {}", collection.name),
         };
         let is_outside_tables =
@@ -91,9 +121,23 @@ fn describe_findings(collection: &Collection, translation: &SqlTranslation) -> V
             severity,
             object,
             collection: (!is_outside_tables).then(|| collection.name.clone()),
-            detail: detail.to_owned(),
-            sql: None,
+            detail: format!("{detail} {}", found.detail).trim_end().to_owned(),
+            sql: render_fix(collection, found),
         });
     }
     findings
+}
+
+fn render_fix(collection: &Collection, finding: &SqlUpgradeFinding) -> Option<String> {
+    let record = collection.sql_table.as_deref()?;
+    let reindex = render_reindex(&collection.name, record)?;
+    match finding.outcome() {
+        SqlUpgradeOutcome::KeysKept => Some(reindex),
+        SqlUpgradeOutcome::ValuesStale => {
+            let columns = GeneratedColumn::list(&collection.name, record);
+            let column = columns.iter().find(|column| column.name == finding.policy)?;
+            Some(format!("{}\n{reindex}", column.render_repair()))
+        }
+        _ => None,
+    }
 }

@@ -52,6 +52,7 @@ pub(crate) fn encode_table(
         // Not stored: these track what the statements being planned do to the table.
         origin: _,
         is_new: _,
+        is_reindexed: _,
         stored_key: _,
         column_edits: _,
         rewritten_columns: _,
@@ -137,6 +138,7 @@ pub(crate) fn decode_table(
         inexact_columns: inexact.map(|column| column.name.clone()).collect(),
         origin: None,
         is_new: false,
+        is_reindexed: false,
         stored_key: None,
         column_edits: Vec::new(),
         rewritten_columns: BTreeSet::new(),

@@ -8,13 +8,18 @@
 //! release would refuse cannot block the upgrade.
 
 mod policy_owners;
+mod row_checks;
 
 use std::collections::BTreeMap;
 
-use aerodb_proto::{NativeTable, Policy, SqlDefinitions, SqlTableSchema, SqlTranslation};
+use aerodb_proto::{
+    NativeTable, Policy, SqlDefinitions, SqlTableSchema, SqlTranslation, SqlUpgradeFinding,
+};
 use aerodb_sql::SqlResult;
 
 pub use policy_owners::{InferredOwners, infer_policy_owners};
+pub(super) use row_checks::repeat_row_checks;
+pub use row_checks::{KeyConversion, plan_key_conversion};
 
 use super::load::find_table_key;
 use super::ownership::{OBJECTS, avoid_names, is_untranslated};
@@ -47,6 +52,8 @@ pub struct NewTranslation {
     pub untranslated: Vec<String>,
     /// Descriptions of the calls that now resolve to a different function than before.
     pub rebound: Vec<String>,
+    /// The findings that make the leader check the table's rows once the record is stored.
+    pub row_checks: Vec<SqlUpgradeFinding>,
     /// Whether the table has SQL policies, and none of them can be translated.
     has_only_untranslated: bool,
 }
@@ -60,6 +67,7 @@ impl NewTranslation {
             plan: derived.native.clone(),
             untranslated,
             rebound: Vec::new(),
+            row_checks: Vec::new(),
             has_only_untranslated,
         }
     }
@@ -119,6 +127,7 @@ fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
             record.domain_columns.clone_from(&current.domain_columns);
         }
         let mut new = NewTranslation::new(&derived.translation, model.list_policies_on(key));
+        new.row_checks = row_checks::list_row_checks(model, &model.tables[key]);
         match &record.translation {
             Some(recorded) => keep_constraints(&mut new.plan, decode_translation(name, recorded)),
             // This is the upgrade to level 10, the only one that changes how calls resolve.

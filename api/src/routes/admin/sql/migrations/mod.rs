@@ -49,7 +49,7 @@ use history::{HistoryRecorder, MigrationEvent, MigrationRun};
 pub(super) use planning::read_inputs;
 use records::{AppliedMigration, MigrationLedger, MigrationProgress, compute_checksum};
 use runner::MigrationRunner;
-pub(super) use runner::exceeds_limit;
+pub(super) use runner::{exceeds_limit, query_string};
 pub(super) use statements::run_in_steps;
 
 /// The size of a request, which can contain all pending files.

@@ -364,12 +364,7 @@ impl MigrationRunner<'_> {
 
     /// The first value of a query's first row, which must be a string.
     pub(super) async fn query_string(&self, query: String) -> Result<Option<String>, Problem> {
-        let sql = proto::RunSql { statements: vec![query], ..Default::default() };
-        let request = SqlRequest { mode: SqlMode::ReadOnly, ..SqlRequest::new(sql) };
-        let outcome = run_sql(self.state, self.caller, request).await?;
-        let json = outcome.results.results.first().map_or(&b"[]"[..], |set| &set.json[..]);
-        let rows: Value = serde_json::from_slice(json).map_err(Problem::internal)?;
-        Ok(rows[0][0].as_str().map(str::to_owned))
+        query_string(self.state, self.caller, query).await
     }
 
     /// The condition for the next batch of `rows`, and the state after that batch.
@@ -379,26 +374,12 @@ impl MigrationRunner<'_> {
         rows: &RowSelection,
         rows_max: u64,
     ) -> Result<(String, RunState), Problem> {
-        let RowSelection { table, alias, key, is_key_text, filter } = rows;
-        let Some(key) = key else { return Ok((format!("({filter})"), run.clone().finish_step())) };
-        let encode = |operand: String| {
-            if *is_key_text { format!("convert_to({operand}, 'UTF8')") } else { operand }
+        let after = run.cursor.as_deref();
+        let Some(query) = rows.render_bound_query(after, rows_max >> run.halvings) else {
+            return Ok((format!("({})", rows.filter), run.clone().finish_step()));
         };
-        let column = encode(format!("{alias}.{key}"));
-        let compare = |operator: &str, value: &Option<String>| match value {
-            Some(value) => {
-                let bound = encode(quote_string(value));
-                format!("{column} {operator} {bound}")
-            }
-            None => "true".to_owned(),
-        };
-        let (after, offset) = (compare(">", &run.cursor), (rows_max >> run.halvings).max(1) - 1);
-        let query = format!(
-            "select {alias}.{key}::text as aerodb_bound from {table} {alias} where {after} \
-             order by {column} limit 1 offset {offset}"
-        );
         let bound = self.query_string(query).await?;
-        let condition = format!("{after} and {} and ({filter})", compare("<=", &bound));
+        let condition = rows.render_batch(after, bound.as_deref());
         let mut next = run.clone();
         next.progress.batches += 1;
         next.cursor = bound;
@@ -519,6 +500,20 @@ impl MigrationRunner<'_> {
                       fix the rows and create it again";
         started.wait(self.state, revision).await.map(drop).map_err(|it| it.advising(advice))
     }
+}
+
+/// Runs a read-only query, and returns the first value of its first row if that is a string.
+pub(in crate::routes::admin::sql) async fn query_string(
+    state: &ApiState,
+    caller: &Caller,
+    query: String,
+) -> Result<Option<String>, Problem> {
+    let sql = proto::RunSql { statements: vec![query], ..Default::default() };
+    let request = SqlRequest { mode: SqlMode::ReadOnly, ..SqlRequest::new(sql) };
+    let outcome = run_sql(state, caller, request).await?;
+    let json = outcome.results.results.first().map_or(&b"[]"[..], |set| &set.json[..]);
+    let rows: Value = serde_json::from_slice(json).map_err(Problem::internal)?;
+    Ok(rows[0][0].as_str().map(str::to_owned))
 }
 
 /// Whether the file is current or applied. Fails if it differs, or another file is current.

@@ -5,9 +5,14 @@
 //!
 //! It submits ordinary catalog changes, each of which stores a table's record together with its
 //! policies. The records are its only state, so any leader continues where another one stopped.
+//!
+//! It then does the work that depends on the rows: see [`unique_keys`] and [`generated_values`].
 
+mod generated_values;
 mod steps;
+mod unique_keys;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_ddl::{are_definitions_outdated, is_table_outdated};
@@ -25,7 +30,7 @@ use aerodb_api_core::audit::with_audit_entry_by;
 use aerodb_api_core::caller::{Caller, RouteAccess};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
-use steps::UpgradeCommand;
+use steps::{UpgradeCommand, UpgradeStep};
 
 /// How often the leader looks for outdated records. A restore can bring some back at any time.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -42,7 +47,7 @@ async fn watch_catalog(state: ApiState) {
     loop {
         tokio::time::sleep(pause).await;
         let is_due = state.handle().is_leader()
-            && has_outdated_records(&state)
+            && (has_outdated_records(&state) || has_pending_checks(&state))
             && state.local().is_ok_and(|view| can_upgrade(&view));
         // A conflict only means that the catalog has changed meanwhile, so it causes no backoff.
         if is_due
@@ -71,6 +76,24 @@ fn has_outdated_records(state: &ApiState) -> bool {
         })
 }
 
+fn has_pending_checks(state: &ApiState) -> bool {
+    state.catalog().iter().any(|collection| {
+        has_finding(collection, SqlUpgradeOutcome::KeysPending)
+            || has_finding(collection, SqlUpgradeOutcome::ValuesPending)
+    })
+}
+
+fn has_finding(collection: &proto::Collection, outcome: SqlUpgradeOutcome) -> bool {
+    let translation = collection.sql_table.as_ref().and_then(|table| table.translation.as_ref());
+    // A dropped table keeps its record for snapshots.
+    collection.dropped().is_none()
+        && translation.is_some_and(|it| it.findings.iter().any(|found| found.outcome() == outcome))
+}
+
+fn list_tables_with(view: &StateView, outcome: SqlUpgradeOutcome) -> Vec<Arc<proto::Collection>> {
+    view.collections().into_iter().filter(|table| has_finding(table, outcome)).collect()
+}
+
 /// An unfinished migration has removed client access from its tables. The upgrade waits for it,
 /// because installing new policies would restore that access too early.
 fn can_upgrade(view: &StateView) -> bool {
@@ -83,21 +106,47 @@ async fn upgrade_catalog(state: &ApiState) -> Result<(), Problem> {
     if !can_upgrade(&view) {
         return Ok(());
     }
-    // Any other change of the catalog makes the next command fail with `conflict`.
-    let mut revision = view.catalog_revision();
+    let revision = view.catalog_revision();
     let planning = state.clone();
-    for step in run_planner(state, &caller, move || steps::plan_steps(&planning, &view)).await? {
-        let mut result = submit(state, &caller, step.command, revision).await;
+    if has_outdated_records(state) {
+        let steps =
+            run_planner(state, &caller, move || steps::plan_steps(&planning, &view)).await?;
+        let revision = submit_steps(state, &caller, steps, revision).await?;
+        tracing::info!(event = "sql_upgraded", revision, "upgraded the stored SQL definitions");
+    } else if list_tables_with(&view, SqlUpgradeOutcome::KeysPending).is_empty() {
+        // This comes last, because storing its result would discard a table's staged indexes.
+        let tables = list_tables_with(&view, SqlUpgradeOutcome::ValuesPending);
+        drop(view);
+        for table in tables {
+            generated_values::check_table(state, &caller, &table).await?;
+        }
+    } else {
+        let plan = move || unique_keys::plan_steps(&planning, &view);
+        let steps = run_planner(state, &caller, plan).await?;
+        submit_steps(state, &caller, steps, revision).await?;
+    }
+    Ok(())
+}
+
+/// Commits `steps`, which were planned at the catalog's `revision`, and returns its new revision.
+/// Any other change of the catalog makes the next command fail with `conflict`.
+async fn submit_steps(
+    state: &ApiState,
+    caller: &Caller,
+    steps: Vec<UpgradeStep>,
+    mut revision: u64,
+) -> Result<u64, Problem> {
+    for step in steps {
+        let mut result = submit(state, caller, step.command, revision).await;
         // While the command is refused permanently, try alternatives that change less.
         for fallback in step.fallbacks {
             if result.as_ref().is_err_and(|problem| !is_temporary(problem)) {
-                result = submit(state, &caller, fallback, revision).await;
+                result = submit(state, caller, fallback, revision).await;
             }
         }
         revision = result?;
     }
-    tracing::info!(event = "sql_upgraded", revision, "upgraded the stored SQL definitions");
-    Ok(())
+    Ok(revision)
 }
 
 /// Whether the same command may succeed later, in which case no fallback must replace it.
@@ -159,5 +208,9 @@ fn name_outcome(finding: &proto::SqlUpgradeFinding) -> &'static str {
         SqlUpgradeOutcome::Rebound => "rebound",
         SqlUpgradeOutcome::Rebuilt => "rebuilt",
         SqlUpgradeOutcome::RebuildRefused => "rebuild_refused",
+        SqlUpgradeOutcome::KeysPending => "keys_pending",
+        SqlUpgradeOutcome::KeysKept => "keys_kept",
+        SqlUpgradeOutcome::ValuesPending => "values_pending",
+        SqlUpgradeOutcome::ValuesStale => "values_stale",
     }
 }

@@ -17,8 +17,8 @@ use aerodb_engine::StateView;
 use aerodb_proto::catalog_change::Change;
 use aerodb_proto::change_policies::Change as PolicyChange;
 use aerodb_proto::{
-    ChangeSql, ChangeSqlTable, Collection, NativeTable, Policy, SqlTranslation, SqlUpgradeFinding,
-    SqlUpgradeOutcome,
+    ChangeSql, ChangeSqlTable, Collection, NativeTable, Policy, SqlTableSchema, SqlTranslation,
+    SqlUpgradeFinding, SqlUpgradeOutcome,
 };
 
 use super::super::errors::convert_error;
@@ -45,6 +45,31 @@ pub(super) struct UpgradeCommand {
     pub(super) findings: Vec<(String, SqlUpgradeFinding)>,
 }
 
+impl UpgradeCommand {
+    /// Stores `record`, with `findings` in place of those that have one of the outcomes `replaced`.
+    pub(super) fn replace_findings(
+        collection: &str,
+        mut record: SqlTableSchema,
+        replaced: &[SqlUpgradeOutcome],
+        findings: Vec<SqlUpgradeFinding>,
+    ) -> Self {
+        if let Some(translation) = &mut record.translation {
+            translation.findings.retain(|finding| !replaced.contains(&finding.outcome()));
+            translation.findings.extend_from_slice(&findings);
+        }
+        let table = ChangeSqlTable {
+            collection: collection.to_owned(),
+            table: Some(record),
+            requires_empty: false,
+        };
+        Self {
+            changes: Vec::new(),
+            records: ChangeSql { tables: vec![table], ..ChangeSql::default() },
+            findings: findings.into_iter().map(|found| (collection.to_owned(), found)).collect(),
+        }
+    }
+}
+
 pub(super) struct UpgradeStep {
     pub(super) command: UpgradeCommand,
     /// Tried in order if the leader refuses `command`. Each changes less than the one before.
@@ -69,7 +94,8 @@ pub(super) fn plan_steps(state: &ApiState, view: &StateView) -> Result<Vec<Upgra
     let upgrade = plan_upgrade(&catalog).map_err(|error| convert_error(&error))?;
     let mut steps: Vec<UpgradeStep> = Vec::new();
     for (record, new) in &upgrade.tables {
-        let step = plan_step(state, view, new, |translation| {
+        let step = plan_step(state, view, new, |mut translation| {
+            translation.findings.extend_from_slice(&new.row_checks);
             let mut table = record.clone();
             table.translation = Some(Box::new(translation));
             let change = ChangeSqlTable {
@@ -250,9 +276,15 @@ fn describe_rebuild(change: &Change) -> Option<String> {
     }
 }
 
-fn list_findings(outcome: SqlUpgradeOutcome, policies: &[String]) -> Vec<SqlUpgradeFinding> {
-    let describe =
-        |policy: &String| SqlUpgradeFinding { outcome: outcome.into(), policy: policy.clone() };
+pub(super) fn list_findings(
+    outcome: SqlUpgradeOutcome,
+    policies: &[String],
+) -> Vec<SqlUpgradeFinding> {
+    let describe = |policy: &String| SqlUpgradeFinding {
+        outcome: outcome.into(),
+        policy: policy.clone(),
+        detail: String::new(),
+    };
     policies.iter().map(describe).collect()
 }
 

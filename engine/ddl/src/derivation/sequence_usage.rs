@@ -21,7 +21,7 @@ const FUNCTIONS: [(&str, &[&str]); 4] = [
 
 impl DefinitionModel {
     /// Returns the allowed roles for each sequence and each function that needs a privilege.
-    pub(super) fn describe_sequence_usage(&self) -> Vec<SqlSequenceUsage> {
+    pub(crate) fn describe_sequence_usage(&self) -> Vec<SqlSequenceUsage> {
         let mut records = Vec::new();
         if !self.postgres_rules {
             return records;
@@ -33,27 +33,22 @@ impl DefinitionModel {
                 owner.and_then(|(table, name)| self.tables.get(table)?.find_column(name));
             let is_identity =
                 owning_column.is_some_and(|it| matches!(it.source, ValueSource::Identity { .. }));
-            let has_usage_without_select = grants.iter().any(|(role, privilege)| {
-                *privilege == "usage" && !grants.contains(&(role.clone(), "select"))
-            });
             for (function, privileges) in FUNCTIONS {
-                // Without its own record, `SELECT` has the grantees of `currval`.
-                if function == "select" && !has_usage_without_select {
-                    continue;
-                }
                 // An identity column needs no privilege.
                 if is_identity && function == "nextval" {
                     continue;
                 }
                 let sufficient =
                     grants.iter().filter(|(_, privilege)| privileges.contains(privilege));
-                // The role of scoped API keys can use every sequence.
-                let grantees =
-                    sufficient.map(|(role, _)| role.clone()).chain(["scoped_key".to_owned()]);
+                let mut grantees: Vec<_> = sufficient.map(|(role, _)| role.clone()).collect();
+                // The defaults and triggers of a scoped key's tables can call these functions.
+                if function != "select" {
+                    grantees.push("scoped_key".to_owned());
+                }
                 records.push(SqlSequenceUsage {
                     sequence: format!("{}.{}", key.0, key.1),
                     function: function.to_owned(),
-                    grantees: grantees.collect(),
+                    grantees,
                 });
             }
         }

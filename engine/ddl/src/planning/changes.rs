@@ -293,6 +293,10 @@ fn describe_wanted(
         SqlDefinitions { source: render_definitions(model), ..describe_definitions(model) };
     // The order of triggers and functions means nothing, and must not look like a change.
     definitions.service_triggers.sort();
+    if old.stored.is_below_level_10 {
+        // Older nodes do not derive these records, so they would look like a change too.
+        definitions.sequence_usage.retain(|usage| usage.function != "select");
+    }
     check_owner_roles(
         &definitions.owner_roles,
         &old.stored.definitions.owner_roles,

@@ -19,3 +19,21 @@ fn a_sequence_keeps_its_maximum_unless_its_column_enforces_it() {
         assert_eq!(bounds.map(|it| it.maximum), expected, "{options}");
     }
 }
+
+#[test]
+fn the_upgrade_lets_only_roles_with_select_read_a_sequence() {
+    let list_readers = |definitions: &SqlDefinitions| -> Vec<String> {
+        let records = definitions.sequence_usage.iter().filter(|it| it.function == "select");
+        records.flat_map(|it| it.grantees.clone()).collect()
+    };
+    let mut stored = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
+    apply(&mut stored, crate::POSTGRES_RULES_ON);
+    apply(&mut stored, "create sequence s; revoke select on sequence s from anon");
+    assert!(list_readers(&stored.definitions).is_empty());
+
+    stored.is_below_level_10 = false;
+    let readers = list_readers(&crate::plan_upgrade(&stored).unwrap().definitions);
+    for (role, can_read) in [("authenticated", true), ("anon", false), ("scoped_key", false)] {
+        assert_eq!(readers.iter().any(|it| it == role), can_read, "{role}");
+    }
+}

@@ -96,12 +96,10 @@ pub(crate) fn build_sequence_row_type() -> SqlResult<Arc<RowType>> {
     ])
 }
 
-/// Whether the caller has `SELECT` on the sequence `name`. Its grantees are listed only if they
-/// differ from those of `currval`. Without either list, the grants are unknown.
+/// Whether the caller has `SELECT` on the sequence `name`. Without a list of grantees, as before
+/// the upgrade to feature level 10, only the owner has it.
 fn can_select(session: &SqlSession<'_>, name: &str) -> bool {
-    let grantees = ["select", "currval"].into_iter().find_map(|operation| {
-        session.catalog.sequence_grantees.get(&(name.to_owned(), operation.to_owned()))
-    });
+    let grantees = session.catalog.sequence_grantees.get(&(name.to_owned(), "select".to_owned()));
     session.has_owner_rights() || grantees.is_some_and(|it| session.is_granted(it))
 }
 

@@ -144,6 +144,7 @@ fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
         new
     });
     encoder.complete_definitions(&mut definitions)?;
+    definitions.sequence_usage = model.describe_sequence_usage();
     definitions.closed_access = old.list_closed_access();
     Ok(CatalogUpgrade { tables, definitions, files })
 }

@@ -70,7 +70,7 @@ pub use locks::{AdvisoryKey, LockCall, LockMode, LockPolicy, LockScope};
 pub use memory_pool::{MemoryLease, with_memory_pool};
 pub use prepared::PreparedStatement;
 pub use profile::{OperatorWork, ProfileEntry, QueryProfile};
-pub use regex::translate_regex;
+pub use regex::{TranslatedRegex, translate_regex};
 pub use run::condition::RowCondition;
 pub use run::dynamic::BlockQuery;
 pub use run::scalar::ScalarExpression;

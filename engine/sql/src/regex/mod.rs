@@ -16,5 +16,5 @@ mod tree;
 pub(crate) use captures::MatchGroups;
 pub(crate) use compiler::CompiledRegex;
 pub(crate) use simulation::{ActiveRegex, RegexBudget};
-pub use translation::translate_regex;
+pub use translation::{TranslatedRegex, translate_regex};
 pub(crate) use tree::RegexOptions;

@@ -8,8 +8,17 @@ use crate::limits::PATTERN_BYTES_MAX;
 use crate::sqlstate::PROGRAM_LIMIT_EXCEEDED;
 use crate::{SqlError, SqlResult};
 
+/// A pattern in the syntax of the `regex` crate.
+#[derive(Debug)]
+pub enum TranslatedRegex {
+    /// It matches the same strings as the original.
+    Exact(String),
+    /// It lacks the original's word boundaries, because that crate has other word characters.
+    Superset(String),
+}
+
 /// Translates the pattern of `~` or `~*` to the syntax of the `regex` crate.
-pub fn translate_regex(pattern: &str, ignores_case: bool) -> SqlResult<String> {
+pub fn translate_regex(pattern: &str, ignores_case: bool) -> SqlResult<TranslatedRegex> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err(SqlError::limit(
             PROGRAM_LIMIT_EXCEEDED,
@@ -19,7 +28,24 @@ pub fn translate_regex(pattern: &str, ignores_case: bool) -> SqlResult<String> {
     }
     let parsed = parse_regex(pattern, RegexOptions { ignores_case, ..RegexOptions::default() })?;
     let flags = if parsed.ignores_case { "(?is)" } else { "(?s)" };
-    Ok(format!("{flags}{}", translate_node(&parsed.root)?))
+    let translated = format!("{flags}{}", translate_node(&parsed.root)?);
+    if has_word_boundary(&parsed.root) {
+        Ok(TranslatedRegex::Superset(translated))
+    } else {
+        Ok(TranslatedRegex::Exact(translated))
+    }
+}
+
+fn has_word_boundary(node: &RegexNode) -> bool {
+    match &node.kind {
+        NodeKind::Anchor(anchor) => translate_anchor(*anchor).is_none(),
+        NodeKind::Group(_, body) => has_word_boundary(body),
+        NodeKind::Repeat(body, ..) | NodeKind::Lookaround { body, .. } => has_word_boundary(body),
+        NodeKind::Sequence(nodes) | NodeKind::Alternatives(nodes) => {
+            nodes.iter().any(has_word_boundary)
+        }
+        NodeKind::Set(_) | NodeKind::BackReference(..) => false,
+    }
 }
 
 fn escape(character: char) -> String {
@@ -42,16 +68,16 @@ fn translate_set(set: &CharacterSet) -> String {
     format!("[{}{members}]", if set.is_negated { "^" } else { "" })
 }
 
-fn translate_anchor(anchor: RegexAnchor) -> &'static str {
+fn translate_anchor(anchor: RegexAnchor) -> Option<&'static str> {
     match anchor {
-        RegexAnchor::TextStart => "^",
-        RegexAnchor::TextEnd => "$",
-        RegexAnchor::LineStart => "(?m:^)",
-        RegexAnchor::LineEnd => "(?m:$)",
-        RegexAnchor::WordStart => r"\b{start}",
-        RegexAnchor::WordEnd => r"\b{end}",
-        RegexAnchor::WordBoundary => r"\b",
-        RegexAnchor::NoWordBoundary => r"\B",
+        RegexAnchor::TextStart => Some("^"),
+        RegexAnchor::TextEnd => Some("$"),
+        RegexAnchor::LineStart => Some("(?m:^)"),
+        RegexAnchor::LineEnd => Some("(?m:$)"),
+        RegexAnchor::WordStart
+        | RegexAnchor::WordEnd
+        | RegexAnchor::WordBoundary
+        | RegexAnchor::NoWordBoundary => None,
     }
 }
 
@@ -65,7 +91,7 @@ fn translate_item(node: &RegexNode) -> SqlResult<String> {
 fn translate_node(node: &RegexNode) -> SqlResult<String> {
     Ok(match &node.kind {
         NodeKind::Set(set) => translate_set(set),
-        NodeKind::Anchor(anchor) => translate_anchor(*anchor).to_owned(),
+        NodeKind::Anchor(anchor) => translate_anchor(*anchor).unwrap_or("(?:)").to_owned(),
         NodeKind::Lookaround { .. } | NodeKind::BackReference(..) => {
             refuse!("lookaround or a back reference in a filter", "Use a function or a view.")
         }

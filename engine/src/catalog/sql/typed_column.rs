@@ -5,7 +5,7 @@
 //! calls the SQL interpreter.
 
 use aerodb_proto::Collection;
-use aerodb_sql::{SqlResult, SqlType, SqlValue, StructuredType, translate_regex};
+use aerodb_sql::{SqlResult, SqlType, SqlValue, StructuredType, TranslatedRegex, translate_regex};
 
 use super::tables::{ID_FIELD, MappedTable};
 use crate::document::filter::comparison::{ColumnComparison, JsonStep};
@@ -90,7 +90,12 @@ impl<'t> TypedColumn<'t> {
         {
             return Ok(build_object(self.field, tests));
         }
-        let prefilter = if is_negated { None } else { self.build_index_prefilter(&comparison) };
+        let prefilter = if is_negated {
+            None
+        } else {
+            self.build_regex_prefilter(&comparison)
+                .or_else(|| self.build_index_prefilter(&comparison))
+        };
         let typed =
             TypedComparison::new(self.column_type, self.is_not_null, comparison, is_negated)?;
         let exact = build_object(self.field, build_object("$typed", typed.to_value()));
@@ -148,9 +153,10 @@ impl<'t> TypedColumn<'t> {
             ("like" | "ilike", _) if is_string && !literal.ends_with('\\') => {
                 ("$regex", Some(translate_like(literal, ignores_case).into()))
             }
-            ("~" | "~*", _) if is_string => {
-                ("$regex", Some(translate_regex(literal, ignores_case)?.into()))
-            }
+            ("~" | "~*", _) if is_string => match translate_regex(literal, ignores_case)? {
+                TranslatedRegex::Exact(pattern) => ("$regex", Some(pattern.into())),
+                TranslatedRegex::Superset(_) => return Ok(None),
+            },
             _ => return Ok(None),
         };
         let test = operand.map(|operand| build_object(name, operand));
@@ -210,6 +216,22 @@ impl<'t> TypedColumn<'t> {
             stored.collect::<Option<_>>()?
         };
         (stored.len() <= FILTER_LIST_LEN_MAX).then_some(Value::Array(stored))
+    }
+
+    /// For a pattern that only the interpreter matches exactly, a faster filter for a superset of
+    /// its rows.
+    fn build_regex_prefilter(&self, comparison: &ColumnComparison) -> Option<Value> {
+        let ignores_case = match (self.column_type.base(), &*comparison.operator) {
+            (SqlType::Text, "~") => false,
+            (SqlType::Text, "~*") | (SqlType::Citext, "~" | "~*") => true,
+            _ => return None,
+        };
+        match translate_regex(&comparison.literal, ignores_case) {
+            Ok(TranslatedRegex::Superset(pattern)) if comparison.steps.is_empty() => {
+                Some(build_object(self.field, build_object("$regex", pattern.into())))
+            }
+            _ => None,
+        }
     }
 
     /// A filter that an index on a JSON path can serve. It matches a superset of the rows that

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use aerodb_sql::{
     EnumType, ScalarExpression, ScanOperator, SqlError, SqlLimits, SqlResult, SqlType, SqlValue,
-    StructuredType, limit_conversion, sqlstate, translate_regex,
+    StructuredType, TranslatedRegex, limit_conversion, sqlstate, translate_regex,
 };
 
 use super::typed_shortcut::TypedShortcut;
@@ -112,8 +112,12 @@ impl TypedComparison {
         let mut pattern = None;
         if matches!(&*comparison.operator, "~" | "~*") {
             let ignores_case = comparison.operator == "~*" || column_type == SqlType::Citext;
-            pattern = Some(translate_regex(&comparison.literal, ignores_case)?);
-            expression = bind(comparison.render_subject("$1", &column_type) + "::text")?;
+            if let TranslatedRegex::Exact(exact) =
+                translate_regex(&comparison.literal, ignores_case)?
+            {
+                pattern = Some(exact);
+                expression = bind(comparison.render_subject("$1", &column_type) + "::text")?;
+            }
         }
         let has_json_null = is_not_null && matches!(column_type, SqlType::Json | SqlType::Jsonb);
         let hints = if is_negated { Vec::new() } else { derive_hints(&column_type, &comparison) };

@@ -13,6 +13,7 @@ use aerodb_proto::{SqlDefinitions, SqlTableSchema};
 use aerodb_sql::SqlError;
 
 use super::index_forms::choose_forms;
+use super::json_keys::list_json_key_warnings;
 use super::load::{load_native, read_sources};
 use super::ownership::RecordedChange;
 use super::policy_notifications::list_notification_warnings;
@@ -70,7 +71,9 @@ pub(crate) fn plan_changes(
     let mut wanted = describe_wanted(old, &mut reader)?;
     let derivation = wanted.derivation.clone();
     review_notes(old, &derivation, &mut reader)?;
-    for warning in list_notification_warnings(old, &derivation) {
+    let mut warnings = list_notification_warnings(old, &derivation);
+    warnings.extend(list_json_key_warnings(&derivation));
+    for warning in warnings {
         reader.notify("warning", warning);
     }
     add_service_functions(&derivation, &mut wanted, &mut reader);

@@ -470,6 +470,11 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
         ("create policy p on storage.buckets using (true)", "open nothing"),
         ("create table t (a int primary key initially deferred)", "cannot be deferred"),
         ("create extension pgsodium", "pgsodium is not installed"),
+        ("create table t (a json); create unique index on t ((a ->> 'b'))", "reads json as jsonb"),
+        (
+            "create table t (a jsonb, b int); create unique index on t (b) where a is null",
+            "JSON null as NULL",
+        ),
         (
             "create function long_alias() returns int language sql as
              'select 1 as a_name_that_has_exactly_the_sixty_three_bytes_which_are_allowed_and_more'",

@@ -64,6 +64,21 @@ fn weigh_distance(distance: i32) -> f32 {
     (1.0 / (1.005 + 0.05 * (f64::from(distance) / 1.5 - 2.0).exp())) as f32
 }
 
+impl TextQuery {
+    /// Whether `ts_rank` can differ from PostgreSQL's. Of a lexeme that occurs both as a prefix and
+    /// as a whole word, it counts whichever is sorted first.
+    pub fn has_ambiguous_rank(&self) -> bool {
+        /// PostgreSQL's sort is stable up to this length.
+        const STABLE_LEXEMES_MAX: usize = 6;
+        let mut lexemes = self.list_lexemes();
+        if lexemes.len() <= STABLE_LEXEMES_MAX {
+            return false;
+        }
+        lexemes.sort_by(|a, b| a.text.cmp(&b.text));
+        lexemes.windows(2).any(|it| it[0].text == it[1].text && it[0].is_prefix != it[1].is_prefix)
+    }
+}
+
 impl RankOptions {
     /// `ts_rank`. A conjunction or phrase is ranked by the distances between its lexemes, and any
     /// other query by their frequencies.

@@ -90,7 +90,7 @@ fn can_apply_inline(entries: &[ReplicatedEntry]) -> bool {
     entries.iter().map(effect_bytes).sum::<usize>() <= INLINE_APPLY_BYTES_MAX
 }
 
-fn effect_bytes(entry: &ReplicatedEntry) -> usize {
+pub(crate) fn effect_bytes(entry: &ReplicatedEntry) -> usize {
     if let Payload::Normal(proposal) = &entry.payload { proposal.0.len() } else { 0 }
 }
 

@@ -18,7 +18,7 @@ use openraft::raft::SnapshotResponse;
 use openraft::{OptionalSend, RPCTypes};
 use tonic::{Response, Status};
 
-use crate::runtime::spawn::Spawner;
+use crate::runtime::spawn::{Spawner, run_blocking};
 use crate::snapshot::transfer::OutgoingTransfers;
 use crate::snapshot::{Snapshot, SnapshotDir, SnapshotVerifier};
 use crate::types::{MemberAddresses, TypeConfig, Vote, no_leader_vote};
@@ -110,6 +110,7 @@ impl PeerClientFactory {
             identity: self.identity.clone(),
             channels: self.channels.clone(),
             lanes: self.channels.connections_to(target, &peer.peer_addr),
+            spawner: self.spawner.clone(),
             to: target,
             first_log_index: self.first_log_index.clone(),
             announced_commit: self.announced_commit.clone(),
@@ -119,7 +120,6 @@ impl PeerClientFactory {
             link,
             heartbeats,
             transfers: self.transfers.clone(),
-            spawner: self.spawner.clone(),
             verifier: self.verifier.clone(),
         }
     }
@@ -147,6 +147,7 @@ pub(super) struct PeerLink {
     identity: Arc<NodeIdentity>,
     channels: Arc<PeerConnections>,
     lanes: Lanes,
+    spawner: Arc<dyn Spawner>,
     to: u64,
     first_log_index: FirstLogIndex,
     announced_commit: Arc<AtomicU64>,
@@ -177,6 +178,18 @@ impl PeerLink {
         let committed = request.leader_commit.map_or(0, |id| id.index());
         self.announced_commit.fetch_max(committed, Ordering::SeqCst);
         wire::append_to_wire(request, self.target())
+    }
+
+    /// Sends `request` in a call of its own, without copying its entries on the calling thread.
+    /// tonic serializes a message on the threads of its connection, here the client threads.
+    pub(super) async fn append_large(
+        self,
+        request: Append,
+    ) -> Result<proto::AppendResponse, Status> {
+        let mut client = self.client(Lane::Snapshot);
+        let spawner = self.spawner.clone();
+        let message = run_blocking(spawner.as_ref(), move || self.announce(&request)).await;
+        client.append_once(message).await.map(Response::into_inner)
     }
 
     /// The target header of every message.
@@ -211,7 +224,6 @@ pub(crate) struct RaftPeerClient {
     /// pipelines entries on the replication connection.
     heartbeats: bool,
     transfers: Arc<OutgoingTransfers>,
-    spawner: Arc<dyn Spawner>,
     verifier: Option<SnapshotVerifier>,
 }
 
@@ -222,7 +234,8 @@ impl RaftPeerClient {
         snapshot: &SnapshotDir,
         install_timeout: Duration,
     ) -> Result<Vote, StreamingError<TypeConfig>> {
-        let Self { link, transfers, spawner, verifier, .. } = self;
+        let Self { link, transfers, verifier, .. } = self;
+        let spawner = &link.spawner;
         let verifier = verifier.as_ref();
         let sending =
             snapshot::send(link, transfers, spawner, verifier, vote, snapshot, install_timeout);

@@ -23,7 +23,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 pub enum Traffic {
     /// Heartbeats, votes and entries: served by the consensus thread.
     Raft,
-    /// Snapshots, forwarded commands and messages: served by the threads that serve clients.
+    /// Snapshots, large entries, forwarded commands and messages: served by the client threads.
     Other,
 }
 

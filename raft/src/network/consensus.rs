@@ -24,7 +24,7 @@ pub(crate) trait Consensus: Send + Sync + 'static {
         requests: BoxStream<'static, Append>,
     ) -> BoxStream<'static, Result<AppendResult, RaftStopped>>;
 
-    /// Handles a single request, which is a heartbeat.
+    /// Handles a single request, which is a heartbeat or has a large entry.
     fn append_once(&self, request: Append) -> BoxFuture<'_, Result<AppendResult, RaftStopped>>;
 
     /// Grants or denies a vote.

@@ -4,11 +4,16 @@
 //! openraft's request stream is polled only here, and tonic gets the receiving end of a channel. If
 //! tonic owned the request stream, it would outlive the response stream until the connection
 //! noticed, and hold resources that the next stream needs.
+//!
+//! A large entry bypasses the stream. Encoding copies it several times for each follower, which on
+//! the consensus thread can delay heartbeats beyond the election timeout. To keep the order, it is
+//! sent once all earlier requests are acknowledged, and later ones wait for its response.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use aerodb_proto as proto;
+use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::RPCTypes;
 use tokio::sync::mpsc;
@@ -16,10 +21,13 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
+use crate::state_machine::effect_bytes;
+
 use super::channels::PeerRpcClient;
 use super::client::PeerLink;
 use super::commit_delay::CommitDelay;
 use super::errors::{self, RpcError};
+use super::options::STREAMED_APPEND_BYTES_MAX;
 use super::wire::{self, Append, AppendResult};
 
 /// Opens a stream to the node, sends `input` and returns the responses. `stall_timeout` limits the
@@ -53,8 +61,9 @@ where
         stall_timeout,
         commit_delay: CommitDelay::default(),
         delayed_notice: None,
+        large_append: None,
     };
-    pipeline.send(&first);
+    pipeline.send(first);
     Ok(stream::unfold(Some(pipeline), |pipeline| async move {
         let mut pipeline = pipeline?;
         match pipeline.next().await? {
@@ -84,6 +93,9 @@ struct Pipeline<S> {
     /// A commit notice, which is a request without entries, and when to send it unless a later
     /// request replaces it.
     delayed_notice: Option<(Append, Instant)>,
+    /// The call for the last request of `in_flight`, if that is too large for the stream. It starts
+    /// when it is first polled.
+    large_append: Option<BoxFuture<'static, Result<proto::AppendResponse, tonic::Status>>>,
 }
 
 /// A request that awaits a response.
@@ -156,6 +168,16 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
                 _ => std::future::pending().await,
             }
         };
+        let has_earlier_requests = self.in_flight.len() > 1;
+        let large_append = &mut self.large_append;
+        let large_response = async {
+            let response = match large_append.as_mut() {
+                Some(call) if !has_earlier_requests => call.await,
+                _ => std::future::pending().await,
+            };
+            *large_append = None;
+            response.map(Some)
+        };
         let notice_due = self.delayed_notice.as_ref().map(|(_, due)| *due);
         let sleep_until = |deadline: Option<Instant>| async move {
             match deadline {
@@ -166,6 +188,7 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
         tokio::select! {
             biased;
             response = responses.message() => PipelineEvent::Response(response),
+            response = large_response => PipelineEvent::Response(response),
             request = request => PipelineEvent::Request(request),
             () = sleep_until(notice_due) => PipelineEvent::NoticeDue,
             () = sleep_until(deadline) => PipelineEvent::Stalled,
@@ -191,7 +214,8 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
     fn has_capacity(&self) -> bool {
         let options = self.link.options();
         self.in_flight.is_empty()
-            || (self.in_flight.len() < options.append_in_flight_max
+            || (self.large_append.is_none()
+                && self.in_flight.len() < options.append_in_flight_max
                 && self.in_flight_bytes < options.append_in_flight_bytes_max)
     }
 
@@ -211,23 +235,24 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
             self.delayed_notice = Some((request, due));
             return;
         }
-        self.send(&request);
+        self.send(request);
     }
 
     /// There is room for the notice, because nothing has been sent since it was accepted.
     fn send_delayed_notice(&mut self) {
         if let Some((notice, _)) = self.delayed_notice.take() {
-            self.send(&notice);
+            self.send(notice);
         }
     }
 
-    fn send(&mut self, request: &Append) {
-        let message = self.link.announce(request);
-        let bytes = message.entries.iter().map(bytes::Bytes::len).sum();
-        if let Some(requests) = &self.requests {
+    fn send(&mut self, request: Append) {
+        let bytes: usize = request.entries.iter().map(effect_bytes).sum();
+        if bytes > STREAMED_APPEND_BYTES_MAX {
+            self.large_append = Some(Box::pin(self.link.clone().append_large(request)));
+        } else if let Some(requests) = &self.requests {
             // The channel's capacity is the in-flight limit, so it is never full. If it is closed,
             // the stream has failed and its response side reports why.
-            let _ = requests.try_send(message);
+            let _ = requests.try_send(self.link.announce(&request));
         }
         self.in_flight.push_back(PendingAppend { sent: Instant::now(), bytes, notice_gap: None });
         self.in_flight_bytes += bytes;

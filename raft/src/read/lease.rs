@@ -97,7 +97,7 @@ pub(crate) async fn renew_lease(node: Arc<RaftNode>) {
     if !log.vote_hold().promise(term) {
         return;
     }
-    let promised = collect_promises(&node, term).await;
+    let promised = collect_supporters(&node, term, VoterSupport::Promise).await;
     let raft = &node.consensus.raft;
     let point = raft.with_raft_state(move |state| {
         find_read_point(state, node_id, term, |voter| promised.contains(&voter))
@@ -108,27 +108,45 @@ pub(crate) async fn renew_lease(node: Arc<RaftNode>) {
     }
 }
 
-/// The other voters that have promised. Returns as soon as they form a majority with this node.
-async fn collect_promises(node: &RaftNode, term: u64) -> BTreeSet<u64> {
+/// What a leader asks of the other voters. Neither waits for their disks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum VoterSupport {
+    /// Their durable vote is for this leader.
+    Vote,
+    /// They also promise not to vote during a lease.
+    Promise,
+}
+
+/// The other voters that support this node in `term`. Returns as soon as they form a majority with
+/// this node.
+pub(crate) async fn collect_supporters(
+    node: &RaftNode,
+    term: u64,
+    support: VoterSupport,
+) -> BTreeSet<u64> {
+    let asks_lease = support == VoterSupport::Promise;
+    let timeout = if asks_lease { LEASE } else { node.options.election_max };
     let peers = &node.network.peers;
     let voters = peers.voters();
-    let request_promise = |&voter: &u64| {
+    let request_support = |&voter: &u64| {
         let mut client = peers.client(voter, Lane::Control)?;
-        let request = proto::SecondRequest { target: Some(peers.target(voter)), asks_lease: true };
+        let request = proto::SecondRequest { target: Some(peers.target(voter)), asks_lease };
         // Spawned, so that returning early does not reset the streams to more distant voters.
         Some(tokio::spawn(async move {
-            let response = tokio::time::timeout(LEASE, client.second(request)).await.ok()?.ok()?;
+            let response =
+                tokio::time::timeout(timeout, client.second(request)).await.ok()?.ok()?;
             let response = response.into_inner();
-            (response.grants_lease && response.term == term).then_some(voter)
+            let is_granted = response.grants_lease || !asks_lease;
+            (is_granted && response.term == term).then_some(voter)
         }))
     };
     let others = voters.iter().filter(|voter| **voter != node.options.node_id);
-    let mut responses: FuturesUnordered<_> = others.filter_map(request_promise).collect();
-    let mut promised = BTreeSet::new();
-    while promised.len() < voters.len() / 2
+    let mut responses: FuturesUnordered<_> = others.filter_map(request_support).collect();
+    let mut supporters = BTreeSet::new();
+    while supporters.len() < voters.len() / 2
         && let Some(response) = responses.next().await
     {
-        promised.extend(response.ok().flatten());
+        supporters.extend(response.ok().flatten());
     }
-    promised
+    supporters
 }

@@ -1,5 +1,6 @@
 //! The behavior and status of nodes after quorum loss.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -38,6 +39,39 @@ async fn leader_without_a_majority_lets_the_others_elect_one() {
     // The former leader becomes a follower as soon as it reconnects.
     group.net.heal();
     group.leader_after(before.term).await;
+}
+
+/// Followers acknowledge no heartbeat while they flush, which takes seconds for a large entry.
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_keeps_its_term_while_all_followers_flush_slowly() {
+    let group = RaftGroup::start(3, |options| {
+        // A busy machine must not cause an election.
+        options.election_min = Duration::from_millis(800);
+        options.election_max = Duration::from_millis(1_000);
+    })
+    .await;
+    let before = group.leader().await;
+    let leader_id = before.leader.unwrap();
+    let leader = group.node(leader_id);
+    leader.write(create()).await;
+    let set_flush_time = |time: Duration| {
+        for id in group.others(leader_id) {
+            group.node(id).disk.sync_ms.store(time.as_millis() as u64, Ordering::Relaxed);
+        }
+    };
+    set_flush_time(leader.node.quorum_age_max() * 2);
+    let suspension = until("the write", || {
+        if !leader.node.leads_majority() {
+            // Only the flush in progress is slow.
+            set_flush_time(Duration::ZERO);
+        }
+        leader.node.consensus.leader_reads.is_silent().then_some(())
+    });
+    tokio::select! {
+        () = suspension => panic!("the leader suspended its heartbeats"),
+        _ = leader.write(insert("slow")) => {}
+    }
+    assert_eq!(group.leader().await, before);
 }
 
 /// A leader that is left with one follower of four: neither is ready, and the metrics say so.

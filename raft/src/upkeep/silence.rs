@@ -6,6 +6,10 @@
 //! openraft cannot step down by itself. Its `quorum_loss_probe_interval` would suspend heartbeats
 //! as soon as the lease expires, so one late round of heartbeat responses, as on a busy machine,
 //! would cause an election. This module waits until the quorum counts as lost.
+//!
+//! A follower acknowledges a heartbeat only after it has flushed all earlier entries, so one that
+//! is writing a large entry seems unreachable. The leader therefore asks the voters directly before
+//! it suspends heartbeats. This confirms no read and extends no lease.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +17,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::node::RaftNode;
+use crate::read::lease::{VoterSupport, collect_supporters};
 
 /// How often a leader checks its quorum.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -22,6 +27,9 @@ const SILENT_ELECTIONS: u32 = 4;
 /// The minimum number of heartbeat intervals between suspensions, in case the majority is back and
 /// still supports this leader.
 const PROBE_HEARTBEATS: u32 = 2;
+/// How long reachable voters may take to flush their logs. It is bounded so that a voter with a
+/// hung disk cannot keep a leader in place while other voters could form a working majority.
+const FLUSH_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Suspends heartbeats whenever this node leads without a quorum. Runs until the node stops.
 pub(super) async fn suspend_heartbeats_on_quorum_loss(node: Arc<RaftNode>) {
@@ -46,7 +54,9 @@ impl RaftNode {
         loop {
             sleep(check_interval).await;
             let time_as_leader = || self.upkeep.clock.monotonic().saturating_sub(begun);
-            if self.majority_response_age().unwrap_or_else(time_as_leader) <= self.quorum_age_max()
+            let age = self.majority_response_age().unwrap_or_else(time_as_leader);
+            if age <= self.quorum_age_max()
+                || (age <= FLUSH_TIME_MAX && self.probe_majority().await)
             {
                 continue;
             }
@@ -57,6 +67,13 @@ impl RaftNode {
             sleep(self.options.election_max * SILENT_ELECTIONS).await;
             self.set_silent(false);
         }
+    }
+
+    /// Asks the voters for their votes, and returns whether a majority still follows this node.
+    async fn probe_majority(&self) -> bool {
+        let term = self.consensus.leadership.borrow().term;
+        let supporters = collect_supporters(self, term, VoterSupport::Vote).await;
+        supporters.len() >= self.network.peers.voters().len() / 2
     }
 
     /// Suspends or resumes both the periodic heartbeats and those that linearizable reads trigger.

@@ -122,3 +122,17 @@ fn point_lookups_use_a_unique_key_and_compute_nothing() {
         assert_eq!(prepared.is_point_lookup(), expected, "{source}");
     }
 }
+
+#[test]
+fn long_names_of_schemaless_tables_and_their_fields_are_not_truncated() {
+    let table = "t".repeat(64);
+    let field = "f".repeat(80);
+    let mut database = MemoryDatabase::default();
+    let script = format!(
+        "create schemaless table {table} (id text primary key);
+         insert into {table} (id, {field}) values ('a', 7)"
+    );
+    database.run(&script).unwrap();
+    let query = format!("select {field}::int from {table} where id = $1");
+    assert_eq!(run_with(&mut database, &query, "a").unwrap(), "7");
+}

@@ -10,7 +10,7 @@ COMMANDS_MAX=10
 # The code blocks up to the app's start, each ending with a zero byte; those of a language are files.
 guide_blocks() {
     awk -v wanted="$1" '
-        /^## Troubleshooting/ { exit }
+        /^## Docker Compose/ { exit }
         /^```/ {
             if (wants) printf "%c", 0
             inside = !inside

@@ -168,6 +168,12 @@ impl ExactDecimal {
         matches!(self.0, Small { scale, .. } if scale as usize <= SMALL_DIGITS_MAX)
     }
 
+    /// The digits without the point, if they fit into a machine integer.
+    #[inline]
+    pub fn small_units(&self) -> Option<i64> {
+        if let Small { units, .. } = self.0 { Some(units) } else { None }
+    }
+
     pub(crate) fn is_nan(&self) -> bool {
         matches!(self.0, NotFinite(limit) if limit.is_nan())
     }

@@ -198,7 +198,13 @@ fn pad_text(text: &str, length: Option<u32>) -> SqlResult<SqlValue> {
                 "value too long for type character({length})"
             )
         }
-        Some(length) => format!("{content:length$}"),
+        Some(length) => {
+            let spaces = length - content.chars().count();
+            let mut padded = String::with_capacity(content.len() + spaces);
+            padded.push_str(content);
+            padded.extend(std::iter::repeat_n(' ', spaces));
+            padded
+        }
         None => text.to_owned(),
     };
     Ok(StructuredType::Char(None).build(padded, vec![SqlValue::text(content)]))

@@ -330,6 +330,7 @@ impl SqlValue {
             SqlType::Citext => Self::Citext(text.into()),
             SqlType::Dynamic => Self::Json(JsonValue::String(text.into())),
             SqlType::Void => Self::void(),
+            SqlType::Varchar(length) if text.len() <= *length as usize => Self::text(text),
             SqlType::Varchar(length) => {
                 let end = text.char_indices().nth(*length as usize).map_or(text.len(), |at| at.0);
                 if text[end..].contains(|character| character != ' ') {

@@ -8,13 +8,16 @@ use std::sync::Arc;
 use super::reader::{ByteReader, report_invalid_format};
 use crate::limits::check_value_depth;
 use crate::{
-    DeclaredType, EnumType, RowType, SqlResult, SqlType, SqlValue, StringType, StructuredType,
-    TimeInterval,
+    DeclaredType, EnumType, ExactDecimal, RowType, SqlResult, SqlType, SqlValue, StringType,
+    StructuredType, TimeInterval,
 };
 
 /// Each is written as its position.
 const STRING_TYPES: [Option<StringType>; 4] =
     [None, Some(StringType::Varchar), Some(StringType::Name), Some(StringType::Char)];
+
+/// The maximum capacity that is reserved for a list before its items have been read.
+const RESERVED_ITEMS_MAX: usize = 64;
 
 mod value_tag {
     pub(super) const NULL: u8 = 0;
@@ -31,6 +34,11 @@ mod value_tag {
     pub(super) const ROW: u8 = 11;
     /// A type and a text form, followed by the OID for a type such as `regclass`.
     pub(super) const LITERAL: u8 = 12;
+    pub(super) const DATE: u8 = 13;
+    /// A `numeric` as 64-bit units and a scale.
+    pub(super) const SMALL_NUMERIC: u8 = 14;
+    /// A `char(n)` with its padding.
+    pub(super) const PADDED_TEXT: u8 = 15;
 }
 
 mod type_tag {
@@ -118,6 +126,14 @@ impl ValuePacker<'_> {
             SqlValue::Null => self.output.push(value_tag::NULL),
             SqlValue::Bool(value) => self.output.extend([value_tag::BOOL, u8::from(*value)]),
             SqlValue::Int(number) => self.write_integer(value_tag::INT, *number),
+            SqlValue::Numeric(number) => match number.small_units() {
+                Some(units) => {
+                    self.write_integer(value_tag::SMALL_NUMERIC, units);
+                    self.write_count(number.scale() as usize);
+                }
+                None => self.write_literal(value),
+            },
+            SqlValue::Date(days) => self.write_integer(value_tag::DATE, *days),
             SqlValue::Timestamp(micros) => self.write_integer(value_tag::TIMESTAMP, *micros),
             SqlValue::TimestampTz(micros) => self.write_integer(value_tag::TIMESTAMP_TZ, *micros),
             SqlValue::Interval(interval) => {
@@ -128,6 +144,10 @@ impl ValuePacker<'_> {
             SqlValue::Text(text) => {
                 self.output.push(value_tag::TEXT);
                 self.write_bytes(text.as_bytes());
+            }
+            SqlValue::Structured(padded) if padded.kind == StructuredType::Char(None) => {
+                self.output.push(value_tag::PADDED_TEXT);
+                self.write_bytes(padded.text.as_bytes());
             }
             SqlValue::Bytes(bytes) => {
                 self.output.push(value_tag::BYTES);
@@ -150,15 +170,17 @@ impl ValuePacker<'_> {
                 self.write_type(&value.natural_type());
                 self.write_list(value.items(), Self::write_value);
             }
-            _ => {
-                let value_type = value.natural_type();
-                self.output.push(value_tag::LITERAL);
-                self.write_type(&value_type);
-                self.write_bytes(value.to_string().as_bytes());
-                if value_type.is_object_name() {
-                    self.output.extend(value.as_oid().unwrap_or(0).to_be_bytes());
-                }
-            }
+            _ => self.write_literal(value),
+        }
+    }
+
+    fn write_literal(&mut self, value: &SqlValue) {
+        let value_type = value.natural_type();
+        self.output.push(value_tag::LITERAL);
+        self.write_type(&value_type);
+        self.write_bytes(value.to_string().as_bytes());
+        if value_type.is_object_name() {
+            self.output.extend(value.as_oid().unwrap_or(0).to_be_bytes());
         }
     }
 
@@ -253,7 +275,11 @@ impl<'a> ValueUnpacker<'a> {
 
     fn read_list<T>(&mut self, read: impl Fn(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
         let count = self.reader.read_u32()?;
-        (0..count).map(|_| read(self)).collect()
+        let mut items = Vec::with_capacity((count as usize).min(RESERVED_ITEMS_MAX));
+        for _ in 0..count {
+            items.push(read(self)?);
+        }
+        Ok(items)
     }
 
     fn read_values(&mut self, depth: usize) -> SqlResult<Vec<SqlValue>> {
@@ -266,6 +292,12 @@ impl<'a> ValueUnpacker<'a> {
             value_tag::NULL => SqlValue::Null,
             value_tag::BOOL => SqlValue::Bool(self.reader.read_u8()? != 0),
             value_tag::INT => SqlValue::Int(self.reader.read_i64()?),
+            value_tag::SMALL_NUMERIC => {
+                let units = i128::from(self.reader.read_i64()?);
+                let scale = i64::from(self.reader.read_u32()?);
+                SqlValue::Numeric(ExactDecimal::from_wide(units, scale)?)
+            }
+            value_tag::DATE => SqlValue::Date(self.reader.read_i64()?),
             value_tag::TIMESTAMP => SqlValue::Timestamp(self.reader.read_i64()?),
             value_tag::TIMESTAMP_TZ => SqlValue::TimestampTz(self.reader.read_i64()?),
             value_tag::INTERVAL => SqlValue::Interval(TimeInterval {
@@ -274,6 +306,7 @@ impl<'a> ValueUnpacker<'a> {
                 months: self.reader.read_i32()?,
             }),
             value_tag::TEXT => SqlValue::text(self.read_text()?),
+            value_tag::PADDED_TEXT => StructuredType::Char(None).parse(self.read_text()?)?,
             value_tag::BYTES => SqlValue::Bytes(self.read_bytes()?.into()),
             value_tag::UUID => SqlValue::Uuid(self.reader.read_array()?),
             value_tag::ARRAY => {

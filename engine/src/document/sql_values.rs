@@ -193,9 +193,25 @@ fn write_digits(number: &ExactDecimal) -> SqlResult<Value> {
     })
 }
 
+/// Whether `number` has at most `digits_max` digits, and few enough to round-trip through a float.
+pub(crate) fn is_short_decimal(number: &ExactDecimal, digits_max: u32) -> bool {
+    let limit = 10_u64.pow(digits_max.min(f64::DIGITS));
+    number.scale() <= i64::from(f64::DIGITS)
+        && number.small_units().is_some_and(|units| units.unsigned_abs() < limit)
+}
+
 /// Converts a decimal without changing its value. Prefers an integer or a float, even if that drops
 /// trailing zeros.
 fn write_number(number: &ExactDecimal) -> SqlResult<Value> {
+    match number.small_units() {
+        Some(units) if number.scale() == 0 => Ok(Value::Int(units)),
+        _ if is_short_decimal(number, f64::DIGITS) => Ok(Value::Float(number.to_float())),
+        _ => write_formatted_number(number),
+    }
+}
+
+/// The general path of [`write_number`], which formats the decimal and parses it as JSON.
+fn write_formatted_number(number: &ExactDecimal) -> SqlResult<Value> {
     /// Below this magnitude, a whole number such as `2.00` becomes a float instead of an integer.
     const WHOLE_FLOAT_MAX: f64 = 1e15;
     Ok(match write_digits(number)? {
@@ -439,7 +455,14 @@ fn write_plain(
                 });
             Value::Object(members.collect::<SqlResult<_>>()?)
         }
-        (SqlValue::Vector(_), _) => Value::String(value.to_string()),
+        (
+            SqlValue::Vector(_)
+            | SqlValue::Uuid(_)
+            | SqlValue::Date(_)
+            | SqlValue::Structured(_)
+            | SqlValue::Enum(..),
+            _,
+        ) => Value::String(value.to_string()),
         (SqlValue::TimestampTz(_), _) => match value.to_json()? {
             JsonValue::String(text) => Value::String(text.replace("+00:00", "Z")),
             other => from_sql_json(&other)?,
@@ -482,6 +505,21 @@ mod tests {
             assert_eq!(old.to_string(), plain);
             assert_eq!(json::parse_restored(&new.to_bytes(), &json::EXACT).unwrap(), new);
             assert_eq!(read_value(&new, &column, StoredForm::Plain).unwrap(), value);
+        }
+    }
+
+    #[test]
+    fn short_decimals_are_stored_as_on_the_general_path() {
+        for units in
+            ["0", "1", "-70", "1500", "123456789012345", "-999999999999999", "9007199254740993"]
+        {
+            for scale in 0..20 {
+                let number = ExactDecimal::parse(&format!("{units}e-{scale}")).unwrap();
+                let stored = write_number(&number).unwrap();
+                let expected = write_formatted_number(&number).unwrap();
+                assert_eq!(stored.to_string(), expected.to_string());
+                assert_eq!(stored.to_decimal(), Some(number));
+            }
         }
     }
 

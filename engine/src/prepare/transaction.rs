@@ -113,12 +113,12 @@ impl OperationMembers {
         };
         let mut members = Self::default();
         for (name, value) in entries {
-            let path = format!("/{}", super::escape(&name));
+            let path = || format!("/{}", super::escape(&name));
             let text = |value: &Value| {
                 value
                     .as_str()
                     .map(str::to_owned)
-                    .ok_or_else(|| malformed(path.as_str(), format!("`{name}` must be a string")))
+                    .ok_or_else(|| malformed(path(), format!("`{name}` must be a string")))
             };
             match name.as_str() {
                 "op" => members.op = Some(text(&value)?),
@@ -128,9 +128,9 @@ impl OperationMembers {
                 "patch" => members.patch = Some(value),
                 "upsert" => match value {
                     Value::Bool(upsert) => members.upsert = upsert,
-                    _ => return Err(malformed(path.as_str(), "`upsert` must be true or false")),
+                    _ => return Err(malformed(path(), "`upsert` must be true or false")),
                 },
-                _ => members.conditions.push(parse_condition(&name, &path, &value)?),
+                _ => members.conditions.push(parse_condition(&name, &path(), &value)?),
             }
         }
         Ok(members)

@@ -16,8 +16,8 @@ use crate::document::ids::join_key;
 use crate::document::input::{self, check_id, check_key};
 use crate::document::json::{self, Value};
 use crate::document::sql_values::{
-    ColumnFidelity, StoredForm, from_sql_json, read_value_within, store_value, to_sql_json,
-    to_sql_json_within,
+    ColumnFidelity, StoredForm, from_sql_json, is_short_decimal, read_value_within, store_value,
+    to_sql_json, to_sql_json_within,
 };
 
 pub(crate) fn parse_document(body: &[u8]) -> SqlResult<Value> {
@@ -270,6 +270,12 @@ impl MappedTable {
     ) -> Result<NewDocument, input::Error> {
         let limits = self.adjust_limits(limits);
         let bytes = fields.to_bytes();
+        // Most rows are canonical as they were serialized, and need not be parsed again.
+        if !self.table.definition.is_schemaless && input::is_canonical_row(fields, &limits) {
+            input::check_id_within(id, &limits)?;
+            input::check_document_size(bytes.len(), &limits)?;
+            return Ok(NewDocument { id: id.to_owned(), fields: bytes.into() });
+        }
         let mut document = input::put(id, &bytes, &limits)?;
         // Validation removes white space, and with it the verbatim forms.
         if fields.has_verbatim() {
@@ -343,7 +349,7 @@ impl MappedTable {
                             | SqlValue::Json(_)
                             | SqlValue::Array(_)
                             | SqlValue::JsonText(_)
-                    ) && !self.is_stored_exactly(at, &stored)
+                    ) && !self.is_stored_exactly(at, &values[at], &stored)
                     {
                         values[at] = self.read_column(at, &stored)?;
                     }
@@ -370,11 +376,17 @@ impl MappedTable {
         Ok(Value::Object(members))
     }
 
-    /// Whether `stored` is a `jsonb` object that reads back as the value that was written.
-    fn is_stored_exactly(&self, at: usize, stored: &Value) -> bool {
-        self.table.definition.columns[at].column_type == SqlType::Jsonb
-            && matches!(stored, Value::Object(_))
-            && has_only_small_integers(stored)
+    /// Whether `stored` is known to read back as the `value` that it was written from.
+    fn is_stored_exactly(&self, at: usize, value: &SqlValue, stored: &Value) -> bool {
+        match (&self.table.definition.columns[at].column_type, value) {
+            (SqlType::Numeric(Some((precision, scale))), SqlValue::Numeric(number)) => {
+                number.scale() == i64::from(*scale) && is_short_decimal(number, *precision)
+            }
+            (SqlType::Jsonb, _) => {
+                matches!(stored, Value::Object(_)) && has_only_small_integers(stored)
+            }
+            _ => false,
+        }
     }
 
     /// Appends the undeclared fields of a schemaless row, the JSON object `rest`, to `members`.

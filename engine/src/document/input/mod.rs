@@ -306,6 +306,16 @@ pub(crate) fn document(
     Ok(NewDocument { id, fields: fields.into() })
 }
 
+/// Whether [`put`] would keep the serialized `fields` unchanged, given a valid ID and size.
+/// `limits` must keep all digits.
+pub(crate) fn is_canonical_row(fields: &Value, limits: &Limits) -> bool {
+    let Value::Object(members) = fields else { return false };
+    fields.depth() <= limits.json_depth_max.min(json::DEPTH_CEILING)
+        && !fields.has_verbatim()
+        && fields.get("id").is_none()
+        && check_document_fields(members, limits).is_ok()
+}
+
 pub(crate) fn check_document_size(bytes: usize, limits: &Limits) -> Result<(), Error> {
     let bytes_max = limits.document_bytes_max;
     if bytes <= bytes_max {
@@ -415,23 +425,22 @@ fn check_document_fields(fields: &[(String, Value)], limits: &Limits) -> Result<
     if !limits.allows_any_nested_names {
         return check_fields(fields);
     }
-    let names: Vec<_> = fields.iter().map(|(name, _)| (name.clone(), Value::Null)).collect();
-    check_fields(&names)
+    fields.iter().try_for_each(|(name, _)| check_field(name, &Value::Null))
 }
 
 /// Names at the top must not begin with `_`; names anywhere must not begin with `$` or hold a `.`.
 pub(crate) fn check_fields(fields: &[(String, Value)]) -> Result<(), Error> {
-    for (name, value) in fields {
-        if name.starts_with('_') {
-            let message = format!("{name:?}: names that start with `_` are reserved");
-            return Err(Error::invalid("reserved_field", format!("/{}", escape(name)), message));
-        }
-        let checked = check_names(name, value);
-        checked.map_err(|FieldNameError { path, message }| {
-            Error::invalid("invalid_field_name", path, message)
-        })?;
+    fields.iter().try_for_each(|(name, value)| check_field(name, value))
+}
+
+fn check_field(name: &str, value: &Value) -> Result<(), Error> {
+    if name.starts_with('_') {
+        let message = format!("{name:?}: names that start with `_` are reserved");
+        return Err(Error::invalid("reserved_field", format!("/{}", escape(name)), message));
     }
-    Ok(())
+    check_names(name, value).map_err(|FieldNameError { path, message }| {
+        Error::invalid("invalid_field_name", path, message)
+    })
 }
 
 /// An invalid field name. Its path is built only on error, because nearly all names are valid.
@@ -533,6 +542,29 @@ mod tests {
             Ok(r#"{"a":{"_x":1}}"#.into()),
             "only at the top"
         );
+    }
+
+    #[test]
+    fn canonical_rows_are_those_that_put_keeps() {
+        let limits = Limits {
+            allows_any_nested_names: true,
+            keeps_digits: true,
+            json_depth_max: 3,
+            ..Limits::default()
+        };
+        for text in [
+            r#"{"a":[1.50,-0.0,1e-7,1e300,99999999999999.99,18446744073709551616]}"#,
+            r#"{"a":{"$b":[1],"c.d":2}}"#,
+            r#"{"a":[[[]]]}"#,
+            r#"{"a.b":1}"#,
+            r#"{"_revision":1}"#,
+            r#"{"id":"a"}"#,
+        ] {
+            let fields = json::parse(text.as_bytes(), &json::EXACT).unwrap();
+            let bytes = fields.to_bytes();
+            let is_kept = put("a", &bytes, &limits).is_ok_and(|it| it.fields == bytes);
+            assert_eq!(is_canonical_row(&fields, &limits), is_kept, "{text}");
+        }
     }
 
     #[test]

@@ -6,6 +6,10 @@ use std::io::Write;
 
 use super::Value;
 
+/// The capacity that is reserved for each member of an object, and at most for all of them.
+const RESERVED_MEMBER_BYTES: usize = 32;
+const RESERVED_BYTES_MAX: usize = 1_024;
+
 impl Value {
     /// Appends this value to `out` as compact JSON. Keys keep their order, and escaping is minimal.
     /// A float gets the shortest form that round-trips, always with a fraction or an exponent.
@@ -36,7 +40,9 @@ impl Value {
 
     /// This value as compact JSON; see [`Value::write`].
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut out = Vec::new();
+        let member_count = self.as_object().unwrap_or_default().len();
+        let capacity = (member_count * RESERVED_MEMBER_BYTES).min(RESERVED_BYTES_MAX);
+        let mut out = Vec::with_capacity(capacity);
         self.write(&mut out);
         out
     }

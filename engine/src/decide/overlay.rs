@@ -53,6 +53,10 @@ use write_log::WriteLog;
 /// much memory.
 pub(super) const FETCH_BATCH_MAX: usize = 64;
 
+/// From this many staged documents on, unique checks search for gaps in their index. That can cross
+/// tombstones, which does not pay off for a small write.
+const BULK_DOCUMENTS_MIN: usize = 64;
+
 /// The leader's view of the state. A read tries staged writes, then pending writes, then storage.
 pub(super) struct Overlay {
     engine: Arc<Engine>,
@@ -265,13 +269,19 @@ impl Overlay {
         if let Some((_, owner)) = self.owners.get(key) {
             return Ok(owner.clone());
         }
-        let snapshot = self.snapshot();
         // This range has exactly the entries of the value: no ID contains 0xff, and no encoded
         // value is a prefix of another.
         let end = [key, &[u8::MAX]].concat();
-        let mut scan = snapshot.scan(INDEX, key, &end, false);
         let id = |found: &[u8]| String::from_utf8(found[key.len()..].to_vec());
-        let found = scan.next()?.map(|(found, _)| id(found)).transpose();
+        let found = if let Some(state) = &self.detached
+            && self.staged.len() >= BULK_DOCUMENTS_MIN
+        {
+            state.snapshot.find_index_key(key, &end)?.as_deref().map(id).transpose()
+        } else {
+            let snapshot = self.snapshot();
+            let mut scan = snapshot.scan(INDEX, key, &end, false);
+            scan.next()?.map(|(found, _)| id(found)).transpose()
+        };
         found.map_err(|e| Error::malformed("an index entry", e))
     }
 

@@ -161,6 +161,8 @@ pub(in crate::decide) struct RecordingSnapshot {
     revision: u64,
     reads: Arc<Mutex<ReadSet>>,
     is_cancelled: Arc<AtomicBool>,
+    /// The latest range that was found to have no entries, by the key prefix of its index.
+    index_gaps: Mutex<HashMap<Vec<u8>, kv::KeyRange>>,
 }
 
 /// Restores a read set when it is dropped, even by a panic.
@@ -181,7 +183,7 @@ impl RecordingSnapshot {
         revision: u64,
         is_cancelled: Arc<AtomicBool>,
     ) -> Self {
-        Self { inner, revision, reads: Arc::default(), is_cancelled }
+        Self { inner, revision, reads: Arc::default(), is_cancelled, index_gaps: Mutex::default() }
     }
 
     pub(super) fn take_reads(&self) -> ReadSet {
@@ -225,6 +227,36 @@ impl RecordingSnapshot {
         self.check_cancelled()?;
         self.record_key(DOC, key);
         Ok(())
+    }
+
+    /// Returns the first key in `from..to`, a range of one index, and records that range as read.
+    ///
+    /// The search continues to the next entry of the index, and remembers the gap before it. The
+    /// keys of a bulk load often share a gap, and then need no further seek.
+    pub(in crate::decide) fn find_index_key(
+        &self,
+        from: &[u8],
+        to: &[u8],
+    ) -> kv::Result<Option<Vec<u8>>> {
+        self.check_cancelled()?;
+        self.reads.lock().add_stored(INDEX, from, to);
+        let prefix = &from[..from.len() - keys::index_parts(from).len()];
+        let mut gaps = self.index_gaps.lock();
+        if let Some((gap_start, gap_end)) = gaps.get(prefix)
+            && gap_start.as_slice() <= from
+            && to <= gap_end.as_slice()
+        {
+            return Ok(None);
+        }
+        let index_end = kv::prefix_end(prefix).unwrap_or_else(|| to.to_vec());
+        let is_reversed = false;
+        let mut scan = self.inner.scan(INDEX, from, &index_end, is_reversed);
+        let next_key = scan.next()?.map_or(index_end, |(key, _)| key.to_vec());
+        if next_key.as_slice() < to {
+            return Ok(Some(next_key));
+        }
+        gaps.insert(prefix.to_vec(), (from.to_vec(), next_key));
+        Ok(None)
     }
 
     fn record_key(&self, family: Cf, key: &[u8]) {
@@ -282,6 +314,7 @@ impl KvSnapshot for RecordingSnapshot {
             revision: self.revision,
             reads,
             is_cancelled,
+            index_gaps: Mutex::default(),
         })
     }
 }
@@ -332,6 +365,35 @@ impl Drop for RecordingScan<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::kv::rocks::RocksEnv;
+    use crate::storage::kv::{StoreEnv, WriteBatch};
+    use crate::storage::state::SPEC;
+
+    #[test]
+    fn index_gaps_hide_no_entry_and_no_read() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = RocksEnv::new(1 << 20).open(directory.path(), &SPEC).unwrap();
+        let entry = |index: u32, value: u8| keys::index_entry(1, index, &[value], b"id");
+        let stored = [entry(1, 3), entry(1, 6), entry(2, 4)];
+        let mut batch = WriteBatch::new();
+        for key in &stored {
+            batch.put(INDEX, key.clone(), vec![0_u8]);
+        }
+        store.write(batch, false).unwrap();
+        let snapshot = RecordingSnapshot::new(store.snapshot(), 1, Arc::default());
+        for value in (0..9_u8).chain((0..9).rev()) {
+            for index in [1, 2] {
+                let key = entry(index, value);
+                let from = keys::index_entry(1, index, &[value], &[]);
+                let to = keys::index_entry(1, index, &[value], &[u8::MAX]);
+                let found = snapshot.find_index_key(&from, &to).unwrap();
+                assert_eq!(found.as_ref(), stored.iter().find(|it| **it == key));
+                let reads = snapshot.take_reads();
+                assert!(reads.intersects((INDEX, 1), &[&key]));
+                assert!(!reads.intersects((INDEX, 1), &[&entry(index, value + 1)]));
+            }
+        }
+    }
 
     #[test]
     fn a_range_includes_its_start_and_excludes_its_end() {

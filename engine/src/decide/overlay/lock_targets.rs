@@ -6,7 +6,6 @@
 //! The functions here only record requests. The locks are acquired later, at the latest when the
 //! statement ends, and the statement runs again if it has had to wait.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aerodb_sql::LockMode;
@@ -20,13 +19,10 @@ use crate::storage::state::record::DocumentRecord;
 
 /// Returns the encoded keys that the row `version` has in a unique index, except those that a null
 /// exempts from uniqueness. A row that cannot be indexed has none, and is refused later.
-fn list_unique_values(
-    index: &CompiledIndex,
-    version: Option<&DocumentRecord>,
-) -> BTreeSet<Vec<u8>> {
+fn list_unique_values(index: &CompiledIndex, version: Option<&DocumentRecord>) -> Vec<Vec<u8>> {
     let members = version.and_then(|version| parse_members(version, &index.members).ok());
     let entries = members.and_then(|members| index.entries(&members).ok()).unwrap_or_default();
-    entries.keys().filter(|values| index.claims(values)).cloned().collect()
+    entries.into_keys().filter(|values| index.claims(values)).collect()
 }
 
 impl Overlay {
@@ -46,9 +42,14 @@ impl Overlay {
         let indexes = self.catalog().indexes(collection).iter();
         // Writes maintain (*keep*) every index except one whose build has failed.
         for index in indexes.filter(|index| index.definition.unique && index.is_kept()) {
-            // The symmetric difference has the values that the write adds or removes.
-            for value in &list_unique_values(index, before) ^ &list_unique_values(index, after) {
-                values.push(LockTarget::of_value(collection, (index.definition.id, value)));
+            let mut keys = list_unique_values(index, after);
+            keys.extend(list_unique_values(index, before));
+            keys.sort_unstable();
+            // The write adds or removes the values that only one version has.
+            for equal_keys in keys.chunk_by(|a, b| a == b) {
+                if let [value] = equal_keys {
+                    values.push(LockTarget::of_value(collection, (index.definition.id, value)));
+                }
             }
         }
         // As in PostgreSQL, an update that changes no key does not block foreign key checks.

@@ -234,7 +234,11 @@ impl CompiledIndex {
         }
         let mut single_entry = Vec::with_capacity(TYPICAL_VALUES_BYTES);
         match self.encode_single_entry(document, &mut single_entry) {
-            Some(role) => Ok(IndexEntries::from([(single_entry, role)])),
+            Some(role) => {
+                let mut entries = IndexEntries::new();
+                entries.insert(single_entry, role);
+                Ok(entries)
+            }
             None => self.list_all_entries(document),
         }
     }

@@ -35,8 +35,8 @@ pub(super) struct IndexWrites {
     /// appended here and sorted once at the end. A change to an existing document first merges them
     /// into `entries`.
     fresh: Vec<(Vec<u8>, IndexEntry)>,
-    /// Historical entries, by key in [`INDEX_HISTORY`].
-    historical: HashMap<Vec<u8>, IndexEntry>,
+    /// Historical entries, with their keys in [`INDEX_HISTORY`].
+    historical: Vec<(Vec<u8>, IndexEntry)>,
     /// The changes to the counters, by collection ID and index ID.
     counts: BTreeMap<(u32, u32), IndexDelta>,
     /// Whether the current log entry's feature level counts entries by role.
@@ -182,7 +182,7 @@ impl IndexWrites {
         fresh: bool,
     ) -> Result<Vec<Vec<u8>>, Error> {
         let mut historical = Vec::new();
-        if !fresh {
+        if !fresh && !changes.is_empty() {
             self.merge_fresh()?;
         }
         for change in changes {
@@ -206,7 +206,7 @@ impl IndexWrites {
                 // The history key holds the revision that added the entry, and the value holds the
                 // revision that removed it.
                 let past = keys::index_history_key(&key, entry.revision);
-                self.historical.insert(past.clone(), IndexEntry { revision, role: entry.role });
+                self.historical.push((past.clone(), IndexEntry { revision, role: entry.role }));
                 historical.push(past);
                 self.entries.insert(key, None);
                 self.counts.entry((collection, index)).or_default().remove(
@@ -275,7 +275,7 @@ impl IndexWrites {
         let prefix = keys::index_prefix(collection, index);
         self.fresh.retain(|(key, _)| !key.starts_with(&prefix));
         self.entries.retain(|key, _| !key.starts_with(&prefix));
-        self.historical.retain(|key, _| !key.starts_with(&prefix));
+        self.historical.retain(|(key, _)| !key.starts_with(&prefix));
         self.counts.remove(&(collection, index));
     }
 
@@ -307,7 +307,8 @@ impl IndexWrites {
                 None => batch.delete(INDEX, key),
             }
         }
-        for (key, entry) in take_sorted(&mut self.historical) {
+        self.historical.sort_by(|(a, _), (b, _)| a.cmp(b));
+        for (key, entry) in std::mem::take(&mut self.historical) {
             batch.put(INDEX_HISTORY, key, entry.encode());
         }
         for ((collection, index), delta) in std::mem::take(&mut self.counts) {

@@ -333,6 +333,17 @@ impl CompiledIndex {
                 PathMatch::One(value) => value,
                 PathMatch::Missing => &Value::Null,
             };
+            // Parse a timestamp once, for both its encoding and its role.
+            if self.holds_values
+                && field.path.is_date_time()
+                && let Cow::Owned(normalized) = comparable(value)
+            {
+                let start = values.len();
+                encode::encode(&normalized, values);
+                field.invert(&mut values[start..]);
+                role = role.inexact();
+                continue;
+            }
             field.encode(value, values);
             if self.holds_values || encode::has_unordered_key(value) {
                 role = field.extend_role(role, at, value);

@@ -290,12 +290,22 @@ impl KvStore for RocksStore {
 
     fn write(&self, batch: WriteBatch, sync: bool) -> Result<()> {
         let mut native = rocksdb::WriteBatch::with_capacity_bytes(batch.bytes_max());
+        // Finding a column family searches by name, and consecutive writes mostly share one.
+        let mut last_family: Option<(Cf, &ColumnFamily)> = None;
         for write in batch.writes() {
+            let (StoreWrite::Put { cf, .. }
+            | StoreWrite::Delete { cf, .. }
+            | StoreWrite::DeleteRange { cf, .. }) = write;
+            let family = match last_family {
+                Some((last_cf, family)) if last_cf == *cf => family,
+                _ => self.family(*cf)?,
+            };
+            last_family = Some((*cf, family));
             match write {
-                StoreWrite::Put { cf, key, value } => native.put_cf(self.family(*cf)?, key, value),
-                StoreWrite::Delete { cf, key } => native.delete_cf(self.family(*cf)?, key),
-                StoreWrite::DeleteRange { cf, from, to } => {
-                    native.delete_range_cf(self.family(*cf)?, from, to)
+                StoreWrite::Put { key, value, .. } => native.put_cf(family, key, value),
+                StoreWrite::Delete { key, .. } => native.delete_cf(family, key),
+                StoreWrite::DeleteRange { from, to, .. } => {
+                    native.delete_range_cf(family, from, to)
                 }
             }
         }
@@ -538,7 +548,8 @@ impl KvSnapshot for RocksSnapshot {
         let family = family(db, self.families, cf)?;
         let mut options = self.options();
         options.set_snapshot(self.shared.view.borrow_dependent());
-        let found = db.batched_multi_get_cf_opt(&family, keys, false, &options).into_iter();
+        let found =
+            db.batched_multi_get_cf_opt(&family, keys, keys.is_sorted(), &options).into_iter();
         let value = |value: rocksdb::DBPinnableSlice<'_>| value.to_vec();
         found
             .map(|found| Ok(found.map_err(|e| error("reading a snapshot", &e))?.map(value)))

@@ -300,7 +300,7 @@ impl CallerQueue {
         let (now, charged) = (Instant::now(), time.saturating_sub(FREE_TIME) + BYTE_TIME * bytes);
         if charged.is_zero() {
             // A cheap write signals contention, unless its own caller is being throttled.
-            if caller.is_none_or(|caller| !self.accounts.contains_key(caller)) {
+            if caller.is_none_or(|caller| !self.is_throttled(caller, now)) {
                 self.contended_until = Some(now + CONTENTION_DURATION);
             }
         } else if let Some(caller) = caller {
@@ -309,6 +309,14 @@ impl CallerQueue {
             account.paid_at =
                 account.paid_at.clamp(now, now + BURST_ALLOWANCE) + charged * SHARE_PARTS;
         }
+    }
+
+    /// Whether `caller` has a debt or a held command. Having an account does not imply that,
+    /// because settled accounts remain while other callers' commands are held.
+    fn is_throttled(&self, caller: &str, now: Instant) -> bool {
+        self.accounts.get(caller).is_some_and(|account| {
+            account.paid_at > now || self.held.iter().any(|(held, _)| held.caller == caller)
+        })
     }
 
     /// Returns when `caller` may use the decide task again: when its debt has drained to the burst

@@ -81,6 +81,18 @@ async fn a_burst_is_paced_only_while_others_write() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_caller_that_has_paid_its_debt_signals_contention_again() {
+    let mut queue = CallerQueue::default();
+    defer(&mut queue, "ann", 0);
+    queue.charge(Some("bob"), cost(2));
+    tokio::time::advance(CONTENTION_DURATION).await;
+    queue.charge(Some("ann"), cost(0));
+    assert!(matches!(queue.choose_grant(None), WorkGrant::Large));
+    queue.charge(Some("bob"), cost(0));
+    assert!(matches!(queue.choose_grant(None), WorkGrant::Small));
+}
+
+#[tokio::test(start_paused = true)]
 async fn large_effects_are_charged() {
     let mut queue = CallerQueue::default();
     queue.charge(Some("ann"), CommandCost { effect_bytes: 8 << 20, ..cost(0) });

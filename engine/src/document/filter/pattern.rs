@@ -6,23 +6,25 @@
 //! string, and stops when the caller's budget or deadline is reached.
 
 mod compile_cost;
+mod dfa_search;
 mod simulation;
 
 use std::fmt;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
+use regex_automata::MatchKind;
 use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson::{self, WhichCaptures};
 use regex_automata::util::pool::Pool;
 use regex_automata::util::prefilter::Prefilter;
-use regex_automata::{Input, MatchKind};
 use regex_syntax::ast::{self, Ast};
 use regex_syntax::hir::translate::Translator;
 use regex_syntax::hir::{Hir, HirKind, Look};
 
 use crate::base::work::{Metering, Unmetered};
 use crate::document::index::SubstringSet;
+use dfa_search::DfaFailure;
 pub(crate) use simulation::is_match as simulate_nfa;
 
 /// Maximum length of a pattern, in bytes.
@@ -49,9 +51,6 @@ const NESTING_MAX: u32 = 32;
 
 /// Steps that the DFA costs for each byte of the string.
 const SCANNED_BYTE_STEPS: usize = 2;
-
-/// Steps that the DFA costs for each byte of states that it builds.
-const CACHED_BYTE_STEPS: usize = 32;
 
 type CacheFactory = Box<dyn Fn() -> Cache + Send + Sync + UnwindSafe + RefUnwindSafe>;
 
@@ -162,18 +161,10 @@ impl FilterRegex {
         }
         let CompiledPattern { dfa, caches, .. } = &*self.0;
         let mut cache = caches.get();
-        let cached_before = cache.memory_usage();
-        let found = dfa.try_search_fwd(&mut cache, &Input::new(text).earliest(true));
-        let built = cache.memory_usage().saturating_sub(cached_before);
-        if !meter.allows(built * CACHED_BYTE_STEPS) {
-            return false;
-        }
-        match found {
-            Ok(found) => found.is_some(),
-            Err(error) => {
-                // The DFA fails if its cache is full, which requires a new cache, or at a Unicode
-                // word boundary next to a non-ASCII character. The NFA simulation handles both.
-                if matches!(error.kind(), regex_automata::MatchErrorKind::GaveUp { .. }) {
+        match dfa_search::is_match(dfa, &mut cache, text, meter) {
+            Ok(is_match) => is_match,
+            Err(failure) => {
+                if failure == DfaFailure::CacheFull {
                     *cache = dfa.create_cache();
                 }
                 simulation::is_match(dfa.get_nfa(), text, meter)
@@ -262,10 +253,28 @@ mod tests {
         let meter = WorkMeter::with_limit(50_000_000);
         assert!(!FilterRegex::compile("a[ab]{900}c").unwrap().search(&text, &meter));
         assert!((50_000_000..51_000_000).contains(&meter.spent()), "{}", meter.spent());
+        // It also stops while the DFA builds states.
+        let meter = WorkMeter::with_limit(3_000_000);
+        assert!(!FilterRegex::compile("a[ab]{900}c").unwrap().search(&text, &meter));
+        assert!((3_000_000..6_000_000).contains(&meter.spent()), "{}", meter.spent());
         // An ordinary pattern costs little more than the length of the string.
         let meter = WorkMeter::with_limit(3_000_000);
         assert!(!FilterRegex::compile(r"(?i)\w+@\w+").unwrap().search(&text, &meter));
         assert_eq!(meter.unless_exceeded(()), Ok(()));
+    }
+
+    #[test]
+    fn a_match_is_found_at_any_offset() {
+        for pattern in ["abc", r"\babc\b", "[a-z]bc$", "a*bc", "(?m)^abc"] {
+            let ours = FilterRegex::compile(pattern).unwrap();
+            let oracle = regex::Regex::new(pattern).unwrap();
+            for filler in ["a", " ", "ab\n", "ä", "xabcx"] {
+                for count in 0..300 {
+                    let text = format!("{}abc", filler.repeat(count));
+                    assert_eq!(ours.is_match(&text), oracle.is_match(&text), "{pattern} {text:?}");
+                }
+            }
+        }
     }
 
     #[test]

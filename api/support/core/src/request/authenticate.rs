@@ -19,9 +19,13 @@ use crate::caller::{
 };
 use crate::state::{ApiState, CallerQuota, VerifiedToken};
 use aerodb_api_http::address;
+use aerodb_api_http::budget::isolate_handler;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::route::{begin_stage, record_caller, record_route};
 use aerodb_telemetry::stages::RequestStage;
+
+/// A larger header, such as the metadata of a file, is as expensive to process as a large body.
+const ISOLATED_HEADER_BYTES_MIN: usize = 16 << 10;
 
 /// State for [`require`].
 #[derive(Clone)]
@@ -96,6 +100,9 @@ pub async fn authorize_request<'s>(
     caller.charge_request();
     let of_caller = state.acquire_for(&caller)?;
     state.front().budgets().wait_for_handler_time().await?;
+    if headers.values().any(|value| value.len() > ISOLATED_HEADER_BYTES_MIN) {
+        isolate_handler().await;
+    }
     Ok((RequestPermit { _among_all: among_all, _of_caller: of_caller }, caller))
 }
 

@@ -9,6 +9,7 @@
 mod backlog;
 mod build_slots;
 mod expensive_work;
+mod handler_threads;
 mod handler_time;
 mod memory;
 mod metrics;
@@ -22,7 +23,7 @@ use std::future::Future;
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use axum::body::HttpBody;
 use axum::extract::Request;
@@ -32,12 +33,14 @@ use http::Method;
 use prometheus::Registry;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
+use tokio_util::sync::PollSemaphore;
 
 use crate::error::Problem;
 pub use backlog::{BACKLOG_RETRY, BacklogBudget, BacklogHold, BacklogItem, SocketBacklog};
 use build_slots::{BuildSlot, BuildSlots};
 pub use build_slots::{LARGE_RESPONSE_BYTES, has_build_slot};
 use expensive_work::CallerTurns;
+use handler_threads::HandlerThreads;
 use handler_time::{FREE_POLL_TIME, HandlerTimes};
 pub use memory::{BudgetCaller, MemoryBudget, Reservation};
 use metrics::BudgetMetrics;
@@ -53,6 +56,8 @@ pub const SMALL_RESPONSE_BYTES: usize = 64 << 10;
 const DOWNLOAD_BYTES_PER_SLOT: usize = 64 << 20;
 const BUILD_SLOTS_MIN: usize = 4;
 const BUILD_SLOTS_MAX: usize = 32;
+/// Building a response is mostly computation, so more slots would only take more memory.
+const BUILD_SLOTS_PER_CORE: usize = 4;
 /// The working memory of all queries, as they count it. They can allocate about twice as much.
 const QUERIES_BYTES_MAX: usize = 128 << 20;
 
@@ -75,6 +80,7 @@ pub struct MemoryBudgets {
     /// The working memory of running queries.
     pub queries: Arc<MemoryBudget>,
     build_slots: BuildSlots,
+    handler_threads: HandlerThreads,
     handler_times: HandlerTimes,
     turns: Arc<CallerTurns>,
 }
@@ -89,7 +95,9 @@ impl MemoryBudgets {
     ) -> Result<Self, prometheus::Error> {
         let [bodies, responses, downloads, sockets, queries] = BudgetMetrics::register(registry)?;
         aerodb_engine::work::install_runner(expensive_work::run_for_request);
-        let slots = download_bytes_max / DOWNLOAD_BYTES_PER_SLOT;
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let slots =
+            (download_bytes_max / DOWNLOAD_BYTES_PER_SLOT).min(cores * BUILD_SLOTS_PER_CORE);
         Ok(Self {
             bodies: MemoryBudget::new("request bodies", body_bytes_max, SMALL_BODY_BYTES, bodies),
             responses: MemoryBudget::new("unread responses", response_bytes_max, 0, responses),
@@ -97,6 +105,7 @@ impl MemoryBudgets {
             sockets: BacklogBudget::new(response_bytes_max, sockets),
             queries: MemoryBudget::new("queries", QUERIES_BYTES_MAX, 0, queries),
             build_slots: BuildSlots::new(slots.clamp(BUILD_SLOTS_MIN, BUILD_SLOTS_MAX)),
+            handler_threads: HandlerThreads::new(cores),
             handler_times: HandlerTimes::default(),
             turns: Arc::default(),
         })
@@ -124,6 +133,8 @@ pub struct RequestAccount {
     read_bytes: usize,
     build_slot: Option<BuildSlot>,
     is_isolated: bool,
+    /// The position of an isolated handler in the queue for its caller's threads.
+    thread_wait: Option<Box<PollSemaphore>>,
     turns: Option<Arc<CallerTurns>>,
     /// An expensive computation did not get its turn.
     is_work_refused: bool,
@@ -140,6 +151,7 @@ impl Default for RequestAccount {
             read_bytes: 0,
             build_slot: None,
             is_isolated: false,
+            thread_wait: None,
             turns: None,
             is_work_refused: false,
             has_written: false,
@@ -251,8 +263,9 @@ pub async fn isolate_handler() {
     }
 }
 
-/// Polls the handler of the current request. An isolated one first hands the other tasks of its
-/// thread to another thread. Any other is charged if it keeps them waiting.
+/// Polls the handler of the current request. An isolated one first waits for its turn among those
+/// of its caller, and hands the other tasks of its thread to another thread. Any other is charged
+/// if it keeps them waiting.
 pub fn poll_handler<F: Future>(
     budgets: &MemoryBudgets,
     handler: Pin<&mut F>,
@@ -262,6 +275,10 @@ pub fn poll_handler<F: Future>(
     if is_isolated.unwrap_or(false)
         && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread
     {
+        let threads = &budgets.handler_threads;
+        let turn =
+            REQUEST_ACCOUNT.with(|account| threads.poll_permit(&mut account.borrow_mut(), context));
+        let _permit = ready!(turn);
         tokio::task::block_in_place(|| handler.poll(context))
     } else {
         let began = Instant::now();

@@ -11,7 +11,8 @@ use crate::shared::os;
 
 /// How often the node looks at its memory: while that is far from its bound, and otherwise.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-const LOOK_CLOSELY_EVERY: Duration = Duration::from_millis(200);
+/// Large requests can allocate 100 MiB in a fifth of a second.
+const LOOK_CLOSELY_EVERY: Duration = Duration::from_millis(50);
 /// How often mimalloc returns what it has, also while the node idles.
 const COLLECT_EVERY: Duration = Duration::from_secs(60);
 /// Bytes beside the cache up to which freed memory is kept: using it again causes no page faults.

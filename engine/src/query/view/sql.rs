@@ -489,10 +489,13 @@ impl SqlHost for ReadingHost<'_> {
     }
 
     /// A connection runs the locks that it foresees on the leader. Others must not seem granted.
-    fn lock(&mut self, _: aerodb_sql::LockCall<'_>) -> SqlResult<bool> {
+    fn lock(&mut self, call: aerodb_sql::LockCall<'_>) -> SqlResult<bool> {
         if self.run.connection.is_some() && self.report.is_none() {
             let message = "a lock inside a view is not supported";
             return Err(unsupported(message, "Lock the rows in the statement itself."));
+        }
+        if matches!(call, aerodb_sql::LockCall::Advisory(..)) {
+            self.notices.push("warning", "a request that only reads ignores advisory locks");
         }
         Ok(true)
     }
@@ -623,13 +626,6 @@ impl SqlHost for ReadingHost<'_> {
 
     fn close_savepoint(&mut self, is_kept: bool) {
         self.notifications.close_savepoint(is_kept);
-    }
-
-    fn lock(&mut self, call: aerodb_sql::LockCall<'_>) -> SqlResult<bool> {
-        if matches!(call, aerodb_sql::LockCall::Advisory(..)) {
-            self.notices.push("warning", "a request that only reads ignores advisory locks");
-        }
-        Ok(true)
     }
 
     fn send_notification(&mut self, channel: &str, payload: &str) -> SqlResult<bool> {

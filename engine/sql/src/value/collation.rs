@@ -21,15 +21,25 @@ thread_local! {
             .expect("the root collation is compiled in");
 }
 
-/// Returns `text` up to the end of its first block that has only combining marks. No language has
-/// such a run, and ICU's time is quadratic in its length.
-fn cut_excessive_marks(text: &str) -> &str {
+/// Whether `block` has only combining marks, or only characters without a primary weight.
+fn has_only_marks(block: &str) -> bool {
+    if block.bytes().any(|byte| matches!(byte, b' '..=b'~')) {
+        return false;
+    }
     // ICU also treats the half-width voicing marks of katakana as combining.
     let is_mark = |it: char| is_combining_mark(it) || matches!(it, '\u{ff9e}' | '\u{ff9f}');
+    // The tab is the character with the lowest primary weight.
+    block.chars().all(is_mark)
+        || ROOT_COLLATOR.with(|collator| collator.compare(block, "\t").is_lt())
+}
+
+/// Returns `text` up to the end of its first block of marks or ignorable characters. No language
+/// has such a run. ICU would read all of it in each comparison, and marks in quadratic time.
+fn cut_excessive_marks(text: &str) -> &str {
     let mut start = 0;
     while start + MARK_BLOCK_BYTES < text.len() {
         let end = text.floor_char_boundary(start + MARK_BLOCK_BYTES);
-        if text[start..end].chars().all(is_mark) {
+        if has_only_marks(&text[start..end]) {
             return &text[..end];
         }
         start = end;
@@ -160,6 +170,7 @@ mod tests {
         assert_eq!(cut_excessive_marks(&accented), accented);
         let run = format!("e{}", "\u{301}".repeat(1_000));
         assert!(cut_excessive_marks(&run).len() <= 2 * MARK_BLOCK_BYTES);
+        assert_eq!(cut_excessive_marks(&"\u{1}".repeat(1_000)).len(), MARK_BLOCK_BYTES);
     }
 
     #[test]

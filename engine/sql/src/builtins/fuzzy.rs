@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use unicode_normalization::char::{decompose_canonical, decompose_compatible, is_combining_mark};
-
+use super::accents::remove_accents;
 use super::strings::change_case;
 use super::{CallContext, FunctionRegistry};
 use crate::SqlValue::{self, *};
@@ -11,87 +10,6 @@ use crate::{SqlResult, SqlType, sqlstate};
 
 /// The maximum length of each argument of `levenshtein`, as in PostgreSQL.
 const LEVENSHTEIN_CHARS_MAX: usize = 255;
-
-/// The plain spelling of letters and punctuation that Unicode does not decompose.
-fn transliterate(character: char) -> Option<&'static str> {
-    Some(match character {
-        'Æ' => "AE",
-        'æ' => "ae",
-        'Œ' => "OE",
-        'œ' => "oe",
-        'ẞ' => "SS",
-        'ß' => "ss",
-        'Þ' => "TH",
-        'þ' => "th",
-        'Ð' | 'Đ' | 'Ɖ' | 'Ɗ' => "D",
-        'ð' | 'đ' | 'ɖ' | 'ɗ' => "d",
-        'Ɓ' => "B",
-        'ɓ' => "b",
-        'Ɛ' => "E",
-        'ɛ' => "e",
-        'ƒ' => "f",
-        'Ħ' => "H",
-        'ħ' => "h",
-        'ı' => "i",
-        'Ƙ' => "K",
-        'ƙ' => "k",
-        'Ł' | 'Ŀ' => "L",
-        'ł' | 'ŀ' => "l",
-        'Ŋ' => "N",
-        'ŋ' => "n",
-        'Ø' => "O",
-        'ø' => "o",
-        'ĸ' => "q",
-        'Ŧ' => "T",
-        'ŧ' => "t",
-        'Ё' => "Е",
-        'ё' => "е",
-        '¡' => "!",
-        '¿' => "?",
-        '©' => "(C)",
-        '®' => "(R)",
-        '«' => "<<",
-        '»' => ">>",
-        '‹' => "<",
-        '›' => ">",
-        '±' => "+/-",
-        '×' => "*",
-        '÷' | '⁄' => "/",
-        '\u{ad}' | '‐'..='―' | '−' => "-",
-        '‘' | '’' | '‛' | '′' | 'ʹ' | 'ʻ' | 'ʼ' => "'",
-        '“' | '”' | '‟' | '″' => "\"",
-        '‚' => ",",
-        '„' => ",,",
-        '\u{300}'..='\u{362}' => "",
-        _ => return None,
-    })
-}
-
-fn remove_accents(text: &str) -> String {
-    let mut plain = String::with_capacity(text.len());
-    for character in text.chars() {
-        let mut push = |part: char| match transliterate(part) {
-            Some(spelling) => plain.push_str(spelling),
-            None if part != character && is_combining_mark(part) => {}
-            None => plain.push(part),
-        };
-        match character {
-            _ if character.is_ascii() || transliterate(character).is_some() => push(character),
-            // Ligatures, fractions, Roman numerals and full-width forms.
-            '¼'..='¾' | 'Ĳ' | 'ĳ' | 'ſ' | 'Ǆ'..='ǌ' | '…' | '⅐'..='ⅿ' | 'ﬀ'..='ﬆ' | '！'..='～' => {
-                decompose_compatible(character, push)
-            }
-            // Latin and Greek letters.
-            'À'..='ɏ' | 'Ά'..='ώ' | '\u{1e00}'..='\u{1fbc}' | '\u{1fc2}'..='\u{1ffc}'
-                if character.is_alphabetic() =>
-            {
-                decompose_canonical(character, push);
-            }
-            _ => push(character),
-        }
-    }
-    plain
-}
 
 type Trigram = [char; 3];
 

@@ -15,6 +15,7 @@
 //! and bodies. Names are separated by spaces. A body is a [`ScalarBody`], whose parameters are
 //! abbreviated in closures as `c` (the context) and `a` (the arguments).
 
+mod accents;
 mod array_shapes;
 mod arrays;
 mod binary_strings;

@@ -139,6 +139,11 @@ pub trait SqlHost {
         refuse!("the ID of the transaction in this context", "Read it in a query or a function.")
     }
 
+    /// Whether other transactions can get the same ID, because this one only reads.
+    fn shares_transaction_id(&self) -> bool {
+        false
+    }
+
     /// Fills `bytes` from a secret seed. The results are used as tokens.
     fn fill_random(&mut self, bytes: &mut [u8]);
 

@@ -23,6 +23,7 @@ mod builtins;
 mod catalog;
 mod connection;
 pub mod deparse;
+mod differences;
 mod expression_keys;
 pub mod fuzzing;
 mod host;

@@ -3,10 +3,11 @@
 //! This file has the session's state, savepoints and panic handling. The `run` modules add the
 //! methods that execute plans.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use crate::differences::KnownDifference;
 use crate::limits::{INTERRUPT_INTERVAL_STEPS, with_stack};
 use crate::run::QueryContext;
 use crate::run::write::RowChange;
@@ -82,6 +83,8 @@ pub struct SqlSession<'a> {
     has_next_statement: bool,
     /// Whether `has_next_statement` has ever been set.
     pub(crate) has_several_statements: bool,
+    /// The differences from PostgreSQL that this session has warned of.
+    pub(crate) reported_differences: BTreeSet<KnownDifference>,
     open_savepoints: usize,
     /// The step count at which the host is next asked for an interrupt.
     next_interrupt_check: u64,
@@ -148,6 +151,7 @@ impl<'a> SqlSession<'a> {
             replaced_triggers: Vec::new(),
             has_next_statement: false,
             has_several_statements: false,
+            reported_differences: BTreeSet::new(),
             open_savepoints: 0,
             next_interrupt_check: INTERRUPT_INTERVAL_STEPS,
         }

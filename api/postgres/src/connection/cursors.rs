@@ -96,6 +96,9 @@ impl ClientConnection<'_> {
                 rows_max: None,
             };
             let result = self.run_in_session(&portal.statement, input).await?;
+            if result.rows.row_count > 1 {
+                self.warn_of_early_locks(portal);
+            }
             portal.keep_result(result, &mut self.session);
         }
         Ok(())

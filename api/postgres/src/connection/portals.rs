@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use aerodb_sql::lexer::take_lexeme;
 use aerodb_sql::wire::ValueDecoder;
 use aerodb_sql::{SqlError, SqlResult, SqlValue, limit_conversion, sqlstate};
 use pgwire::messages::data::NoData;
@@ -123,7 +124,30 @@ pub(super) fn report_missing(kind: &str, name: &str) -> SqlError {
     SqlError::new(sqlstate::INVALID_CURSOR_NAME, format!("{kind} \"{name}\" does not exist"))
 }
 
+/// Whether `sql` has a clause such as `FOR UPDATE` or `FOR KEY SHARE`.
+fn has_locking_clause(mut sql: &str) -> bool {
+    let mut follows_for = false;
+    while let Some(lexeme) = take_lexeme(&mut sql) {
+        let is_word = |word: &str| lexeme.text.eq_ignore_ascii_case(word);
+        if follows_for && ["update", "share", "no", "key"].into_iter().any(is_word) {
+            return true;
+        }
+        if !lexeme.kind.is_blank() {
+            follows_for = lexeme.text.eq_ignore_ascii_case("for");
+        }
+    }
+    false
+}
+
 impl ClientConnection<'_> {
+    /// Warns if `portal` has locked its rows. PostgreSQL locks each row when it is fetched.
+    pub(super) fn warn_of_early_locks(&mut self, portal: &ClientPortal) {
+        if has_locking_clause(portal.statement.text()) {
+            self.session.warn("a cursor locks all its rows when it opens: add LIMIT to lock fewer");
+            self.send_notices();
+        }
+    }
+
     pub(super) fn create_portal(
         &self,
         name: &str,
@@ -237,6 +261,9 @@ impl ClientConnection<'_> {
             Some(parameters) if has_limit => {
                 let result =
                     self.run_portal(&portal, parameters, RowOutput::Packed, rows_max).await?;
+                if result.rows.row_count > rows_max {
+                    self.warn_of_early_locks(&portal);
+                }
                 portal.keep_result(result, &mut self.session);
                 self.send_part(&mut portal, rows_max, output).await?;
             }

@@ -164,7 +164,7 @@ impl DatabaseSession {
         confirmed.map_err(|problem| self.report_problem(&problem))
     }
 
-    fn warn(&mut self, message: &str) {
+    pub(crate) fn warn(&mut self, message: &str) {
         self.notices.push(SqlNotice { level: "warning".to_owned(), message: message.to_owned() });
     }
 }

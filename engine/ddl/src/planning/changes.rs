@@ -17,6 +17,7 @@ use super::json_keys::list_json_key_warnings;
 use super::load::{load_native, read_sources};
 use super::ownership::RecordedChange;
 use super::policy_notifications::list_notification_warnings;
+use super::policy_time_zones::list_time_zone_warnings;
 use super::stored_state::StoredState;
 use super::table_changes::{CollectionOrigins, TableComparison, WantedTable, list_renamed};
 use super::{CollectionChange, DefinitionError, DefinitionPlan, SqlFile};
@@ -72,7 +73,8 @@ pub(crate) fn plan_changes(
     let derivation = wanted.derivation.clone();
     review_notes(old, &derivation, &mut reader)?;
     let mut warnings = list_notification_warnings(old, &derivation);
-    warnings.extend(list_json_key_warnings(&derivation));
+    warnings.extend(list_json_key_warnings(old, &derivation));
+    warnings.extend(list_time_zone_warnings(old, &derivation));
     for warning in warnings {
         reader.notify("warning", warning);
     }

@@ -15,6 +15,7 @@ pub(crate) mod lenient;
 pub(crate) mod load;
 mod ownership;
 mod policy_notifications;
+mod policy_time_zones;
 mod rebound_calls;
 pub(crate) mod restrictions;
 pub(crate) mod rewrites;

@@ -186,6 +186,10 @@ impl QueryBinder<'_> {
             check_postgres_rules(call, &aggregate)?;
         }
 
+        for key in &aggregate.order {
+            self.note_json_order(key);
+        }
+
         // Sort keys of the type `name` are compared by their bytes.
         if !call.has_within_group {
             for key in &mut aggregate.order {

@@ -674,6 +674,7 @@ impl QueryBinder<'_> {
                 .collect()
         };
         if matches!(symbol, "<" | "<=" | ">" | ">=" | "between") {
+            self.note_json_comparison(&operands);
             operands = self.encode_compared_names(operands)?;
         } else if symbol == "in" {
             super::name_order::add_truncated_literals(&mut operands);

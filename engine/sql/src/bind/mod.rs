@@ -26,6 +26,7 @@ mod inspection;
 mod join_costs;
 mod join_graph;
 mod joins;
+mod json_order;
 mod json_table;
 pub(crate) mod lazy_outputs;
 mod logical_form;
@@ -74,6 +75,7 @@ pub(crate) use search::is_call_of;
 pub(crate) use view::{describe_view, trace_origins};
 
 use crate::catalog::SearchPath;
+use crate::differences::KnownDifference;
 use crate::limits::{PLAN_NODES_MAX, too_complex};
 use crate::plan::*;
 use crate::syntax::program::{NameConflict, ProgramSyntax, QueryId};
@@ -177,6 +179,8 @@ struct QueryBinder<'a> {
     locks: Vec<crate::syntax::locking::LockingClause>,
     /// The locking clause that covers the view or subquery that is bound next.
     next_query_lock: Option<crate::syntax::locking::LockingClause>,
+    locks_rows: bool,
+    differences: std::collections::BTreeSet<KnownDifference>,
     /// The slot that holds the row of the latest `SET (a, b) = row`.
     assigned_row: Option<BoundExpr>,
     slot_count: usize,
@@ -236,6 +240,8 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
         is_write: !binder.written_tables.is_empty(),
         tracks_written_rows: binder.has_upsert && binder.has_writing_cte,
         writes_while_reading: binder.writing_calls > 0,
+        locks_rows: binder.locks_rows,
+        differences: binder.differences.iter().copied().collect(),
         is_volatile: binder.volatile_calls > 0,
         slot_count: binder.slot_count,
         buffer_count: binder.buffer_count,
@@ -369,6 +375,8 @@ impl<'a> QueryBinder<'a> {
             merge_action_slot: None,
             locks: Vec::new(),
             next_query_lock: None,
+            locks_rows: false,
+            differences: std::collections::BTreeSet::new(),
             assigned_row: None,
             slot_count: 0,
             buffer_count: 0,

@@ -126,6 +126,7 @@ impl QueryBinder<'_> {
     ) -> SqlResult<QueryOutput> {
         let mut encoded = Vec::new();
         for (at, _) in &mut keys {
+            self.note_json_order(&output.columns[*at].1);
             if let Some(bytes) = self.bind_name_order(&output.columns[*at].1)? {
                 *at = output.columns.len() + encoded.len();
                 encoded.push(bytes);

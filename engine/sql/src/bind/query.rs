@@ -12,6 +12,7 @@ use super::from::rename_fields;
 use super::optimize::optimize;
 use super::type_names::unify_declared;
 use super::{PendingCalls, QueryBinder, QueryOutput, VisibleCte, describe_columns};
+use crate::differences::KnownDifference;
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::tree::*;
@@ -139,7 +140,10 @@ impl QueryBinder<'_> {
         );
         let (visible, outer_locks) =
             (self.ctes.len(), std::mem::replace(&mut self.locks, query.locks.clone()));
-        self.locks.extend(self.next_query_lock.take());
+        if let Some(inherited) = self.next_query_lock.take() {
+            self.locks.push(inherited);
+            self.differences.insert(KnownDifference::SubqueryLocks);
+        }
         let ctes = self.bind_ctes(query, can_write)?;
         let mut output = with_stack(|| match &query.body {
             QueryBody::Select(select) => self.bind_select(select, &query.order),

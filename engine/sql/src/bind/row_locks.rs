@@ -62,6 +62,7 @@ impl QueryBinder<'_> {
             arguments.push(number(clause.policy as i64));
             calls.locks.push(self.call_built_in(LOCK_ROW, arguments)?);
         }
+        self.locks_rows |= !calls.locks.is_empty();
         Ok(calls)
     }
 }

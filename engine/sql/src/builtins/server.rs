@@ -3,6 +3,7 @@
 
 use super::{CallContext, FunctionRegistry};
 use crate::SqlValue::{self, *};
+use crate::differences::KnownDifference;
 use crate::value::cast::check_integer;
 use crate::value::decimal::RoundingMode;
 use crate::{ErrorKind, ExactDecimal, SqlError, SqlResult, SqlType, sqlstate};
@@ -75,6 +76,9 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         Ok(Bool(find_input_error(c, a)?.is_none()))
     });
     r.add("txid_current pg_current_xact_id", "-> int8", |c, _| {
+        if c.session.host.shares_transaction_id() {
+            c.session.warn_of(KnownDifference::SharedTransactionId);
+        }
         Ok(Int(c.session.host.identify_transaction()?))
     });
 

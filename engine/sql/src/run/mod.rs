@@ -237,6 +237,9 @@ impl SqlSession<'_> {
         }
         self.authorize_views(&query.views)?;
         query.required_calls.iter().try_for_each(|function| self.require_execute(function))?;
+        for difference in &query.differences {
+            self.warn_of(*difference);
+        }
         self.meter.spend(2 + query.slot_count / 4)?;
         let mut frame = QueryFrame {
             variables: context.values,

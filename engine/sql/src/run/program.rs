@@ -236,7 +236,7 @@ impl SqlSession<'_> {
             StatementKind::Close(cursor) => {
                 let cursor = run.cursors.remove(cursor).ok_or_else(report_closed_cursor)?;
                 self.meter.function_bytes -= cursor.held_bytes;
-                cursor.check_end()?;
+                cursor.check_end(self)?;
             }
             StatementKind::Query { query, into, is_strict, discards_rows } => {
                 self.run_sql_statement(run, query, into, *is_strict, *discards_rows)?;
@@ -423,12 +423,17 @@ impl SqlSession<'_> {
             outcome
         };
         let flow = outcome.or_else(|error| {
-            let Some((_, handler)) =
+            let Some((codes, handler)) =
                 block.handlers.iter().find(|(codes, _)| is_caught_by(codes, &error))
             else {
                 return Err(error);
             };
             self.meter.spend(32 + error.message.len() / crate::limits::BYTES_PER_STEP)?;
+            // `WHEN OTHERS` would hide that a statement which works in PostgreSQL has not run.
+            if error.code == sqlstate::FEATURE_NOT_SUPPORTED && codes.iter().any(Option::is_none) {
+                let message = format!("WHEN OTHERS has caught this error: {}", error.message);
+                self.host.report_notice("warning", &message);
+            }
             // Set `SQLSTATE` and `SQLERRM`.
             for (slot, text) in (block.sqlstate_slot..).zip([error.code.as_str(), &error.message]) {
                 self.assign(run, &slot.into(), SqlValue::text(text), &SqlType::Text)?;
@@ -530,7 +535,7 @@ impl SqlSession<'_> {
                 });
                 self.meter.function_bytes -= cursor.held_bytes;
                 if flow.is_ok() {
-                    cursor.check_end()?;
+                    cursor.check_end(self)?;
                 }
                 flow
             }

@@ -422,6 +422,10 @@ impl SqlHost for ReadingHost<'_> {
         self.context.now_ms.cast_signed().saturating_mul(1_000)
     }
 
+    fn shares_transaction_id(&self) -> bool {
+        true
+    }
+
     /// A read gets the ID that the next write will have.
     fn identify_transaction(&self) -> SqlResult<i64> {
         Ok((self.view.revision().cast_signed() + 1) * 2)

@@ -41,9 +41,9 @@ fn check_postgres_rules(view: &StateView) -> Result<Option<ReadinessIssue>, Prob
         ReadinessIssue::new(
             ReadinessKind::PostgresRules,
             "SQL is deployed with postgres_rules off",
-            "Clients can read earlier versions of rows, and deployments do not apply all \
-             restrictions of the project's configuration. Unless an app relies on that, run \
-             `aerodb deploy --postgres-rules`.",
+            "Clients can read earlier versions of rows, text search can match other rows than in \
+             PostgreSQL, and deployments do not apply all restrictions of the project's \
+             configuration. Unless an app relies on that, run `aerodb deploy --postgres-rules`.",
         )
     }))
 }

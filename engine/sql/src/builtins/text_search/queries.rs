@@ -13,6 +13,7 @@ use super::arguments::{
 use crate::SqlResult;
 use crate::SqlValue::{self, Bool, Int, Text};
 use crate::builtins::{CallContext, FunctionRegistry};
+use crate::differences::KnownDifference;
 use crate::value::text_query::{DEFAULT_LANGUAGE, TextQueryValue, report_query_error};
 
 /// The memory that the words of a query take for each of its bytes.
@@ -33,6 +34,7 @@ fn build_query(
     if context.session.catalog.has_postgres_rules {
         check_stemmer(language).map_err(report_query_error)?;
     } else {
+        context.session.warn_of(KnownDifference::NativeTextSearch);
         let search = TextSearch::new(text, syntax, TextAnalysis::load(language, false));
         native = Some(search.map_err(report_query_error)?);
         // The native syntax is more lenient than PostgreSQL's. If only the native parser accepts
@@ -76,6 +78,9 @@ fn test_match(
     charge_lexemes(context, stored.len())?;
     if let (Text(text), Some(search)) = (document, &value.native) {
         return Ok(Bool(search.matches([&**text])));
+    }
+    if !context.session.catalog.has_postgres_rules {
+        context.session.warn_of(KnownDifference::NativeTextSearch);
     }
     // Tokenizing is charged above. Add the further work that a complex query takes.
     context.spend((value.query.work_factor() - 1) * stored.len() / ANALYZED_BYTES_PER_STEP)?;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::ProgramRun;
 use crate::bind::lazy_outputs::LazyOutputs;
 use crate::catalog::SearchPath;
+use crate::differences::KnownDifference;
 use crate::plan::BoundExpr;
 use crate::run::QueryFrame;
 use crate::syntax::program::{LoopSource, RowCommand};
@@ -29,6 +30,8 @@ pub(super) struct OpenCursor {
     pub(super) held_bytes: usize,
     /// The last row for which opening the cursor has written something, or 0.
     pub(super) last_writing_row: usize,
+    /// Whether opening the cursor has locked all its rows.
+    has_locked_rows: bool,
     /// The furthest row that has been fetched or passed over.
     reached_row: usize,
     lazy: Option<LazyOutputs>,
@@ -37,10 +40,14 @@ pub(super) struct OpenCursor {
 }
 
 impl OpenCursor {
-    /// Fails if ending the cursor now would keep writes that PostgreSQL has not made.
-    pub(super) fn check_end(&self) -> SqlResult<()> {
+    /// Fails if ending the cursor now would keep writes that PostgreSQL has not made, and warns
+    /// of such locks.
+    pub(super) fn check_end(&self, session: &mut SqlSession<'_>) -> SqlResult<()> {
         if self.reached_row < self.last_writing_row {
             return Err(SqlError::unfetched_writes());
+        }
+        if self.has_locked_rows && self.reached_row < self.rows.len() {
+            session.warn_of(KnownDifference::UnfetchedLocks);
         }
         Ok(())
     }
@@ -58,8 +65,8 @@ impl SqlError {
 
 impl ProgramRun<'_> {
     /// Checks the cursors that are still open when the program ends.
-    pub(in crate::run) fn check_open_cursors(&self) -> SqlResult<()> {
-        self.cursors.values().try_for_each(OpenCursor::check_end)
+    pub(in crate::run) fn check_open_cursors(&self, session: &mut SqlSession<'_>) -> SqlResult<()> {
+        self.cursors.values().try_for_each(|cursor| cursor.check_end(session))
     }
 }
 
@@ -73,6 +80,7 @@ impl SqlSession<'_> {
         let mut lazy: Option<LazyOutputs> = None;
         let mut variables = Vec::new();
         let mut last_writing_row = 0;
+        let mut has_locked_rows = false;
         let (result, ..) = self.run_command_with(
             &run.context(),
             command,
@@ -98,6 +106,7 @@ impl SqlSession<'_> {
                             usize::MAX,
                         )?
                     };
+                    has_locked_rows = query.locks_rows && !query.is_write && lazy.is_none();
                     // PostgreSQL runs a whole `INSERT`, `UPDATE` or `DELETE` at the first fetch.
                     last_writing_row = if query.is_write { 1 } else { read.last_writing_row };
                     Ok((read.result, query.returns_rows, query.is_write))
@@ -113,6 +122,7 @@ impl SqlSession<'_> {
             position: 0,
             held_bytes,
             last_writing_row,
+            has_locked_rows,
             reached_row: 0,
             lazy,
             variables,

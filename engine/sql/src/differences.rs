@@ -1,0 +1,51 @@
+//! Warnings for statements that run, but whose result can differ from PostgreSQL's.
+
+use crate::SqlSession;
+
+/// A known difference from PostgreSQL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum KnownDifference {
+    JsonOrder,
+    NativeTextSearch,
+    SharedTransactionId,
+    SubqueryLocks,
+    UnfetchedLocks,
+}
+
+impl KnownDifference {
+    fn describe(self) -> &'static str {
+        match self {
+            Self::JsonOrder => {
+                "strings in jsonb are ordered by code point: use ->> to order them as text"
+            }
+            Self::NativeTextSearch => {
+                "text search can match other rows than in PostgreSQL: turn on aerodb.postgres_rules"
+            }
+            Self::SharedTransactionId => {
+                "the ID of a transaction that has not written is not unique: read it after a write"
+            }
+            Self::SubqueryLocks => {
+                "locking a view or subquery can lock rows that the outer query discards: lock the \
+                 table directly"
+            }
+            Self::UnfetchedLocks => {
+                "a cursor or loop has locked rows that it did not fetch: add LIMIT to its query"
+            }
+        }
+    }
+}
+
+impl SqlSession<'_> {
+    /// Warns of `difference`, once per session.
+    pub(crate) fn warn_of(&mut self, difference: KnownDifference) {
+        let is_about_locks =
+            matches!(difference, KnownDifference::SubqueryLocks | KnownDifference::UnfetchedLocks);
+        // Only an interactive transaction keeps its locks after the call.
+        if is_about_locks && !self.host.is_interactive() {
+            return;
+        }
+        if self.reported_differences.insert(difference) {
+            self.host.report_notice("warning", difference.describe());
+        }
+    }
+}

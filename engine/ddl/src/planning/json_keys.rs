@@ -28,10 +28,7 @@ pub(super) fn list_json_key_warnings(
                      and objects are written: use jsonb, or index a generated column"
                 ));
             }
-            let has_jsonb_key = index.keys.iter().any(|key| {
-                if key.is_expression {
-                    return is_json_key(&key.source) && !key.source.contains(">>");
-                }
+            let has_jsonb_key = index.keys.iter().filter(|it| !it.is_expression).any(|key| {
                 let column = table.find_column(&key.source);
                 column.is_some_and(|it| {
                     render_type(new.model.resolve_type(&it.column_type)) == "jsonb"

@@ -7,13 +7,9 @@ use crate::syntax::tokens::{SqlToken, tokenize};
 use crate::translation::indexes::is_json_key;
 
 /// Returns the warnings for the indexes that the current statements define.
-pub(super) fn list_json_key_warnings(
-    old: &CatalogDerivation,
-    new: &CatalogDerivation,
-) -> Vec<String> {
+pub(super) fn list_json_key_warnings(new: &CatalogDerivation) -> Vec<String> {
     let mut warnings = Vec::new();
-    for (key, table) in new.model.tables.iter().filter(|(_, table)| table.origin.is_some()) {
-        let can_have_rows = old.model.tables.contains_key(key);
+    for table in new.model.tables.values().filter(|table| table.origin.is_some()) {
         let has_type = |token: &SqlToken, type_name: &str| {
             let column = token.name().and_then(|name| table.find_column(name));
             column
@@ -26,18 +22,6 @@ pub(super) fn list_json_key_warnings(
                 warnings.push(format!(
                     "unique index {name} reads json as jsonb, so it ignores how numbers, arrays \
                      and objects are written: use jsonb, or index a generated column"
-                ));
-            }
-            let has_jsonb_key = index.keys.iter().filter(|it| !it.is_expression).any(|key| {
-                let column = table.find_column(&key.source);
-                column.is_some_and(|it| {
-                    render_type(new.model.resolve_type(&it.column_type)) == "jsonb"
-                })
-            });
-            if can_have_rows && has_jsonb_key {
-                warnings.push(format!(
-                    "building unique index {name} treats JSON null as NULL: check the existing \
-                     rows for repeated JSON nulls"
                 ));
             }
             let condition = tokenize(index.condition.as_deref().unwrap_or_default());

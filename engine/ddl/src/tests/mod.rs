@@ -470,7 +470,6 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
         ("create policy p on storage.buckets using (true)", "open nothing"),
         ("create table t (a int primary key initially deferred)", "cannot be deferred"),
         ("create table t (a date); create policy p on t using (a > current_date)", "uses UTC"),
-        ("alter table boards add a jsonb; create unique index on boards (a)", "JSON nulls"),
         ("revoke select (id) on boards from service_role", "service_role is not enforced"),
         ("create extension pgsodium", "pgsodium is not installed"),
         ("create table t (a json); create unique index on t ((a ->> 'b'))", "reads json as jsonb"),

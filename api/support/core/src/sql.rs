@@ -158,7 +158,8 @@ fn needs_leader(state: &ApiState, caller: &Caller, sql: &proto::RunSql) -> Resul
         return Ok(true);
     }
     let found = sql.call.as_ref().and_then(|call| schema.find_function(call).ok());
-    let uses_locks = sql.returned_rows.is_empty()
+    let uses_locks = view.feature_level() >= proto::FEATURE_LEVEL_10
+        && sql.returned_rows.is_empty()
         && found.is_some_and(|(function, _)| schema.catalog().can_use_advisory_locks(function));
     let is_read_only =
         caller.is_read_only_key() || (caller.is_operator_account() && !caller.is_developer());

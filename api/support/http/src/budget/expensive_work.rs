@@ -92,6 +92,8 @@ pub(super) fn run_for_request(need: WorkNeed, work: &mut (dyn FnMut() + Send)) {
         let turns = account.turns.clone().filter(|_| !is_service)?;
         // The wait is not charged as time in the handler.
         account.is_isolated = true;
+        // The caller's other handlers must not wait for low-priority work.
+        account.thread_permit = None;
         Some((turns, account.caller.clone()))
     });
     // Background work has no account.

@@ -32,6 +32,7 @@ use futures::FutureExt;
 use http::Method;
 use prometheus::Registry;
 use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use tokio_util::sync::PollSemaphore;
 
@@ -135,6 +136,8 @@ pub struct RequestAccount {
     is_isolated: bool,
     /// The position of an isolated handler in the queue for its caller's threads.
     thread_wait: Option<Box<PollSemaphore>>,
+    /// Set only while an isolated handler is polled.
+    thread_permit: Option<OwnedSemaphorePermit>,
     turns: Option<Arc<CallerTurns>>,
     /// An expensive computation did not get its turn.
     is_work_refused: bool,
@@ -152,6 +155,7 @@ impl Default for RequestAccount {
             build_slot: None,
             is_isolated: false,
             thread_wait: None,
+            thread_permit: None,
             turns: None,
             is_work_refused: false,
             has_written: false,
@@ -234,7 +238,8 @@ pub fn current_caller() -> BudgetCaller {
 /// Moves the current request's account into `work`, which is to run as another task. Pass the
 /// account that it returns to [`restore_account`].
 pub fn lend_account<F: Future>(work: F) -> impl Future<Output = (F::Output, RequestAccount)> {
-    let account = REQUEST_ACCOUNT.try_with(RefCell::take).unwrap_or_default();
+    let mut account = REQUEST_ACCOUNT.try_with(RefCell::take).unwrap_or_default();
+    account.thread_permit = None;
     let work = work.map(|output| (output, REQUEST_ACCOUNT.with(RefCell::take)));
     REQUEST_ACCOUNT.scope(RefCell::new(account), work)
 }
@@ -278,8 +283,11 @@ pub fn poll_handler<F: Future>(
         let threads = &budgets.handler_threads;
         let turn =
             REQUEST_ACCOUNT.with(|account| threads.poll_permit(&mut account.borrow_mut(), context));
-        let _permit = ready!(turn);
-        tokio::task::block_in_place(|| handler.poll(context))
+        let permit = ready!(turn);
+        REQUEST_ACCOUNT.with(|account| account.borrow_mut().thread_permit = permit);
+        let polled = tokio::task::block_in_place(|| handler.poll(context));
+        REQUEST_ACCOUNT.with(|account| account.borrow_mut().thread_permit = None);
+        polled
     } else {
         let began = Instant::now();
         let polled = handler.poll(context);

@@ -38,10 +38,13 @@ pub(crate) struct Limits {
     pub(crate) slow_request_ms: u64,
     /// Time allowed for in-flight deliveries, and then again for requests, during shutdown.
     pub(crate) drain_ms_max: u64,
+    /// The memory for which the node sizes its caches and budgets; by default, that of the machine
+    /// or container. It is not a hard limit.
+    pub(crate) memory_bytes: u64,
     /// Maximum cache size, allocated on demand and shared by documents, file blocks and search
     /// indexes. From 1 MiB to 1 TiB.
     pub(crate) cache_bytes_max: u64,
-    /// Maximum total memory for function invocations; a quarter of the machine's memory by default.
+    /// Maximum total memory for function invocations; a quarter of `memory_bytes` by default.
     /// When this memory is exhausted, invocations return 503 `overloaded`.
     pub(crate) function_memory_bytes_max: u64,
     /// Maximum total size of idempotency keys and their responses, in bytes. When it is exceeded,
@@ -84,6 +87,13 @@ const CACHE_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 40;
 
 impl Default for Limits {
     fn default() -> Self {
+        Self::for_memory(machine_memory::bytes())
+    }
+}
+
+impl Limits {
+    /// The defaults of a node with `memory_bytes`.
+    fn for_memory(memory_bytes: u64) -> Self {
         Self {
             body_bytes_max: 8 << 20,
             document_bytes_max: 1 << 20,
@@ -94,8 +104,9 @@ impl Default for Limits {
             requests_in_flight_max: 4_096,
             slow_request_ms: 1_000,
             drain_ms_max: 10_000,
-            cache_bytes_max: choose_cache_bytes(machine_memory::bytes()),
-            function_memory_bytes_max: machine_memory::bytes() / 4,
+            memory_bytes,
+            cache_bytes_max: choose_cache_bytes(memory_bytes),
+            function_memory_bytes_max: memory_bytes / 4,
             idempotency_bytes_max: 256 << 20,
             history_seconds: 3_600,
             trigger_history_seconds: 7 * 86_400,
@@ -110,12 +121,11 @@ impl Default for Limits {
             repairs_per_hour_max: 3,
         }
     }
-}
 
-impl Limits {
     /// The defaults, with the named ones changed.
     pub(crate) fn with(named: &BTreeMap<String, u64>) -> Result<Self, UserError> {
-        let known = Self::default().by_name()?;
+        let memory_bytes = named.get("memory_bytes").copied().unwrap_or_else(machine_memory::bytes);
+        let known = Self::for_memory(memory_bytes).by_name()?;
         if let Some(name) = named.keys().find(|name| !known.contains_key(*name)) {
             let names: Vec<&str> = known.keys().map(String::as_str).collect();
             let similar = similar_name(name, names.iter().copied());
@@ -182,6 +192,13 @@ mod tests {
     }
 
     #[test]
+    fn defaults_follow_the_configured_memory() {
+        let limits = Limits::with(&BTreeMap::from([("memory_bytes".to_owned(), 1 << 30)])).unwrap();
+        assert_eq!(limits.cache_bytes_max, 128 << 20);
+        assert_eq!(limits.function_memory_bytes_max, 256 << 20);
+    }
+
+    #[test]
     fn wrong_limits_are_named() {
         let error =
             Limits::with(&BTreeMap::from([("body_max".to_owned(), 5)])).unwrap_err().to_string();
@@ -203,6 +220,8 @@ mod tests {
         for (name, default) in limits.by_name().unwrap() {
             let row = if name == "function_memory_bytes_max" {
                 format!("| `{name}` | 25% of memory |")
+            } else if name == "memory_bytes" {
+                format!("| `{name}` | Detected |")
             } else {
                 format!("| `{name}` | {default} |")
             };

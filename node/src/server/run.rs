@@ -361,7 +361,7 @@ fn api_options(config: &ServerConfig) -> ApiOptions {
         request_timeout: Duration::from_millis(config.limits.request_ms_max),
         requests_in_flight_max: config.limits.requests_in_flight_max as usize,
         body_bytes_max: config.limits.body_bytes_max as usize,
-        download_bytes_max: (super::machine_memory::bytes() / 4) as usize,
+        download_bytes_max: (config.limits.memory_bytes / 4) as usize,
         slow_request: Duration::from_millis(config.limits.slow_request_ms),
         // In local mode, requests from other origins are refused before CORS applies.
         cors_origins: match config.local_mode {

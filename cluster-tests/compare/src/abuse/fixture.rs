@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Exposition, TestClient, TestNode};
+use cluster_tests::{Exposition, Options, TestClient, TestNode};
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::AbuseArgs;
-use super::memory_cap::MemoryCap;
+use super::memory_cap::{MemoryCap, NODE_BYTES_MAX};
 use super::postgres::AbusingLogins;
 use super::scenarios::Abuse;
 use super::sql_functions::{SQL_ABUSES, define_functions, define_large_transactions};
@@ -42,7 +42,12 @@ impl AbusedCluster {
         let caps =
             args.cgroup.iter().flat_map(|parent| (1..=3).map(|id| MemoryCap::create(parent, id)));
         let caps = caps.collect::<Result<Vec<_>>>()?;
-        let aerodb = Aerodb::start_with_postgres(args.binary.as_ref(), 3).await?;
+        let mut options = Options { postgres: true, ..Options::default() };
+        if caps.is_empty() {
+            // The nodes would otherwise size their caches and budgets for the whole machine.
+            options.args.push(format!("--limit=memory_bytes={NODE_BYTES_MAX}"));
+        }
+        let aerodb = Aerodb::start_with(args.binary.as_ref(), 3, options).await?;
         if !caps.is_empty() {
             restart_capped(&aerodb, &caps, args).await?;
         }

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_engine::Catalog;
-use aerodb_engine::sql::interpreter::{DOCUMENT_ID_COLUMN, RowType, SessionZone, sqlstate};
+use aerodb_engine::sql::interpreter::{
+    DOCUMENT_ID_COLUMN, RowType, SessionZone, SqlType, sqlstate,
+};
 
 use super::clauses::{EmbeddedSelect, SelectClauses, render_cast};
 use super::links::{SourceLink, find_link};
@@ -240,7 +242,7 @@ impl<'a> QueryBuilder<'a> {
         let (source, asked) = (find_source(self.catalog, name, self.may_suggest)?, self.asked);
         self.has_written_rows = true;
         let mut clauses = self.build_select(&source, name, &asked.items, "")?;
-        let rows = format!("current_setting('{WRITTEN_ROWS_SETTING}')::jsonb");
+        let rows = render_written_rows(&source);
         clauses.from = format!(
             "jsonb_populate_recordset(null::{}, {rows}) {}",
             source.sql_name,
@@ -423,4 +425,26 @@ impl<'a> QueryBuilder<'a> {
         }
         Ok(EmbeddedSelect { wanted, link, alias, clauses })
     }
+}
+
+/// The SQL for the JSON of the written rows. It turns arrays of JSON into array literals, because
+/// `jsonb_populate_recordset` would take nested arrays for dimensions and refuse uneven ones.
+fn render_written_rows(source: &RowSource) -> String {
+    let rows = format!("current_setting('{WRITTEN_ROWS_SETTING}')::jsonb");
+    let mut literals = Vec::new();
+    for (name, column_type) in source.row_type.fields() {
+        if matches!(column_type, SqlType::Array(element) if element.is_json()) {
+            let key = name.replace('\'', "''");
+            literals.push(format!(
+                "jsonb_build_object('{key}', case when jsonb_typeof(r -> '{key}') = 'array' then \
+                 (array(select nullif(e, 'null') from jsonb_array_elements(r -> '{key}') e))::text \
+                 end)"
+            ));
+        }
+    }
+    if literals.is_empty() {
+        return rows;
+    }
+    let literals = literals.join(" || ");
+    format!("to_jsonb(array(select r || {literals} from jsonb_array_elements({rows}) r))")
 }

@@ -499,7 +499,7 @@ impl SqlHost for ReadingHost<'_> {
             return Err(unsupported(message, "Lock the rows in the statement itself."));
         }
         if matches!(call, aerodb_sql::LockCall::Advisory(..)) {
-            self.notices.push("warning", "a request that only reads ignores advisory locks");
+            self.report_notice("warning", "a request that only reads ignores advisory locks");
         }
         Ok(true)
     }
@@ -635,7 +635,7 @@ impl SqlHost for ReadingHost<'_> {
     fn send_notification(&mut self, channel: &str, payload: &str) -> SqlResult<bool> {
         let who = self.context.who;
         if who.is_read_only_key() || (who.operator().is_some() && !who.is_developer()) {
-            self.notices.push("warning", "the notifications of a read-only caller are not sent");
+            self.report_notice("warning", "the notifications of a read-only caller are not sent");
         } else if self.report.is_none() {
             self.notifications.push(channel, payload)?;
         }
@@ -643,6 +643,9 @@ impl SqlHost for ReadingHost<'_> {
     }
 
     fn report_notice(&mut self, level: &str, message: &str) {
+        if let Some(observer) = self.view.uses.sql_observer() {
+            observer.record_notice(level, message);
+        }
         self.notices.push(level, message);
     }
 }

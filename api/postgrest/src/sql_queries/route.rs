@@ -22,7 +22,7 @@ use aerodb_api_core::postgrest_query::{
 pub(crate) enum QueryRoute {
     /// Documents and SQL give the same result.
     Either,
-    /// Documents give the same rows, but with floating-point aggregates and compact JSON strings.
+    /// Documents have floating-point aggregates and compact JSON strings, and ignore array bounds.
     /// They serve a request that exceeds a limit of SQL.
     SqlPreferred,
     /// Its meaning depends on SQL types or functions.
@@ -233,7 +233,7 @@ impl RoutedTable<'_> {
                 && !items.iter().any(|it| matches!(it, SelectItem::Embedded(it) if it.name == name))
         };
         let mut route = QueryRoute::Either;
-        // Comparisons of stored columns have exact document filters.
+        // Most comparisons of stored columns have exact document filters.
         for condition in rows.conditions.iter().chain(&rows.on_embedded) {
             if condition.has_document_operator()
                 || condition.find_column(&|it| is_other(it) && !self.is_computed(it)).is_some()
@@ -244,6 +244,8 @@ impl RoutedTable<'_> {
                 || condition.has_json_search(self.row_type)
             {
                 route = QueryRoute::Sql;
+            } else if condition.has_inexact_filter(self.row_type) {
+                route = route.max(QueryRoute::SqlPreferred);
             }
         }
         let Ok(keys) = split_order(rows.order.as_deref().unwrap_or_default()) else {

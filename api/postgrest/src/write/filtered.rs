@@ -76,7 +76,7 @@ impl<'a> RowWrite<'a> {
         let needs_query =
             has_range || self.query.rows.order.is_some() || self.preferences.has_time_zone;
         let can_list = self.sql_key.is_some() && self.state.feature_level() >= FEATURE_LEVEL_10;
-        if can_list && needs_query && self.has_sql_form() {
+        if can_list && (needs_query || self.has_inexact_filter()) && self.has_sql_form() {
             let query = self.build_row_query().await?;
             return self.write_listed(all, query).await;
         }
@@ -125,6 +125,14 @@ impl<'a> RowWrite<'a> {
     pub(super) fn has_sql_form(&self) -> bool {
         let route = choose_route(&self.state.catalog(), self.caller, self.collection, &self.query);
         self.sql_key.is_some() && route != QueryRoute::Documents
+    }
+
+    /// Whether a document filter could select other rows than SQL.
+    fn has_inexact_filter(&self) -> bool {
+        let catalog = self.state.catalog();
+        let Some(collection) = catalog.get(self.collection) else { return false };
+        let Some(table) = catalog.sql().table(collection.id) else { return false };
+        self.query.rows.conditions.iter().any(|it| it.has_inexact_filter(&table.table.row_type))
     }
 
     /// The query with which the leader selects the rows.

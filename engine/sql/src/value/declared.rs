@@ -20,7 +20,7 @@ pub enum StringType {
 
 impl StringType {
     /// The length to which its values are truncated.
-    pub(crate) fn bytes_max(self) -> Option<usize> {
+    pub fn bytes_max(self) -> Option<usize> {
         match self {
             Self::Varchar => None,
             Self::Name => Some(NAME_BYTES_MAX),

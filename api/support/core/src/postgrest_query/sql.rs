@@ -148,14 +148,23 @@ impl SqlRelation<'_> {
             column_type.has_time_zone() && compared.operand.to_lowercase().contains("now");
         let now_ms =
             self.now_ms.saturating_add_signed(if is_instant { 0 } else { self.zone_offset_ms });
-        let Some(comparison) = compared.to_comparison(column_type, Some(now_ms))? else {
+        let Some(mut comparison) = compared.to_comparison(column_type, Some(now_ms))? else {
             return self.render_search(compared, column_type, parameters);
         };
         if *column_type == SqlType::Dynamic {
             return self.render_dynamic_comparison(compared, comparison, parameters);
         }
         let column = self.render_column(compared.column(), false);
-        let sql = comparison.render_with(&column, column_type, |value| parameters.add(value));
+        let sql = match compared.find_name_bytes_max(self.row_type) {
+            // SQL truncates a literal that is compared with a name, but not a parameter or array.
+            Some(bytes_max) if comparison.literal.len() > bytes_max => {
+                if compared.operator == ColumnOperator::In {
+                    comparison.literal = compared.format_name_list(bytes_max)?;
+                }
+                comparison.render(&column, column_type)
+            }
+            _ => comparison.render_with(&column, column_type, |value| parameters.add(value)),
+        };
         sql.map_err(|error| QuerySyntaxError::from_sql(&compared.path, &error))
     }
 
@@ -259,6 +268,20 @@ fn refuse(what: &str) -> QuerySyntaxError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn filters_on_json_spacing_and_array_bounds_need_sql() {
+        let list = SqlType::Array(SqlType::Int4.into());
+        let fields = vec![("data".to_owned(), SqlType::Json), ("list".to_owned(), list)];
+        let row_type = RowType::new(fields).unwrap();
+        let is_inexact = |name: &str, text: &str| {
+            RowCondition::parameter(name, text).unwrap().has_inexact_filter(&row_type)
+        };
+        assert!(is_inexact("data->>a", "eq.[1,  2]"));
+        assert!(!is_inexact("data->>a", "eq.word"));
+        assert!(is_inexact("list", "eq.[0:1]={1,2}"));
+        assert!(!is_inexact("list", "eq.{1,2}"));
+    }
 
     #[test]
     fn names_and_values_cannot_leave_their_quotes() {

@@ -62,9 +62,63 @@ impl RowCondition {
             column.is_some_and(|at| compared.searches_json(&row_type.fields()[at].1))
         })
     }
+
+    /// Whether it depends on what document filters ignore in a row of this type: the length and
+    /// order of a `name`, the spacing of `json`, or the bounds of an array.
+    pub fn has_inexact_filter(&self, row_type: &RowType) -> bool {
+        self.has(&|condition| matches!(condition, Self::Compare(it) if it.is_inexact(row_type)))
+    }
 }
 
 impl ColumnCondition {
+    fn is_inexact(&self, row_type: &RowType) -> bool {
+        use ColumnOperator::{Distinct, Equal, In, Like, Match, Range};
+        let Some(at) = row_type.find(self.column()) else { return false };
+        let is_equality = matches!(self.operator, Equal | Distinct | In);
+        if let Some(bytes_max) = self.find_name_bytes_max(row_type) {
+            return matches!(self.operator, Range(_))
+                || (is_equality && self.operand.len() > bytes_max);
+        }
+        match &row_type.fields()[at].1 {
+            // Only objects and arrays have spacing.
+            SqlType::Json if self.as_text == Some(true) => {
+                matches!(self.operator, Like { .. } | Match { .. } | Range(_))
+                    || (is_equality && self.operand.contains(['{', '[']))
+            }
+            SqlType::Array(_) => self.operand.starts_with('[') && self.operand.contains('='),
+            _ => false,
+        }
+    }
+
+    /// The length to which its column truncates values, if that is a `name` or a `"char"`.
+    pub(in crate::postgrest_query) fn find_name_bytes_max(
+        &self,
+        row_type: &RowType,
+    ) -> Option<usize> {
+        let at = row_type.find(&self.path)?;
+        if row_type.fields()[at].1 != SqlType::Text {
+            return None;
+        }
+        row_type.declared_types().get(at)?.string_type?.bytes_max()
+    }
+
+    /// The list of `in` as an array, extended with the truncated form of each long value. The whole
+    /// value stays, because earlier versions stored names without truncating them.
+    pub(in crate::postgrest_query) fn format_name_list(
+        &self,
+        bytes_max: usize,
+    ) -> Result<String, QuerySyntaxError> {
+        let mut names = Vec::new();
+        for item in split_list(&self.operand)? {
+            let name = item.into_owned();
+            if name.len() > bytes_max {
+                names.push(name[..name.floor_char_boundary(bytes_max)].to_owned());
+            }
+            names.push(name);
+        }
+        Ok(format_array(names.iter()))
+    }
+
     /// Whether it searches all strings in a JSON column, at any depth.
     pub(in crate::postgrest_query) fn searches_json(&self, column_type: &SqlType) -> bool {
         matches!(self.operator, ColumnOperator::Text { is_forgiving: false, .. })

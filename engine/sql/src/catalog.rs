@@ -9,7 +9,7 @@ mod condition_inputs;
 mod define;
 mod function;
 mod identity;
-mod long_names;
+pub(crate) mod long_names;
 mod lookup;
 mod own_writes;
 mod reachable_code;

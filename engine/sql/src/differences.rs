@@ -1,25 +1,40 @@
 //! Warnings for statements that run, but whose result can differ from PostgreSQL's.
 
-use crate::SqlSession;
+use crate::{SqlSession, SqlTable};
 
 /// A known difference from PostgreSQL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum KnownDifference {
+    EarlyEffects,
     JsonOrder,
+    LongIdentifier,
     NativeTextSearch,
+    PolicyTimeZone,
     SharedTransactionId,
     SubqueryLocks,
+    TemporaryTableLifetime,
     UnfetchedLocks,
 }
 
 impl KnownDifference {
     fn describe(self) -> &'static str {
         match self {
+            Self::EarlyEffects => {
+                "a cursor or loop has run the side effects of all its rows when it opened: call \
+                 the function separately for each fetched row"
+            }
             Self::JsonOrder => {
                 "strings in jsonb are ordered by code point: use ->> to order them as text"
             }
+            Self::LongIdentifier => {
+                "an identifier is not truncated to 63 bytes inside DO or EXECUTE: shorten it"
+            }
             Self::NativeTextSearch => {
                 "text search can match other rows than in PostgreSQL: turn on aerodb.postgres_rules"
+            }
+            Self::PolicyTimeZone => {
+                "a policy reads the clock in UTC, not in the session's time zone: use AT TIME ZONE \
+                 if it needs local dates"
             }
             Self::SharedTransactionId => {
                 "the ID of a transaction that has not written is not unique: read it after a write"
@@ -27,6 +42,10 @@ impl KnownDifference {
             Self::SubqueryLocks => {
                 "locking a view or subquery can lock rows that the outer query discards: lock the \
                  table directly"
+            }
+            Self::TemporaryTableLifetime => {
+                "a temporary table ends with its transaction, so IF NOT EXISTS has created an \
+                 empty one: add ON COMMIT DROP, or use an ordinary table"
             }
             Self::UnfetchedLocks => {
                 "a cursor or loop has locked rows that it did not fetch: add LIMIT to its query"
@@ -36,6 +55,19 @@ impl KnownDifference {
 }
 
 impl SqlSession<'_> {
+    /// Warns if the session is not in UTC, and a policy of `table` reads the clock.
+    pub(crate) fn warn_of_policy_zone(&mut self, table: &SqlTable) {
+        let id = table.definition.id;
+        if self.meter.zone.is_utc() || self.is_definer || self.zone_checked_tables.contains(&id) {
+            return;
+        }
+        let Some(reads_clock) = self.host.has_clock_policy(id) else { return };
+        self.zone_checked_tables.insert(id);
+        if reads_clock {
+            self.warn_of(KnownDifference::PolicyTimeZone);
+        }
+    }
+
     /// Warns of `difference`, once per session.
     pub(crate) fn warn_of(&mut self, difference: KnownDifference) {
         let is_about_locks =

@@ -53,6 +53,8 @@ pub struct SqlSession<'a> {
     pub(crate) is_refreshing: bool,
     /// Counts all writes, so that a statement notices those of its triggers.
     pub(crate) write_count: u64,
+    /// Counts the calls that change a sequence, a setting or an advisory lock.
+    pub(crate) effect_count: u64,
     /// The last value of each sequence that this session advanced.
     pub(crate) sequence_values: crate::builtins::SequenceValues,
     /// The source of random numbers after `setseed`.
@@ -85,6 +87,8 @@ pub struct SqlSession<'a> {
     pub(crate) has_several_statements: bool,
     /// The differences from PostgreSQL that this session has warned of.
     pub(crate) reported_differences: BTreeSet<KnownDifference>,
+    /// The IDs of the tables that [`Self::warn_of_policy_zone`] has checked.
+    pub(crate) zone_checked_tables: BTreeSet<u32>,
     open_savepoints: usize,
     /// The step count at which the host is next asked for an interrupt.
     next_interrupt_check: u64,
@@ -139,6 +143,7 @@ impl<'a> SqlSession<'a> {
             can_change_identity: false,
             is_refreshing: false,
             write_count: 0,
+            effect_count: 0,
             seeded_generator: None,
             sequence_values: crate::builtins::SequenceValues::default(),
             json_schemas: BTreeMap::new(),
@@ -152,6 +157,7 @@ impl<'a> SqlSession<'a> {
             has_next_statement: false,
             has_several_statements: false,
             reported_differences: BTreeSet::new(),
+            zone_checked_tables: BTreeSet::new(),
             open_savepoints: 0,
             next_interrupt_check: INTERRUPT_INTERVAL_STEPS,
         }

@@ -99,6 +99,7 @@ impl ClientConnection<'_> {
             if result.rows.row_count > 1 {
                 self.warn_of_early_locks(portal);
             }
+            self.warn_of_early_effects(portal.statement.text(), result.rows.last_writing_row).await;
             portal.keep_result(result, &mut self.session);
         }
         Ok(())

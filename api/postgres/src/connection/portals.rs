@@ -148,6 +148,18 @@ impl ClientConnection<'_> {
         }
     }
 
+    /// Warns if the query `text` has side effects, which PostgreSQL runs at each fetch.
+    pub(super) async fn warn_of_early_effects(&mut self, text: &str, last_writing_row: u64) {
+        // The query has already run, so a failed inspection must not fail it.
+        if last_writing_row > 0 || self.session.can_have_side_effects(text).await.unwrap_or(true) {
+            self.session.warn(
+                "a cursor runs the side effects of all its rows when it opens: call the function \
+                 separately for each fetched row",
+            );
+            self.send_notices();
+        }
+    }
+
     pub(super) fn create_portal(
         &self,
         name: &str,
@@ -263,6 +275,11 @@ impl ClientConnection<'_> {
                     self.run_portal(&portal, parameters, RowOutput::Packed, rows_max).await?;
                 if result.rows.row_count > rows_max {
                     self.warn_of_early_locks(&portal);
+                    self.warn_of_early_effects(
+                        portal.statement.text(),
+                        result.rows.last_writing_row,
+                    )
+                    .await;
                 }
                 portal.keep_result(result, &mut self.session);
                 self.send_part(&mut portal, rows_max, output).await?;

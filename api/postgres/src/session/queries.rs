@@ -22,7 +22,9 @@ use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{IsolationLevel, RunSql, SqlConnectionCall, SqlResultSet, SqlResults};
 use aerodb_raft::TransactionError;
 use aerodb_sql::wire::{pack_types, pack_values, unpack_rows};
-use aerodb_sql::{PreparedStatement, RowType, SqlError, SqlResult, SqlType, SqlValue, sqlstate};
+use aerodb_sql::{
+    CodeFacts, PreparedStatement, RowType, SqlError, SqlResult, SqlType, SqlValue, sqlstate,
+};
 use tokio::time::{Instant, sleep_until};
 
 use super::errors::is_transient;
@@ -119,6 +121,27 @@ impl DatabaseSession {
         let text = text.to_owned();
         let types = types.to_vec();
         self.run_on_thread(move || schema.catalog().prepare(&text, &types, path.as_deref())).await
+    }
+
+    /// Whether the query `text` can change a sequence, a setting or an advisory lock.
+    pub(crate) async fn can_have_side_effects(&self, text: &str) -> SqlResult<bool> {
+        let schema = self.view()?.sql_schema().clone();
+        let is_short = text.len() <= INLINE_SOURCE_BYTES_MAX;
+        let text = text.to_owned();
+        let inspect = move || {
+            let mut facts = CodeFacts::of_script(&text);
+            // PostgreSQL also runs a write to its end before it returns the first row.
+            if !facts.writes.is_empty() {
+                return false;
+            }
+            schema.catalog().add_reachable_code(&mut facts);
+            facts.calls.iter().any(|call| {
+                matches!(call.name.as_str(), "nextval" | "setval" | "set_config")
+                    || call.name.starts_with("pg_advisory_")
+                    || call.name.starts_with("pg_try_advisory_")
+            })
+        };
+        if is_short { Ok(inspect()) } else { self.run_on_thread(move || Ok(inspect())).await }
     }
 
     /// Returns the parameter and column types of a query under the current schema.

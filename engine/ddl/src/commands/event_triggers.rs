@@ -8,7 +8,7 @@ use aerodb_sql::{ErrorKind, SqlError, SqlResult, sqlstate};
 
 use super::reader::{DefinitionReader, read_owner};
 use crate::model::names::is_app_schema;
-use crate::model::{choose_name, describe_key};
+use crate::model::{ValueSource, choose_name, describe_key};
 use crate::rendering::{quote_key, quote_string};
 use crate::syntax::cursor::{StatementCursor, advise, exceed, refuse};
 use crate::syntax::names::ObjectKey;
@@ -192,8 +192,37 @@ impl DefinitionReader {
         }
         for trigger in self.model.event_triggers.clone() {
             if !trigger.is_disabled && trigger.tags.iter().any(|tag| tag == creation.tag) {
+                self.warn_of_missing_commands(&trigger, &creation.table)?;
                 self.run_event_function(&function_key(&trigger), &creation)?;
             }
+        }
+        Ok(())
+    }
+
+    /// Warns if PostgreSQL would also report indexes or sequences of the new table `key`, unless
+    /// the trigger's function selects only tables.
+    fn warn_of_missing_commands(
+        &mut self,
+        trigger: &SqlEventTrigger,
+        key: &ObjectKey,
+    ) -> SqlResult<()> {
+        let body = self.find_event_trigger_body(&function_key(trigger))?.to_lowercase();
+        let selects_only_tables = (body.contains("'table'") || body.contains("'create table'"))
+            && !body.contains("index'")
+            && !body.contains("sequence'");
+        if selects_only_tables || !body.contains("pg_event_trigger_ddl_commands") {
+            return Ok(());
+        }
+        let Some(table) = self.model.tables.get(key) else { return Ok(()) };
+        let has_sequence = table.columns.iter().any(|column| {
+            matches!(column.source, ValueSource::Identity { .. } | ValueSource::Sequence(_))
+        });
+        if has_sequence || !table.primary_key.is_empty() || !table.indexes.is_empty() {
+            let message = format!(
+                "event trigger \"{}\" sees no rows for the indexes and sequences of a new table",
+                trigger.name
+            );
+            self.notify("warning", message);
         }
         Ok(())
     }

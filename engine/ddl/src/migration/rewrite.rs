@@ -319,6 +319,19 @@ impl MigrationPlanner<'_, '_> {
         let is_possible = rewrites.is_empty() && !is_recreated && !moves_mapped;
         let states =
             states.filter(|(old, new)| is_possible && can_rewrite(old, new, moved.as_ref()));
+        if let Some((old, _)) = &states
+            && let Some(ColumnMove::Retype { column, expression }) = &moved
+            && *expression != quote_always(column)
+        {
+            let keys = model.tables.values().flat_map(|table| &table.foreign_keys);
+            for key in keys.filter(|key| key.table == old.key && key.referred.contains(column)) {
+                self.warn(format!(
+                    "foreign key \"{}\" is not checked against the converted values: drop it and \
+                     add it again",
+                    key.name
+                ))?;
+            }
+        }
         let actions = states.and_then(|(old, new)| match &moved {
             Some(moved) => list_move_actions(text.clone(), &old, &new, moved),
             None => Some(list_fill_actions(text.clone(), &old, &new)),

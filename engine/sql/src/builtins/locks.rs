@@ -28,6 +28,9 @@ pub(crate) fn is_advisory(name: &QualifiedName) -> bool {
 
 fn call_host(context: &mut CallContext<'_, '_>, call: LockCall<'_>) -> SqlResult<bool> {
     context.spend(LOCK_STEPS)?;
+    if matches!(call, LockCall::Advisory(..) | LockCall::Unlock(..)) {
+        context.session.effect_count += 1;
+    }
     context.session.host.lock(call)
 }
 

@@ -145,12 +145,14 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     };
     add_writing("nextval", "text -> int8", |c, a| {
         let name = find_sequence(c, "nextval", &a[0])?;
+        c.session.effect_count += 1;
         let value = c.session.host.advance_sequence(&name, None)?;
         c.session.sequence_values.record(name, value);
         Ok(Int(value))
     });
     add_writing("setval", "text, int8, is_called: bool = true -> int8", |c, a| {
         let name = find_sequence(c, "setval", &a[0])?;
+        c.session.effect_count += 1;
         c.session.host.advance_sequence(&name, Some((a[1].int(), a[2].is_true())))?;
         if a[2].is_true() {
             c.session.sequence_values.values.insert(name, a[1].int());

@@ -38,6 +38,11 @@ fn read_long_identifier(lexeme: SqlLexeme<'_>) -> Option<String> {
     read_identifier(lexeme).filter(|name| name.len() > NAME_BYTES_MAX)
 }
 
+/// Whether PostgreSQL would truncate an identifier of `source`.
+pub(crate) fn has_long_identifier(source: &str) -> bool {
+    list_lexemes(source).any(|lexeme| read_long_identifier(lexeme).is_some())
+}
+
 /// The names that a query can reach through the relations and functions that it mentions.
 #[derive(Default)]
 struct ReachableNames<'c> {
@@ -68,7 +73,7 @@ impl SqlCatalog {
     /// Truncates each long identifier of `source`, unless it can name something in full. The other
     /// tokens keep their positions.
     pub(crate) fn truncate_identifiers<'s>(&self, source: &'s str) -> Cow<'s, str> {
-        if list_lexemes(source).all(|lexeme| read_long_identifier(lexeme).is_none()) {
+        if !has_long_identifier(source) {
             return Cow::Borrowed(source);
         }
         let reachable = self.list_reachable_names(source);

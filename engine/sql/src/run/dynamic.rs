@@ -4,7 +4,9 @@
 //! interpreter executes only its control flow, and passes each statement to the host as source.
 
 use super::QueryContext;
+use crate::catalog::long_names::has_long_identifier;
 use crate::catalog::{ProgramCache, SearchPath};
+use crate::differences::KnownDifference;
 use crate::limits::{DYNAMIC_SOURCE_BYTES_MAX, too_complex};
 use crate::syntax::plpgsql::{ProgramParser, separate_ranges};
 use crate::syntax::program::{ProgramSyntax, QueryId, RowCommand, VariableSyntax};
@@ -85,6 +87,9 @@ impl SqlSession<'_> {
     /// [`crate::SqlHost::apply_definition`].
     pub fn run_delegated(&mut self, body: &str) -> SqlResult<()> {
         self.enter(|session| {
+            if has_long_identifier(body) {
+                session.warn_of(KnownDifference::LongIdentifier);
+            }
             let tokens = separate_ranges(tokenize(body)?);
             let program = with_parser_stack(|| ProgramParser::parse_delegated(&tokens))?;
             session.run_anonymous(&program)
@@ -147,6 +152,9 @@ impl SqlSession<'_> {
             return Err(too_complex("dynamic_source_bytes_max", DYNAMIC_SOURCE_BYTES_MAX));
         }
         self.meter.spend(script.len() * PARSE_STEPS_PER_BYTE)?;
+        if has_long_identifier(&script) {
+            self.warn_of(KnownDifference::LongIdentifier);
+        }
         let (mut values, mut types) = (Vec::new(), Vec::new());
         for parameter in parameters {
             let (value, value_type) = self.evaluate(context, *parameter)?;

@@ -13,6 +13,7 @@ use super::call_stack::CallFrame;
 use super::path_owner::PathOwner;
 use super::program::{ControlFlow, ProgramRun};
 use super::write::RowChange;
+use crate::differences::KnownDifference;
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tree::TypeSyntax;
 use crate::{
@@ -186,6 +187,7 @@ impl SqlSession<'_> {
                     parameter.name
                 ),
             };
+            self.truncate_variable(&parameter.declared, None, &mut run.values[slot]);
             self.check_domain(&parameter.declared, &run.values[slot])?;
             if syntax.options.is_strict && run.values[slot].is_null() {
                 return Ok(if function.returns_set() {
@@ -271,6 +273,9 @@ impl SqlSession<'_> {
     }
 
     pub(crate) fn run_anonymous(&mut self, program: &ProgramSyntax) -> SqlResult<()> {
+        if program.has_long_names {
+            self.warn_of(KnownDifference::LongIdentifier);
+        }
         let path_owner = self.path_owner.clone();
         let path = path_owner.as_ref().and_then(PathOwner::path);
         let cache = self.catalog.prepare_program(program, &[], path)?;

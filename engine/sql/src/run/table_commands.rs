@@ -9,6 +9,7 @@ use super::QueryContext;
 use super::dynamic::{PARSE_STEPS, PARSE_STEPS_PER_BYTE};
 use crate::catalog::temporary_definitions::add_key;
 use crate::catalog::{SearchPath, TriggerAction};
+use crate::differences::KnownDifference;
 use crate::names::quote_key;
 use crate::syntax::table_commands::*;
 use crate::syntax::tree::QualifiedName;
@@ -130,6 +131,9 @@ impl SqlSession<'_> {
             if !syntax.drops_on_commit || syntax.query.is_none() {
                 bail!(sqlstate::DUPLICATE_TABLE, "relation \"{name}\" already exists");
             }
+        }
+        if syntax.is_optional && !syntax.drops_on_commit && self.connection.is_some() {
+            self.warn_of(KnownDifference::TemporaryTableLifetime);
         }
         let result = syntax.query.map(|id| self.run_query(context, id, usize::MAX)).transpose()?;
         let (selected, rows) = result.map(|(result, ..)| (result.row_type, result.rows)).unzip();

@@ -64,7 +64,7 @@ impl SqlSession<'_> {
         let slot = target.variable;
         let (variable, current) = (&run.program.variables[slot], &run.values[slot]);
         // Match on the assigned field, the variable's current type and its declared type.
-        let value = match (&target.field, &run.types[slot], &run.cache.variable_types[slot]) {
+        let mut value = match (&target.field, &run.types[slot], &run.cache.variable_types[slot]) {
             (None, _, SqlType::Unknown) => {
                 run.types[slot] = source.clone();
                 value
@@ -119,6 +119,10 @@ impl SqlSession<'_> {
                 variable.name
             ),
         };
+        if let Some(declared) = variable.declared.as_ref().or(run.program.parameter_types.get(slot))
+        {
+            self.truncate_variable(declared, run.path, &mut value);
+        }
         if let Some(declared) = &variable.declared {
             self.check_domain_on(declared, run.context().path, &value)?;
         }

@@ -30,6 +30,8 @@ pub(super) struct OpenCursor {
     pub(super) held_bytes: usize,
     /// The last row for which opening the cursor has written something, or 0.
     pub(super) last_writing_row: usize,
+    /// The last row whose side effects can have run earlier than in PostgreSQL, or 0.
+    last_early_row: usize,
     /// Whether opening the cursor has locked all its rows.
     has_locked_rows: bool,
     /// The furthest row that has been fetched or passed over.
@@ -41,10 +43,13 @@ pub(super) struct OpenCursor {
 
 impl OpenCursor {
     /// Fails if ending the cursor now would keep writes that PostgreSQL has not made, and warns
-    /// of such locks.
+    /// of such locks and of early side effects.
     pub(super) fn check_end(&self, session: &mut SqlSession<'_>) -> SqlResult<()> {
         if self.reached_row < self.last_writing_row {
             return Err(SqlError::unfetched_writes());
+        }
+        if self.last_early_row > 0 {
+            session.warn_of(KnownDifference::EarlyEffects);
         }
         if self.has_locked_rows && self.reached_row < self.rows.len() {
             session.warn_of(KnownDifference::UnfetchedLocks);
@@ -80,6 +85,7 @@ impl SqlSession<'_> {
         let mut lazy: Option<LazyOutputs> = None;
         let mut variables = Vec::new();
         let mut last_writing_row = 0;
+        let mut last_early_row = 0;
         let mut has_locked_rows = false;
         let (result, ..) = self.run_command_with(
             &run.context(),
@@ -90,6 +96,7 @@ impl SqlSession<'_> {
                     refuse!("a cursor over several statements", "Execute them separately.");
                 }
                 session.with_query(context, id, |session, query, frame| {
+                    let known_effects = session.effect_count;
                     let read = if let Some((plan, outputs)) = query.split_lazy_outputs() {
                         let slots = outputs.saved_slots.iter();
                         let saved: Vec<_> =
@@ -109,6 +116,11 @@ impl SqlSession<'_> {
                     has_locked_rows = query.locks_rows && !query.is_write && lazy.is_none();
                     // PostgreSQL runs a whole `INSERT`, `UPDATE` or `DELETE` at the first fetch.
                     last_writing_row = if query.is_write { 1 } else { read.last_writing_row };
+                    last_early_row = if query.is_write || known_effects == session.effect_count {
+                        last_writing_row
+                    } else {
+                        read.result.rows.len() + 1
+                    };
                     Ok((read.result, query.returns_rows, query.is_write))
                 })
             },
@@ -122,6 +134,7 @@ impl SqlSession<'_> {
             position: 0,
             held_bytes,
             last_writing_row,
+            last_early_row,
             has_locked_rows,
             reached_row: 0,
             lazy,
@@ -190,6 +203,10 @@ impl SqlSession<'_> {
             } else {
                 LATER_PREFETCH_ROWS
             };
+            if cursor.last_early_row <= count && taken == 0 {
+                // PostgreSQL also computes these rows before the first iteration.
+                cursor.last_early_row = 0;
+            }
             self.reach_row(cursor, taken + count, run.path)?;
         }
         cursor.position += 1;

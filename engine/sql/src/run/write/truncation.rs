@@ -1,6 +1,8 @@
-//! Truncates the values that are written to columns of the types `name` and `"char"`.
+//! Truncates the values that are written to columns and variables of the types `name` and `"char"`.
 
-use crate::{SqlTable, SqlValue, StoredRow, StringType};
+use crate::catalog::SearchPath;
+use crate::syntax::tree::TypeSyntax;
+use crate::{SqlSession, SqlTable, SqlValue, StoredRow, StringType};
 
 /// Truncates a string, or each string of an array.
 fn truncate_value(value: &SqlValue, bytes_max: usize) -> SqlValue {
@@ -12,6 +14,24 @@ fn truncate_value(value: &SqlValue, bytes_max: usize) -> SqlValue {
             value.with_items(items.iter().map(|item| truncate_value(item, bytes_max)).collect())
         }
         _ => value.clone(),
+    }
+}
+
+impl SqlSession<'_> {
+    /// Truncates the new value of a variable or parameter, if its declared type requires that.
+    pub(in crate::run) fn truncate_variable(
+        &self,
+        declared: &TypeSyntax,
+        path: SearchPath<'_>,
+        value: &mut SqlValue,
+    ) {
+        if !matches!(value, SqlValue::Text(_) | SqlValue::Array(_)) {
+            return;
+        }
+        let string_type = self.catalog.resolve_declared(declared, path).string_type;
+        if let Some(bytes_max) = string_type.and_then(StringType::bytes_max) {
+            *value = truncate_value(value, bytes_max);
+        }
     }
 }
 

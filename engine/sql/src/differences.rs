@@ -1,6 +1,6 @@
 //! Warnings for statements that run, but whose result can differ from PostgreSQL's.
 
-use crate::{SqlSession, SqlTable};
+use crate::SqlSession;
 
 /// A known difference from PostgreSQL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -9,7 +9,6 @@ pub(crate) enum KnownDifference {
     JsonOrder,
     LongIdentifier,
     NativeTextSearch,
-    PolicyTimeZone,
     SharedTransactionId,
     SubqueryLocks,
     TemporaryTableLifetime,
@@ -32,10 +31,6 @@ impl KnownDifference {
             Self::NativeTextSearch => {
                 "text search can match other rows than in PostgreSQL: turn on aerodb.postgres_rules"
             }
-            Self::PolicyTimeZone => {
-                "a policy reads the clock in UTC, not in the session's time zone: use AT TIME ZONE \
-                 if it needs local dates"
-            }
             Self::SharedTransactionId => {
                 "the ID of a transaction that has not written is not unique: read it after a write"
             }
@@ -55,19 +50,6 @@ impl KnownDifference {
 }
 
 impl SqlSession<'_> {
-    /// Warns if the session is not in UTC, and a policy of `table` reads the clock.
-    pub(crate) fn warn_of_policy_zone(&mut self, table: &SqlTable) {
-        let id = table.definition.id;
-        if self.meter.zone.is_utc() || self.is_definer || self.zone_checked_tables.contains(&id) {
-            return;
-        }
-        let Some(reads_clock) = self.host.has_clock_policy(id) else { return };
-        self.zone_checked_tables.insert(id);
-        if reads_clock {
-            self.warn_of(KnownDifference::PolicyTimeZone);
-        }
-    }
-
     /// Warns of `difference`, once per session.
     pub(crate) fn warn_of(&mut self, difference: KnownDifference) {
         let is_about_locks =

@@ -297,11 +297,6 @@ pub trait SqlHost {
     /// Receives the message of `RAISE NOTICE` and the other levels that do not fail.
     fn report_notice(&mut self, _level: &str, _message: &str) {}
 
-    /// Whether a policy of the table can read the clock. `None` if the caller bypasses policies.
-    fn has_clock_policy(&self, _table_id: u32) -> Option<bool> {
-        None
-    }
-
     /// Runs a statement other than a query or write, such as DDL. It comes from `EXECUTE` or from a
     /// `DO` block in a migration.
     fn apply_definition(&mut self, source: &str) -> SqlResult<()> {

@@ -87,8 +87,6 @@ pub struct SqlSession<'a> {
     pub(crate) has_several_statements: bool,
     /// The differences from PostgreSQL that this session has warned of.
     pub(crate) reported_differences: BTreeSet<KnownDifference>,
-    /// The IDs of the tables that [`Self::warn_of_policy_zone`] has checked.
-    pub(crate) zone_checked_tables: BTreeSet<u32>,
     open_savepoints: usize,
     /// The step count at which the host is next asked for an interrupt.
     next_interrupt_check: u64,
@@ -157,7 +155,6 @@ impl<'a> SqlSession<'a> {
             has_next_statement: false,
             has_several_statements: false,
             reported_differences: BTreeSet::new(),
-            zone_checked_tables: BTreeSet::new(),
             open_savepoints: 0,
             next_interrupt_check: INTERRUPT_INTERVAL_STEPS,
         }

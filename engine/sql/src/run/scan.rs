@@ -193,7 +193,6 @@ impl<'a> SqlSession<'a> {
         } else if scan.table.is_temporary {
             self.temporary.scan(request, &mut self.meter)
         } else {
-            self.warn_of_policy_zone(request.table);
             self.host.scan(request, &mut self.meter)
         };
         self.set_definer(was_definer);

@@ -315,7 +315,6 @@ impl SqlSession<'_> {
         truncation::truncate_names(table, row, write.old.as_ref());
         if write.cause != WriteCause::Cascade && !table.is_temporary {
             let old = write.old.as_ref();
-            self.warn_of_policy_zone(table);
             self.host.authorize_write(table, old, row, write.is_returned, &mut self.meter)?;
         }
         self.check_row(table, row).map(|()| true)

@@ -18,18 +18,6 @@ pub(crate) struct PredicateInputs {
     pub(crate) reads_time: bool,
 }
 
-impl Catalog {
-    /// Whether a SQL predicate in the policies of a collection can read the clock.
-    pub(crate) fn has_clock_policy(&self, collection_id: u32) -> bool {
-        self.policies(collection_id)
-            .into_iter()
-            .flat_map(|policies| &policies.all)
-            .flat_map(|policy| std::iter::once(&policy.using).chain(&policy.check))
-            .flat_map(list_predicates)
-            .any(|predicate| PredicateInputs::of(self, predicate).reads_time)
-    }
-}
-
 impl PredicateInputs {
     /// The inputs of `predicate`, including those of every function, view, table and policy that it
     /// uses, transitively.

@@ -512,11 +512,6 @@ impl SqlHost for OverlayHost<'_, '_> {
         crate::catalog::policy::record_setting_change(name)
     }
 
-    fn has_clock_policy(&self, table_id: u32) -> Option<bool> {
-        let is_bound = self.principal()?.is_bound_by_policies();
-        is_bound.then(|| self.writer.overlay.catalog().has_clock_policy(table_id))
-    }
-
     fn report_notice(&mut self, level: &str, message: &str) {
         if let Some(observer) = self.writer.overlay.index_usage().sql_observer() {
             observer.record_notice(level, message);

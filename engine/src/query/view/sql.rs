@@ -642,11 +642,6 @@ impl SqlHost for ReadingHost<'_> {
         Ok(false)
     }
 
-    fn has_clock_policy(&self, table_id: u32) -> Option<bool> {
-        let is_bound = self.principal().is_bound_by_policies();
-        is_bound.then(|| self.view.catalog.has_clock_policy(table_id))
-    }
-
     fn report_notice(&mut self, level: &str, message: &str) {
         if let Some(observer) = self.view.uses.sql_observer() {
             observer.record_notice(level, message);

@@ -98,7 +98,7 @@ impl<'a> RowWrite<'a> {
             return Ok(None);
         }
         // Without PostgreSQL's rules, the statement would evaluate the failing read policies.
-        if matches!(self.scope, WriteScope::Unread(_)) && !self.state.local()?.has_postgres_rules()
+        if matches!(self.scope, WriteScope::Unread(_)) && !self.state.catalog().has_postgres_rules()
         {
             return Ok(None);
         }

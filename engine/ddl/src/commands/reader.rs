@@ -17,7 +17,7 @@ use crate::model::{
     CopyOnWrite, DefinitionModel, ModelTable, StatementOrigin, describe_key, is_key,
     report_missing_relation,
 };
-use crate::planning::search_path::capture_current_path;
+use crate::syntax::current_path::capture_current_path;
 use crate::syntax::cursor::{START, StatementCursor, advance_position, advise, exceed, refuse};
 use crate::syntax::names::{NAME_BYTES_MAX, ObjectKey, truncate_name};
 use crate::syntax::signatures::TEMPORARY_SCHEMA;

@@ -13,6 +13,7 @@ use super::stored_state::StoredState;
 use super::{StoredCatalog, run_guarded};
 use crate::model::DefinitionModel;
 use crate::model::names::is_app_schema;
+use crate::syntax::current_path::capture_current_path;
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{TokenKind, tokenize};
@@ -40,31 +41,6 @@ struct NameQualifier<'q> {
     /// The table whose row the expressions read. It need not exist yet.
     table: Option<ObjectKey>,
     edits: Vec<SourceEdit>,
-}
-
-/// Replaces a routine's `SET search_path FROM CURRENT` by the schemas of `path`.
-pub(crate) fn capture_current_path(text: &str, path: &[String]) -> String {
-    let tokens = tokenize(text);
-    let mut cursor = StatementCursor::new(text, &tokens);
-    let is_routine = cursor.eat_any(&["create or replace", "create", "alter"]).is_some()
-        && cursor.eat_any(&["function", "procedure", "routine"]).is_some();
-    if !is_routine {
-        return text.to_owned();
-    }
-    let schemas: Vec<_> = path.iter().map(|schema| quote_string(schema)).collect();
-    let value = if schemas.is_empty() { quote_string("") } else { schemas.join(", ") };
-    let mut edits: Vec<SourceEdit> = Vec::new();
-    for window in tokens.windows(4) {
-        if let [set, name, from, current] = window
-            && set.is("set")
-            && name.text.eq_ignore_ascii_case("search_path")
-            && from.is("from")
-            && current.is("current")
-        {
-            edits.push((from.offset..current.end, format!("to {value}")));
-        }
-    }
-    apply_edits(text, edits)
 }
 
 /// Rewrites one statement so that it means under the default path what it means under `path`.

@@ -489,7 +489,11 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
         ),
         (
             "create function watch() returns event_trigger language plpgsql
-               as $$ begin perform * from pg_event_trigger_ddl_commands(); end $$;
+               as $$ declare command record; begin
+                 for command in select * from pg_event_trigger_ddl_commands() loop
+                   null;
+                 end loop;
+               end $$;
              create event trigger watch on ddl_command_end
                when tag in ('CREATE TABLE') execute function watch();
              create table t (a int primary key)",

@@ -90,7 +90,10 @@ async fn expired_uploads_count_no_longer() {
 async fn uploads_of_one_request_count_against_quotas_as_they_arrive() {
     let api = TestApi::with_quota(100).await;
     let (mut sender, body) = mpsc::channel::<Result<Bytes, std::convert::Infallible>>(1);
-    let headers = [("content-length", "60")];
+    // 10 bytes as JSON.
+    let metadata = json!({ "a": "bc" });
+    let encoded = STANDARD.encode(metadata.to_string());
+    let headers = [("content-length", "50"), ("x-metadata", &*encoded)];
     let path = "/storage/v1/object/b/slow";
     let slow = api.send(Method::POST, path, &headers, Body::from_stream(body));
     let others = async {
@@ -99,6 +102,7 @@ async fn uploads_of_one_request_count_against_quotas_as_they_arrive() {
             let uploads = view.system_collection(UPLOADS.name)?;
             let found = view.list(&uploads, &ListQuery::of(1), &|| false).unwrap();
             let upload: Value = serde_json::from_slice(found.items.first()?).unwrap();
+            assert!(upload["properties"]["metadata"].is_null(), "only the object stores it");
             upload["arriving_bytes"].as_u64().filter(|bytes| *bytes > 0)
         };
         let waiting = async {
@@ -109,10 +113,11 @@ async fn uploads_of_one_request_count_against_quotas_as_they_arrive() {
         timeout(PATIENCE, waiting).await.expect("the slow one counts");
         assert_eq!(api.upload_whole("b", 50).await, "QuotaExceeded");
         assert_eq!(api.upload_whole("b", 40).await, "");
-        sender.try_send(Ok(vec![7; 60].into())).unwrap();
+        sender.try_send(Ok(vec![7; 50].into())).unwrap();
         drop(sender);
     };
     assert_eq!(tokio::join!(slow, others).0.status.as_u16(), 200);
+    assert_eq!(api.get("/storage/v1/object/info/b/slow").await.json()["metadata"], metadata);
 
     // What is only announced keeps no room from others.
     let roomy = TestApi::with_quota(100 << 20).await;

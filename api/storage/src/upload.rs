@@ -121,6 +121,15 @@ struct UploadDocument {
     admitted_at: u64,
 }
 
+/// How many requests an upload can take.
+#[derive(Clone, Copy)]
+enum UploadKind {
+    /// Later requests can continue it on any node, so its document has all its properties.
+    Resumable,
+    /// The request that begins it also ends it. Its first bytes count against quotas at once.
+    SingleRequest,
+}
+
 /// An upload that has not ended.
 #[derive(Clone)]
 pub(crate) struct Upload {
@@ -150,30 +159,37 @@ impl FileAccess {
         properties: ObjectProperties,
         lifetime: Duration,
     ) -> StorageResult<Upload> {
-        self.begin_counted(bucket, name, properties, lifetime, 0).await
+        self.begin_as(UploadKind::Resumable, bucket, name, properties, lifetime).await
     }
 
-    /// [`FileAccess::begin`], of which `arriving_bytes` count against quotas at once.
-    async fn begin_counted(
+    async fn begin_as(
         &self,
+        kind: UploadKind,
         bucket: &str,
         name: &str,
         properties: ObjectProperties,
         lifetime: Duration,
-        arriving_bytes: u64,
     ) -> StorageResult<Upload> {
-        let begun = self.admitted(bucket, name, properties, lifetime).await?;
-        // The document of the upload stores the metadata already.
-        let begun =
-            UploadDocument { arriving_bytes: arriving_bytes + begun.metadata_bytes(), ..begun };
-        let document = serde_json::to_value(&begun).map_err(Problem::internal)?;
+        let mut begun = self.admitted(bucket, name, properties, lifetime).await?;
+        let size = begun.properties.size.unwrap_or(0);
+        let metadata_bytes = begun.metadata_bytes();
+        begun.arriving_bytes = match kind {
+            UploadKind::Resumable => metadata_bytes,
+            UploadKind::SingleRequest => metadata_bytes + size.min(COUNTED_BYTES),
+        };
+        let mut stored = begun.clone();
+        if matches!(kind, UploadKind::SingleRequest) {
+            // The request keeps the metadata in memory. Replicate it only once, with the object.
+            stored.properties.metadata = None;
+        }
+        let document = serde_json::to_value(stored).map_err(Problem::internal)?;
         let id = self.state.content().begin(document, &begun.place, lifetime).await?;
         let upload = Upload {
             files: self.clone(),
             id,
             begun: UploadDocument { revision: id.revision, ..begun },
         };
-        let bytes = upload.begun.properties.size.unwrap_or(0) + upload.begun.metadata_bytes();
+        let bytes = size + metadata_bytes;
         if bytes == 0 {
             return Ok(upload);
         }

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::super::error::StorageResult;
 use super::super::files::FileAccess;
-use super::{COUNTED_BYTES, ObjectProperties, Upload};
+use super::{ObjectProperties, Upload, UploadKind};
 use aerodb_api_blobs::{ChunkList, UPLOADS, UploadId};
 
 /// The lifetime of such an upload, as a multiple of the time that unused content is kept.
@@ -29,8 +29,8 @@ impl FileAccess {
         name: &str,
         properties: ObjectProperties,
     ) -> StorageResult<Upload> {
-        let bytes = properties.size.unwrap_or(0).min(COUNTED_BYTES);
-        self.begin_counted(bucket, name, properties, self.whole_lifetime(), bytes).await
+        let lifetime = self.whole_lifetime();
+        self.begin_as(UploadKind::SingleRequest, bucket, name, properties, lifetime).await
     }
 
     /// The time that an upload of one request has left, unless [`FileAccess::extend`] adds more.

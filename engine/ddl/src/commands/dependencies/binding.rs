@@ -4,6 +4,9 @@
 //! Dependencies are not stored. They are found by *binding* a definition, which resolves each of
 //! its names. That is slow, so a quick search of the source first rules out most definitions.
 
+use std::borrow::Cow;
+
+use aerodb_sql::lexer::{LexemeKind, take_lexeme};
 use aerodb_sql::names::{BoundNames, CatalogObject};
 use aerodb_sql::{ExpressionContext, SqlCatalog, SqlError, SqlFunction, SqlResult, sqlstate};
 
@@ -90,6 +93,24 @@ impl Definition {
         let error = SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message);
         Err(advise(error, "Correct or drop that definition first."))
     }
+}
+
+/// Empties the dollar-quoted body of a `CREATE FUNCTION`. Such bodies have no dependencies, but
+/// they are most of a project's SQL.
+fn omit_function_body(source: &str) -> Cow<'_, str> {
+    let mut rest = source;
+    let mut follows_as = false;
+    while let Some(lexeme) = take_lexeme(&mut rest) {
+        match lexeme.kind {
+            LexemeKind::Space | LexemeKind::LineComment | LexemeKind::BlockComment => {}
+            LexemeKind::DollarString if follows_as => {
+                let header = &source[..source.len() - rest.len() - lexeme.text.len()];
+                return Cow::Owned(format!("{header}''{rest}"));
+            }
+            _ => follows_as = lexeme.text.eq_ignore_ascii_case("as"),
+        }
+    }
+    Cow::Borrowed(source)
 }
 
 /// Whether `source` can contain the name or label `name`. This only saves the work of binding
@@ -204,8 +225,13 @@ impl DefinitionReader {
         self.collect_routines();
         let has_column = objects.iter().any(|it| matches!(it, CatalogObject::Column { .. }));
         let mut searched_bytes = 0;
-        let mut definitions = self.model.list_definitions(|_, source| {
+        let mut definitions = self.model.list_definitions(|kind, source| {
             searched_bytes += source.len() * objects.len();
+            let searched = match kind {
+                DefinitionKind::Function => omit_function_body(source),
+                _ => Cow::Borrowed(source),
+            };
+            let source: &str = &searched;
             objects
                 .iter()
                 .any(|object| may_mention(source, object.name()) || can_alias_join(source, object))
@@ -265,5 +291,20 @@ impl DefinitionReader {
             }
         }
         Ok(dependents)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::omit_function_body;
+
+    #[test]
+    fn only_the_quoted_body_is_omitted() {
+        let header = "create function f(m mood default $$sad$$) returns int AS /* body */ ";
+        let function = format!("{header}$body$ select $$é$$ $body$ language sql");
+        assert_eq!(omit_function_body(&function), format!("{header}'' language sql"));
+
+        let standard = "create function f() returns mood return cast($$sad$$ as mood)";
+        assert_eq!(omit_function_body(standard), standard);
     }
 }

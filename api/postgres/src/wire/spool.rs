@@ -83,7 +83,14 @@ impl ResultSpool {
             Some(file) => file,
             None => Arc::new(tempfile::tempfile_in(&self.directory).map_err(report_io_error)?),
         };
-        file.write_all_at(&self.buffer, self.unread.end as u64).map_err(report_io_error)?;
+        let write = || {
+            file.write_all_at(&self.buffer, self.unread.end as u64)?;
+            // The file need not be durable. But the kernel would otherwise write gigabytes of
+            // results back at once, and the fsyncs of the Raft log would wait behind them.
+            file.sync_data()
+        };
+        // Cursors and writes fill their spools on the connection's task.
+        tokio::task::block_in_place(write).map_err(report_io_error)?;
         self.file = Some(file);
         self.unread.end += self.buffer.len();
         self.buffer.clear();

@@ -356,6 +356,9 @@ impl DocumentTrial {
 
 /// Writes a body to a file without a name: the types of a table's columns show at its end only.
 async fn keep(state: &ApiState, body: Body) -> Result<Arc<File>, Problem> {
+    // If the kernel wrote a large file back at once, the fsyncs of the Raft log would wait for it.
+    const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
+
     let _open = state.acquire_stream()?;
     let bytes_max = state.options().import_bytes_max;
     let unwritable = |error: io::Error| {
@@ -364,6 +367,7 @@ async fn keep(state: &ApiState, body: Body) -> Result<Arc<File>, Problem> {
     let mut file = tokio::fs::File::from_std(tempfile::tempfile().map_err(unwritable)?);
     BodyReservation::current().release_when_read();
     let (mut parts, mut bytes) = (body.into_data_stream(), 0);
+    let mut synced_bytes = 0;
     while let Some(part) = timeout(state.options().body_timeout, parts.next())
         .await
         .map_err(|_| body::body_timeout())?
@@ -378,6 +382,10 @@ async fn keep(state: &ApiState, body: Body) -> Result<Arc<File>, Problem> {
             return Err(Problem::new(Code::BodyTooLarge, detail));
         }
         file.write_all(&part).await.map_err(unwritable)?;
+        if bytes - synced_bytes > UNSYNCED_BYTES_MAX {
+            file.sync_data().await.map_err(unwritable)?;
+            synced_bytes = bytes;
+        }
     }
     file.flush().await.map_err(unwritable)?;
     Ok(Arc::new(file.into_std().await))

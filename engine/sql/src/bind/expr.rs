@@ -1,7 +1,7 @@
 //! Binds expressions: resolves the type of each [`SyntaxExpr`], inserts implicit casts, and returns
 //! a [`BoundExpr`]. Overloaded functions and operators are resolved in `call`.
 
-use super::type_names::unify_declared;
+use super::type_names::{is_type_of, unify_declared};
 use super::{QueryBinder, describe_columns, read_member};
 use crate::catalog::expand_search_path;
 use crate::limits::with_stack;
@@ -145,9 +145,8 @@ fn find_comparison_type(a: &SqlType, b: &SqlType) -> Option<SqlType> {
             Some(Dynamic)
         }
         (Row(a), Row(b)) if a != b => {
-            let pairs = a.fields.iter().zip(&b.fields);
-            let fields: Option<_> = pairs
-                .map(|(a, b)| Some((a.0.clone(), find_comparison_type(&a.1, &b.1)?)))
+            let fields: Option<_> = (0..a.fields.len().min(b.fields.len()))
+                .map(|at| Some((a.fields[at].0.clone(), find_field_comparison_type(a, b, at)?)))
                 .collect();
             RowType::new(fields?).ok().filter(|_| a.fields.len() == b.fields.len()).map(Row)
         }
@@ -156,6 +155,17 @@ fn find_comparison_type(a: &SqlType, b: &SqlType) -> Option<SqlType> {
             SqlType::unify([other, &Float8])
         }
         _ => SqlType::unify([a, b]),
+    }
+}
+
+/// The type in which the fields at position `at` of two rows are compared.
+fn find_field_comparison_type(a: &RowType, b: &RowType, at: usize) -> Option<SqlType> {
+    let [a, b] = [a, b].map(|row| {
+        BoundExpr::slot(at, row.fields[at].1.clone()).declared_as(row.declared[at].clone())
+    });
+    match find_comparison_type(&a.result, &b.result)? {
+        SqlType::Text if ignores_padding(&a, &b) => Some(SqlType::PADDED),
+        common => Some(common),
     }
 }
 
@@ -230,10 +240,79 @@ fn combine(kind: ExprKind, operands: Vec<BoundExpr>) -> BoundExpr {
     BoundExpr::new(kind, operands, SqlType::Bool)
 }
 
+/// Whether the type is or has a field of `real` or `char`. An implicit cast to these can make
+/// different values equal.
+fn is_lossy(checked: &SqlType) -> bool {
+    match checked {
+        SqlType::Row(row) => row.fields.iter().any(|(_, field)| is_lossy(field)),
+        other => matches!(other, SqlType::Float4 | SqlType::Structured(StructuredType::Char(_))),
+    }
+}
+
+/// Whether `subject IN (items)` mixes a lossy type with another type.
+fn mixes_lossy_types(subject: &BoundExpr, items: &[BoundExpr]) -> bool {
+    let types = items.iter().chain([subject]).map(|it| &it.result);
+    let Some(lossy) = types.clone().find(|it| is_lossy(it)) else { return false };
+    let mut known = types.filter(|it| **it != SqlType::Unknown);
+    known.clone().all(|it| *it != SqlType::Dynamic) && known.any(|it| it.base() != lossy.base())
+}
+
+/// Binds `subject IN (items)` where the choice of casts decides the result. As in PostgreSQL, the
+/// items that read no column get a common type, and each other item is compared by itself.
+fn bind_mixed_list(subject: BoundExpr, items: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
+    let (mut separate, listed): (Vec<_>, Vec<_>) =
+        items.into_iter().partition(|item| item.reads(|_| true));
+    let types = [&subject].into_iter().chain(&listed).map(|it| &it.result);
+    match unify_types(types, "IN") {
+        Ok(element) if listed.len() > 1 => {
+            let common = require_comparison_type("=", &subject.result, &element)?;
+            let listed = listed.into_iter().map(|item| convert(item, &element));
+            let listed = listed.collect::<SqlResult<Vec<_>>>()?;
+            if separate.is_empty() {
+                return compare_with_array(subject, listed, &common);
+            }
+            separate.extend(listed);
+        }
+        _ => separate.extend(listed),
+    }
+    compare_with_each(subject, separate)
+}
+
+/// Builds `subject = items[0] OR subject = items[1] ...`.
+fn compare_with_each(subject: BoundExpr, items: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
+    let declared = subject.declared.clone();
+    evaluate_once(subject, |subject| {
+        let subject = subject.declared_as(declared);
+        let tests = items.into_iter().map(|item| compare("=", subject.clone(), item));
+        let mut tests = tests.collect::<SqlResult<Vec<_>>>()?;
+        Ok(if tests.len() == 1 { tests.remove(0) } else { combine(ExprKind::Or, tests) })
+    })
+}
+
+/// Builds `subject = ANY (ARRAY[items])`, which compares values of the type `common`.
+fn compare_with_array(
+    subject: BoundExpr,
+    items: Vec<BoundExpr>,
+    common: &SqlType,
+) -> SqlResult<BoundExpr> {
+    let test =
+        ElementTest::Compare(choose_comparison("=", &subject).unwrap_or(ValueComparison::EQUAL));
+    let items = items.into_iter().map(|item| convert(item, common)).collect::<SqlResult<_>>()?;
+    let array = BoundExpr::new(ExprKind::Array, items, common.to_array());
+    Ok(combine(
+        ExprKind::Quantified { test, is_all: false },
+        vec![convert(subject, common)?, array],
+    ))
+}
+
 /// Binds `operands[0] IN (operands[1..])` as `= ANY (array)` if the values have a suitable common
 /// type, and otherwise as an `OR` of equalities. An array has at least `items_min` items.
 fn bind_in_list(mut operands: Vec<BoundExpr>, items_min: usize) -> SqlResult<BoundExpr> {
     let subject = operands.remove(0);
+    let is_mixed = mixes_lossy_types(&subject, &operands);
+    if is_mixed && !subject.result.is_row() {
+        return bind_mixed_list(subject, operands);
+    }
     let unified = SqlType::unify(operands.iter().chain([&subject]).map(|it| &it.result));
     let can_be_element = |it: &SqlType| {
         it.element().is_none() && (!it.is_row() || matches!(subject.kind, ExprKind::Row(_)))
@@ -242,10 +321,8 @@ fn bind_in_list(mut operands: Vec<BoundExpr>, items_min: usize) -> SqlResult<Bou
         Some(SqlType::Dynamic)
     } else if subject.result == SqlType::OID && unified.is_some() {
         Some(SqlType::OID)
-    } else if unified == Some(SqlType::Text)
-        && operands.iter().all(|it| ignores_padding(&subject, it))
-    {
-        Some(SqlType::PADDED)
+    } else if is_mixed {
+        None
     } else {
         unified.filter(can_be_element)
     };
@@ -257,22 +334,10 @@ fn bind_in_list(mut operands: Vec<BoundExpr>, items_min: usize) -> SqlResult<Bou
             let first = subject.result.is_row().then(|| subject.result.clone())?;
             types.try_fold(first, |common, next| find_comparison_type(&common, next))
         });
-    let Some(common) = common else {
-        return evaluate_once(subject, |subject| {
-            let tests = operands.into_iter().map(|item| compare("=", subject.clone(), item));
-            let mut tests = tests.collect::<SqlResult<Vec<_>>>()?;
-            Ok(if tests.len() == 1 { tests.remove(0) } else { combine(ExprKind::Or, tests) })
-        });
-    };
-    let test =
-        ElementTest::Compare(choose_comparison("=", &subject).unwrap_or(ValueComparison::EQUAL));
-    let items =
-        operands.into_iter().map(|item| convert(item, &common)).collect::<SqlResult<_>>()?;
-    let array = BoundExpr::new(ExprKind::Array, items, common.to_array());
-    Ok(combine(
-        ExprKind::Quantified { test, is_all: false },
-        vec![convert(subject, &common)?, array],
-    ))
+    match common {
+        Some(common) => compare_with_array(subject, operands, &common),
+        None => compare_with_each(subject, operands),
+    }
 }
 
 impl QueryBinder<'_> {
@@ -390,7 +455,11 @@ impl QueryBinder<'_> {
             }
             SyntaxExpr::Call(call) => self.bind_call(call).map_err(|error| error.at(call.position)),
             SyntaxExpr::Operator(symbol, operands, position) => {
-                let operands = self.bind_all(operands)?;
+                let lists_types = *symbol == "in" && is_type_of(&operands[0]);
+                let mut operands = self.bind_all(operands)?;
+                if lists_types {
+                    self.normalize_type_literals(&mut operands);
+                }
                 self.bind_operator(symbol, operands)
                     .or_else(|error| self.skip_unresolved(symbol, error.at(*position)))
             }
@@ -500,8 +569,7 @@ impl QueryBinder<'_> {
             return Ok(BoundExpr::new(ExprKind::Array, items, target.clone()));
         }
         // `pg_typeof` returns `text` instead of `regtype`, so its OID must be looked up.
-        let is_type_name =
-            matches!(operand, SyntaxExpr::Call(call) if call.name.name == "pg_typeof");
+        let is_type_name = is_type_of(operand);
         let operand = self.bind_expr(operand)?;
         let operand = if is_type_name && (*target == SqlType::OID || target.is_integer()) {
             convert(operand, &SqlType::Structured(StructuredType::ObjectName(ObjectClass::Type)))?

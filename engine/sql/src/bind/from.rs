@@ -107,6 +107,32 @@ pub(super) fn join(
     Ok((JoinPlan::new(kind, sides, slots, is_lateral), scope))
 }
 
+/// Returns the join condition and the merged column for one name in `USING`.
+fn merge_columns(kind: JoinKind, sides: [BoundExpr; 2]) -> SqlResult<(BoundExpr, BoundExpr)> {
+    let (mut unified, result) = unify(sides.to_vec(), "JOIN/USING")?;
+    let declared = super::type_names::unify_declared(&unified);
+    let [left, right] = sides;
+    // An inner join returns the side that needs no conversion. That matters only if equal values
+    // can differ, as 5 and 5.0 do.
+    let has_one_form = result.is_integer() || result == SqlType::Text;
+    let prefers_right = !has_one_form && left.result != result && right.result == result;
+    // `=` can choose another type than the merged one: `real = numeric` compares `float8` values.
+    let needs_merged_type =
+        left.result.is_untyped() || right.result.is_untyped() || result.element().is_some();
+    let equality = if needs_merged_type {
+        compare("=", unified[0].clone(), unified[1].clone())?
+    } else {
+        compare("=", left, right)?
+    };
+    let column = match kind {
+        JoinKind::Full => BoundExpr::new(ExprKind::Coalesce, unified, result),
+        JoinKind::Right => unified.swap_remove(1),
+        JoinKind::Inner if prefers_right => unified.swap_remove(1),
+        _ => unified.swap_remove(0),
+    };
+    Ok((equality, column.declared_as(declared)))
+}
+
 impl QueryBinder<'_> {
     /// Allocates one slot for each field of `table`, and the marker slot, which holds the row's
     /// key.
@@ -543,16 +569,11 @@ impl QueryBinder<'_> {
                     )
                 })?)
             };
-            let (mut pair, result) =
-                unify(vec![take(&mut left.1)?, take(&mut right.1)?], "JOIN/USING")?;
+            let pair = [take(&mut left.1)?, take(&mut right.1)?];
             pair.iter().for_each(|side| self.note_implied(side));
-            conditions.push(compare("=", pair[0].clone(), pair[1].clone())?);
-            let declared = super::type_names::unify_declared(&pair);
-            let column = match kind {
-                JoinKind::Full => BoundExpr::new(ExprKind::Coalesce, pair, result),
-                _ => pair.swap_remove(usize::from(kind == JoinKind::Right)),
-            };
-            merged.push((name.clone(), column.declared_as(declared)));
+            let (equality, column) = merge_columns(kind, pair)?;
+            conditions.push(equality);
+            merged.push((name.clone(), column));
         }
         let (mut plan, mut scope) = join(kind, left, right, is_lateral)?;
         scope.columns.splice(0..0, merged);

@@ -58,6 +58,13 @@ pub(super) fn check_grouping(
     })
 }
 
+/// The position of `expr` among `keys`. Equality ignores a cast that keeps the value, but
+/// `id` and `id::bigint` can be in different grouping sets, so a match of the same type wins.
+fn find_closest(keys: &[BoundExpr], expr: &BoundExpr) -> Option<usize> {
+    let equal = keys.iter().enumerate().filter(|(_, it)| *it == expr);
+    equal.min_by_key(|(_, it)| it.result != expr.result).map(|(at, _)| at)
+}
+
 impl BoundGrouping {
     /// The slots of `scope` that can differ within a group. If every set has a table's primary
     /// key, that fixes all of its columns.
@@ -84,7 +91,7 @@ impl BoundGrouping {
         if matches!(expr.kind, ExprKind::Constant(_) | ExprKind::Variable(_)) {
             return;
         }
-        if let Some(key) = self.keys.iter().position(|key| *key == *expr) {
+        if let Some(key) = find_closest(&self.keys, expr) {
             *expr = BoundExpr::slot(slots[key], expr.result.clone());
             return;
         }
@@ -98,7 +105,7 @@ impl BoundGrouping {
     fn compute_mask(&self, call: &GroupingCall, members: &[bool]) -> SqlResult<i64> {
         let mut mask = 0;
         for argument in &call.arguments {
-            let Some(key) = self.keys.iter().position(|key| key == argument) else {
+            let Some(key) = find_closest(&self.keys, argument) else {
                 bail!(
                     sqlstate::GROUPING_ERROR,
                     "arguments to GROUPING must be grouping expressions of the same query"
@@ -125,7 +132,9 @@ impl QueryBinder<'_> {
         for key in &syntax.keys {
             let (key, output) = self.bind_group_key(key, outputs)?;
             self.count_nodes((keys.len() + outputs.len()) / COMPARISONS_PER_NODE)?;
-            let known = (0..keys.len()).find(|at| key_outputs[*at] == output && keys[*at] == key);
+            let known = (0..keys.len()).find(|at| {
+                key_outputs[*at] == output && keys[*at] == key && keys[*at].result == key.result
+            });
             positions.push(known.unwrap_or(keys.len()));
             if known.is_none() {
                 keys.push(key);
@@ -172,7 +181,8 @@ impl QueryBinder<'_> {
             }
             None => {
                 let key = self.bind_expr(key)?;
-                let output = outputs.iter().position(|(_, output)| *output == key);
+                let output =
+                    outputs.iter().position(|(_, it)| *it == key && it.result == key.result);
                 Ok((key, output))
             }
         }

@@ -12,10 +12,16 @@ impl QueryBinder<'_> {
     /// Finds the relation for which `relation.name` resolves to `column`, and returns its quoted
     /// name.
     fn find_qualifier(&self, name: &str, column: &BoundExpr) -> Option<String> {
+        // A column that `USING` merges can be wider than the integer column that it reads. It
+        // then stays unqualified, unless it comes from `*` and its name alone is ambiguous.
+        let is_ambiguous = || self.find_in_scopes(&[name.to_owned()]).is_err();
+        let is_same = |it: BoundExpr| {
+            it == *column && (it.result.base() == column.result.base() || is_ambiguous())
+        };
         let mut relations = self.scopes.iter().flat_map(|scope| &scope.relations);
         let relation = relations.find(|relation| {
             let found = self.find_in_scopes(&[relation.name.clone(), name.to_owned()]);
-            !relation.name.is_empty() && found.is_ok_and(|found| found.as_ref() == Some(column))
+            !relation.name.is_empty() && found.is_ok_and(|found| found.is_some_and(is_same))
         })?;
         Some(quote_always(&relation.name))
     }

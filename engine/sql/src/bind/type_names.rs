@@ -90,6 +90,11 @@ pub(super) fn check_populated_domain(name: &str, call: BoundExpr) -> BoundExpr {
     BoundExpr::new(kind, vec![call, text(&domain.0), text(&domain.1)], result).declared_as(declared)
 }
 
+/// Whether `expr` is a call of `pg_typeof`.
+pub(super) fn is_type_of(expr: &SyntaxExpr) -> bool {
+    matches!(expr, SyntaxExpr::Call(call) if call.name.name == "pg_typeof")
+}
+
 impl QueryBinder<'_> {
     /// Binds `pg_typeof(argument)` as a constant. A volatile argument is still evaluated.
     pub(super) fn bind_type_of(&self, argument: BoundExpr) -> BoundExpr {
@@ -103,6 +108,20 @@ impl QueryBinder<'_> {
         }
     }
 
+    /// Spells the literals of `pg_typeof(x) IN ('int4', 'int8')` as `pg_typeof` does. PostgreSQL
+    /// reads them as `regtype`, but here they are compared as strings.
+    pub(super) fn normalize_type_literals(&self, items: &mut [BoundExpr]) {
+        for item in items.iter_mut().filter(|it| it.result == SqlType::Unknown) {
+            if let ExprKind::Constant(SqlValue::Text(written)) = &item.kind
+                && let Ok(resolved) = self.catalog.parse_type(written)
+                && let Ok(declared) = self.catalog.parse_declared_type(written)
+            {
+                let name = self.print_declared(&resolved, &declared);
+                item.kind = ExprKind::Constant(SqlValue::text(name));
+            }
+        }
+    }
+
     /// The name of a user-defined type, with its schema unless that is on the search path.
     fn print_type_key(&self, key: &ObjectKey) -> String {
         let is_visible = self.path.map_or(key.0 == "public", |path| path.contains(&key.0));
@@ -113,6 +132,7 @@ impl QueryBinder<'_> {
         match (printed, self.catalog.find_type_key(printed)) {
             (SqlType::Array(element), _) => format!("{}[]", self.print_type(element)),
             (_, Some(key)) => self.print_type_key(key),
+            _ if *printed == SqlType::PADDED => "character".to_owned(),
             _ => printed.to_string(),
         }
     }

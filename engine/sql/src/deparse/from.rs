@@ -99,7 +99,26 @@ impl DefinitionPrinter<'_> {
         if items.is_empty() {
             return Ok(TextLayout::default());
         }
+        self.check_using_names()?;
         Ok(layout![start_clause("FROM"), join_lines(&items)])
+    }
+
+    /// If a merged column is printed without a relation, PostgreSQL renames all other columns that
+    /// have a name from `USING`. That is not reproduced here, so there must be none.
+    fn check_using_names(&mut self) -> SqlResult<()> {
+        if !self.level.has_unqualified_using {
+            return Ok(());
+        }
+        self.spend(self.level.using_names.len() * self.level.scope.columns.len())?;
+        let scope = &self.level.scope;
+        let is_repeated =
+            |name: &String| scope.columns.iter().filter(|it| it.field.name == *name).count() > 1;
+        // The alias of a join hides its relations, and can rename their columns.
+        let has_hidden_items = scope.relations.len() < self.level.item_names.len();
+        if has_hidden_items || self.level.using_names.iter().any(is_repeated) {
+            return Err(report_unprintable("this join with USING"));
+        }
+        Ok(())
     }
 
     fn enclose_join(&self, item: &PrintedItem) -> TextLayout {
@@ -167,18 +186,19 @@ impl DefinitionPrinter<'_> {
         scope.columns.retain(|column| !shared.contains(&column.field.name));
         for (position, name) in shared.iter().enumerate() {
             let sides = left.scope.find_column(name).zip(right.scope.find_column(name));
-            let merged = sides.and_then(|(left, right)| self.merge_columns(left, operator, right));
+            let merged = sides.and_then(|(left, right)| Self::merge_columns(left, operator, right));
             let merged = merged.ok_or_else(|| report_unprintable("this join with USING"))?;
+            self.level.has_unqualified_using |= merged.qualifier.is_none();
             scope.columns.insert(position, merged);
         }
+        self.level.using_names.extend(shared);
         Ok(PrintedItem { text, scope, is_open_join: true })
     }
 
     /// The column that `USING` merges from both sides. It is printed as the column of one side if
     /// it always has that side's value, and otherwise without a relation. Returns `None` if
-    /// PostgreSQL's spelling is unknown.
+    /// the sides have no common type.
     fn merge_columns(
-        &self,
         left: &ScopeColumn,
         operator: &JoinOperator,
         right: &ScopeColumn,
@@ -197,10 +217,8 @@ impl DefinitionPrinter<'_> {
                 return Some(side.clone());
             }
         }
-        // PostgreSQL renames the columns of further relations that have the same name. That is not
-        // reproduced here, so the two sides must be the only items of `FROM`.
         let field = TypedField { name: left.field.name.clone(), field_type: common };
-        (self.level.item_names.len() == 2).then_some(ScopeColumn { field, qualifier: None })
+        Some(ScopeColumn { field, qualifier: None })
     }
 
     fn print_item(&mut self, item: &TableFactor) -> SqlResult<PrintedItem> {
@@ -329,6 +347,25 @@ impl DefinitionPrinter<'_> {
         Ok(vec![TypedField { name, field_type: call.result.clone() }])
     }
 
+    /// Makes the names of `fields` unique: a second `id` becomes `id_1`. A repeated name is
+    /// ambiguous, so only `*` can refer to such a column.
+    fn choose_column_names(&mut self, fields: &[TypedField]) -> SqlResult<Vec<String>> {
+        let mut taken: BTreeSet<_> = fields.iter().map(|field| field.name.clone()).collect();
+        let mut seen = BTreeSet::new();
+        let mut names = Vec::new();
+        for field in fields {
+            if seen.insert(&field.name) {
+                names.push(field.name.clone());
+                continue;
+            }
+            self.spend(taken.len())?;
+            let name = choose_free_name(&field.name, |wanted| taken.contains(wanted));
+            taken.insert(name.clone());
+            names.push(name);
+        }
+        Ok(names)
+    }
+
     /// Appends the alias and, where PostgreSQL prints one, the column list, as in `jsonb_each(a)
     /// e(key, value)`. Items must be printed in the order of [`Self::reserve_item_names`].
     fn apply_alias(&mut self, item: &TableFactor, source: ItemSource) -> SqlResult<PrintedItem> {
@@ -343,12 +380,13 @@ impl DefinitionPrinter<'_> {
             is_renamed |= field.name != read_ident(&column.name);
             field.name = read_ident(&column.name);
         }
-        let names: BTreeSet<_> = fields.iter().map(|field| field.name.as_str()).collect();
-        if names.len() < fields.len() || names.contains("") {
-            return Err(report_unprintable(&format!("repeated column names in {name}")));
+        if fields.iter().any(|field| field.name.is_empty()) {
+            return Err(report_unprintable(&format!("an unnamed column in {name}")));
         }
+        let names = self.choose_column_names(&fields)?;
+        let has_repeats = names.iter().ne(fields.iter().map(|field| &field.name));
         let is_named = matches!(kind, SourceKind::Table(_) | SourceKind::Cte);
-        if alias.is_some() || printed_name != name || !is_named {
+        if alias.is_some() || printed_name != name || !is_named || has_repeats {
             text.push(&layout![" ", quote_printed(&printed_name)]);
         }
         // PostgreSQL always lists the columns of a function, those of a table if one is renamed,
@@ -363,8 +401,8 @@ impl DefinitionPrinter<'_> {
                 .iter()
                 .map(|it| layout![quote_printed(&it.name), " ", self.print_type(&it.field_type)]);
             text.push(&layout!["(", join_list(definitions), ")"]);
-        } else if lists_columns && !fields.is_empty() {
-            text.push(&list_names(fields.iter().map(|field| &field.name)));
+        } else if (lists_columns || has_repeats) && !fields.is_empty() {
+            text.push(&list_names(&names));
         }
         let scope =
             FromScope::from_relation(ScopeRelation::new(&name, &printed_name, fields, row_type));

@@ -48,6 +48,10 @@ pub(super) struct QueryLevel {
     pub(super) item_names: Vec<String>,
     /// How many of those items have been printed.
     pub(super) printed_items: usize,
+    /// The columns in the `USING` clauses of its joins.
+    pub(super) using_names: Vec<String>,
+    /// Whether one of those columns is printed without a relation.
+    pub(super) has_unqualified_using: bool,
     /// The names of all its CTEs, including those that are not in scope yet.
     pub(super) cte_names: Vec<String>,
     pub(super) is_recursive: bool,

@@ -201,6 +201,10 @@ impl DefinitionPrinter<'_> {
             _ => return Err(report_unprintable("this item in a select list")),
         };
         self.spend(columns.len())?;
+        let names = columns.iter().map(|it| (&it.qualifier, &it.field.name));
+        if names.collect::<BTreeSet<_>>().len() < columns.len() {
+            return Err(report_unprintable("* over repeated column names"));
+        }
         Ok(columns
             .into_iter()
             .map(|it| (it.field.name.clone(), ListedValue::Expanded(it)))

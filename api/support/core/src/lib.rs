@@ -35,7 +35,6 @@ pub mod readiness;
 pub mod request;
 pub mod slow_queries;
 pub mod sql;
-mod sql_warnings;
 pub mod state;
 
 pub use aerodb_engine::sql::interpreter::redaction;

@@ -280,12 +280,6 @@ impl SqlObserver for SlowQueries {
         Instant::now()
     }
 
-    fn record_notice(&self, level: &str, message: &str) {
-        if level.eq_ignore_ascii_case("warning") {
-            crate::sql_warnings::log_warning(message);
-        }
-    }
-
     fn record_sql(&self, catalog: &Catalog, origin: SqlOrigin<'_>, trace: &SqlTrace) {
         let (took, key) = (trace.started.elapsed(), (SQL_KEY, sql_shapes::hash_origin(origin)));
         if let Some(known) = self.0.lock().get_mut(&key) {

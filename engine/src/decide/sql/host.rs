@@ -513,9 +513,6 @@ impl SqlHost for OverlayHost<'_, '_> {
     }
 
     fn report_notice(&mut self, level: &str, message: &str) {
-        if let Some(observer) = self.writer.overlay.index_usage().sql_observer() {
-            observer.record_notice(level, message);
-        }
         if self.request.is_some() {
             self.notices.push(level, message);
         }

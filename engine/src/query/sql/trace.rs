@@ -20,9 +20,6 @@ pub trait SqlObserver: Send + Sync {
 
     /// Records SQL that has just ended, successfully or not.
     fn record_sql(&self, catalog: &Catalog, origin: SqlOrigin<'_>, trace: &SqlTrace);
-
-    /// Records a notice as it is raised, whether or not the caller receives it.
-    fn record_notice(&self, level: &str, message: &str);
 }
 
 /// Why SQL has run.

@@ -643,9 +643,6 @@ impl SqlHost for ReadingHost<'_> {
     }
 
     fn report_notice(&mut self, level: &str, message: &str) {
-        if let Some(observer) = self.view.uses.sql_observer() {
-            observer.record_notice(level, message);
-        }
         self.notices.push(level, message);
     }
 }

@@ -68,13 +68,6 @@ fn compare(
             let filter = column.build_filter(comparison, negated);
             return filter.map_err(|error| QuerySyntaxError::from_sql(path, &error));
         }
-        let is_search = matches!(operator, ColumnOperator::Text { is_forgiving: false, .. });
-        if is_search && column.is_some() && !types.has_postgres_rules {
-            crate::sql_warnings::log_warning(
-                "a text search filter can match other rows than in PostgreSQL: turn on \
-                 aerodb.postgres_rules",
-            );
-        }
     }
     let path = types.stored_path(path);
     let test = |operator: &str, value: Value| object([(path, object([(operator, value)]))]);

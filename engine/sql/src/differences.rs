@@ -9,7 +9,6 @@ pub(crate) enum KnownDifference {
     JsonOrder,
     LongIdentifier,
     NativeTextSearch,
-    SharedTransactionId,
     SubqueryLocks,
     TemporaryTableLifetime,
     UnfetchedLocks,
@@ -30,9 +29,6 @@ impl KnownDifference {
             }
             Self::NativeTextSearch => {
                 "text search can match other rows than in PostgreSQL: turn on aerodb.postgres_rules"
-            }
-            Self::SharedTransactionId => {
-                "the ID of a transaction that has not written is not unique: read it after a write"
             }
             Self::SubqueryLocks => {
                 "locking a view or subquery can lock rows that the outer query discards: lock the \

@@ -134,14 +134,9 @@ pub trait SqlHost {
         true
     }
 
-    /// The value of `txid_current()`, which no two committed transactions share.
-    fn identify_transaction(&self) -> SqlResult<i64> {
+    /// The value of `txid_current()`, which no two transactions share.
+    fn identify_transaction(&mut self) -> SqlResult<i64> {
         refuse!("the ID of the transaction in this context", "Read it in a query or a function.")
-    }
-
-    /// Whether other transactions can get the same ID, because this one only reads.
-    fn shares_transaction_id(&self) -> bool {
-        false
     }
 
     /// Fills `bytes` from a secret seed. The results are used as tokens.

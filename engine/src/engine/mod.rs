@@ -53,6 +53,8 @@ pub struct Engine {
     /// Index usage statistics. They are shared with every state, so they survive a snapshot
     /// install.
     pub(crate) uses: Arc<IndexUsage>,
+    /// The last value of `txid_current()` that this node has assigned as the leader.
+    pub(crate) last_transaction_id: Mutex<u64>,
 }
 
 /// Contents of a checkpoint, read from its files.
@@ -82,6 +84,7 @@ impl Engine {
             limits,
             uses: current.uses.clone(),
             current: ArcSwap::from_pointee(current),
+            last_transaction_id: Mutex::new(0),
             writing: Mutex::new(()),
             collecting: Mutex::new(()),
             voters_without_vault_key: Mutex::default(),

@@ -21,6 +21,7 @@ mod reads;
 mod settings;
 mod statement;
 mod transaction;
+mod transaction_id;
 
 use std::sync::Arc;
 

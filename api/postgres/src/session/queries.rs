@@ -214,7 +214,7 @@ impl DatabaseSession {
     }
 
     /// Whether the transaction can still write. `ROLLBACK TO` can undo `SET TRANSACTION READ ONLY`.
-    fn may_write_later(&self) -> bool {
+    pub(super) fn may_write_later(&self) -> bool {
         let mut savepoints = self.transaction.savepoints.iter();
         let was_writable =
             savepoints.any(|it| it.settings.get("transaction_read_only") != Some("on"));

@@ -9,7 +9,7 @@ use aerodb_api_core::sql::note_collection_reads;
 use aerodb_api_core::state::choose_read_priority;
 use aerodb_engine::StateView;
 use aerodb_engine::sql::{
-    ConnectionRead, ExplainMode, SqlInspection, SqlReadContext, from_refusal,
+    ConnectionRead, ExplainMode, SqlInspection, SqlReadContext, SqlReadOutcome, from_refusal,
 };
 use aerodb_engine::view::QueryError;
 use aerodb_proto::SqlResultSet;
@@ -88,17 +88,17 @@ impl DatabaseSession {
         start.map_or_else(|| self.state.now_ms(), |start| start.time_ms)
     }
 
-    /// Runs `query` on a query thread, and returns `sink` with its rows. `view` must come from
-    /// [`Self::read_session_view`].
-    pub(super) async fn run_read<S: ResultSink>(
+    /// Runs `query` once on a query thread.
+    async fn attempt_read<S: ResultSink>(
         &mut self,
         view: Arc<StateView>,
         query: &BoundQuery<'_>,
         explain: Option<ExplainMode>,
         mut sink: S,
-    ) -> SqlResult<(S, SqlResultSet)> {
+    ) -> SqlResult<(S, SqlReadOutcome)> {
         let who = self.caller.who(&view).map_err(|problem| self.report_problem(&problem))?;
-        let request = self.build_request(query);
+        let mut request = self.build_request(query);
+        request.transaction_id = self.transaction.id;
         let now_ms = self.read_transaction_time_ms();
         let has_rows = returns_rows(query.verb);
         let state = self.state.clone();
@@ -132,7 +132,25 @@ impl DatabaseSession {
         // `time_max`.
         let finished = self.interrupt.guard(running).await?;
         let (sink, outcome) = finished.map_err(|problem| self.report_problem(&problem))?;
-        let outcome = outcome.ok_or_else(build_timeout_error)?;
+        Ok((sink, outcome.ok_or_else(build_timeout_error)?))
+    }
+
+    /// Runs `query`, and returns `sink` with its rows. `view` must come from
+    /// [`Self::read_session_view`].
+    pub(super) async fn run_read<S: ResultSink>(
+        &mut self,
+        view: Arc<StateView>,
+        query: &BoundQuery<'_>,
+        explain: Option<ExplainMode>,
+        sink: S,
+    ) -> SqlResult<(S, SqlResultSet)> {
+        let (mut sink, mut outcome) = self.attempt_read(view.clone(), query, explain, sink).await?;
+        if outcome.needs_transaction_id {
+            self.transaction.id = Some(Box::pin(self.fetch_transaction_id()).await?);
+            (sink, outcome) = self.attempt_read(view.clone(), query, explain, sink).await?;
+        }
+        // `pg_sleep` waits below, and must not pin the snapshot.
+        drop(view);
 
         // The query ran, but may have raised a SQL error.
         let results = outcome.result.map_err(|refusal| {

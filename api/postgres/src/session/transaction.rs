@@ -53,6 +53,8 @@ pub(super) struct SessionTransaction {
     pub(super) refusal: Option<SqlError>,
     /// Whether a query has run, after which the isolation level is fixed.
     pub(super) has_queried: bool,
+    /// The value of `txid_current()`, once a read on this node has needed it.
+    pub(super) id: Option<i64>,
     /// The local snapshot of a read-only `REPEATABLE READ` or `SERIALIZABLE` transaction.
     pub(super) snapshot: Option<Arc<StateView>>,
     /// Set once the transaction has started on the leader.

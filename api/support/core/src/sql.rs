@@ -21,6 +21,8 @@ use aerodb_api_http::headers::ReadRevision;
 
 /// The schema that `/rest/v1` always exposes, and uses unless a request selects another one.
 pub const EXPOSED_SCHEMA: &str = "public";
+/// Makes the leader assign a transaction ID.
+pub const TRANSACTION_ID_QUERY: &str = "select pg_catalog.txid_current() as id";
 
 /// Adds the relations about connections, such as `pg_stat_activity`, to an operator's queries.
 pub trait CatalogExtension: Send + Sync {
@@ -123,8 +125,14 @@ pub async fn run_sql(
         revision: view.revision(),
         age: request.freshness.shows_age().then_some(age),
     };
-    let (sql, budgets) = (Arc::new(std::mem::take(&mut request.sql)), state.front().budgets());
+    let mut sql = Arc::new(std::mem::take(&mut request.sql));
+    let budgets = state.front().budgets();
     while let Some(outcome) = run_on_view(state, caller, &view, &sql, &request.inspection).await? {
+        if outcome.needs_transaction_id {
+            let id = Box::pin(allocate_transaction_id(state, caller)).await?;
+            Arc::make_mut(&mut sql).transaction_id = Some(id);
+            continue;
+        }
         let results =
             outcome.result.map_err(|refusal| refusal_problem(refusal, view.revision()))?;
         let bytes = results.results.iter().map(|result| result.json.len()).sum();
@@ -161,9 +169,11 @@ fn needs_leader(state: &ApiState, caller: &Caller, sql: &proto::RunSql) -> Resul
     let uses_locks = view.feature_level() >= proto::FEATURE_LEVEL_10
         && sql.returned_rows.is_empty()
         && found.is_some_and(|(function, _)| schema.catalog().can_use_advisory_locks(function));
-    let is_read_only =
-        caller.is_read_only_key() || (caller.is_operator_account() && !caller.is_developer());
-    Ok(uses_locks && !is_read_only)
+    Ok(uses_locks && !is_read_only(caller))
+}
+
+fn is_read_only(caller: &Caller) -> bool {
+    caller.is_read_only_key() || (caller.is_operator_account() && !caller.is_developer())
 }
 
 /// Runs a statement for a service, with the owner's rights: on this node if it cannot write, and
@@ -189,14 +199,41 @@ pub async fn run_as_owner(
     };
     if let Some(outcome) = state.blocking_of(None, run).await?
         && outcome.notifying_statement.is_none()
+        && !outcome.needs_transaction_id
     {
         return outcome.result.map_err(|refusal| refusal_problem(refusal, revision));
     }
+    submit_as_owner(state, sql).await
+}
+
+async fn submit_as_owner(
+    state: &ApiState,
+    sql: proto::RunSql,
+) -> Result<proto::SqlResults, Problem> {
     state.acquire_write()?;
     match state.run_cron_job(sql, SystemWrite::new()).await?.result {
         Some(proto::outcome::Result::Sql(results)) => Ok(results),
         other => Err(Problem::internal(format!("unexpected result for SQL: {other:?}"))),
     }
+}
+
+/// Obtains a value of `txid_current()` from the leader, for a transaction that only reads.
+///
+/// # Errors
+/// If the leader is unavailable.
+pub async fn allocate_transaction_id(state: &ApiState, caller: &Caller) -> Result<i64, Problem> {
+    let statements = vec![TRANSACTION_ID_QUERY.to_owned()];
+    let sql = proto::RunSql { statements, is_generated: true, ..Default::default() };
+    // The leader accepts no command from a read-only caller. Others use their own budget.
+    let results = if is_read_only(caller) {
+        submit_as_owner(state, sql).await?
+    } else {
+        submit_to_leader(state, caller, SqlRequest::new(sql)).await?.results
+    };
+    let rows =
+        results.results.first().and_then(|it| serde_json::from_slice::<Value>(&it.json).ok());
+    let id = rows.and_then(|rows| rows[0]["id"].as_i64());
+    id.ok_or_else(|| Problem::internal("the leader has returned no transaction ID"))
 }
 
 /// Runs the SQL on a query thread. Returns `None` without running it if it can write.

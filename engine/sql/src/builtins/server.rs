@@ -3,7 +3,6 @@
 
 use super::{CallContext, FunctionRegistry};
 use crate::SqlValue::{self, *};
-use crate::differences::KnownDifference;
 use crate::value::cast::check_integer;
 use crate::value::decimal::RoundingMode;
 use crate::{ErrorKind, ExactDecimal, SqlError, SqlResult, SqlType, sqlstate};
@@ -76,18 +75,15 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         Ok(Bool(find_input_error(c, a)?.is_none()))
     });
     r.add("txid_current pg_current_xact_id", "-> int8", |c, _| {
-        if c.session.host.shares_transaction_id() {
-            c.session.warn_of(KnownDifference::SharedTransactionId);
-        }
         Ok(Int(c.session.host.identify_transaction()?))
     });
 
-    // A request without a PostgreSQL connection gets an ID derived from its transaction.
+    // A request without a PostgreSQL connection gets an ID derived from its start time.
     r.add("pg_backend_pid", "-> int4", |c, _| {
         if let Some(connection) = c.session.connection {
             return Ok(Int(connection.process_id.into()));
         }
-        Ok(Int(c.session.host.identify_transaction()?.rem_euclid(PROCESS_ID_COUNT) + 1))
+        Ok(Int((c.session.host.now_micros() / 1_000).rem_euclid(PROCESS_ID_COUNT) + 1))
     });
 
     // The identifier is the same in every cluster.

@@ -321,16 +321,19 @@ impl SqlHost for OverlayHost<'_, '_> {
         *last
     }
 
-    /// Detached runs get odd IDs, because another command can take their provisional revision.
-    fn identify_transaction(&self) -> SqlResult<i64> {
-        let locks = &self.writer.overlay.locks;
-        if locks.is_transaction() {
-            return Ok(
-                (super::outbox::INTERACTIVE_ID_BASE + locks.transaction_number).cast_signed()
-            );
+    fn identify_transaction(&mut self) -> SqlResult<i64> {
+        /// More than a leader can assign, and few enough for IDs to stay below 2^53.
+        const IDS_PER_MS: u64 = 1_000;
+
+        if let Some(id) = self.writer.overlay.sql.transaction_id {
+            return Ok(id);
         }
-        let is_detached = self.writer.overlay.detached.is_some();
-        Ok(self.writer.stamp.revision.cast_signed() * 2 + i64::from(is_detached))
+        // The counter is not stored, so a new leader continues from the time. The revision keeps
+        // it above committed IDs even while a lagging clock makes that time stand still.
+        let floor = (self.writer.stamp.time_ms + self.writer.stamp.revision) * IDS_PER_MS;
+        let id = self.writer.overlay.allocate_transaction_id(floor);
+        self.writer.overlay.sql.transaction_id = Some(id);
+        Ok(id)
     }
 
     fn check_interrupt(&self) -> SqlResult<()> {

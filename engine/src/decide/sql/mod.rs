@@ -100,6 +100,8 @@ pub(super) struct OverlaySql {
     pub(super) audited_users: BTreeSet<String>,
     /// The last value of `clock_timestamp()`, including those of earlier commands.
     clock_micros: i64,
+    /// The value of `txid_current()`, once SQL has asked for it. No savepoint resets this.
+    transaction_id: Option<i64>,
     /// The HTTP requests that were queued.
     request_count: usize,
     /// The command has encrypted or decrypted a Vault secret. No savepoint resets this.
@@ -121,6 +123,7 @@ impl OverlaySql {
         }
         self.native = native::NativeState::default();
         self.budget.rows = 0;
+        self.transaction_id = None;
         self.has_secrets.set(false);
         self.skips_triggers = command.skips_triggers;
         self.request_settings = match &command.op {

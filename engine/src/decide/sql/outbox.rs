@@ -46,7 +46,7 @@ const IDS_PER_REVISION: u64 = 100_000;
 /// commands that both commit never have the same provisional revision.
 const DETACHED_ID_BASE: u64 = 1 << 52;
 /// Interactive transactions do share provisional revisions, so their IDs are allocated from here.
-pub(super) const INTERACTIVE_ID_BASE: u64 = 3 << 51;
+const INTERACTIVE_ID_BASE: u64 = 3 << 51;
 
 impl Overlay {
     /// The part of a generated document ID between the revision and the position. It tells apart

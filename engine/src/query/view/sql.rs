@@ -65,6 +65,8 @@ pub struct SqlReadOutcome {
     pub audited: Vec<Arc<Collection>>,
     /// If the SQL has called `pg_notify`, the statement that the leader must run to send that.
     pub notifying_statement: Option<String>,
+    /// Whether the SQL has failed for lack of [`RunSql::transaction_id`], and should be retried.
+    pub needs_transaction_id: bool,
 }
 
 impl StateView {
@@ -194,6 +196,7 @@ impl StateView {
             audited: BTreeMap::new(),
             notices: NoticeLog::default(),
             notifications: sql::PendingNotifications::default(),
+            needs_transaction_id: false,
             failure: None,
             report: inspection.explain.map(ScanReport::new),
         };
@@ -229,6 +232,7 @@ impl StateView {
         }
         Ok(SqlReadOutcome {
             steps: output.steps,
+            needs_transaction_id: host.needs_transaction_id,
             notifying_statement: host.notifications.render_statement(),
             result: output.into_result(run, host.notices),
             audited: host.audited.into_values().collect(),
@@ -317,6 +321,7 @@ struct ReadingHost<'a> {
     audited: BTreeMap<u32, Arc<Collection>>,
     notices: NoticeLog,
     notifications: sql::PendingNotifications,
+    needs_transaction_id: bool,
     /// The cause of an error of the kind [`ErrorKind::Host`].
     failure: Option<QueryError>,
     /// The scans so far, for `EXPLAIN`.
@@ -422,13 +427,13 @@ impl SqlHost for ReadingHost<'_> {
         self.context.now_ms.cast_signed().saturating_mul(1_000)
     }
 
-    fn shares_transaction_id(&self) -> bool {
-        true
-    }
-
-    /// A read gets the ID that the next write will have.
-    fn identify_transaction(&self) -> SqlResult<i64> {
-        Ok((self.view.revision().cast_signed() + 1) * 2)
+    /// Only the leader assigns IDs. Without one, the read fails, and its outcome asks for one.
+    fn identify_transaction(&mut self) -> SqlResult<i64> {
+        self.needs_transaction_id = self.run.transaction_id.is_none();
+        self.run.transaction_id.ok_or_else(|| {
+            let message = "the ID of the transaction is not supported in this context";
+            unsupported(message, "Read it in a query or a function.")
+        })
     }
 
     fn fill_random(&mut self, bytes: &mut [u8]) {

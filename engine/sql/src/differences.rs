@@ -10,7 +10,6 @@ pub(crate) enum KnownDifference {
     LongIdentifier,
     NativeTextSearch,
     SubqueryLocks,
-    TemporaryTableLifetime,
     UnfetchedLocks,
 }
 
@@ -33,10 +32,6 @@ impl KnownDifference {
             Self::SubqueryLocks => {
                 "locking a view or subquery can lock rows that the outer query discards: lock the \
                  table directly"
-            }
-            Self::TemporaryTableLifetime => {
-                "a temporary table ends with its transaction, so IF NOT EXISTS has created an \
-                 empty one: add ON COMMIT DROP, or use an ordinary table"
             }
             Self::UnfetchedLocks => {
                 "a cursor or loop has locked rows that it did not fetch: add LIMIT to its query"

@@ -95,6 +95,7 @@ pub use table::{
     ColumnDefinition, ColumnSource, DOCUMENT_ID_COLUMN, DomainColumn, IndexDefinition, IndexKind,
     SqlTable, TableDefinition, TablePartition,
 };
+pub use temporary_tables::saved::{CommitAction, SavedTable, SavedTables};
 pub use value::collation::{build_prefix_sort_key, build_sort_key, collate_text};
 pub use value::decimal::ExactDecimal;
 pub use value::declared::{DeclaredType, StringType};

@@ -20,8 +20,8 @@ use crate::syntax::program::{ProgramSyntax, VariableSyntax};
 use crate::system::SystemCatalog;
 use crate::wire::WireColumn;
 use crate::{
-    DeclaredType, QueryResult, RowType, SqlCatalog, SqlResult, SqlSession, SqlStatement, SqlType,
-    SqlValue, contain_panics, sqlstate,
+    DeclaredType, QueryResult, RowType, SavedTables, SqlCatalog, SqlResult, SqlSession,
+    SqlStatement, SqlTable, SqlType, SqlValue, contain_panics, sqlstate,
 };
 
 /// The estimated size of a syntax tree, for each byte of its source.
@@ -104,19 +104,20 @@ impl PreparedStatement {
 
     /// Infers the parameter types and binds the plan. A failure is only recorded, because the
     /// statement may name a temporary table of the session that runs it.
-    fn bind(&mut self, catalog: &SqlCatalog) {
+    fn bind(&mut self, catalog: &SqlCatalog, temporary: &[Arc<SqlTable>]) {
         let TopLevelSyntax::Query(program) = &self.statement.0 else { return };
         let path = self.search_path.as_deref();
         let types = &mut self.program_cache.variable_types;
         types.resize(types.len().max(program.positional.len()), SqlType::Unknown);
         self.bytes += types.len() * (size_of::<VariableSyntax>() + 2 * size_of::<SqlType>());
-        let bound = infer_parameter_types(catalog, path, program, types).and_then(|declared| {
-            self.declared_parameters = declared;
-            let query_id = 0;
-            // The plan is shared between sessions, so it is bound without temporary tables.
-            let (query, _node_count) = bind_query(catalog, path, program, query_id, types, &[]);
-            query
-        });
+        let bound =
+            infer_parameter_types(catalog, path, program, types, temporary).and_then(|declared| {
+                self.declared_parameters = declared;
+                let query_id = 0;
+                let (query, _node_count) =
+                    bind_query(catalog, path, program, query_id, types, temporary);
+                query
+            });
         match bound {
             Ok(query) => {
                 self.columns = Ok(query.returns_rows.then(|| query.row_type.clone()));
@@ -181,6 +182,47 @@ impl SqlCatalog {
         if let Some(prepared) = self.statements.find(source, declared_types, search_path) {
             return Ok(prepared);
         }
+        let prepared = self.prepare_uncached(source, declared_types, search_path, &[])?;
+        // Only queries that have bound successfully are cached.
+        if !prepared.program_cache.plans.is_empty() {
+            self.statements.insert(source, declared_types, &prepared);
+        }
+        Ok(prepared)
+    }
+
+    /// Like [`Self::prepare`], for a connection that can have temporary `tables`.
+    ///
+    /// # Errors
+    /// If `source` does not parse.
+    pub fn prepare_with_tables(
+        &self,
+        source: &str,
+        declared_types: &[SqlType],
+        search_path: Option<&[String]>,
+        tables: &SavedTables,
+    ) -> SqlResult<Arc<PreparedStatement>> {
+        let shared = self.prepare(source, declared_types, search_path)?;
+        let TopLevelSyntax::Query(program) = &shared.statement.0 else { return Ok(shared) };
+        let mut named = Vec::new();
+        for table in &tables.0 {
+            if program.summary.relations.iter().any(|relation| relation.name == table.name) {
+                named.push(contain_panics(|| table.compile(self))?);
+            }
+        }
+        if named.is_empty() {
+            return Ok(shared);
+        }
+        let source = self.truncate_identifiers(source);
+        self.prepare_uncached(&source, declared_types, search_path, &named)
+    }
+
+    fn prepare_uncached(
+        &self,
+        source: &str,
+        declared_types: &[SqlType],
+        search_path: Option<&[String]>,
+        temporary: &[Arc<SqlTable>],
+    ) -> SqlResult<Arc<PreparedStatement>> {
         let statement = SqlStatement::parse(source)?;
         contain_panics(|| {
             let schemas = search_path.unwrap_or_default();
@@ -197,13 +239,8 @@ impl SqlCatalog {
                     + source.len() * SYNTAX_BYTES_PER_SOURCE_BYTE
                     + path_bytes,
             };
-            prepared.bind(self);
-            let prepared = Arc::new(prepared);
-            // Only queries that have bound successfully are cached.
-            if !prepared.program_cache.plans.is_empty() {
-                self.statements.insert(source, declared_types, &prepared);
-            }
-            Ok(prepared)
+            prepared.bind(self, temporary);
+            Ok(Arc::new(prepared))
         })
     }
 

@@ -95,7 +95,11 @@ fn convert_change(change: &RowChange, table: &Arc<SqlTable>) -> Option<RowChange
 }
 
 /// Converts `value` to a later version of its type, with other names or further enum labels.
-fn convert_value(value: &SqlValue, former: &SqlType, current: &SqlType) -> Option<SqlValue> {
+pub(crate) fn convert_value(
+    value: &SqlValue,
+    former: &SqlType,
+    current: &SqlType,
+) -> Option<SqlValue> {
     if value.is_null() || former == current {
         return Some(value.clone());
     }

@@ -245,6 +245,11 @@ impl SqlSession<'_> {
         result: &SqlType,
         path: SearchPath<'_>,
     ) -> SqlResult<SqlValue> {
+        if let ("to_regclass" | "regclass", [SqlValue::Text(relation)]) = (name, arguments)
+            && let Some(temporary) = self.identify_temporary(relation, path)
+        {
+            return Ok(temporary);
+        }
         let catalog = self.host.open_system_catalog()?;
         catalog.call(name, arguments, result, &mut SystemContext { session: self, path })
     }

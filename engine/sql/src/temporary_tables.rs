@@ -4,15 +4,19 @@
 //! Rows are versioned: an update deletes one version and appends another. The length of the undo
 //! log is the clock for savepoints and for the snapshots of statements.
 
+mod packing;
+pub(crate) mod saved;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::plan::BoundQuery;
+use self::saved::{CommitAction, SavedTable};
+use crate::plan::{BoundQuery, ScanPlan};
 use crate::syntax::program::QueryId;
 use crate::{
-    IndexKind, ScanCondition, ScanOperator, ScanPage, ScanPath, ScanRequest, SqlError, SqlMeter,
-    SqlResult, SqlTable, SqlValue, StoredRow, TableField, sqlstate,
+    IndexKind, RowOperation, ScanCondition, ScanOperator, ScanPage, ScanPath, ScanRequest,
+    SqlError, SqlMeter, SqlResult, SqlSession, SqlTable, SqlValue, StoredRow, TableField, sqlstate,
 };
 
 /// The temporary tables that can exist at one time.
@@ -30,6 +34,15 @@ const STILL_CURRENT: usize = usize::MAX;
 /// The last value of each `serial` column, by its position.
 pub(crate) type SerialValues = BTreeMap<usize, i64>;
 
+/// What a table keeps when it is truncated or its definition changes.
+#[derive(Clone)]
+pub(crate) struct TableProperties {
+    pub(crate) serials: SerialValues,
+    pub(crate) on_commit: CommitAction,
+    /// The role that has created it.
+    pub(crate) owner: String,
+}
+
 struct RowVersion {
     values: Vec<SqlValue>,
     /// The logical times at which it is visible. The end is `STILL_CURRENT` while the version is
@@ -43,13 +56,19 @@ struct TableRows {
     versions: Vec<RowVersion>,
     /// For each index, the indexed values and the position of every version.
     indexes: Vec<BTreeSet<(Vec<SqlValue>, usize)>>,
-    serials: SerialValues,
+    properties: TableProperties,
+    /// The table as an earlier statement has left it, until this one needs its rows.
+    unloaded: Option<SavedTable>,
+    /// How many leading versions stand for [`SavedTable::lost_rows`]. They have no values.
+    lost_versions: usize,
+    /// How many of those have not been deleted.
+    lost_rows: usize,
 }
 
 /// An entry of the undo log. `table` is a position in the list of tables at that time.
 enum TableChange {
     Created,
-    Dropped { table: usize, rows: TableRows },
+    Dropped { table: usize, rows: Box<TableRows> },
     Inserted { table: usize, version: usize },
     Deleted { table: usize, version: usize },
 }
@@ -75,6 +94,18 @@ fn find_equal_value(conditions: &[ScanCondition<'_>], field: &TableField) -> Opt
 }
 
 impl TableRows {
+    fn new(table: Arc<SqlTable>, properties: TableProperties) -> Self {
+        Self {
+            indexes: vec![BTreeSet::new(); table.definition.indexes.len()],
+            table,
+            versions: Vec::new(),
+            properties,
+            unloaded: None,
+            lost_versions: 0,
+            lost_rows: 0,
+        }
+    }
+
     /// Extracts the key of `index` from a row's `values`.
     fn read_indexed(&self, index: usize, values: &[SqlValue]) -> Vec<SqlValue> {
         let read = |field: &TableField| match field {
@@ -90,10 +121,18 @@ impl TableRows {
         entries.take_while(|(values, _)| values.starts_with(prefix)).map(|it| it.1).collect()
     }
 
+    fn list_current(&self) -> impl Iterator<Item = &RowVersion> {
+        self.versions.iter().filter(|row| row.lifetime.end == STILL_CURRENT)
+    }
+
     /// Returns a row version if it is visible at `time`.
     fn read(&self, version: usize, time: usize) -> Option<StoredRow> {
         let row = self.versions.get(version).filter(|row| row.lifetime.contains(&time))?;
-        Some(StoredRow { key: format!("{version:010}").into(), values: row.values.clone() })
+        let mut values = row.values.clone();
+        if version < self.lost_versions {
+            values.resize(self.table.width(), SqlValue::Null);
+        }
+        Some(StoredRow { key: format!("{version:010}").into(), values })
     }
 
     /// Finds a row that is visible at `time` and has the same key in `index` as `values`.
@@ -108,6 +147,7 @@ impl TableRows {
         if key.iter().any(SqlValue::is_null) {
             return Ok(None);
         }
+        self.require_values()?;
         let versions = self.look_up(index, &key);
         meter.spend(WRITE_STEPS + versions.len() / VERSIONS_PER_STEP)?;
         Ok(versions.into_iter().find_map(|version| self.read(version, time)))
@@ -182,7 +222,7 @@ impl TemporaryTables {
         &mut self,
         table: Arc<SqlTable>,
         initial: Vec<Vec<SqlValue>>,
-        serials: SerialValues,
+        properties: TableProperties,
         meter: &mut SqlMeter,
     ) -> SqlResult<()> {
         if self.tables.len() >= TEMPORARY_TABLES_MAX {
@@ -192,8 +232,7 @@ impl TemporaryTables {
                 TEMPORARY_TABLES_MAX,
             ));
         }
-        let indexes = vec![BTreeSet::new(); table.definition.indexes.len()];
-        let mut rows = TableRows { table, versions: Vec::new(), indexes, serials };
+        let mut rows = TableRows::new(table, properties);
         // The initial rows are visible from time 0 on, and so in every snapshot.
         initial.into_iter().try_for_each(|values| rows.append(values, 0, meter))?;
         self.tables.push(rows);
@@ -202,23 +241,27 @@ impl TemporaryTables {
         Ok(())
     }
 
-    /// Drops a table, and returns its current rows and counters.
-    pub(crate) fn remove(
+    /// Copies the current rows of `table`.
+    pub(crate) fn copy_rows(
         &mut self,
         table: &SqlTable,
         meter: &mut SqlMeter,
-    ) -> SqlResult<(Vec<Vec<SqlValue>>, SerialValues)> {
+    ) -> SqlResult<Vec<Vec<SqlValue>>> {
+        self.load(table, meter)?;
+        let rows = &self.tables[self.locate(table)?];
+        rows.require_values()?;
+        meter.spend(rows.versions.len() * (1 + table.width() / COLUMNS_PER_STEP))?;
+        Ok(rows.list_current().map(|row| row.values.clone()).collect())
+    }
+
+    /// Drops a table.
+    pub(crate) fn remove(&mut self, table: &SqlTable) -> SqlResult<TableProperties> {
         let table = self.locate(table)?;
-        meter.spend(
-            self.tables[table].versions.len()
-                * (1 + self.tables[table].table.width() / COLUMNS_PER_STEP),
-        )?;
-        let rows = self.tables.remove(table);
-        let current = rows.versions.iter().filter(|row| row.lifetime.contains(&self.now()));
-        let contents = (current.map(|row| row.values.clone()).collect(), rows.serials.clone());
+        let rows = Box::new(self.tables.remove(table));
+        let properties = rows.properties.clone();
         self.log.push(TableChange::Dropped { table, rows });
         self.plans.clear();
-        Ok(contents)
+        Ok(properties)
     }
 
     /// Undoes the changes since `time`. Counters keep their values.
@@ -230,14 +273,16 @@ impl TemporaryTables {
                     self.plans.clear();
                 }
                 TableChange::Dropped { table, rows } => {
-                    self.tables.insert(table, rows);
+                    self.tables.insert(table, *rows);
                     self.plans.clear();
                 }
                 TableChange::Inserted { table, version } => {
                     self.tables[table].versions[version].lifetime.end = 0
                 }
                 TableChange::Deleted { table, version } => {
-                    self.tables[table].versions[version].lifetime.end = STILL_CURRENT
+                    let rows = &mut self.tables[table];
+                    rows.versions[version].lifetime.end = STILL_CURRENT;
+                    rows.lost_rows += usize::from(version < rows.lost_versions);
                 }
             }
         }
@@ -247,11 +292,7 @@ impl TemporaryTables {
         Ok(self.tables[self.locate(table)?].versions.len())
     }
 
-    pub(crate) fn scan(
-        &self,
-        request: &ScanRequest<'_>,
-        meter: &mut SqlMeter,
-    ) -> SqlResult<ScanPage> {
+    fn scan(&self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
         let rows = &self.tables[self.locate(request.table)?];
         meter.report_path(ScanPath { access: "temporary table", index: None });
         let mut page = ScanPage::default();
@@ -281,7 +322,7 @@ impl TemporaryTables {
         values: &mut [SqlValue],
     ) -> SqlResult<()> {
         let position = self.locate(table)?;
-        for (column, last) in &mut self.tables[position].serials {
+        for (column, last) in &mut self.tables[position].properties.serials {
             if values[*column].is_null() {
                 *last += 1;
                 values[*column] =
@@ -324,6 +365,7 @@ impl TemporaryTables {
             };
             self.log.push(TableChange::Deleted { table, version });
             row.lifetime.end = self.log.len();
+            rows.lost_rows -= usize::from(version < rows.lost_versions);
         }
         if let Some(new) = new {
             let version = rows.versions.len();
@@ -332,5 +374,34 @@ impl TemporaryTables {
             self.log.push(TableChange::Inserted { table, version });
         }
         Ok(())
+    }
+}
+
+impl SqlSession<'_> {
+    /// Fails unless the current role can use the temporary `table`. A pooled connection serves
+    /// several roles, which must not get each other's rows.
+    pub(crate) fn authorize_temporary(&self, table: &SqlTable) -> SqlResult<()> {
+        if self.connection.is_none() || self.has_owner_rights() {
+            return Ok(());
+        }
+        let rows = &self.temporary.tables[self.temporary.locate(table)?];
+        if rows.properties.owner != self.current_role() {
+            let name = &table.definition.name;
+            bail!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for table {name}");
+        }
+        Ok(())
+    }
+
+    pub(crate) fn scan_temporary(
+        &mut self,
+        scan: &ScanPlan,
+        request: &ScanRequest<'_>,
+    ) -> SqlResult<ScanPage> {
+        self.authorize_temporary(&scan.table)?;
+        // A `DELETE` that reads no column can also remove the rows whose values are lost.
+        if !scan.is_blind_write || scan.purpose != Some(RowOperation::Delete) {
+            self.temporary.tables[self.temporary.locate(&scan.table)?].require_values()?;
+        }
+        self.temporary.scan(request, &mut self.meter)
     }
 }

@@ -154,7 +154,16 @@ impl DatabaseSession {
         let outcome = match &run.statement.action {
             StatementAction::Command(command) => self.run_command(command, run, sink).await?,
             StatementAction::Definition(tag) => {
-                Box::pin(self.run_definition(run.statement.text(), tag)).await?;
+                let text = run.statement.text();
+                let sink = if let Some(block) =
+                    self.variables.temporary_tables.redirect_definition(text)?
+                {
+                    let query = BoundQuery { verb: "DO", text: &block, ..BoundQuery::default() };
+                    Box::pin(self.run_query(&query, sink)).await?.sink
+                } else {
+                    Box::pin(self.run_definition(text, tag)).await?;
+                    sink
+                };
                 StatementOutcome { sink, tag: tag.clone(), row_count: 0 }
             }
             StatementAction::Vacuum { is_full } => {

@@ -114,13 +114,17 @@ impl DatabaseSession {
         types: &[SqlType],
     ) -> SqlResult<Arc<PreparedStatement>> {
         let path = self.variables.settings.search_path();
+        let tables = self.variables.temporary_tables.clone();
         if text.len() <= INLINE_SOURCE_BYTES_MAX {
-            return view.sql_schema().catalog().prepare(text, types, path.as_deref());
+            let catalog = view.sql_schema().catalog();
+            return catalog.prepare_with_tables(text, types, path.as_deref(), &tables);
         }
         let schema = view.sql_schema().clone();
         let text = text.to_owned();
         let types = types.to_vec();
-        self.run_on_thread(move || schema.catalog().prepare(&text, &types, path.as_deref())).await
+        let prepare =
+            move || schema.catalog().prepare_with_tables(&text, &types, path.as_deref(), &tables);
+        self.run_on_thread(prepare).await
     }
 
     /// Whether the query `text` can change a sequence, a setting or an advisory lock.

@@ -222,7 +222,10 @@ impl DatabaseSession {
                 "DISCARD SEQUENCES"
             }
             DiscardTarget::Plans => "DISCARD PLANS",
-            DiscardTarget::Temp => "DISCARD TEMP",
+            DiscardTarget::Temp => {
+                self.variables.temporary_tables.0.clear();
+                "DISCARD TEMP"
+            }
         })
     }
 }

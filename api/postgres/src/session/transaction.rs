@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use aerodb_engine::StateView;
 use aerodb_proto::IsolationLevel;
 use aerodb_sql::{
-    ConnectionSettings, SettingLifetime, SqlError, SqlResult, TransactionCommand, sqlstate,
+    ConnectionSettings, SavedTables, SettingLifetime, SqlError, SqlResult, TransactionCommand,
+    sqlstate,
 };
 use tokio::time::Instant;
 
@@ -69,6 +70,7 @@ pub(super) struct TransactionStart {
     pub(super) time_ms: u64,
     /// The settings that a rollback restores.
     settings: ConnectionSettings,
+    temporary_tables: SavedTables,
 }
 
 /// What the session knows of a transaction's changes. A rollback to a savepoint restores it.
@@ -89,6 +91,7 @@ pub(super) struct SessionSavepoint {
     /// Its position among all savepoints of the session, from 1.
     number: u64,
     pub(super) settings: ConnectionSettings,
+    temporary_tables: SavedTables,
     effects: TransactionEffects,
 }
 
@@ -202,6 +205,7 @@ impl DatabaseSession {
         transaction.start.get_or_insert_with(|| TransactionStart {
             instant: Instant::now(),
             time_ms: self.state.now_ms(),
+            temporary_tables: self.variables.temporary_tables.clone(),
             settings: self.variables.settings.clone(),
         });
     }
@@ -321,6 +325,7 @@ impl DatabaseSession {
         self.transaction.savepoints.push(SessionSavepoint {
             number: self.created_savepoints,
             name: truncate_name(name).to_owned(),
+            temporary_tables: self.variables.temporary_tables.clone(),
             settings: self.variables.settings.clone(),
             effects: self.transaction.effects.clone(),
         });
@@ -335,6 +340,7 @@ impl DatabaseSession {
         let savepoint = &self.transaction.savepoints[depth];
         self.restored_savepoint = Some(savepoint.number);
         self.variables.settings = savepoint.settings.clone();
+        self.variables.temporary_tables = savepoint.temporary_tables.clone();
         self.transaction.effects = savepoint.effects.clone();
         self.transaction.is_failed = false;
         Ok(())
@@ -357,6 +363,7 @@ impl DatabaseSession {
             return Ok(());
         }
         self.variables.settings.end_transaction();
+        self.variables.temporary_tables.commit();
         if let Some(channels) = ended.effects.channels {
             self.listener.replace_channels(channels);
         }
@@ -369,6 +376,7 @@ impl DatabaseSession {
         self.roll_back_on_leader().await;
         if let Some(start) = std::mem::take(&mut self.transaction).start {
             self.variables.settings = start.settings;
+            self.variables.temporary_tables = start.temporary_tables;
         }
         self.ended_transactions += 1;
         self.was_rolled_back = true;

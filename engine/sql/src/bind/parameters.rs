@@ -10,7 +10,7 @@ use super::QueryBinder;
 use crate::catalog::SearchPath;
 use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::program::ProgramSyntax;
-use crate::{DeclaredType, SqlCatalog, SqlResult, SqlType, StringType};
+use crate::{DeclaredType, SqlCatalog, SqlResult, SqlTable, SqlType, StringType};
 
 /// Binds the statement once, and replaces each [`SqlType::Unknown`] in `types` that it uses: in
 /// `WHERE id = $1`, the parameter gets the type of `id`. The default is `text`. Returns the
@@ -20,12 +20,14 @@ pub(crate) fn infer_parameter_types(
     path: SearchPath<'_>,
     program: &ProgramSyntax,
     types: &mut [SqlType],
+    temporary_tables: &[Arc<SqlTable>],
 ) -> SqlResult<Vec<DeclaredType>> {
     if !types.contains(&SqlType::Unknown) {
         return Ok(Vec::new());
     }
     let declared_types = types.to_vec();
     let mut binder = QueryBinder::new(catalog, path, program, &declared_types);
+    binder.temporary_tables = temporary_tables;
     binder.inferred_parameters = vec![None; types.len()];
     let outcome = binder.bind_statement(&program.queries[0].0, true);
     for (parameter_type, inferred) in types.iter_mut().zip(&binder.inferred_parameters) {

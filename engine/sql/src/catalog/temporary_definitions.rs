@@ -8,12 +8,12 @@ use crate::syntax::table_commands::{KeySyntax, TableElement, TemporaryTableSynta
 use crate::syntax::tree::QualifiedName;
 use crate::{
     ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, RowType, SqlResult, SqlTable,
-    TableDefinition, TableField, sqlstate,
+    SqlType, TableDefinition, TableField, sqlstate,
 };
 
-const TEMPORARY_SCHEMA: &str = "pg_temp";
+pub(crate) const TEMPORARY_SCHEMA: &str = "pg_temp";
 /// The ID of every temporary table, which is just below those of views.
-const TEMPORARY_TABLE_ID: u32 = (3 << 30) - 1;
+pub(crate) const TEMPORARY_TABLE_ID: u32 = (3 << 30) - 1;
 
 /// Adds a key or an index to a temporary table.
 pub(crate) fn add_key(table: &mut TableDefinition, key: &KeySyntax) -> SqlResult<()> {
@@ -57,6 +57,18 @@ impl SqlCatalog {
             (None, None) => true,
         };
         is_visible.then_some(table)
+    }
+
+    /// The current version of an enum or an array of enums. Other types are returned unchanged.
+    pub(crate) fn refresh_enum(&self, former: &SqlType) -> SqlType {
+        match former {
+            SqlType::Array(element) => self.refresh_enum(element).to_array(),
+            SqlType::Enum(known) => {
+                let current = self.types.get(&(known.schema.clone(), known.name.clone()));
+                current.unwrap_or(former).clone()
+            }
+            _ => former.clone(),
+        }
     }
 
     /// Whether a function creates a temporary table with this name.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::builtins::{SeededGenerator, SequenceValues};
 use crate::run::PathOwner;
-use crate::{SqlResult, SqlSession, SqlType, SqlValue, contain_panics};
+use crate::{SavedTables, SqlResult, SqlSession, SqlType, SqlValue, contain_panics};
 pub use settings::{ConnectionSettings, SettingLifetime};
 
 /// The state that outlasts a statement.
@@ -22,6 +22,8 @@ pub struct ConnectionState {
     pub latest_sequence: Option<String>,
     /// The state of `random()` after `setseed`.
     pub random_state: Option<[u64; 2]>,
+    /// The temporary tables that functions have created.
+    pub temporary_tables: SavedTables,
 }
 
 /// The connection of the running statement.
@@ -48,6 +50,7 @@ impl SqlSession<'_> {
         context: ConnectionContext,
     ) -> SqlResult<()> {
         self.connection = Some(context);
+        self.restore_temporary(&state.temporary_tables)?;
         self.meter.zone = state.settings.zone();
         self.path_owner = state.settings.search_path().map(|path| self.catalog.intern_path(path));
         self.seeded_generator = state.random_state.map(SeededGenerator);
@@ -74,14 +77,15 @@ impl SqlSession<'_> {
     }
 
     /// The state after a statement.
-    pub fn suspend_connection(&mut self) -> (ConnectionState, ConnectionContext) {
+    pub fn suspend_connection(&mut self) -> SqlResult<(ConnectionState, ConnectionContext)> {
         let sequences = std::mem::take(&mut self.sequence_values);
         let state = ConnectionState {
             settings: ConnectionSettings(self.settings.clone()),
             sequence_values: sequences.values,
             latest_sequence: sequences.latest,
             random_state: self.seeded_generator.map(|generator| generator.0),
+            temporary_tables: self.temporary.save()?,
         };
-        (state, self.connection.unwrap_or_default())
+        Ok((state, self.connection.unwrap_or_default()))
     }
 }

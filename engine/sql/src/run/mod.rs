@@ -167,6 +167,9 @@ impl SqlSession<'_> {
         if tables.is_empty() || context.program.is_resolved_early {
             return Ok(None);
         }
+        for table in &tables {
+            self.temporary.load(table, &mut self.meter)?;
+        }
         let key = (std::ptr::from_ref(context.cache).addr(), id);
         if let Some(query) = self.temporary.plans.get(&key)
             && query.assumptions.iter().all(|(slot, assumed)| context.types[*slot] == *assumed)

@@ -191,7 +191,7 @@ impl<'a> SqlSession<'a> {
         let page = if scan.table.is_system {
             self.scan_system_relation(request)
         } else if scan.table.is_temporary {
-            self.temporary.scan(request, &mut self.meter)
+            self.scan_temporary(scan, request)
         } else {
             self.host.scan(request, &mut self.meter)
         };

@@ -9,17 +9,21 @@ use super::QueryContext;
 use super::dynamic::{PARSE_STEPS, PARSE_STEPS_PER_BYTE};
 use crate::catalog::temporary_definitions::add_key;
 use crate::catalog::{SearchPath, TriggerAction};
-use crate::differences::KnownDifference;
-use crate::names::quote_key;
+use crate::names::{quote_ident, quote_key};
 use crate::syntax::table_commands::*;
 use crate::syntax::tree::QualifiedName;
-use crate::temporary_tables::SerialValues;
-use crate::{ColumnSource, SqlResult, SqlSession, SqlTable, TableDefinition, sqlstate};
+use crate::temporary_tables::{SerialValues, TableProperties};
+use crate::{
+    ColumnSource, CommitAction, ObjectClass, SqlResult, SqlSession, SqlTable, SqlValue,
+    TableDefinition, sqlstate,
+};
 
 /// The memory that is counted for each column, index and byte of an expression in a definition.
 const DEFINITION_PART_BYTES: usize = 128;
 /// The fixed cost of resolving the name of a temporary table.
 const TABLE_LOOKUP_STEPS: usize = 16;
+/// The size of the range of OIDs for temporary tables.
+const TEMPORARY_OID_COUNT: u32 = 1 << 28;
 
 fn quote_table(table: &SqlTable) -> String {
     quote_key(&(table.definition.schema.clone(), table.definition.name.clone()))
@@ -69,14 +73,19 @@ impl SqlSession<'_> {
                 };
                 let mut definition = table.definition.clone();
                 add_key(&mut definition, key)?;
+                // `IF NOT EXISTS` has found the index.
+                if definition == table.definition {
+                    return Ok(Some(0));
+                }
                 let indexed = self.compile_temporary(definition)?;
-                let (rows, serials) = self.temporary.remove(&table, &mut self.meter)?;
-                self.temporary.create(indexed, rows, serials, &mut self.meter)?;
+                let rows = self.temporary.copy_rows(&table, &mut self.meter)?;
+                let properties = self.remove_temporary(&table)?;
+                self.temporary.create(indexed, rows, properties, &mut self.meter)?;
             }
             TableCommand::Drop { tables, is_optional } => {
                 for name in tables {
                     if let Some(table) = self.find_temporary(name, context.path)? {
-                        self.temporary.remove(&table, &mut self.meter)?;
+                        self.remove_temporary(&table)?;
                     } else if self.catalog.has_relation(name, context.path) {
                         return Ok(None);
                     } else if !is_optional {
@@ -96,6 +105,25 @@ impl SqlSession<'_> {
         let tables = self.temporary.list();
         self.meter.spend(TABLE_LOOKUP_STEPS + tables.len())?;
         Ok(self.catalog.find_temporary(&tables, name, path).cloned())
+    }
+
+    fn remove_temporary(&mut self, table: &SqlTable) -> SqlResult<TableProperties> {
+        self.authorize_temporary(table)?;
+        self.temporary.remove(table)
+    }
+
+    /// The `regclass` of the temporary table that `name` refers to. No system relation has its OID.
+    pub(crate) fn identify_temporary(&self, name: &str, path: SearchPath<'_>) -> Option<SqlValue> {
+        let tables = self.temporary.list();
+        if tables.is_empty() {
+            return None;
+        }
+        let table =
+            self.catalog.find_temporary(&tables, &QualifiedName::parse(name).ok()?, path)?;
+        let name = &table.definition.name;
+        // Derive the OID from the name, so that it is the same in every statement.
+        let oid = table.definition.id - crc32c::crc32c(name.as_bytes()) % TEMPORARY_OID_COUNT;
+        Some(SqlValue::object_name(ObjectClass::Relation, oid, quote_ident(name)))
     }
 
     /// Compiles `definition`, and charges steps and memory in proportion to its size.
@@ -128,12 +156,9 @@ impl SqlSession<'_> {
             }
             // For compatibility with released versions, a repeated `ON COMMIT DROP AS query`
             // replaces the table.
-            if !syntax.drops_on_commit || syntax.query.is_none() {
+            if syntax.on_commit != CommitAction::Drop || syntax.query.is_none() {
                 bail!(sqlstate::DUPLICATE_TABLE, "relation \"{name}\" already exists");
             }
-        }
-        if syntax.is_optional && !syntax.drops_on_commit && self.connection.is_some() {
-            self.warn_of(KnownDifference::TemporaryTableLifetime);
         }
         let result = syntax.query.map(|id| self.run_query(context, id, usize::MAX)).transpose()?;
         let (selected, rows) = result.map(|(result, ..)| (result.row_type, result.rows)).unzip();
@@ -144,13 +169,17 @@ impl SqlSession<'_> {
             context.path,
         )?;
         let table = self.compile_temporary(definition)?;
-        let serials = list_serials(&table, syntax)?;
+        let properties = TableProperties {
+            serials: list_serials(&table, syntax)?,
+            on_commit: syntax.on_commit,
+            owner: self.current_role().to_owned(),
+        };
         if let Some(replaced) = self.find_temporary(&name, None)? {
-            self.temporary.remove(&replaced, &mut self.meter)?;
+            self.remove_temporary(&replaced)?;
         }
         let rows = rows.unwrap_or_default();
         let row_count = rows.len() as u64;
-        self.temporary.create(table, rows, serials, &mut self.meter).map(|()| row_count)
+        self.temporary.create(table, rows, properties, &mut self.meter).map(|()| row_count)
     }
 
     /// Replaces `table` by one with further columns and constraints, and inserts its rows again.
@@ -163,12 +192,15 @@ impl SqlSession<'_> {
         let mut definition = table.definition.clone();
         self.catalog.extend_temporary(&mut definition, added, path)?;
         let extended = self.compile_temporary(definition)?;
-        let (rows, mut serials) = self.temporary.remove(table, &mut self.meter)?;
+        let rows = self.temporary.copy_rows(table, &mut self.meter)?;
+        let mut properties = self.remove_temporary(table)?;
         // Existing columns keep their counters, so add only those of the new columns.
         for clause in added {
-            serials.append(&mut list_serials(&extended, clause)?.split_off(&table.width()));
+            properties
+                .serials
+                .append(&mut list_serials(&extended, clause)?.split_off(&table.width()));
         }
-        self.temporary.create(extended.clone(), Vec::new(), serials, &mut self.meter)?;
+        self.temporary.create(extended.clone(), Vec::new(), properties, &mut self.meter)?;
         rows.into_iter().try_for_each(|row| self.insert_temporary(&extended, row))
     }
 
@@ -184,12 +216,12 @@ impl SqlSession<'_> {
         let mut tables = Vec::new();
         for name in &syntax.tables {
             if let Some(table) = self.find_temporary(name, context.path)? {
-                let (_, mut serials) = self.temporary.remove(&table, &mut self.meter)?;
+                let mut properties = self.remove_temporary(&table)?;
                 if syntax.restarts {
-                    serials.values_mut().for_each(|last| *last = 0);
+                    properties.serials.values_mut().for_each(|last| *last = 0);
                 }
                 let emptied = self.compile_temporary(table.definition.clone())?;
-                self.temporary.create(emptied, Vec::new(), serials, &mut self.meter)?;
+                self.temporary.create(emptied, Vec::new(), properties, &mut self.meter)?;
             } else {
                 tables.push(self.catalog.find_table(name, context.path)?.clone());
             }

@@ -411,6 +411,7 @@ impl SqlSession<'_> {
     ) -> SqlResult<Vec<SqlValue>> {
         if write.table.is_temporary {
             let new = write.new.as_deref();
+            self.authorize_temporary(write.table)?;
             self.temporary.write_row(write.table, write.old.as_ref(), new, &mut self.meter)?;
             return Ok(write.new.or(write.old.map(|old| old.values)).unwrap_or_default());
         }

@@ -7,7 +7,7 @@ use super::program::QueryId;
 use super::rewrite::write_tokens;
 use super::tokens::TokenCursor;
 use super::tree::{QualifiedName, TypeSyntax};
-use crate::{ColumnSource, IndexKind, SqlResult, SqlType};
+use crate::{ColumnSource, CommitAction, IndexKind, SqlResult, SqlType};
 
 /// The words that end the expression of `DEFAULT`.
 const DEFAULT_ENDS: [&str; 8] =
@@ -45,7 +45,7 @@ pub(crate) struct TemporaryTableSyntax {
     pub(crate) name: String,
     /// `IF NOT EXISTS`.
     pub(crate) is_optional: bool,
-    pub(crate) drops_on_commit: bool,
+    pub(crate) on_commit: CommitAction,
     pub(crate) elements: Vec<TableElement>,
     pub(crate) keys: Vec<KeySyntax>,
     /// The name and the source of each check.
@@ -185,9 +185,13 @@ fn read_creation(
     } else if cursor.is_at("(") {
         cursor.read_group(|cursor| table.read_element(cursor))?;
     }
-    // No temporary table outlasts its transaction.
-    table.drops_on_commit = cursor.eat("on commit drop");
-    cursor.eat_any(&["on commit preserve rows", "on commit delete rows"]);
+    if cursor.eat("on commit drop") {
+        table.on_commit = CommitAction::Drop;
+    } else if cursor.eat("on commit delete rows") {
+        table.on_commit = CommitAction::DeleteRows;
+    } else {
+        cursor.eat("on commit preserve rows");
+    }
     if table.elements.is_empty() {
         cursor.expect("as")?;
         let mut query = cursor.take_until(&["with no data", "with data ;"]).to_vec();

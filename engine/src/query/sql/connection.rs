@@ -6,14 +6,16 @@
 
 use std::sync::Arc;
 
+use aerodb_proto::sql_temporary_table::OnCommit;
 use aerodb_proto::{
     RunSql, SqlConnectionCall, SqlConnectionResult, SqlConnectionSettings, SqlConnectionState,
-    SqlResultSet,
+    SqlResultSet, SqlTemporaryTable, SqlTemporaryTables,
 };
 use aerodb_sql::wire::{pack_rows, pack_types, unpack_types, unpack_values};
 use aerodb_sql::{
-    ConnectionContext, ConnectionSettings, ConnectionState, ErrorKind, ResultSink, RowType,
-    SessionState, SqlError, SqlHost, SqlLimits, SqlResult, SqlSession, SqlType, sqlstate,
+    CommitAction, ConnectionContext, ConnectionSettings, ConnectionState, ErrorKind, ResultSink,
+    RowType, SavedTable, SavedTables, SessionState, SqlError, SqlHost, SqlLimits, SqlResult,
+    SqlSession, SqlType, sqlstate,
 };
 
 use super::execute::{PARSE_STEPS_PER_BYTE, SqlOutput};
@@ -41,6 +43,36 @@ pub(crate) struct ConnectionStatement<'a> {
     pub(crate) result_bytes_max: usize,
 }
 
+fn encode_tables(tables: &SavedTables) -> Option<SqlTemporaryTables> {
+    let encode = |table: &SavedTable| SqlTemporaryTable {
+        name: table.name.clone(),
+        on_commit: i32::from(match table.on_commit {
+            CommitAction::PreserveRows => OnCommit::PreserveRows,
+            CommitAction::DeleteRows => OnCommit::DeleteRows,
+            CommitAction::Drop => OnCommit::Drop,
+        }),
+        definition: bytes::Bytes::from_owner(table.definition.clone()),
+        rows: bytes::Bytes::from_owner(table.rows.clone()),
+        lost_rows: table.lost_rows as u64,
+    };
+    let tables: Vec<_> = tables.0.iter().map(encode).collect();
+    (!tables.is_empty()).then_some(SqlTemporaryTables { tables })
+}
+
+fn decode_table(table: &SqlTemporaryTable) -> SavedTable {
+    SavedTable {
+        name: table.name.clone(),
+        on_commit: match table.on_commit() {
+            OnCommit::PreserveRows => CommitAction::PreserveRows,
+            OnCommit::DeleteRows => CommitAction::DeleteRows,
+            OnCommit::Drop => CommitAction::Drop,
+        },
+        definition: Arc::from(&table.definition[..]),
+        rows: Arc::from(&table.rows[..]),
+        lost_rows: table.lost_rows as usize,
+    }
+}
+
 /// The form of `state` that a request carries.
 pub fn encode_connection_state(state: &ConnectionState) -> SqlConnectionState {
     SqlConnectionState {
@@ -48,6 +80,7 @@ pub fn encode_connection_state(state: &ConnectionState) -> SqlConnectionState {
         sequence_values: state.sequence_values.clone(),
         latest_sequence: state.latest_sequence.clone(),
         random_state: state.random_state.map(Vec::from).unwrap_or_default(),
+        temporary_tables: encode_tables(&state.temporary_tables),
     }
 }
 
@@ -55,6 +88,9 @@ pub fn encode_connection_state(state: &ConnectionState) -> SqlConnectionState {
 pub fn update_connection_state(state: &mut ConnectionState, changes: &SqlConnectionState) {
     if let Some(settings) = &changes.settings {
         state.settings = ConnectionSettings::from_map(&settings.values);
+    }
+    if let Some(changed) = &changes.temporary_tables {
+        state.temporary_tables = SavedTables(changed.tables.iter().map(decode_table).collect());
     }
     state.sequence_values.extend(changes.sequence_values.clone());
     state.latest_sequence.clone_from(&changes.latest_sequence);
@@ -135,13 +171,14 @@ impl ConnectionStatement<'_> {
         session: &mut SqlSession<'_>,
         mut mode: StatementMode<'_>,
     ) -> SqlResult<SqlResultSet> {
-        let settings = self.resume(session)?;
+        let (settings, tables) = self.resume(session)?;
         let _scope = SettingScope::inherit(settings.clone());
         let mut result = SqlConnectionResult::default();
         let mut row_count = 0;
         if let Some(source) = self.run.statements.first() {
             session.set_has_next_statement(matches!(mode, StatementMode::Step(_)));
-            row_count = self.run_source(session, source, &settings, &mut mode, &mut result)?;
+            row_count =
+                self.run_source(session, source, &settings, &tables, &mut mode, &mut result)?;
         } else if let StatementMode::Step(transaction) = &mut mode {
             session.fire_postponed_triggers(transaction)?;
         }
@@ -149,8 +186,17 @@ impl ConnectionStatement<'_> {
             session.postpone_triggers(transaction)?;
         }
 
-        let (state, context) = session.suspend_connection();
-        let is_too_large = result.rows.len() > self.result_bytes_max;
+        let (mut state, context) = session.suspend_connection()?;
+        // A read-only login must not see what a `SECURITY DEFINER` function has left behind.
+        if !self.who.is_developer() {
+            state.temporary_tables = SavedTables::default();
+        }
+        let mut result_bytes = result.rows.len();
+        if matches!(mode, StatementMode::Autocommit) && state.temporary_tables != tables {
+            state.temporary_tables.commit();
+            result_bytes += state.temporary_tables.count_bytes();
+        }
+        let is_too_large = result_bytes > self.result_bytes_max;
         match mode {
             // Two cases must run again as a transaction. A large result does not fit the Raft log,
             // which stores autocommit results. `pg_sleep` only records a duration, for which the
@@ -170,8 +216,8 @@ impl ConnectionStatement<'_> {
         Ok(SqlResultSet { row_count, connection: Some(Box::new(result)), ..Default::default() })
     }
 
-    /// Gives `session` the state of the connection, and returns its settings.
-    fn resume(&self, session: &mut SqlSession<'_>) -> SqlResult<ConnectionSettings> {
+    /// Gives `session` the state of the connection, and returns its settings and temporary tables.
+    fn resume(&self, session: &mut SqlSession<'_>) -> SqlResult<(ConnectionSettings, SavedTables)> {
         if self.who.is_developer() {
             session.allow_identity_changes();
         } else if !self.who.is_read_only_key() {
@@ -183,13 +229,14 @@ impl ConnectionStatement<'_> {
             update_connection_state(&mut state, sent);
         }
         let settings = state.settings.clone();
+        let tables = state.temporary_tables.clone();
         let context = ConnectionContext {
             process_id: self.call.process_id,
             elapsed_micros: self.call.statement_start_micros - self.call.transaction_start_micros,
             rows_max: self.call.rows_max.map(|count| count as usize),
             ..ConnectionContext::default()
         };
-        session.resume_connection(state, context).map(|()| settings)
+        session.resume_connection(state, context).map(|()| (settings, tables))
     }
 
     /// Prepares and executes the SQL `source`, and returns its row count. A read streams its rows
@@ -199,6 +246,7 @@ impl ConnectionStatement<'_> {
         session: &mut SqlSession<'_>,
         source: &str,
         settings: &ConnectionSettings,
+        tables: &SavedTables,
         mode: &mut StatementMode<'_>,
         result: &mut SqlConnectionResult,
     ) -> SqlResult<u64> {
@@ -214,7 +262,8 @@ impl ConnectionStatement<'_> {
         };
 
         let path = settings.search_path();
-        let prepared = self.schema.catalog().prepare(source, &types, path.as_deref())?;
+        let prepared =
+            self.schema.catalog().prepare_with_tables(source, &types, path.as_deref(), tables)?;
         let columns = prepared.describe()?;
         if let Some(expected) = unpack_columns(&self.call.row_type)?.map(SqlType::Row)
             && !columns.clone().is_some_and(|it| is_same_wire_type(&expected, &SqlType::Row(it)))
@@ -248,6 +297,12 @@ impl ConnectionStatement<'_> {
         if let Some(sent) = &self.call.state {
             if changes.settings == sent.settings {
                 changes.settings = None;
+            }
+            if changes.temporary_tables == sent.temporary_tables {
+                changes.temporary_tables = None;
+            } else {
+                // An empty list reports that the last table is gone.
+                changes.temporary_tables.get_or_insert_default();
             }
             let known = &sent.sequence_values;
             changes.sequence_values.retain(|name, value| known.get(name) != Some(&*value));

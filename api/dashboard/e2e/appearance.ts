@@ -1,7 +1,7 @@
 /** Checks the layout and accessibility of what a page shows now. */
 import { join } from 'node:path';
-import AxeBuilder from '@axe-core/playwright';
 import type { Page } from '@playwright/test';
+import { accessibilityScan } from './accessibility';
 import { layoutFaults } from './layout';
 import { expect } from './user';
 
@@ -34,7 +34,7 @@ export async function listFaults(page: Page, name: string): Promise<string[]> {
       );
     if (SCREENSHOTS)
       await page.screenshot({ path: join(SCREENSHOTS, `${name}-${size}-${colorScheme}.png`) });
-    const { violations } = await new AxeBuilder({ page }).analyze();
+    const { violations } = await accessibilityScan(page).analyze();
     for (const { id, nodes } of violations)
       for (const { html } of nodes) faults.push(`${size}, ${colorScheme}: ${id}: ${html}`);
   }

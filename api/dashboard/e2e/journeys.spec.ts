@@ -1,7 +1,8 @@
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import AxeBuilder from '@axe-core/playwright';
+import type AxeBuilder from '@axe-core/playwright';
 import type { Page } from '@playwright/test';
+import { accessibilityScan } from './accessibility';
 import { processOf } from './cluster';
 import { PAGES } from './pages';
 import { api, ask, cluster, expect, pages, test, watch } from './user';
@@ -223,11 +224,11 @@ async function faults(page: Page, path: string): Promise<string[]> {
   await eventually(page.getByRole('main'), path).toHaveAttribute('aria-busy', 'false');
   const loaders = page.locator('.mantine-Loader-root, .mantine-Skeleton-root');
   await eventually(loaders.filter({ visible: true }), path).toHaveCount(0);
-  const light = await serious(page, path, new AxeBuilder({ page }));
+  const light = await serious(page, path, accessibilityScan(page));
   await page.emulateMedia({ colorScheme: 'dark' });
   await eventually(page.locator('html')).toHaveAttribute('data-mantine-color-scheme', 'dark');
   // The rest does not depend on the theme.
-  const contrast = new AxeBuilder({ page }).withRules(['color-contrast']);
+  const contrast = accessibilityScan(page).withRules(['color-contrast']);
   return [...light, ...(await serious(page, path, contrast))];
 }
 

@@ -1,8 +1,8 @@
 /** The SQL editor, and the pages of tables that SQL defines. */
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import AxeBuilder from '@axe-core/playwright';
 import type { Page } from '@playwright/test';
+import { accessibilityScan } from './accessibility';
 import { ask, expect, pages, signInAsAdmin, test, watch } from './user';
 
 const MARKUP = '<i class="typed">Sale';
@@ -58,7 +58,7 @@ test('a script writes only after a confirmation, and shows a result for each sta
   await expect(page.locator('.typed')).toHaveCount(0);
   await page.getByRole('button', { name: 'Go to the next page' }).click();
   await expect(page.getByRole('cell', { name: '150', exact: true })).toBeAttached();
-  expect((await new AxeBuilder({ page }).analyze()).violations).toEqual([]);
+  expect((await accessibilityScan(page).analyze()).violations).toEqual([]);
 
   await run(page, 'delete from gigs');
   await expect(dialog).toContainText('DELETE without WHERE');
@@ -220,7 +220,7 @@ test('a query is explained, and runs as a user until that is turned off', async 
   await expect(banner).toContainText('Running as an anonymous caller');
   await page.getByRole('button', { name: 'Run', exact: true }).click();
   await expect(titles).toHaveText(['arena']);
-  expect((await new AxeBuilder({ page }).analyze()).violations).toEqual([]);
+  expect((await accessibilityScan(page).analyze()).violations).toEqual([]);
   await run(page, 'delete from gigs');
   await expect(page.getByRole('alert').filter({ hasText: '25006' })).toContainText('cannot write');
   expect(await countGigs()).toBe(2);

@@ -2,14 +2,17 @@
 //! the index answers like a look at every document.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use cluster_tests::{Cluster, Options, SeededDice, TestClient, figure, rounds};
 use reqwest::Method;
 use serde_json::{Value, json};
+use tokio::sync::Semaphore;
 
 const DOCUMENTS: u64 = 60_000;
+/// Unlimited writers would take most of the CPU time from the scans.
+const WRITES_PER_QUERY: usize = 40;
 const SOON: Duration = Duration::from_secs(60);
 
 fn document(dice: &mut SeededDice) -> Value {
@@ -66,16 +69,17 @@ async fn fill(client: &TestClient) {
     }
 }
 
-/// Replaces, inserts and deletes until it is told to stop. Requests may fail while the leader
-/// changes.
+/// Replaces, inserts or deletes one document per permit, until `permits` is closed. Requests may
+/// fail while the leader changes.
 async fn load(
     number: u64,
     clients: Vec<TestClient>,
-    stop: Arc<AtomicBool>,
+    permits: Arc<Semaphore>,
     written: Arc<AtomicU64>,
 ) {
     let mut dice = SeededDice(100 + number);
-    while !stop.load(Ordering::Relaxed) {
+    while let Ok(permit) = permits.acquire().await {
+        permit.forget();
         let path = format!("/api/c/{:05}", dice.below(DOCUMENTS + 500));
         let client = &clients[dice.below(3) as usize];
         let answer = match dice.below(8) {
@@ -103,9 +107,10 @@ async fn an_index_built_under_load_and_a_killed_leader_answers_like_a_scan() {
         .expect_status(201)
         .unwrap();
     fill(&clients[0]).await;
-    let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let permits = Arc::new(Semaphore::new(Semaphore::MAX_PERMITS));
+    let written = Arc::new(AtomicU64::new(0));
     let loads: Vec<_> = (0..4)
-        .map(|n| tokio::spawn(load(n, clients.clone(), stop.clone(), written.clone())))
+        .map(|n| tokio::spawn(load(n, clients.clone(), permits.clone(), written.clone())))
         .collect();
 
     let leader = cluster.wait_leader(SOON).await.unwrap();
@@ -154,7 +159,10 @@ async fn an_index_built_under_load_and_a_killed_leader_answers_like_a_scan() {
     // While writes go on: both ways at one revision, on different nodes.
     let queries = rounds(100, 10_000);
     let (mut dice, mut through) = (SeededDice(7), 0);
+    permits.forget_permits(Semaphore::MAX_PERMITS);
+    let written_before_queries = written.load(Ordering::Relaxed);
     for n in 0..queries {
+        permits.add_permits(WRITES_PER_QUERY);
         let mut query = query(&mut dice);
         let (one, another) = (&clients[n % 3], &clients[(n + 1) % 3]);
         let path = "/api/c/query";
@@ -180,7 +188,9 @@ async fn an_index_built_under_load_and_a_killed_leader_answers_like_a_scan() {
         "{through} of {} queries went through an index",
         queries / 10
     );
-    stop.store(true, Ordering::Relaxed);
+    let written_during_queries = written.load(Ordering::Relaxed) - written_before_queries;
+    assert!(written_during_queries > queries as u64, "writes went on during the queries");
+    permits.close();
     for load in loads {
         load.await.unwrap();
     }

@@ -15,6 +15,7 @@ mod expansion;
 mod identity;
 mod integer_keys;
 mod key_changes;
+mod pending;
 mod rewrite;
 pub(crate) mod row_selections;
 pub(crate) mod script_parts;
@@ -48,6 +49,7 @@ use crate::syntax::cursor::{START, StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
 use dumps::{ReplicaSections, SkippedStatement};
+use pending::PendingDefinitions;
 
 /// The maximum number of steps in one migration.
 const STEPS_MAX: usize = 5_000;
@@ -437,7 +439,7 @@ impl MigrationPlanner<'_, '_> {
             let mut cursor = StatementCursor::new(text, &tokens);
             eat_table_head(&mut cursor) && cursor.eat_any(&["rename to", "set schema"]).is_some()
         });
-        let mut pending = Vec::new();
+        let mut pending = PendingDefinitions::default();
         let mut statements = group.iter().peekable();
         while let Some(statement) = statements.next() {
             let next = statements.peek();
@@ -454,18 +456,21 @@ impl MigrationPlanner<'_, '_> {
                     command => command.starts_with("DROP") || command.starts_with("ALTER"),
                 } && !["POLICY", "TRIGGER"].iter().any(|it| statement.command.ends_with(it));
             for text in actions::split_actions(joined.as_deref().unwrap_or(statement.text)) {
-                pending.push((text, statement.position));
+                pending.statements.push((text, statement.position));
                 // Statements that are invalid on their own may be completed by later ones.
                 if can_rewrite
-                    && self.plan(&pending).is_ok_and(|plan| !self.list_rewrites(&plan).is_empty())
-                    && let Some(last) = pending.pop()
+                    && pending.may_need_rewrite(self.catalog, &self.inputs.populated)
+                    && self
+                        .plan(&pending.statements)
+                        .is_ok_and(|plan| !self.list_rewrites(&plan).is_empty())
+                    && let Some(last) = pending.statements.pop()
                 {
-                    self.flush(std::mem::take(&mut pending))?;
+                    self.flush(std::mem::take(&mut pending).statements)?;
                     self.plan_rewrite(last)?;
                 }
             }
         }
-        self.flush(pending)
+        self.flush(pending.statements)
     }
 }
 

@@ -3,13 +3,14 @@
 //!
 //! After `ALTER TABLE books ADD FOREIGN KEY (author) REFERENCES authors`, `books` is *changed*: the
 //! policies of other tables that read it must be translated again too. `authors` is only *stale*:
-//! its own record must be rebuilt, because it lists the tables that reference it.
+//! its own record must be rebuilt, if it lists `books` as a table whose key SQL enforces.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto::SqlFunctionSource;
 
 use super::CatalogDerivation;
+use super::foreign_keys::describe_foreign_key;
 use super::names::{FILES_TABLE, NameHash};
 use crate::model::{DefinitionModel, ModelTable};
 use crate::syntax::names::ObjectKey;
@@ -36,7 +37,7 @@ impl<'m> TableDifferences<'m> {
         for key in stale.clone() {
             let old = before.tables.get(key);
             let new = after.tables.get(key);
-            if old.map(remove_history) == new.map(remove_history) {
+            if old.map(remove_local_parts) == new.map(remove_local_parts) {
                 continue;
             }
             changed.insert(key);
@@ -45,9 +46,14 @@ impl<'m> TableDifferences<'m> {
             {
                 changed_primary_keys.insert(key);
             }
-            for table in old.into_iter().chain(new) {
-                // A record lists the tables that reference it.
-                stale.extend(table.foreign_keys.iter().map(|foreign_key| &foreign_key.table));
+            for (model, table) in [(before, old), (after, new)] {
+                let Some(table) = table else { continue };
+                // A record lists the tables that reference it, except through a plain reference.
+                for foreign_key in &table.foreign_keys {
+                    if describe_foreign_key(model, table, foreign_key).is_some() {
+                        stale.insert(&foreign_key.table);
+                    }
+                }
                 // A sequence is an ID counter only while one column uses it.
                 sequences.extend(table.columns.iter().filter_map(|it| it.source.sequence()));
             }
@@ -130,9 +136,15 @@ fn describe_primary_key<'m>(
     Some((&table.primary_key, model.find_integer_id(table).is_some()))
 }
 
-/// A table without the record of what the current statements have done to it.
-fn remove_history(table: &ModelTable) -> ModelTable {
+/// A table without what no other table can depend on: its checks, its plain indexes, its realtime
+/// settings, and the record of what the current statements have done to it.
+fn remove_local_parts(table: &ModelTable) -> ModelTable {
     let mut table = table.clone();
+    table.checks.clear();
+    // The condition of an index is part of the `NameGraph`.
+    table.indexes.retain(|index| index.restricts_rows() || index.condition.is_some());
+    table.is_published = false;
+    table.has_full_identity = false;
     table.origin = None;
     table.is_new = false;
     table.is_reindexed = false;

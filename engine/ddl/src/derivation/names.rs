@@ -5,6 +5,7 @@
 //! so every word in the reachable SQL counts as a name. A false match or a hash collision is
 //! harmless: it only repeats a translation.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::sql::SqlSchema;
@@ -41,9 +42,32 @@ fn split_words(source: &str) -> impl Iterator<Item = &[u8]> {
     source.as_bytes().split(is_separator).filter(|word| !word.is_empty())
 }
 
+/// The SQL behind one name.
+#[derive(Default)]
+struct NamedSql<'m> {
+    sources: Vec<&'m str>,
+    /// Computed at the first use, because many tables reach the same few functions.
+    words: OnceCell<BTreeSet<NameHash>>,
+}
+
+impl NamedSql<'_> {
+    fn list_words(&self) -> &BTreeSet<NameHash> {
+        self.words.get_or_init(|| {
+            let mut words = BTreeSet::new();
+            for source in &self.sources {
+                words.extend(split_words(source).map(NameHash::of_word));
+                // In an escaped body, a name can follow `\n` directly.
+                let escaped = source.split('\\').skip(1).filter_map(|rest| rest.get(1..));
+                words.extend(escaped.map(NameHash::of));
+            }
+            words
+        })
+    }
+}
+
 /// The SQL behind each name of a table, view or function.
 pub(super) struct NameGraph<'m> {
-    sources: BTreeMap<NameHash, Vec<&'m str>>,
+    sources: BTreeMap<NameHash, NamedSql<'m>>,
     volatile_functions: BTreeSet<NameHash>,
 }
 
@@ -71,7 +95,7 @@ impl<'m> NameGraph<'m> {
     }
 
     fn add(&mut self, name: &str, sources: impl IntoIterator<Item = &'m str>) {
-        self.sources.entry(NameHash::of(name)).or_default().extend(sources);
+        self.sources.entry(NameHash::of(name)).or_default().sources.extend(sources);
     }
 
     /// The name `table`, and all that can be reached from it.
@@ -91,14 +115,10 @@ impl<'m> NameGraph<'m> {
     /// Adds the `pending` names, and transitively the words of their sources, to `inputs`.
     fn follow(&self, mut pending: Vec<NameHash>, inputs: &mut BTreeSet<NameHash>) {
         while let Some(name) = pending.pop() {
-            if !inputs.insert(name) {
-                continue;
-            }
-            for source in self.sources.get(&name).into_iter().flatten() {
-                pending.extend(split_words(source).map(NameHash::of_word));
-                // In an escaped body, a name can follow `\n` directly.
-                let escaped = source.split('\\').skip(1).filter_map(|rest| rest.get(1..));
-                pending.extend(escaped.map(NameHash::of));
+            if inputs.insert(name)
+                && let Some(sql) = self.sources.get(&name)
+            {
+                pending.extend(sql.list_words());
             }
         }
     }

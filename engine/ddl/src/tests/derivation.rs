@@ -146,6 +146,33 @@ fn a_change_derives_only_its_table_and_the_tables_that_depend_on_it() {
 }
 
 #[test]
+fn checks_plain_indexes_and_plain_references_affect_no_other_table() {
+    let mut stored = StoredCatalog::default();
+    apply(
+        &mut stored,
+        "create table teams (id int primary key, size int);
+         create table members (id int primary key, team int references teams);
+         alter table members enable row level security;
+         create policy large on members using (team in (select id from teams where size > 9))",
+    );
+    for (statement, derived_count) in [
+        ("alter table teams add check (size > 0)", 1),
+        ("create index on teams (size)", 1),
+        ("alter publication supabase_realtime add table teams", 1),
+        ("alter table members add since date", 1),
+        ("create unique index on teams (size)", 2),
+        ("alter table members add other int references teams on update cascade", 2),
+        ("alter table members drop other", 2),
+    ] {
+        let before = StoredState::load(&stored).unwrap().derivation;
+        stored = apply_plan(&stored, &try_plan(&stored, statement).unwrap());
+        let after = StoredState::load(&stored).unwrap().derivation;
+        assert_eq!(after.list_unshared(&before).count(), derived_count, "{statement}");
+        assert_fully_derived(&stored, statement);
+    }
+}
+
+#[test]
 fn a_new_column_leaves_the_other_tables_and_views_of_a_large_catalog_shared() {
     let create = |number| {
         format!(

@@ -36,6 +36,24 @@ impl SqlFunction {
         &self.syntax.source
     }
 
+    /// Whether its definition can depend on a column: through `%TYPE`, a default, or a body that is
+    /// not a string.
+    pub fn can_depend_on_columns(&self) -> bool {
+        let is_column_type = |mut declared: &TypeSyntax| {
+            while let TypeSyntax::Array(element) = declared {
+                declared = &**element;
+            }
+            matches!(declared, TypeSyntax::TypeOf(..))
+        };
+        let syntax = &self.syntax;
+        syntax.program.is_resolved_early
+            || syntax
+                .parameters
+                .iter()
+                .any(|it| it.default.is_some() || is_column_type(&it.declared))
+            || syntax.returns.as_ref().is_some_and(is_column_type)
+    }
+
     /// The name and type of each input, and whether it has a default.
     pub fn inputs(&self) -> impl Iterator<Item = (&str, &SqlType, bool)> {
         self.inputs.iter().map(|&slot| {

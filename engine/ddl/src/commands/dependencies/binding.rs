@@ -5,6 +5,7 @@
 //! its names. That is slow, so a quick search of the source first rules out most definitions.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use aerodb_sql::lexer::{LexemeKind, take_lexeme};
 use aerodb_sql::names::{BoundNames, CatalogObject};
@@ -223,9 +224,21 @@ impl DefinitionReader {
         objects: &[CatalogObject],
     ) -> SqlResult<Vec<BoundDefinition>> {
         self.collect_routines();
-        let has_column = objects.iter().any(|it| matches!(it, CatalogObject::Column { .. }));
+        let is_column = |object: &CatalogObject| matches!(object, CatalogObject::Column { .. });
+        let has_column = objects.iter().any(is_column);
+        // This depends only on a function's source, so a stale catalog will do.
+        let mut unrelated_functions = BTreeSet::<&str>::new();
+        if let Some(compiled) = &self.compiled
+            && objects.iter().all(is_column)
+        {
+            let functions = compiled.catalog().functions().filter(|it| !it.can_depend_on_columns());
+            unrelated_functions.extend(functions.map(|function| function.source()));
+        }
         let mut searched_bytes = 0;
         let mut definitions = self.model.list_definitions(|kind, source| {
+            if kind == DefinitionKind::Function && unrelated_functions.contains(source) {
+                return false;
+            }
             searched_bytes += source.len() * objects.len();
             let searched = match kind {
                 DefinitionKind::Function => omit_function_body(source),

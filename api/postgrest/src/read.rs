@@ -14,7 +14,9 @@ use super::grouped_rows::array;
 use super::json_text::JsonText;
 use super::profiles::{attach_request, get_schema, resolve_embedded, resolve_relation};
 use super::relations::no_table;
-use super::request::{ROWS_MAX, RequestPreferences, RowFormat, UrlQuery, freshness};
+use super::request::{
+    ROWS_MAX, RequestPreferences, RowFormat, UrlQuery, find_time_zone, freshness,
+};
 use super::row_formats::respond_with_rows;
 use super::rows::{DocumentRow, check_columns};
 use super::settings::{cap_rows, check_aggregates};
@@ -88,7 +90,8 @@ async fn answer(
     let (mut parts, _) = request.into_parts();
     as_of::resolve_header(state, &mut parts.headers).await?;
     let name = resolve_relation(state, caller, &mut parts, name).await?;
-    let reads_request = state.catalog().sql().reads_request();
+    let reads_request =
+        state.catalog().sql().reads_request() || find_time_zone(&parts.headers).is_some();
     let described =
         reads_request.then(|| attach_request(&state.catalog(), caller.clone(), &parts, &name));
     let caller = described.as_ref().unwrap_or(caller);
@@ -105,7 +108,9 @@ async fn answer(
         // SQL reads only current data.
         _ if reader.freshness.as_of.is_some() => false,
         QueryRoute::Sql | QueryRoute::SqlPreferred => true,
-        QueryRoute::Either => reader.preferences.has_time_zone,
+        QueryRoute::Either => {
+            reader.preferences.has_time_zone || state.catalog().sql().can_reads_notify()
+        }
         QueryRoute::Documents => false,
     };
     if needs_sql(&asked) {

@@ -266,6 +266,9 @@ pub trait SqlHost {
         None
     }
 
+    /// Reports a change of the session's time zone, on which policies can depend.
+    fn set_zone(&mut self, _zone: &crate::SessionZone) {}
+
     /// Fails if the request cannot set the custom parameter `name`.
     fn authorize_setting(&mut self, _name: &str) -> SqlResult<()> {
         Ok(())
@@ -503,7 +506,7 @@ pub trait SqlHost {
     }
 
     /// Queues a notification, which listeners receive after the commit. Returns whether that has
-    /// written a row. The default discards it, because a policy is evaluated unpredictably often.
+    /// written a row. The default discards it.
     fn send_notification(&mut self, _channel: &str, _payload: &str) -> SqlResult<bool> {
         Ok(false)
     }

@@ -174,6 +174,7 @@ impl<'a> SqlSession<'a> {
 
     /// Sets the time zone of the following calls.
     pub fn set_zone(&mut self, zone: SessionZone) {
+        self.host.set_zone(&zone);
         self.meter.zone = zone;
     }
 
@@ -188,11 +189,11 @@ impl<'a> SqlSession<'a> {
         zone: Option<SessionZone>,
         run: impl FnOnce(&mut Self) -> T,
     ) -> T {
-        let outer = zone.map(|zone| std::mem::replace(&mut self.meter.zone, zone));
+        let Some(zone) = zone else { return run(self) };
+        let outer = self.meter.zone.clone();
+        self.set_zone(zone);
         let result = run(self);
-        if let Some(outer) = outer {
-            self.meter.zone = outer;
-        }
+        self.set_zone(outer);
         result
     }
 
@@ -362,7 +363,7 @@ impl<'a> SqlSession<'a> {
                 self.deferred_triggers = earlier;
             }
             self.deferred_triggers.truncate(deferred);
-            self.meter.zone = zone;
+            self.set_zone(zone);
             result = self.replace_settings(settings).and(result);
         }
         self.open_savepoints -= 1;

@@ -176,7 +176,7 @@ impl SqlSession<'_> {
 
     /// Continues an earlier session, with the role that it has set.
     pub fn restore_state(&mut self, state: &SessionState) -> SqlResult<()> {
-        self.meter.zone = state.zone.clone();
+        self.set_zone(state.zone.clone());
         self.seeded_generator = state.seeded_generator;
         self.sequence_values.clone_from(&state.sequence_values);
         self.replace_settings(state.settings.clone())

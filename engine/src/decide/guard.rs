@@ -37,9 +37,16 @@ use crate::storage::state::{DOC, HISTORY, keys};
 /// Steps that it costs to resolve one policy for a caller.
 const POLICY_STEPS: usize = 10_000;
 
-/// The cache key of resolved access: collection, access path, operation, and whether the policies'
-/// `check` clause applies instead of `using`.
-type AccessKey = (u32, AccessPath, AccessOperation, bool);
+/// The cache key of resolved access.
+#[derive(PartialEq, Eq, Hash)]
+struct AccessKey {
+    collection: u32,
+    path: AccessPath,
+    operation: AccessOperation,
+    /// Whether the policies' `check` clause applies instead of `using`.
+    is_check: bool,
+    zone: Option<String>,
+}
 
 /// Evaluates and caches the policies of one caller for the duration of a command.
 pub(super) struct PolicyGuard<'w> {
@@ -171,7 +178,13 @@ impl<'w> PolicyGuard<'w> {
         side: PolicySide,
     ) -> Result<Rc<DocumentAccess>, DecideError> {
         self.follow_statement(overlay)?;
-        let key = (target.id, path, operation, side == PolicySide::After);
+        let key = AccessKey {
+            collection: target.id,
+            path,
+            operation,
+            is_check: side == PolicySide::After,
+            zone: overlay.sql.policy_session.zone.to_key(),
+        };
         if let Some(resolved) = self.resolved.borrow().get(&key) {
             return Ok(resolved.clone());
         }

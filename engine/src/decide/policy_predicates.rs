@@ -45,13 +45,16 @@ impl StatementLookup<'_> {
             OverlaySource { visibility: WriteVisibility::BeforeStatement(self.meter), ..scans };
         let is_written =
             |collection: u32| self.overlay.list_staged_ids(collection).next().is_some();
-        let mut run =
-            PredicateRun::new(&earlier, &members, SqlLimits { steps_max, ..SqlLimits::WRITING });
+        let limits = SqlLimits { steps_max, ..SqlLimits::WRITING };
+        let session = self.overlay.sql.policy_session.clone();
+        let mut run = PredicateRun::new(&earlier, &members, limits, session);
         // As in PostgreSQL, volatile functions also see the current statement's own writes.
         if self.is_for_write && self.overlay.catalog().has_postgres_rules() {
             run.current = Some(CurrentState { scans: &scans, is_written: &is_written });
         }
-        let result = match work(&run) {
+        let result = work(&run);
+        let kept = self.overlay.sql.policy_messages.borrow_mut().append(run.take_messages());
+        let result = match result.and_then(|value| kept.map(|()| value)) {
             Ok(value) => Ok(value),
             Err(QueryError::Storage(error)) => return Err(error.into()),
             Err(QueryError::Policy(refused)) => Err(*refused),

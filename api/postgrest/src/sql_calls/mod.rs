@@ -109,10 +109,7 @@ impl SqlCall<'_> {
             settings: settings.into_iter().collect(),
             ..Default::default()
         };
-        let described = state
-            .catalog()
-            .sql()
-            .reads_request()
+        let described = (time_zone.is_some() || state.catalog().sql().reads_request())
             .then(|| caller.clone().with_request_settings(call.settings.clone()));
         let sql = planned.query.prepare(state, described.as_ref().unwrap_or(caller), &call).await?;
         let request = SqlRequest {

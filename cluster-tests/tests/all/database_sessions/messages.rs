@@ -36,6 +36,38 @@ async fn expect_message(messages: &mut mpsc::Receiver<String>, expected: &str) -
 }
 
 #[tokio::test]
+async fn policies_send_messages_for_the_rows_that_reach_them() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let (listener, mut messages) = listen(&login.url(cluster.node(1))).await?;
+    let definitions = "create function report(note text) returns bool language plpgsql as $$ begin
+          begin perform pg_notify('jobs', 'undone'); raise 'x'; exception when others then end;
+          raise notice 'saw %', note; perform pg_notify('jobs', note); return true; end $$;
+        create table watched (id text primary key);
+        alter table watched enable row level security;
+        create policy watch on watched using (report('read')) with check (report(id))";
+    login.connect(cluster.node(1)).await?.batch_execute(definitions).await?;
+    let anonymous = cluster.client(1).with_token(None);
+    anonymous.get("/rest/v1/watched").await?.ok()?;
+    anonymous.post("/rest/v1/watched", &serde_json::json!({ "id": "posted" })).await?.ok()?;
+    expect_message(&mut messages, "posted").await?;
+    anonymous.get("/rest/v1/watched").await?.ok()?;
+    expect_message(&mut messages, "read").await?;
+
+    listener.batch_execute("set role anon").await?;
+    for (script, expected) in [
+        ("select id from watched", &["saw read", "read"][..]),
+        ("begin; insert into watched values ('lost'); rollback", &["saw lost"]),
+        ("insert into watched values ('kept')", &["saw kept", "kept"]),
+    ] {
+        listener.batch_execute(script).await?;
+        for message in expected {
+            expect_message(&mut messages, message).await?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn reads_notify_and_failed_statements_keep_their_notices() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
     let sender = login.connect(cluster.node(1)).await?;

@@ -1,5 +1,5 @@
-//! Warns of policies that depend on the session's time zone in PostgreSQL. Here they run in UTC, so
-//! that a caller cannot move a deadline. The test is a heuristic on names and column types.
+//! Warns of policies that depend on the session's time zone in PostgreSQL. Without
+//! `aerodb.postgres_rules`, they run in UTC. The test is a heuristic on names and column types.
 
 use std::collections::BTreeSet;
 
@@ -56,6 +56,9 @@ pub(super) fn list_time_zone_warnings(
     new: &CatalogDerivation,
 ) -> Vec<String> {
     let mut warnings = Vec::new();
+    if new.model.postgres_rules {
+        return warnings;
+    }
     let mut review =
         |policies: &[PolicyStatement], known: &[PolicyStatement], table: Option<&ModelTable>| {
             for policy in policies {
@@ -64,7 +67,7 @@ pub(super) fn list_time_zone_warnings(
                 let mut conditions = policy.using.iter().chain(&policy.check);
                 if !is_known && conditions.any(|it| depends_on_zone(it, table, new)) {
                     warnings.push(format!(
-                        "policy \"{}\" uses UTC, not the session's time zone: use AT TIME ZONE",
+                        "policy \"{}\" uses UTC without aerodb.postgres_rules: use AT TIME ZONE",
                         policy.name
                     ));
                 }

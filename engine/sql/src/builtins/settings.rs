@@ -51,7 +51,7 @@ impl crate::SqlSession<'_> {
         let mut settings = ConnectionSettings(self.settings.clone());
         settings.set(name, value, lifetime)?;
         if name == "timezone" {
-            self.meter.zone = settings.zone();
+            self.set_zone(settings.zone());
         }
         let shown = SqlValue::text(settings.get(name).unwrap_or_default());
         self.replace_settings(settings.0).map(|()| shown)
@@ -109,7 +109,7 @@ fn change_setting(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResul
         return context.session.change_connection_setting(&name, value, lifetime);
     }
     if name == "timezone" {
-        context.meter().zone = SessionZone::find(&value)?;
+        context.session.set_zone(SessionZone::find(&value)?);
         return Ok(SqlValue::text(context.zone().name()));
     }
     let session = &mut *context.session;

@@ -51,7 +51,7 @@ impl SqlSession<'_> {
     ) -> SqlResult<()> {
         self.connection = Some(context);
         self.restore_temporary(&state.temporary_tables)?;
-        self.meter.zone = state.settings.zone();
+        self.set_zone(state.settings.zone());
         self.path_owner = state.settings.search_path().map(|path| self.catalog.intern_path(path));
         self.seeded_generator = state.random_state.map(SeededGenerator);
         self.sequence_values =

@@ -59,7 +59,11 @@ impl RowCondition {
             )
         });
         // `and true` forces a boolean type, and the newline ends a trailing `--` comment.
-        let statement = SqlStatement::parse(&format!("select ({source}\n) and true {from}"))?;
+        let mut statement = SqlStatement::parse(&format!("select ({source}\n) and true {from}"))?;
+        // Literals get their values when a policy is defined, whatever the caller's time zone.
+        if let TopLevelSyntax::Query(program) = &mut statement.0 {
+            program.is_resolved_early = true;
+        }
         contain_panics(|| Self::bind_statement(catalog, table, &statement, &tokenize(source)?))
     }
 

@@ -121,6 +121,12 @@ impl SessionZone {
         self.0.as_ref().and_then(TimeZone::iana_name).unwrap_or("UTC")
     }
 
+    /// A cache key, which also tells zones without a name apart. `None` for UTC.
+    pub fn to_key(&self) -> Option<String> {
+        let zone = self.0.as_ref()?;
+        Some(zone.iana_name().map_or_else(|| format!("{zone:?}"), str::to_owned))
+    }
+
     /// The microseconds east of UTC at an instant.
     pub fn find_offset(&self, micros: i64) -> i64 {
         let Some(zone) = &self.0 else { return 0 };

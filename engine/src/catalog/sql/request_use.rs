@@ -1,4 +1,5 @@
-//! Determines whether SQL definitions can read the settings that describe an HTTP request.
+//! Determines whether SQL definitions can read the settings that describe an HTTP request, or
+//! make a read send notifications.
 //!
 //! An example is a trigger that calls `current_setting('request.headers')`.
 
@@ -42,4 +43,21 @@ fn reads_request(facts: &CodeFacts) -> bool {
         || STORAGE_FUNCTIONS.iter().any(is_called)
         || facts.has(CodeFeature::DynamicSql)
         || facts.has(CodeFeature::InvalidSyntax)
+}
+
+/// Whether a read policy of `tables` may call `pg_notify`.
+pub(super) fn has_notifying_policy<'t>(
+    catalog: &SqlCatalog,
+    tables: impl Iterator<Item = &'t SqlTableSchema>,
+) -> bool {
+    let mut facts = CodeFacts::default();
+    for policy in tables.filter_map(|it| it.declaration.as_ref()).flat_map(|it| &it.policies) {
+        if let Some(condition) = &policy.using
+            && matches!(policy.operation.as_str(), "all" | "select")
+        {
+            facts.merge(&CodeFacts::of_expression(condition));
+        }
+    }
+    catalog.add_reachable_code(&mut facts);
+    facts.calls.iter().any(|call| call.name == "pg_notify")
 }

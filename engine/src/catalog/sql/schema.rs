@@ -79,6 +79,7 @@ pub struct SqlSchema {
     problems: Vec<DefinitionProblem>,
     /// Computed at its first use, because it parses the policies.
     reads_request: OnceLock<bool>,
+    has_notifying_policy: OnceLock<bool>,
     /// The custom roles that own functions, by name.
     owner_roles: BTreeMap<String, Arc<OwnerRole>>,
 }
@@ -141,6 +142,15 @@ impl SqlSchema {
             let tables = self.table_inputs.values().filter_map(|it| it.sql_table.as_deref());
             super::request_use::is_request_read(&self.catalog, &self.stored, tables)
         })
+    }
+
+    /// Whether a connection has listened, and a table's read policy can call `pg_notify`.
+    pub fn can_reads_notify(&self) -> bool {
+        self.catalog.has_listeners
+            && *self.has_notifying_policy.get_or_init(|| {
+                let tables = self.table_inputs.values().filter_map(|it| it.sql_table.as_deref());
+                super::request_use::has_notifying_policy(&self.catalog, tables)
+            })
     }
 
     /// The settings that limit what the API serves.

@@ -222,8 +222,13 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
     }
 
     /// Runs `work`, and converts its failure for the interpreter.
-    fn attempt<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, HostError>) -> SqlResult<T> {
-        let failure = match work(self) {
+    pub(super) fn attempt<T>(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> Result<T, HostError>,
+    ) -> SqlResult<T> {
+        let result = work(self);
+        let staged = self.stage_policy_messages();
+        let failure = match result.and_then(|value| staged.map(|()| value)) {
             Ok(value) => return Ok(value),
             Err(HostError::Sql(error)) => return Err(error),
             Err(HostError::Request(refusal)) => return Err(self.abort(refusal.into())),
@@ -505,6 +510,10 @@ impl SqlHost for OverlayHost<'_, '_> {
         }
         self.lock_for_scan(request);
         self.attempt_read(meter, |host, meter| host.scan_rows(request, meter))
+    }
+
+    fn set_zone(&mut self, zone: &aerodb_sql::SessionZone) {
+        self.writer.overlay.sql.policy_session.zone = zone.clone();
     }
 
     fn read_setting(&self, name: &str) -> Option<String> {

@@ -57,6 +57,7 @@ use super::writer::OverlayWriter;
 use super::{OperationDecision, system};
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::sql::SqlSchema;
+use crate::query::predicates::{PolicyMessages, PolicySession, read_zone};
 use crate::query::sql::{NoticeLog, SqlOutput, SqlRandom, execute_with_state};
 use crate::query::sql::{SqlTrace, run_traced, trace_session};
 use assumed_callers::{ASSUMED_CALLERS_MAX, AssumedCallers};
@@ -88,6 +89,8 @@ pub(super) struct OverlaySql {
     has_changed_row_with_nul: bool,
     /// The settings that describe the HTTP request of the command, if its route has them.
     pub(super) request_settings: Option<BTreeMap<String, String>>,
+    pub(super) policy_session: PolicySession,
+    pub(super) policy_messages: RefCell<PolicyMessages>,
     pub(super) native: native::NativeState,
     pub(super) deferred: DeferredChecks,
     /// The caller as SQL sees it.
@@ -131,6 +134,9 @@ impl OverlaySql {
             Some(Op::ApplyMigration(_) | Op::SqlTransaction(_)) => Some(BTreeMap::new()),
             _ => (!command.request_settings.is_empty()).then(|| command.request_settings.clone()),
         };
+        self.policy_session = PolicySession::begin(None);
+        self.policy_session.zone = read_zone(&command.request_settings);
+        self.policy_messages = RefCell::default();
         // Exempt expiry from throttling. The leader already paces it, and a refusal would leave
         // expired documents in place.
         self.budget.is_exempt = matches!(command.op, Some(Op::Expire(_)));
@@ -144,6 +150,7 @@ impl OverlaySql {
         self.budget.begin_run(&self.shares, "", now_ms);
         self.clock_micros = self.clock_micros.max(now_ms.cast_signed().saturating_mul(1_000));
         self.request_settings = Some(BTreeMap::new());
+        self.policy_messages = RefCell::default();
         self.native = native::NativeState::default();
         self.skips_triggers = false;
         self.caller.take();
@@ -303,6 +310,7 @@ fn run_request(
     state: Option<&mut SessionState>,
 ) -> Result<Vec<proto::SqlResultSet>, DecideError> {
     let mut index = None;
+    writer.overlay.sql.policy_session = PolicySession::begin(Some(request));
     let is_script = is_script(request, principal);
     // Only scripts can `SET ROLE`. Allocate the storage for the callers that they switch to.
     let slots = 0..if is_script { ASSUMED_CALLERS_MAX } else { 0 };

@@ -10,6 +10,20 @@ use crate::decide::target::TargetCollection;
 use crate::document::json::Value;
 
 impl OverlayHost<'_, '_> {
+    /// Takes over the messages that policies have sent since the last call.
+    pub(super) fn stage_policy_messages(&mut self) -> Result<(), HostError> {
+        let pending = self.writer.overlay.sql.policy_messages.get_mut();
+        if pending.is_empty() {
+            return Ok(());
+        }
+        let messages = pending.take();
+        self.notices.append(messages.notices);
+        for notification in messages.notifications {
+            self.stage_notification(&notification.channel, &notification.payload)?;
+        }
+        Ok(())
+    }
+
     pub(super) fn stage_notification(
         &mut self,
         channel: &str,

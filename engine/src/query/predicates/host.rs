@@ -4,16 +4,17 @@
 //!
 //! Work is measured in *SQL steps*, the unit of the interpreter's budget.
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 use std::sync::Arc;
 
 use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
-    ErrorKind, FieldUse, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost, SqlMeter, SqlResult,
-    sqlstate,
+    ErrorKind, FieldUse, ScanPage, ScanRequest, SessionZone, SqlCaller, SqlError, SqlHost,
+    SqlMeter, SqlResult, sqlstate,
 };
 
-use super::{PredicateRun, PredicateScope, fail_policy};
+use super::session::PolicyNotification;
+use super::{Evaluation, PolicyMessages, PredicateRun, PredicateScope, fail_policy};
 use crate::base::work::{WORK_STEPS_MAX, WorkMeter};
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
@@ -51,6 +52,11 @@ pub(super) struct LookupHost<'a> {
     is_volatile: bool,
     /// A failure that ends the evaluation even if SQL catches the error.
     failure: OnceCell<QueryError>,
+    /// The time zone of the running code, which a function can set.
+    zone: SessionZone,
+    messages: RefCell<PolicyMessages>,
+    /// The number of notifications at each open savepoint.
+    savepoints: Vec<usize>,
 }
 
 impl<'a> LookupHost<'a> {
@@ -62,11 +68,19 @@ impl<'a> LookupHost<'a> {
             owner: None,
             is_volatile: false,
             failure: OnceCell::new(),
+            zone: SessionZone::default(),
+            messages: RefCell::default(),
+            savepoints: Vec::new(),
         }
     }
 
-    pub(super) fn into_failure(self) -> Option<QueryError> {
-        self.failure.into_inner()
+    /// Ends the evaluation whose session has returned `result`.
+    pub(super) fn finish<T>(self, result: SqlResult<T>) -> Evaluation<T> {
+        let result = match self.failure.into_inner() {
+            Some(failure) => Err(failure),
+            None => result.map_err(|error| fail_policy(&error)),
+        };
+        Evaluation { result, messages: self.messages.into_inner() }
     }
 
     /// Whose privileges and policies apply.
@@ -100,8 +114,10 @@ impl<'a> LookupHost<'a> {
         meter: &mut SqlMeter,
         work: impl FnOnce(&PredicateRun<'_>) -> Result<T, QueryError>,
     ) -> SqlResult<T> {
-        let nested = self.run.descend(meter.remaining_steps()).map_err(|cause| self.fail(cause))?;
+        let nested = self.run.descend(meter.remaining_steps(), self.zone.clone());
+        let nested = nested.map_err(|cause| self.fail(cause))?;
         let result = work(&nested).map_err(|cause| self.fail(cause));
+        self.messages.borrow_mut().append(nested.take_messages()).map_err(|it| self.fail(it))?;
         meter.spend(usize::try_from(nested.spent()).unwrap_or(usize::MAX))?;
         result
     }
@@ -118,7 +134,7 @@ impl<'a> LookupHost<'a> {
         if let Some(widened) = sql::decide_access(table, who, select, self.is_definer)? {
             return Ok(Arc::new(LookupAccess { widened, exact: None }));
         }
-        let key = (table.id(), who.function_owner_name().map(str::to_owned));
+        let key = (table.id(), who.function_owner_name().map(str::to_owned), self.zone.to_key());
         if let Some(known) = self.scope.lookups.lock().get(&key) {
             return Ok(known.clone());
         }
@@ -280,6 +296,40 @@ impl SqlHost for LookupHost<'_> {
             }
         }
         Ok(page)
+    }
+
+    fn set_zone(&mut self, zone: &SessionZone) {
+        self.zone = zone.clone();
+    }
+
+    fn open_savepoint(&mut self) {
+        self.savepoints.push(self.messages.get_mut().notifications.len());
+    }
+
+    fn close_savepoint(&mut self, is_kept: bool) {
+        if let Some(count) = self.savepoints.pop()
+            && !is_kept
+        {
+            self.messages.get_mut().notifications.truncate(count);
+        }
+    }
+
+    fn send_notification(&mut self, channel: &str, payload: &str) -> SqlResult<bool> {
+        if self.run.session.sends_notifications {
+            let notification =
+                PolicyNotification { channel: channel.to_owned(), payload: payload.to_owned() };
+            self.messages.borrow_mut().notify(notification).map_err(|cause| self.fail(cause))?;
+        }
+        Ok(false)
+    }
+
+    fn report_notice(&mut self, level: &str, message: &str) {
+        if let Some(observer) = self.run.scans.index_usage().sql_observer() {
+            observer.record_notice(level, message);
+        }
+        if self.run.session.returns_notices {
+            self.messages.get_mut().notices.push(level, message);
+        }
     }
 
     fn read_setting(&self, name: &str) -> Option<String> {

@@ -9,24 +9,28 @@
 //! has already written. The cache is bypassed once the command writes to a collection that such a
 //! function has read.
 //!
+//! A part that sends a notice or a notification is neither folded nor cached.
+//!
 //! Work is measured in *SQL steps*, the unit of the interpreter's budget.
 
 mod deferred_lookups;
 mod host;
+mod session;
 
 use std::any::Any;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_sql::{
-    ErrorKind, RowCondition, SqlCaller, SqlError, SqlLimits, SqlResult, SqlSession, TableField,
-    sqlstate,
+    ErrorKind, RowCondition, SessionZone, SqlCaller, SqlError, SqlLimits, SqlResult, SqlSession,
+    TableField, sqlstate,
 };
 use parking_lot::Mutex;
 
 use self::deferred_lookups::DeferredLookup;
 use self::host::{LookupAccess, LookupHost};
+pub(crate) use self::session::{PolicyMessages, PolicySession, read_zone};
 use crate::base::work::WorkMeter;
 use crate::catalog::credential::Principal;
 use crate::catalog::policy::{CollectionPolicies, MembershipLookup};
@@ -67,11 +71,12 @@ pub(crate) struct PredicateCaller {
     pub(crate) now_ms: u64,
     /// The role and JWT claims that SQL sees.
     pub(crate) described: SqlCaller,
+    pub(crate) zone: SessionZone,
 }
 
 impl CallerIdentity for PredicateCaller {
     fn describe(&self) -> String {
-        format!("{:?}", self.described)
+        format!("{:?}{}", self.described, self.zone.to_key().unwrap_or_default())
     }
 }
 
@@ -83,8 +88,8 @@ impl RowPredicate {
     }
 }
 
-/// The ID of a table, and the custom role whose function reads it.
-type LookupKey = (u32, Option<String>);
+/// The ID of a table, the custom role whose function reads it, and the key of the time zone.
+type LookupKey = (u32, Option<String>, Option<String>);
 
 /// The context that all evaluations of one predicate share.
 struct PredicateScope {
@@ -130,8 +135,16 @@ pub(crate) struct PredicateRun<'a> {
     members: &'a dyn MembershipLookup<Error = QueryError>,
     limits: SqlLimits,
     spent: Cell<u64>,
+    session: PolicySession,
+    messages: RefCell<PolicyMessages>,
     /// The number of enclosing runs.
     depth: usize,
+}
+
+/// What one interpreter session has returned and sent.
+struct Evaluation<T> {
+    result: Result<T, QueryError>,
+    messages: PolicyMessages,
 }
 
 /// Converts an error in a policy into the error of the whole read or write.
@@ -171,8 +184,23 @@ impl<'a> PredicateRun<'a> {
         scans: &'a dyn ScanSource,
         members: &'a dyn MembershipLookup<Error = QueryError>,
         limits: SqlLimits,
+        session: PolicySession,
     ) -> Self {
-        Self { scans, current: None, members, limits, spent: Cell::new(0), depth: 0 }
+        Self {
+            scans,
+            current: None,
+            members,
+            limits,
+            spent: Cell::new(0),
+            session,
+            messages: RefCell::default(),
+            depth: 0,
+        }
+    }
+
+    /// Removes the messages of the evaluations so far.
+    pub(crate) fn take_messages(&self) -> PolicyMessages {
+        self.messages.take()
     }
 
     /// Returns the SQL steps spent so far, including those of failed evaluations.
@@ -198,7 +226,7 @@ impl<'a> PredicateRun<'a> {
     }
 
     /// Creates a nested run, for the policies of a table that the current predicate reads.
-    fn descend(&self, steps_max: u64) -> Result<Self, QueryError> {
+    fn descend(&self, steps_max: u64, zone: SessionZone) -> Result<Self, QueryError> {
         if self.depth == POLICY_DEPTH_MAX {
             let message = format!(
                 "stack depth limit exceeded: policies read tables with policies more than \
@@ -210,7 +238,8 @@ impl<'a> PredicateRun<'a> {
             ))));
         }
         let limits = SqlLimits { steps_max, ..self.limits };
-        Ok(Self { depth: self.depth + 1, ..Self::new(self.scans, self.members, limits) })
+        let session = PolicySession { zone, ..self.session };
+        Ok(Self { depth: self.depth + 1, ..Self::new(self.scans, self.members, limits, session) })
     }
 
     /// Calls `run` with a read-only interpreter session, and adds the session's steps to the total.
@@ -218,18 +247,46 @@ impl<'a> PredicateRun<'a> {
         &self,
         scope: &PredicateScope,
         run: impl FnOnce(&mut SqlSession<'_>) -> SqlResult<T>,
-    ) -> Result<T, QueryError> {
+    ) -> Evaluation<T> {
         let steps_max = self.limits.steps_max.saturating_sub(self.spent());
         // Allow one row, so that a write fails as read-only (`25006`) instead of exceeding a limit.
         let limits = SqlLimits { steps_max, written_rows_max: 1, ..self.limits };
         let mut host = LookupHost::new(self, scope);
         let mut session = SqlSession::new(scope.schema.catalog(), &mut host, limits);
+        session.set_zone(scope.caller.zone.clone());
         let result = run(&mut session);
         self.charge(session.meter().steps().min(steps_max.saturating_add(1)));
         drop(session);
-        match host.into_failure() {
-            Some(failure) => Err(failure),
-            None => result.map_err(|error| fail_policy(&error)),
+        host.finish(result)
+    }
+
+    /// Keeps the messages of `evaluation`, and returns its result.
+    fn accept<T>(&self, evaluation: Evaluation<T>) -> Result<T, QueryError> {
+        let kept = self.messages.borrow_mut().append(evaluation.messages);
+        evaluation.result.and_then(|value| kept.map(|()| value))
+    }
+
+    /// Folds the condition of a table. Messages must be sent only for the rows that reach them, so
+    /// an attempt that sends any is discarded.
+    fn fold_for_rows(
+        &self,
+        scope: &PredicateScope,
+        bound: &RowCondition,
+    ) -> Result<RowCondition, QueryError> {
+        let fold = |keeps_calls: bool| {
+            self.with_session(scope, |session| session.fold_condition(bound, keeps_calls))
+        };
+        let mut keeps_calls = scope.volatile_reads.is_some();
+        let mut attempt = fold(keeps_calls);
+        if !keeps_calls && attempt.result.is_ok() && !attempt.messages.is_empty() {
+            // The remaining notices come from subqueries, which run once in PostgreSQL too.
+            keeps_calls = true;
+            attempt = fold(keeps_calls);
+        }
+        if attempt.messages.notifications.is_empty() {
+            self.accept(attempt)
+        } else {
+            attempt.result.map(|_| bound.clone())
         }
     }
 
@@ -269,14 +326,17 @@ impl<'a> PredicateRun<'a> {
         {
             return Ok(*holds);
         }
-        let holds = self.with_session(&predicate.scope, |session| {
+        let evaluation = self.with_session(&predicate.scope, |session| {
             let row = session
                 .meter()
                 .convert(0, |charge| predicate.table.read_row_within(&key, charge))?;
             session.test_condition(&predicate.condition, row.values)
-        })?;
+        });
+        let is_silent = evaluation.messages.is_empty();
+        let holds = self.accept(evaluation)?;
         let mut results = predicate.results.lock();
-        if key.len() <= RESULT_KEY_BYTES_MAX
+        if is_silent
+            && key.len() <= RESULT_KEY_BYTES_MAX
             && results.len() < RESULTS_MAX
             && !self.has_unstable_reads(&predicate.scope)
         {
@@ -363,7 +423,13 @@ impl MembershipLookup for PredicateRun<'_> {
         source: Arc<str>,
     ) -> Result<PredicateOutcome, QueryError> {
         let described = sql::describe_caller(who);
-        let caller = Arc::new(PredicateCaller { who: who.clone(), now_ms, described });
+        // A caller can choose its time zone, which the policies of other apps do not expect.
+        let zone = if self.scans.catalog().has_postgres_rules() {
+            self.session.zone.clone()
+        } else {
+            SessionZone::default()
+        };
+        let caller = Arc::new(PredicateCaller { who: who.clone(), now_ms, described, zone });
         let for_each_row = |prepared: Arc<dyn RowTest>| {
             let caller: Arc<dyn CallerIdentity> = caller.clone();
             let (source, caller, prepared) = (source.clone(), Some(caller), Some(prepared));
@@ -387,8 +453,13 @@ impl MembershipLookup for PredicateRun<'_> {
         let scope = PredicateScope { caller: caller.clone(), schema, lookups, volatile_reads };
         let mut active = Vec::from_iter(policies.collection);
         self.check_recursion(&scope, &bound, &mut active, &mut BTreeSet::new())?;
-        let condition = self
-            .with_session(&scope, |session| session.fold_condition(&bound, keeps_function_calls))?;
+        let condition = if table.is_some() {
+            self.fold_for_rows(&scope, &bound)?
+        } else {
+            self.accept(
+                self.with_session(&scope, |it| it.fold_condition(&bound, keeps_function_calls)),
+            )?
+        };
         let Some(table) = table.filter(|_| condition.as_constant().is_none()) else {
             return Ok(PredicateOutcome::Constant(condition.as_constant() == Some(true)));
         };

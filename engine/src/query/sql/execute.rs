@@ -54,6 +54,18 @@ impl NoticeLog {
         }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.notices.is_empty()
+    }
+
+    /// Adds the notices of `later`.
+    pub(crate) fn append(&mut self, later: Self) {
+        for notice in later.notices {
+            self.push(&notice.level, &notice.message);
+        }
+        self.omitted += later.omitted;
+    }
+
     /// Moves the notices into `refusal`, if `run` comes from a connection.
     pub(crate) fn attach_to(&mut self, refusal: &mut Refusal, run: &RunSql) {
         if let Some(failure) = &mut refusal.sql

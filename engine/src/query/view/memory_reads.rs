@@ -48,6 +48,8 @@ impl StateView {
             pins: self.pins.clone(),
             in_memory: Default::default(),
             request_settings: self.request_settings.clone(),
+            policy_session: self.policy_session.clone(),
+            policy_messages: self.policy_messages.clone(),
             _token: self._token.clone(),
             _generation: self._generation.clone(),
         }

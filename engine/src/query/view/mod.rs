@@ -70,6 +70,7 @@ use crate::catalog::{API_KEYS, Catalog, is_system};
 use crate::query::derived_cache::DerivedCache;
 use crate::query::engine_state::{EngineState, decode_meta};
 use crate::query::index_usage::IndexUsage;
+use crate::query::predicates::{PolicyMessages, PolicySession};
 use crate::query::scan_threads::ThreadBudget;
 use crate::storage::document_cache::DocumentCache;
 use crate::storage::error::Error;
@@ -103,6 +104,9 @@ pub struct StateView {
     /// The HTTP request's settings, such as its headers, for policies to read. Set only in a copy
     /// of the view that serves one request.
     request_settings: Option<Arc<BTreeMap<String, String>>>,
+    /// In such a copy, the request's session, and where its policies leave their messages.
+    policy_session: PolicySession,
+    policy_messages: Option<Arc<parking_lot::Mutex<PolicyMessages>>>,
     /// Counts this view as open ([`EngineState::view_token`]).
     _token: Arc<()>,
     /// Keeps the store's directory alive. It is declared after `snapshot`, so it is dropped later.
@@ -163,6 +167,8 @@ impl StateView {
             pins: Arc::default(),
             in_memory,
             request_settings: None,
+            policy_session: PolicySession::default(),
+            policy_messages: None,
             _token,
             _generation,
         })

@@ -14,7 +14,9 @@ use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{
     CollectionPolicies, DocumentAccess, MembershipLookup, PolicySide, PredicateInputs,
 };
-use crate::document::filter::{Filter, PredicateEvaluator, PredicateOutcome, RowTest};
+use crate::document::filter::{
+    CallerIdentity, Filter, PredicateEvaluator, PredicateOutcome, RowTest,
+};
 use crate::document::json::Value;
 use crate::query::predicates::PredicateRun;
 
@@ -42,7 +44,7 @@ impl PredicateEvaluator for ViewEvaluator {
         }
         let steps_left = READ_STEPS_MAX.saturating_sub(self.spent.load(Ordering::Relaxed));
         let run = self.view.begin_predicate_run(steps_left.min(EVALUATION_STEPS_MAX));
-        let result = run.test(predicate, document);
+        let result = self.view.deliver_messages(&run, run.test(predicate, document));
         self.spent.fetch_add(run.spent(), Ordering::Relaxed);
         let steps = usize::try_from(run.spent() * WORK_STEPS_PER_SQL_STEP).unwrap_or(usize::MAX);
         let holds = result.map_err(|failure| self.failure.get_or_init(|| failure)).ok()?;
@@ -56,7 +58,24 @@ impl PredicateEvaluator for ViewEvaluator {
 
 impl StateView {
     fn begin_predicate_run(&self, steps_max: u64) -> PredicateRun<'_> {
-        PredicateRun::new(self, self, SqlLimits { steps_max, ..SqlLimits::READING })
+        let limits = SqlLimits { steps_max, ..SqlLimits::READING };
+        PredicateRun::new(self, self, limits, self.policy_session.clone())
+    }
+
+    /// Passes the messages of `run` to the request, and returns its `result`.
+    fn deliver_messages<T>(
+        &self,
+        run: &PredicateRun<'_>,
+        result: Result<T, QueryError>,
+    ) -> Result<T, QueryError> {
+        let messages = run.take_messages();
+        if let Some(pending) = &self.policy_messages
+            && !messages.is_empty()
+        {
+            let kept = pending.lock().append(messages);
+            return result.and_then(|value| kept.map(|()| value));
+        }
+        result
     }
 
     /// Prepares a predicate whose remaining lookups read this view.
@@ -67,7 +86,8 @@ impl StateView {
         source: Arc<str>,
     ) -> Result<PredicateOutcome, QueryError> {
         let run = self.begin_predicate_run(EVALUATION_STEPS_MAX);
-        let mut outcome = run.prepare_predicate(policies, caller, source)?;
+        let mut outcome =
+            self.deliver_messages(&run, run.prepare_predicate(policies, caller, source))?;
         if let PredicateOutcome::PerRow(predicate) = &mut outcome {
             predicate.evaluator = Some(Arc::new(ViewEvaluator {
                 view: self.with_snapshot(self.snapshot.clone()),
@@ -93,7 +113,9 @@ impl StateView {
             return Ok(DocumentAccess::Where(read_filter.clone()));
         };
         let (select, now_ms) = (AccessOperation::Select, caller.now_ms.max(self.time_ms()));
-        self.access(collection, &caller.who, select, PolicySide::Before, now_ms)
+        let mut view = self.with_snapshot(self.snapshot.clone());
+        view.policy_session.zone = caller.zone.clone();
+        view.access(collection, &caller.who, select, PolicySide::Before, now_ms)
     }
 
     /// A fingerprint of what the SQL predicates of `read_filter` read besides the tested document:
@@ -115,7 +137,7 @@ impl StateView {
             let events = events.collect::<Result<Vec<_>, _>>()?;
             let (catalog, time) =
                 (self.catalog_revision(), inputs.reads_time.then_some(caller.now_ms));
-            mark.push_str(&format!("\n{catalog} {events:?} {time:?} {:?}", caller.described));
+            mark.push_str(&format!("\n{catalog} {events:?} {time:?} {}", caller.describe()));
         }
         Ok(mark)
     }

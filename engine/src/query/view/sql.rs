@@ -1,6 +1,7 @@
 //! Runs read-only SQL on a [`StateView`], on any node. In this file, a *view* is that snapshot of
 //! the state, not a SQL view.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -9,9 +10,10 @@ use aerodb_proto::{AuditScope, Collection, Refusal, RunSql, SqlDefinitions, SqlR
 use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
     ErrorKind, RowOperation, ScanCursor, ScanPage, ScanPath, ScanRequest, ScanSearch, SearchKind,
-    SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlTable, sqlstate,
+    SessionZone, SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlTable, sqlstate,
 };
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::sql_search::add_search;
 use super::{ListQuery, QueryError, StateView};
@@ -23,6 +25,7 @@ use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
 use crate::catalog::sql::errors::unsupported;
 use crate::catalog::sql::{MappedTable, SQL_COLLECTION, SqlSchema};
 use crate::query::index_usage::IndexUsage;
+use crate::query::predicates::{PolicyMessages, PolicySession, read_zone};
 use crate::query::sql::sequences::{SequenceLayout, StoredSequence};
 use crate::query::sql::{self, NoticeLog, READ_RESULT_BYTES_MAX, ScanError, ScanSource, SqlRandom};
 use crate::query::sql::{ScanReport, SqlInspection, SqlOrigin, SqlTrace};
@@ -105,10 +108,13 @@ impl StateView {
     }
 
     /// A copy of this view in which policies see the `settings` of a request, such as its headers.
-    /// `None` if no SQL definition reads them.
+    /// `None` if they cannot make a difference.
     pub fn with_request_settings(&self, settings: &BTreeMap<String, String>) -> Option<Self> {
-        self.sql_schema().reads_request().then(|| Self {
-            request_settings: Some(Arc::new(settings.clone())),
+        let reads_request = self.sql_schema().reads_request();
+        let zone = read_zone(settings);
+        (reads_request || !zone.is_utc()).then(|| Self {
+            request_settings: reads_request.then(|| Arc::new(settings.clone())),
+            policy_session: PolicySession { zone, ..PolicySession::default() },
             ..self.with_snapshot(self.snapshot.clone())
         })
     }
@@ -193,6 +199,8 @@ impl StateView {
             wrap_catalog: connection.as_ref().map(|read| read.wrap_catalog),
             wrapped_catalog: None,
             policies: BTreeMap::new(),
+            policy_session: PolicySession::begin(Some(run)),
+            policy_messages: OnceCell::new(),
             audited: BTreeMap::new(),
             notices: NoticeLog::default(),
             notifications: sql::PendingNotifications::default(),
@@ -299,6 +307,15 @@ impl ScanSource for StateView {
     }
 }
 
+/// What the result of policies depends on, besides the caller.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct AccessKey {
+    collection: u32,
+    operation: &'static str,
+    function_owner: Option<String>,
+    zone: Option<String>,
+}
+
 /// Gives the interpreter read access to a view, under the caller's privileges and policies.
 struct ReadingHost<'a> {
     view: &'a StateView,
@@ -316,8 +333,11 @@ struct ReadingHost<'a> {
     wrap_catalog: Option<CatalogWrapper<'a>>,
     /// The result of `wrap_catalog`, which all scans of the statement share.
     wrapped_catalog: Option<Arc<dyn SystemCatalog>>,
-    /// What the policies allow, by collection, operation and the role of `owner`.
-    policies: BTreeMap<(u32, &'static str, Option<String>), Rc<DocumentAccess>>,
+    /// What the policies allow.
+    policies: BTreeMap<AccessKey, Rc<DocumentAccess>>,
+    policy_session: PolicySession,
+    /// Created when policies first apply.
+    policy_messages: OnceCell<Arc<Mutex<PolicyMessages>>>,
     audited: BTreeMap<u32, Arc<Collection>>,
     notices: NoticeLog,
     notifications: sql::PendingNotifications,
@@ -367,16 +387,39 @@ impl ReadingHost<'_> {
         let Some(collection) = view.catalog.get(&table.collection) else {
             return Ok(Rc::new(DocumentAccess::Closed));
         };
-        let key = (collection.id, operation.name(), who.function_owner_name().map(str::to_owned));
+        let key = AccessKey {
+            collection: collection.id,
+            operation: operation.name(),
+            function_owner: who.function_owner_name().map(str::to_owned),
+            zone: self.policy_session.zone.to_key(),
+        };
         if let Some(access) = self.policies.get(&key) {
             return Ok(access.clone());
         }
         sql::check_privilege(&view.catalog, &table.collection, who, operation)?;
         let (path, checked) = (AccessPath::of(table), (operation, PolicySide::Before));
+        let session_view = who.is_bound_by_policies().then(|| StateView {
+            policy_session: self.policy_session.clone(),
+            policy_messages: Some(self.policy_messages.get_or_init(Arc::default).clone()),
+            ..view.with_snapshot(view.snapshot.clone())
+        });
+        let view = session_view.as_ref().unwrap_or(view);
         let access = view.resolve_access(path, collection, who, checked, self.context.now_ms);
+        self.forward_policy_messages()?;
         let access = Rc::new(access.map_err(|cause| self.fail(cause))?);
         self.policies.insert(key, access.clone());
         Ok(access)
+    }
+
+    /// Takes over the messages that policies have sent since the last call.
+    fn forward_policy_messages(&mut self) -> SqlResult<()> {
+        let Some(pending) = self.policy_messages.get() else { return Ok(()) };
+        let messages = pending.lock().take();
+        self.notices.append(messages.notices);
+        for notification in messages.notifications {
+            self.send_notification(&notification.channel, &notification.payload)?;
+        }
+        Ok(())
     }
 
     /// Reads a page through a native list query. Unlike a SQL scan, that can use search indexes,
@@ -603,11 +646,13 @@ impl SqlHost for ReadingHost<'_> {
                 self.audited.entry(collection.id).or_insert_with(|| collection.clone());
             }
             if request.search.is_some() || view.catalog.is_restoring(collection.id) {
-                return self.scan_by_query((table, collection), request, &access, meter);
+                let page = self.scan_by_query((table, collection), request, &access, meter);
+                return self.forward_policy_messages().and(page);
             }
         }
         let page = sql::scan_page(view, table, request, &access, meter);
-        page.map_err(|error| self.convert_error(error, &access))
+        let page = page.map_err(|error| self.convert_error(error, &access));
+        self.forward_policy_messages().and(page)
     }
 
     fn check_interrupt(&self) -> SqlResult<()> {
@@ -619,6 +664,10 @@ impl SqlHost for ReadingHost<'_> {
             return Err(error.with_kind(ErrorKind::Host));
         }
         Ok(())
+    }
+
+    fn set_zone(&mut self, zone: &SessionZone) {
+        self.policy_session.zone = zone.clone();
     }
 
     fn read_setting(&self, name: &str) -> Option<String> {

@@ -147,6 +147,10 @@ impl OverlayWriter<'_> {
 
     /// Ends the request's last statement: enforces its keys and fires the remaining triggers.
     pub(in crate::decide) fn end_last_statement(&mut self) -> Result<(), DecideError> {
+        // Policies can have sent notifications without any other SQL having run.
+        if !self.overlay.sql.policy_messages.get_mut().is_empty() {
+            self.resume_statement(|_, _| Ok(()))?;
+        }
         let Some(statement) = &mut self.overlay.sql.native.statement else { return Ok(()) };
         // In a transaction request, the final key checks also revisit the earlier operations.
         statement.host.constraints.reopen_operations();
@@ -182,6 +186,9 @@ impl OverlayWriter<'_> {
         // The host lasts only for this call, so the suspended state is swapped in and back out.
         let mut steps = 0;
         let result = with_host(&mut writer, None, |schema, host, limits| {
+            if let Err(error) = host.attempt(|host| host.stage_policy_messages()) {
+                return (Err(error), 0);
+            }
             std::mem::swap(&mut host.statement, &mut statement.host);
             let mut session = SqlSession::new(schema.catalog(), &mut *host, limits);
             if let Some(zone) = zone {

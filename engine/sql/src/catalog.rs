@@ -339,9 +339,20 @@ impl SqlCatalog {
 
     /// Whether an enabled `DO INSTEAD NOTHING` rule replaces this operation on a table.
     pub fn has_rule(&self, table: &SqlTable, operation: crate::RowOperation) -> bool {
+        self.has_rule_in(table, operation, crate::TriggerMode::Origin)
+    }
+
+    /// Like [`Self::has_rule`], for a session in `mode`.
+    pub(crate) fn has_rule_in(
+        &self,
+        table: &SqlTable,
+        operation: crate::RowOperation,
+        mode: crate::TriggerMode,
+    ) -> bool {
         self.triggers(table).iter().any(|trigger| {
             trigger.action == TriggerAction::DoNothing
                 && trigger.syntax.condition.is_none()
+                && trigger.syntax.firing.state.fires_in(mode)
                 && trigger.fires_on(operation)
         })
     }

@@ -308,13 +308,13 @@ pub trait SqlHost {
         refuse!("a DO block with definitions", "Run it in a migration.")
     }
 
-    /// Whether writes fire no triggers, as when a migration rewrites a table.
-    fn skips_triggers(&self) -> bool {
-        false
+    /// Which triggers writes fire.
+    fn trigger_mode(&self) -> crate::TriggerMode {
+        crate::TriggerMode::Origin
     }
 
-    /// Changes [`Self::skips_triggers`], for `TRUNCATE`.
-    fn set_skips_triggers(&mut self, _skips_triggers: bool) {}
+    /// Changes [`Self::trigger_mode`], for `TRUNCATE`.
+    fn set_trigger_mode(&mut self, _mode: crate::TriggerMode) {}
 
     /// The tables whose foreign keys reference `table`, or `None` if it cannot be truncated.
     fn list_truncated_with(&self, _table: &SqlTable) -> Option<Vec<Arc<SqlTable>>> {

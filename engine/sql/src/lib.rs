@@ -47,6 +47,7 @@ pub mod system;
 mod table;
 mod temporary_tables;
 pub mod testing;
+mod trigger_modes;
 mod value;
 mod view;
 pub mod wire;
@@ -96,6 +97,7 @@ pub use table::{
     SqlTable, TableDefinition, TablePartition,
 };
 pub use temporary_tables::saved::{CommitAction, SavedTable, SavedTables};
+pub use trigger_modes::{TriggerMode, TriggerState};
 pub use value::collation::{build_prefix_sort_key, build_sort_key, collate_text};
 pub use value::decimal::ExactDecimal;
 pub use value::declared::{DeclaredType, StringType};

@@ -127,3 +127,15 @@ async fn a_large_seed_resumes_after_a_correction_and_runs_once() -> Result<()> {
     assert_eq!(status["applied"].as_array().map(Vec::len), Some(2), "{status}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_seed_in_replica_mode_fires_triggers_that_are_always_enabled() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    let seed = r#"alter table "Teams" enable always trigger remember;
+        set session_replication_role = replica;
+        insert into "Teams" (name) values ('red');"#;
+    let (is_applied, messages) = apply_seed(&cluster, seed).await?;
+    ensure!(is_applied, "{messages}");
+    assert_eq!(cluster.client(1).query_rows("select team from history").await?, json!([["red"]]));
+    Ok(())
+}

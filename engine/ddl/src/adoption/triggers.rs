@@ -4,6 +4,8 @@
 //! `lenient` is the reader that has applied the source's statements and recorded the skipped ones.
 //! Its *model* holds the definitions that it accepted.
 
+use aerodb_sql::TriggerState;
+
 use super::routines::SourceRoutine;
 use super::skipped::{is_skipped, list_created};
 use super::source::SourceDatabase;
@@ -121,7 +123,9 @@ impl SourceDatabase {
             let subject = StatementSubject::read(&text);
             if !is_skipped(&self.lenient, &subject) {
                 let place = self.find_place(self.lenient.find_origin(&subject));
-                let is_disabled = read_plain_trigger(&text).is_ok_and(|it| it.is_disabled);
+                let is_disabled = read_plain_trigger(&text).is_ok_and(|it| {
+                    matches!(it.state, TriggerState::Disabled | TriggerState::Replica)
+                });
                 triggers.push(SourceTrigger {
                     is_disabled,
                     ..SourceTrigger::read(&subject, &text, place)

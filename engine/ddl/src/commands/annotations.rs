@@ -164,28 +164,6 @@ impl DefinitionReader {
         Ok(true)
     }
 
-    /// Sets the flag `AlwaysEnabled` on the triggers that `cursor` names if `switch` is
-    /// `enable always trigger`. Any other action, such as `disable trigger`, clears it.
-    pub(super) fn annotate_firing(
-        &mut self,
-        mut cursor: StatementCursor<'_>,
-        key: &ObjectKey,
-        switch: &str,
-    ) -> SqlResult<()> {
-        let object = ObjectName::Relation(key.clone());
-        let parts: Vec<ObjectPart> = if cursor.eat_any(&["all", "user"]).is_some() {
-            let identity = self.model.identities.objects.get(&object);
-            identity.into_iter().flat_map(|it| it.parts.keys().cloned()).collect()
-        } else {
-            vec![ObjectPart::new(PartKind::Trigger, &cursor.read_name()?)]
-        };
-        for part in parts {
-            let values = (switch == "enable always trigger").then(Vec::new);
-            self.annotate_object(&object, part, AnnotationKind::AlwaysEnabled, values);
-        }
-        Ok(())
-    }
-
     /// Reads what follows `REPLICA IDENTITY`. Only `FULL` has an effect.
     pub(super) fn set_replica_identity(
         &mut self,

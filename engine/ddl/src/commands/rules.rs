@@ -1,7 +1,7 @@
 //! Rules. Only an unconditional `DO INSTEAD NOTHING` is supported. It is stored as a trigger whose
 //! name sorts first, so that it precedes the table's other triggers.
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{SqlResult, TriggerState};
 
 use super::reader::DefinitionReader;
 use crate::rendering::{quote_always, quote_key};
@@ -65,9 +65,9 @@ impl DefinitionReader {
         &mut self,
         cursor: &mut StatementCursor<'_>,
         key: &ObjectKey,
-        is_enabled: bool,
+        state: TriggerState,
     ) -> SqlResult<()> {
         let name = read_trigger_name(cursor)?;
-        self.switch_named_triggers(key, Some(name), is_enabled)
+        self.switch_named_triggers(key, Some(name), state)
     }
 }

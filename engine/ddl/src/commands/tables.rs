@@ -20,6 +20,7 @@ use crate::rendering::settings::COLLECTION;
 use crate::syntax::cursor::{StatementCursor, advise, exceed, refuse};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
+use crate::syntax::triggers::eat_switch;
 use crate::translation::COLLECTIONS_MAX;
 
 /// The maximum number of columns in a table, as in PostgreSQL.
@@ -53,7 +54,8 @@ pub(crate) const TABLE_CONSTRAINTS: [&str; 8] = [
     "exclude using",
     "exclude (",
 ];
-const TRIGGER_SWITCHES: [&str; 3] = ["enable trigger", "enable always trigger", "disable trigger"];
+const TRIGGER_SWITCHES: [&str; 4] =
+    ["enable trigger", "enable replica trigger", "enable always trigger", "disable trigger"];
 pub(super) const USE_COLLECTION_API: &str =
     "Change the collection with `aerodb collection` or /admin/collections.";
 
@@ -394,17 +396,11 @@ impl DefinitionReader {
             return self.set_replica_identity(cursor, key);
         }
 
-        if let Some(switch) = cursor.eat_any(&TRIGGER_SWITCHES) {
-            if switch == "enable always trigger" {
-                let message = "ALWAYS has no effect: no trigger fires in replica mode";
-                self.notify("warning", message.to_owned());
-            }
-            self.annotate_firing(*cursor, key, switch)?;
-            return self.switch_triggers(cursor, key, switch.starts_with("enable"));
+        if let Some(state) = eat_switch(cursor, "trigger") {
+            return self.switch_triggers(cursor, key, state);
         }
-        if let Some(switch) = cursor.eat_any(&["enable rule", "enable always rule", "disable rule"])
-        {
-            return self.switch_rule(cursor, key, switch.starts_with("enable"));
+        if let Some(state) = eat_switch(cursor, "rule") {
+            return self.switch_rule(cursor, key, state);
         }
         if cursor.eat(super::table_renames::SET_ASIDE) {
             return self.set_rows_aside(key);

@@ -1,7 +1,7 @@
 //! Changes to triggers, which are stored as their `CREATE TRIGGER` statements.
 
 use aerodb_sql::names::apply_edits;
-use aerodb_sql::{SqlError, SqlResult, SqlStatement, sqlstate};
+use aerodb_sql::{SqlError, SqlResult, SqlStatement, TriggerState, sqlstate};
 
 use super::reader::DefinitionReader;
 use crate::model::{ObjectName, PartKind, report_missing_relation};
@@ -118,14 +118,14 @@ impl DefinitionReader {
         &mut self,
         cursor: &mut StatementCursor<'_>,
         key: &ObjectKey,
-        is_enabled: bool,
+        state: TriggerState,
     ) -> SqlResult<()> {
-        if !is_enabled && cursor.is_at("all") {
+        if state == TriggerState::Disabled && cursor.is_at("all") {
             self.check_no_key_actions(key)?;
         }
         let is_all = cursor.eat_any(&["all", "user"]).is_some();
         let name = (!is_all).then(|| cursor.read_name()).transpose()?;
-        self.switch_named_triggers(key, name, is_enabled)
+        self.switch_named_triggers(key, name, state)
     }
 
     /// In PostgreSQL, `DISABLE TRIGGER ALL` also suspends foreign keys. Here they stay in force, so
@@ -147,7 +147,7 @@ impl DefinitionReader {
         &mut self,
         key: &ObjectKey,
         name: Option<String>,
-        is_enabled: bool,
+        state: TriggerState,
     ) -> SqlResult<()> {
         let mut is_found = false;
         self.edit_triggers(key, |source, parts| {
@@ -159,7 +159,7 @@ impl DefinitionReader {
                 return Ok(Some(source.to_owned()));
             }
             is_found = true;
-            switch_trigger(source, parts, is_enabled).map(Some)
+            switch_trigger(source, parts, state).map(Some)
         })?;
         match name {
             Some(name) if !is_found => Err(report_missing_trigger(&name, key)),

@@ -12,7 +12,8 @@ use aerodb_sql::names::list_row_references;
 use aerodb_sql::system::{SystemCatalog, SystemContext};
 use aerodb_sql::{
     CodeFacts, CodeFeature, QueryResult, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost,
-    SqlLimits, SqlMeter, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue, sqlstate,
+    SqlLimits, SqlMeter, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue, TriggerState,
+    sqlstate,
 };
 
 use super::foreign_keys::is_service_key;
@@ -144,12 +145,15 @@ pub(crate) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
     let mut policies = lists.flatten().chain(&model.file_policies);
     let functions = model.functions.iter().map(|function| &function.source);
     let mut code = functions.chain(model.views.values().map(|view| &view.query));
+    let mut triggers = model.triggers.values().flatten().chain(&model.service_triggers);
     let what = if code.any(|source| CodeFacts::of_script(source).has(CodeFeature::Level10Syntax)) {
         "a function or view with newer syntax, such as MERGE or grouping sets,"
     } else if columns.any(|column| column.stored_form.is_some()) {
         "adding or dropping an integer foreign key on a table with rows (aerodb.stored_as)"
     } else if !super::service_policies::list_channel_denials(model).is_empty() {
         "REVOKE on realtime.messages"
+    } else if triggers.any(|source| TriggerState::read_marker(source) == TriggerState::Replica) {
+        "ENABLE REPLICA"
     } else if !model.file_revocations.is_empty() {
         "REVOKE on storage.objects"
     } else if model.tables.values().any(|table| table.collection.is_some()) {

@@ -1,13 +1,13 @@
 //! Functions, procedures, triggers and rules as objects.
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{SqlResult, TriggerState};
 
 use super::objects::{ObjectKind, SchemaObject};
 use super::privileges::describe_privileges;
 use crate::model::DefinitionModel;
 use crate::rendering::{RoutineHead, quote_key, quote_name, render_event_trigger};
 use crate::syntax::tokens::{TokenCursor, tokenize};
-use crate::syntax::triggers::{PlainTrigger, RULE_PREFIX, read_plain_trigger};
+use crate::syntax::triggers::{PlainTrigger, RULE_PREFIX, read_plain_trigger, render_switch};
 
 /// The words that can follow the result type of a function.
 const OPTION_WORDS: [&str; 16] = [
@@ -87,7 +87,7 @@ pub(super) fn list_fixed_parts(source: &str) -> (Vec<String>, usize) {
 }
 
 fn describe_trigger(trigger: PlainTrigger) -> SchemaObject {
-    let PlainTrigger { name: stored_name, table: key, source, is_disabled } = trigger;
+    let PlainTrigger { name: stored_name, table: key, source, state } = trigger;
     let (table, rule) = (quote_key(&key), stored_name.strip_prefix(RULE_PREFIX));
     let word = if rule.is_some() { "rule" } else { "trigger" };
     let name = quote_name(rule.unwrap_or(&stored_name));
@@ -104,6 +104,8 @@ fn describe_trigger(trigger: PlainTrigger) -> SchemaObject {
     };
     let drop = format!("drop {word} {name} on {table}");
     let mut object = SchemaObject::new((ObjectKind::Trigger, &key, &stored_name), create, drop);
-    object.create.extend(is_disabled.then(|| format!("alter table {table} disable {word} {name}")));
+    if state != TriggerState::Origin {
+        object.create.push(format!("alter table {table} {} {word} {name}", render_switch(state)));
+    }
     object
 }

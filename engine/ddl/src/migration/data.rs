@@ -74,7 +74,9 @@ impl MigrationPlanner<'_, '_> {
             }
             for text in parts.unwrap_or_else(|| vec![text.to_owned()]) {
                 // Join the previous step if it has the same trigger mode and enough space.
-                let previous = match self.planned.steps.last_mut().map(|step| &mut step.action) {
+                let last =
+                    self.planned.steps.last_mut().filter(|it| !is_replica || !it.is_internal);
+                let previous = match last.map(|step| &mut step.action) {
                     Some(StepAction::Run(statements)) if !is_replica => Some(statements),
                     Some(StepAction::Load(statements)) if is_replica => Some(statements),
                     _ => None,

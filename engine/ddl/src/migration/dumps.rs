@@ -160,6 +160,8 @@ fn quote_on_one_line(text: &str) -> String {
 pub(super) struct ReplicaSections {
     /// Each position at which the setting changes, in order, and whether it becomes `replica`.
     switches: Vec<(SourcePosition, bool)>,
+    /// False if they stand for `DISABLE TRIGGER ALL`, which also stops `ALWAYS` triggers.
+    pub(super) are_explicit: bool,
 }
 
 impl ReplicaSections {
@@ -179,7 +181,7 @@ impl ReplicaSections {
             switches.push((statement.position, is_replica));
             false
         });
-        Self { switches }
+        Self { switches, are_explicit: false }
     }
 
     pub(super) fn contains(&self, position: SourcePosition) -> bool {
@@ -217,12 +219,14 @@ fn is_load_of(statement: &ScriptStatement<'_>, table: &ObjectKey) -> bool {
     has_rows && cursor.is_done()
 }
 
+/// Whether a statement sets `session_replication_role` to `replica`.
+pub(super) fn sets_replica_role(statements: &[ScriptStatement<'_>]) -> bool {
+    statements.iter().any(|it| read_switch(it).is_some_and(|(is_replica, _)| is_replica))
+}
+
 /// `pg_dump --disable-triggers` suspends the triggers and foreign keys of each table while it loads
 /// that table. Replaces these statements by `session_replication_role`, which has the same effect.
 pub(super) fn replace_trigger_switches(statements: &mut [ScriptStatement<'_>]) {
-    if statements.iter().any(|it| read_switch(it).is_some_and(|(is_replica, _)| is_replica)) {
-        return;
-    }
     for start in 0..statements.len() {
         let Some(table) = read_altered_table(&statements[start], "disable trigger all") else {
             continue;

@@ -27,7 +27,7 @@ mod truncation;
 use std::collections::BTreeSet;
 
 use aerodb_proto::SqlNotice;
-use aerodb_sql::{SourcePosition, SqlResult};
+use aerodb_sql::{SourcePosition, SqlResult, TriggerMode};
 use serde::{Deserialize, Serialize};
 
 pub use check::{
@@ -68,6 +68,26 @@ pub struct MigrationStep {
     /// transaction that has set a role.
     #[serde(skip)]
     pub is_internal: bool,
+    /// The script has set `session_replication_role = replica` for this `Load`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_replica: bool,
+}
+
+impl MigrationStep {
+    fn new(line: u64, action: StepAction) -> Self {
+        Self { line, action, is_internal: false, is_replica: false }
+    }
+
+    /// Which triggers its writes fire.
+    pub fn trigger_mode(&self) -> TriggerMode {
+        match self.action {
+            StepAction::Load(_) if self.is_replica => TriggerMode::Replica,
+            StepAction::Load(_) | StepAction::Write { fires_triggers: false, .. } => {
+                TriggerMode::Off
+            }
+            _ => TriggerMode::Origin,
+        }
+    }
 }
 
 /// What a step does.
@@ -85,7 +105,7 @@ pub enum StepAction {
     },
     /// One transaction of data statements.
     Run(Vec<String>),
-    /// Like `Run`, without triggers. It needs feature level 9.
+    /// Like `Run`, without ordinary triggers. It needs feature level 9.
     Load(Vec<String>),
     /// An `UPDATE` or `DELETE`, in batches.
     Write {
@@ -212,9 +232,10 @@ impl MigrationPlanner<'_, '_> {
             return Err(found.locate_error(refuse("ROLLBACK in a migration", "Remove it.")));
         }
         statements.iter().try_for_each(ScriptStatement::check_transaction_options)?;
+        let sets_replica_role = dumps::sets_replica_role(&statements);
         if self.inputs.is_transaction {
             transaction::check_reset_all(&statements)?;
-        } else {
+        } else if !sets_replica_role {
             dumps::replace_trigger_switches(&mut statements);
         }
         let suspensions = suspended_keys::list_suspensions(&statements);
@@ -222,6 +243,7 @@ impl MigrationPlanner<'_, '_> {
             statements[suspension.statement_index].text = &suspension.replacement;
         }
         self.replica_sections = ReplicaSections::extract(&mut statements);
+        self.replica_sections.are_explicit = sets_replica_role;
         if !self.inputs.is_transaction {
             self.skip_service_rows(&mut statements)?;
         }
@@ -277,7 +299,7 @@ impl MigrationPlanner<'_, '_> {
             let line = steps[at].line;
             let statements = Vec::new();
             let action = StepAction::Define { statements, is_rewrite: true, temporary: None };
-            steps.insert(at, MigrationStep { line, action, is_internal: false });
+            steps.insert(at, MigrationStep::new(line, action));
         }
         let steps = &self.planned.steps;
         // The last step opens access, so constraints must be enforced before it.
@@ -334,11 +356,17 @@ impl MigrationPlanner<'_, '_> {
     }
 
     fn push(&mut self, position: SourcePosition, action: StepAction) {
-        self.planned.steps.push(MigrationStep { line: position.line, action, is_internal: false });
+        let is_replica =
+            self.replica_sections.are_explicit && matches!(action, StepAction::Load(_));
+        self.planned
+            .steps
+            .push(MigrationStep { is_replica, ..MigrationStep::new(position.line, action) });
     }
 
     fn push_internal(&mut self, position: SourcePosition, action: StepAction) {
-        self.planned.steps.push(MigrationStep { line: position.line, action, is_internal: true });
+        self.planned
+            .steps
+            .push(MigrationStep { is_internal: true, ..MigrationStep::new(position.line, action) });
     }
 
     /// Adds a definition that is part of a rewrite.

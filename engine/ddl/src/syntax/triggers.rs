@@ -2,11 +2,12 @@
 //!
 //! The stored form has no flag for `DISABLE TRIGGER`. Instead, the statement's condition is
 //! rewritten: `WHEN (c)` becomes `when (false /* disabled */ and (c))`.
+//! `ENABLE ALWAYS` and `ENABLE REPLICA` add a comment before the condition.
 
 use std::ops::Range;
 
-use aerodb_sql::SqlResult;
 use aerodb_sql::names::apply_edits;
+use aerodb_sql::{SqlResult, TriggerState};
 
 use super::cursor::StatementCursor;
 use super::names::ObjectKey;
@@ -56,12 +57,48 @@ fn is_disabled(source: &str, parts: &TriggerParts) -> bool {
     source[parts.condition_bytes.clone()].starts_with(DISABLED)
 }
 
-/// Returns `source` with its `WHEN` clause rewritten to enable or disable the trigger.
+/// The words before `TRIGGER` or `RULE` in the action of `ALTER TABLE` that sets `state`.
+pub(crate) fn render_switch(state: TriggerState) -> &'static str {
+    match state {
+        TriggerState::Origin => "enable",
+        TriggerState::Replica => "enable replica",
+        TriggerState::Always => "enable always",
+        TriggerState::Disabled => "disable",
+    }
+}
+
+/// Consumes the start of such an action, if it is about this `kind` of object.
+pub(crate) fn eat_switch(cursor: &mut StatementCursor<'_>, kind: &str) -> Option<TriggerState> {
+    use TriggerState::{Always, Disabled, Origin, Replica};
+    for state in [Origin, Replica, Always, Disabled] {
+        let mut ahead = *cursor;
+        if ahead.eat(render_switch(state)) && ahead.eat(kind) {
+            *cursor = ahead;
+            return Some(state);
+        }
+    }
+    None
+}
+
+/// Returns the stored form of the trigger `source` in `state`.
 pub(crate) fn switch_trigger(
     source: &str,
     parts: &TriggerParts,
-    is_enabled: bool,
+    state: TriggerState,
 ) -> SqlResult<String> {
+    let mut switched = switch_condition(source, parts, state != TriggerState::Disabled)?;
+    let former = TriggerState::read_marker(source);
+    if former != state {
+        switched.insert_str(parts.condition_bytes.start, state.marker().unwrap_or_default());
+        if let Some(marker) = former.marker() {
+            switched = switched.replace(marker, "");
+        }
+    }
+    Ok(switched)
+}
+
+/// Returns `source` with its `WHEN` clause rewritten to enable or disable the trigger.
+fn switch_condition(source: &str, parts: &TriggerParts, is_enabled: bool) -> SqlResult<String> {
     let was_enabled = !is_disabled(source, parts);
     if was_enabled == is_enabled {
         return Ok(source.to_owned());
@@ -80,20 +117,24 @@ pub(crate) fn switch_trigger(
     Ok(apply_edits(source, vec![(parts.condition_bytes.clone(), clause)]))
 }
 
-/// A trigger as PostgreSQL represents it: the user's statement, and a separate disabled flag.
+/// A trigger as PostgreSQL represents it: the user's statement, and a separate state.
 pub(crate) struct PlainTrigger {
     pub(crate) name: String,
     pub(crate) table: ObjectKey,
     /// Its statement, without the condition that disables it.
     pub(crate) source: String,
-    pub(crate) is_disabled: bool,
+    pub(crate) state: TriggerState,
 }
 
 pub(crate) fn read_plain_trigger(stored: &str) -> SqlResult<PlainTrigger> {
     let parts = TriggerParts::read(stored)?;
-    let source = switch_trigger(stored, &parts, true)?;
-    let is_disabled = is_disabled(stored, &parts);
-    Ok(PlainTrigger { name: parts.name, table: parts.table, source, is_disabled })
+    let source = switch_trigger(stored, &parts, TriggerState::Origin)?;
+    let state = if is_disabled(stored, &parts) {
+        TriggerState::Disabled
+    } else {
+        TriggerState::read_marker(stored)
+    };
+    Ok(PlainTrigger { name: parts.name, table: parts.table, source, state })
 }
 
 /// The first argument with which a trigger calls `function`, a name with its schema.

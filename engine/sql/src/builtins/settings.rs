@@ -83,7 +83,10 @@ fn read_setting(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
             Some(if context.session.catalog.has_postgres_rules { "on" } else { "off" }.to_owned())
         }
         "timezone" => Some(context.zone().name().to_owned()),
-        "session_replication_role" => Some("origin".to_owned()),
+        "session_replication_role" => {
+            let is_replica = host.trigger_mode() == crate::TriggerMode::Replica;
+            Some(if is_replica { "replica" } else { "origin" }.to_owned())
+        }
         other => host.read_setting(other).or_else(|| crate::system::read_setting(other)),
     };
     match value {

@@ -270,10 +270,10 @@ impl SqlSession<'_> {
         for (number, table) in tables.iter().enumerate() {
             deletions.push(format!("d{number} as (delete from {})", quote_table(table)));
         }
-        let skipped_triggers = self.host.skips_triggers();
-        self.host.set_skips_triggers(true);
+        let mode = self.host.trigger_mode();
+        self.host.set_trigger_mode(crate::TriggerMode::Off);
         let result = self.run_generated(&format!("with {} select 1", deletions.join(", ")));
-        self.host.set_skips_triggers(skipped_triggers);
+        self.host.set_trigger_mode(mode);
         result
     }
 

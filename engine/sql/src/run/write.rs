@@ -197,9 +197,9 @@ impl SqlSession<'_> {
         Ok(())
     }
 
-    /// Whether triggers are enabled and the `WHEN` condition of `trigger`, if any, is true.
+    /// Whether `trigger` is enabled and its `WHEN` condition, if any, is true.
     fn meets_condition(&mut self, trigger: &SqlTrigger, change: &RowChange) -> SqlResult<bool> {
-        if self.host.skips_triggers() {
+        if !trigger.syntax.firing.state.fires_in(self.host.trigger_mode()) {
             return Ok(false);
         }
         let Some(condition) = &trigger.syntax.condition else { return Ok(true) };

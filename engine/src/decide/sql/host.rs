@@ -11,7 +11,7 @@ use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
     CascadeAction, ErrorKind, HttpRequest, LockCall, LockMode, LockPolicy, RowOperation, ScanPage,
     ScanRequest, SqlCaller, SqlError, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow,
-    sqlstate,
+    TriggerMode, sqlstate,
 };
 
 use super::constraints::ConstraintQueue;
@@ -112,6 +112,8 @@ pub(super) struct OverlayHost<'h, 'w> {
     pub(super) is_definer: bool,
     /// Replaces the caller's guard while a function of a custom role is running.
     pub(super) owner_guard: Option<Box<PolicyGuard<'w>>>,
+    /// Although the command skips triggers, those that are enabled for replicas fire.
+    is_replica: bool,
     /// A trigger is running as `supabase_auth_admin`.
     pub(super) has_auth_role: bool,
     /// The table whose locked rows are about to be deleted, and not updated.
@@ -153,6 +155,7 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
             applied: AppliedState::new(),
             is_definer: false,
             owner_guard: None,
+            is_replica: request.is_some_and(|run| TriggerMode::is_replica(&run.settings)),
             has_auth_role: false,
             locked_for_delete: None,
             searched_constraint: None,
@@ -351,12 +354,19 @@ impl SqlHost for OverlayHost<'_, '_> {
         Ok(())
     }
 
-    fn skips_triggers(&self) -> bool {
-        self.writer.overlay.sql.skips_triggers
+    fn trigger_mode(&self) -> TriggerMode {
+        if !self.writer.overlay.sql.skips_triggers {
+            TriggerMode::Origin
+        } else if self.is_replica {
+            TriggerMode::Replica
+        } else {
+            TriggerMode::Off
+        }
     }
 
-    fn set_skips_triggers(&mut self, skips_triggers: bool) {
-        self.writer.overlay.sql.skips_triggers = skips_triggers;
+    fn set_trigger_mode(&mut self, mode: TriggerMode) {
+        self.writer.overlay.sql.skips_triggers = mode != TriggerMode::Origin;
+        self.is_replica = mode == TriggerMode::Replica;
     }
 
     fn list_truncated_with(&self, table: &SqlTable) -> Option<Vec<std::sync::Arc<SqlTable>>> {

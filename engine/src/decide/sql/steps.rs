@@ -1,7 +1,7 @@
 //! Runs the data statements of a transaction that has several steps, and collects their results.
 
 use aerodb_proto::{RunSql, SqlResultSet, SqlResults, SqlStatementStep, SystemWrite, outcome};
-use aerodb_sql::{SessionState, SqlError, SqlState};
+use aerodb_sql::{SessionState, SqlError, SqlState, TriggerMode};
 use prost::Message;
 
 use super::{run_request, stage_system_write};
@@ -43,7 +43,10 @@ impl StatementSteps {
             return Err(refusal("forbidden", "SQL cannot run without a caller").into());
         };
         let position = self.position();
-        let request = RunSql { statements: step.statements.clone(), ..RunSql::default() };
+        let mut request = RunSql { statements: step.statements.clone(), ..RunSql::default() };
+        if step.is_replica {
+            request.settings = TriggerMode::Replica.list_settings();
+        }
         let bytes_max = writer.overlay.result_bytes_max().saturating_sub(self.result_bytes);
         // An internal step runs on a copy of the session, without any identity that SQL has set.
         let mut internal = step.is_internal.then(|| self.session.without_identity());

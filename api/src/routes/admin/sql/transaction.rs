@@ -98,11 +98,12 @@ impl<'a> TransactionBuilder<'a> {
                     .add_definitions(&definitions, step.line)
                     .map_err(|problem| clear_position(problem).with(STEP_LINE, step.line));
             }
-            // `Load` is like `Run`, but fires no triggers.
+            // `Load` is like `Run`, but skips ordinary triggers.
             StepAction::Run(statements) | StepAction::Load(statements) => SqlStatementStep {
                 statements: statements.clone(),
                 skips_triggers: matches!(step.action, StepAction::Load(_)),
                 is_internal: step.is_internal,
+                is_replica: step.is_replica,
                 ..Default::default()
             },
             // `head` is a write without its `WHERE` clause. It runs here without batches.
@@ -121,6 +122,7 @@ impl<'a> TransactionBuilder<'a> {
                 SqlStatementStep {
                     statements: vec![query],
                     skips_triggers: false,
+                    is_replica: false,
                     is_internal: true,
                     violation_sqlstate: sqlstate.clone(),
                     violation_message: message.clone(),

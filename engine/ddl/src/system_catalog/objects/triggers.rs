@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{SqlResult, TriggerState};
 
 use super::derive_oid;
 use super::relations::RelationEntry;
@@ -33,7 +33,7 @@ pub(crate) struct TriggerEntry {
     pub(crate) parent: Oid,
     pub(crate) name: String,
     pub(crate) table: ObjectKey,
-    pub(crate) is_disabled: bool,
+    pub(crate) state: TriggerState,
     /// `BEFORE`, `AFTER` or `INSTEAD OF`.
     pub(crate) timing: String,
     /// The columns of `UPDATE OF`.
@@ -56,11 +56,8 @@ impl TriggerEntry {
         let tokens = tokenize(&plain.source);
         let mut cursor = StatementCursor::new(&plain.source, &tokens);
         cursor.eat_any(&["create or replace", "create"]);
-        let mut entry = Self {
-            is_disabled: plain.is_disabled,
-            is_constraint: cursor.eat("constraint"),
-            ..Self::default()
-        };
+        let mut entry =
+            Self { state: plain.state, is_constraint: cursor.eat("constraint"), ..Self::default() };
         cursor.expect("trigger")?;
         entry.name = cursor.read_name()?;
         entry.timing =

@@ -2,26 +2,26 @@
 
 use std::collections::BTreeMap;
 
-use aerodb_sql::SqlValue;
+use aerodb_sql::{SqlValue, TriggerState};
 
-use crate::model::{AnnotationKind, ObjectPart, PartKind};
 use crate::syntax::triggers::RULE_PREFIX;
 use crate::system_catalog::objects::{RelationEntry, derive_oid};
 use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, build_vector};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
+fn encode_state(state: TriggerState) -> &'static str {
+    match state {
+        TriggerState::Origin => "O",
+        TriggerState::Replica => "R",
+        TriggerState::Always => "A",
+        TriggerState::Disabled => "D",
+    }
+}
+
 /// Fills `pg_trigger`.
 pub(super) fn add_triggers(catalog: &CatalogSnapshot, relation: &RelationEntry, rows: &mut RowSet) {
     for trigger in catalog.list_triggers(relation) {
-        let part = ObjectPart::new(PartKind::Trigger, &trigger.name);
-        let table = &catalog.find_root(relation).key;
-        // The codes of `tgenabled` are `A` (always), `O` (origin, the default) and `D` (disabled).
-        let enabled = if catalog.has_annotation(table, &part, AnnotationKind::AlwaysEnabled) {
-            "A"
-        } else {
-            "O"
-        };
         let arguments = trigger.arguments.iter().flat_map(|it| it.bytes().chain([0]));
         add_row!(rows, {
             oid: trigger.oid,
@@ -30,7 +30,7 @@ pub(super) fn add_triggers(catalog: &CatalogSnapshot, relation: &RelationEntry, 
             tgname: &trigger.name,
             tgfoid: catalog.find_trigger_function(&trigger.function),
             tgtype: trigger.type_bits(),
-            tgenabled: if trigger.is_disabled { "D" } else { enabled },
+            tgenabled: encode_state(trigger.state),
             tgdeferrable: trigger.is_deferrable,
             tginitdeferred: trigger.is_deferred,
             tgnargs: trigger.arguments.len(),
@@ -111,7 +111,7 @@ pub(super) fn add_rules(catalog: &CatalogSnapshot, relation: &RelationEntry, row
             rulename: rule.name.trim_start_matches(RULE_PREFIX),
             ev_class: relation.oid,
             ev_type: event,
-            ev_enabled: if rule.is_disabled { "D" } else { "O" },
+            ev_enabled: encode_state(rule.state),
         });
     }
 }

@@ -95,7 +95,7 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<bool> {
         let table = &modify.table;
         // A `DO INSTEAD NOTHING` rule turns the statement into a no-op.
-        if self.catalog.has_rule(table, modify.operation) && !self.host.skips_triggers() {
+        if self.catalog.has_rule_in(table, modify.operation, self.host.trigger_mode()) {
             return Ok(true);
         }
         let update = modify.conflict.as_ref().and_then(|conflict| conflict.assignments.as_ref());

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use aerodb_ddl::{DefinitionPlan, RowSelection, StepAction};
 use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::sql::interpreter::{SqlState, sqlstate};
+use aerodb_engine::sql::interpreter::{SqlState, TriggerMode, sqlstate};
 use aerodb_engine::sql::{quote_string, require_vault_key, to_failure};
 use aerodb_engine::{StateView, VaultKey};
 use aerodb_proto as proto;
@@ -226,7 +226,7 @@ impl MigrationRunner<'_> {
                 let has_inserts =
                     texts.any(|it| it.get(..6).is_some_and(|it| it.eq_ignore_ascii_case("insert")));
                 if has_inserts || view.sql_schema().can_write(&sql) != Ok(false) {
-                    return self.run_statements(run, sql.statements, true).await;
+                    return self.run_statements(run, sql.statements, step.trigger_mode()).await;
                 }
                 // Assertions can read far more rows outside the leader's transaction.
                 let request = SqlRequest { mode: SqlMode::ReadOnly, ..SqlRequest::new(sql) };
@@ -234,15 +234,15 @@ impl MigrationRunner<'_> {
                 return self.submit(run.clone().finish_step().save()?).await;
             }
             StepAction::Load(statements) => {
-                return self.run_statements(run, statements, false).await;
+                return self.run_statements(run, statements, step.trigger_mode()).await;
             }
-            StepAction::Write { rows, head, fires_triggers }
+            StepAction::Write { rows, head, .. }
                 if !run.is_batched && run.progress.batches == 0 =>
             {
-                return self.write_all(run, &rows, &head, fires_triggers).await;
+                return self.write_all(run, &rows, &head, step.trigger_mode()).await;
             }
-            StepAction::Write { rows, head, fires_triggers } => {
-                self.write_batch(run, &rows, &head, fires_triggers).await
+            StepAction::Write { rows, head, .. } => {
+                self.write_batch(run, &rows, &head, step.trigger_mode()).await
             }
             StepAction::Verify { rows, sqlstate, message } => {
                 self.verify_batch(run, &rows, SqlState::decode(&sqlstate), &message).await
@@ -313,11 +313,11 @@ impl MigrationRunner<'_> {
         &self,
         run: &RunState,
         all: Vec<String>,
-        fires_triggers: bool,
+        mode: TriggerMode,
     ) -> Result<(), Problem> {
         let (mut next, count) = (run.clone(), all.len());
         if run.halvings == 0 {
-            return match self.write(all, fires_triggers, next.clone().finish_step()).await {
+            return match self.write(all, mode, next.clone().finish_step()).await {
                 Err(problem) if exceeds_limit(&problem) && count > 1 => {
                     next.halvings = 1;
                     self.submit(next.save()?).await
@@ -328,14 +328,14 @@ impl MigrationRunner<'_> {
         let done = usize::try_from(run.progress.batches).map_err(Problem::internal)?;
         next.progress.batches += 1;
         let next = if done + 1 < count { next } else { next.finish_step() };
-        self.write(all.into_iter().skip(done).take(1).collect(), fires_triggers, next).await
+        self.write(all.into_iter().skip(done).take(1).collect(), mode, next).await
     }
 
     /// Runs data statements, and stores `next` in the same transaction.
     async fn write(
         &self,
         statements: Vec<String>,
-        fires_triggers: bool,
+        mode: TriggerMode,
         mut next: RunState,
     ) -> Result<(), Problem> {
         self.state.acquire_write()?;
@@ -347,10 +347,11 @@ impl MigrationRunner<'_> {
             let detail = describe_for_audit(&next.progress);
             write = with_audit_entry(write, self.caller, "sql_executed", "sql", detail)?;
         }
-        let sql = proto::RunSql { statements, ..Default::default() };
+        let sql =
+            proto::RunSql { statements, settings: mode.list_settings(), ..Default::default() };
         let command = proto::Command {
             op: Some(Op::RunSql(sql)),
-            skips_triggers: !fires_triggers,
+            skips_triggers: mode != TriggerMode::Origin,
             audit: Some(write.message()),
             ..Default::default()
         };
@@ -393,10 +394,10 @@ impl MigrationRunner<'_> {
         run: &RunState,
         rows: &RowSelection,
         head: &str,
-        fires_triggers: bool,
+        mode: TriggerMode,
     ) -> Result<(), Problem> {
         let statement = format!("{head} where ({})", rows.filter);
-        match self.write(vec![statement], fires_triggers, run.clone().finish_step()).await {
+        match self.write(vec![statement], mode, run.clone().finish_step()).await {
             Err(problem) if exceeds_limit(&problem) || is_too_slow(&problem) => {
                 let mut batched = run.clone();
                 batched.is_batched = true;
@@ -411,10 +412,10 @@ impl MigrationRunner<'_> {
         run: &RunState,
         rows: &RowSelection,
         head: &str,
-        fires_triggers: bool,
+        mode: TriggerMode,
     ) -> Result<(), Problem> {
         let (condition, next) = self.select_batch(run, rows, WRITE_BATCH_ROWS_MAX).await?;
-        self.write(vec![format!("{head} where {condition}")], fires_triggers, next).await
+        self.write(vec![format!("{head} where {condition}")], mode, next).await
     }
 
     async fn verify_batch(

@@ -12,6 +12,7 @@ mod matching;
 mod native_ranking;
 mod query;
 mod query_value;
+mod quicksort;
 mod ranking;
 mod rewriting;
 mod stop_words;

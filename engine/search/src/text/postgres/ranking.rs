@@ -9,6 +9,7 @@ use super::lexemes::{DEFAULT_WEIGHT, POSITION_MAX};
 use super::matching::FoundLexemes;
 use super::query::{Connective, QueryLexeme, QueryNode};
 use super::query_value::TextQuery;
+use super::quicksort::sort_pairs;
 use super::vector::TextVector;
 
 /// The sum of 1/n², by which the occurrences of one lexeme are scaled.
@@ -64,19 +65,13 @@ fn weigh_distance(distance: i32) -> f32 {
     (1.0 / (1.005 + 0.05 * (f64::from(distance) / 1.5 - 2.0).exp())) as f32
 }
 
-impl TextQuery {
-    /// Whether `ts_rank` can differ from PostgreSQL's. Of a lexeme that occurs both as a prefix and
-    /// as a whole word, it counts whichever is sorted first.
-    pub fn has_ambiguous_rank(&self) -> bool {
-        /// PostgreSQL's sort is stable up to this length.
-        const STABLE_LEXEMES_MAX: usize = 6;
-        let mut lexemes = self.list_lexemes();
-        if lexemes.len() <= STABLE_LEXEMES_MAX {
-            return false;
-        }
-        lexemes.sort_by(|a, b| a.text.cmp(&b.text));
-        lexemes.windows(2).any(|it| it[0].text == it[1].text && it[0].is_prefix != it[1].is_prefix)
-    }
+/// The lexemes of `query` in ascending order, with one for each spelling.
+fn list_distinct_lexemes(query: &TextQuery) -> Vec<&QueryLexeme> {
+    let lexemes = query.list_lexemes().into_iter();
+    let mut by_text: Vec<_> = lexemes.map(|lexeme| (lexeme.text.as_str(), lexeme)).collect();
+    sort_pairs(&mut by_text);
+    by_text.dedup_by_key(|pair| pair.0);
+    by_text.into_iter().map(|(_, lexeme)| lexeme).collect()
 }
 
 impl RankOptions {
@@ -88,9 +83,7 @@ impl RankOptions {
         query: &TextQuery,
         charge: WorkCharge<'_, E>,
     ) -> Result<f32, E> {
-        let mut lexemes = query.list_lexemes();
-        lexemes.sort_by(|a, b| a.text.cmp(&b.text));
-        lexemes.dedup_by(|a, b| a.text == b.text);
+        let lexemes = list_distinct_lexemes(query);
         if lexemes.is_empty() || vector.0.is_empty() {
             return Ok(0.0);
         }

@@ -69,10 +69,6 @@ fn read_arguments(context: &mut CallContext<'_, '_>, all: &[SqlValue]) -> SqlRes
 
 fn rank(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
     let RankArguments { options, vector, query } = read_arguments(context, arguments)?;
-    if query.has_ambiguous_rank() {
-        let message = "ts_rank counts either form of a lexeme that occurs with and without :*";
-        context.session.host.report_notice("warning", message);
-    }
     options.rank(&vector, &query, &mut |steps| context.spend(steps)).map(SqlValue::Real)
 }
 

@@ -8,7 +8,6 @@ pub(crate) enum KnownDifference {
     EarlyEffects,
     JsonOrder,
     LongIdentifier,
-    NativeTextSearch,
     SubqueryLocks,
     UnfetchedLocks,
 }
@@ -25,9 +24,6 @@ impl KnownDifference {
             }
             Self::LongIdentifier => {
                 "an identifier is not truncated to 63 bytes inside DO or EXECUTE: shorten it"
-            }
-            Self::NativeTextSearch => {
-                "text search can match other rows than in PostgreSQL: turn on aerodb.postgres_rules"
             }
             Self::SubqueryLocks => {
                 "locking a view or subquery can lock rows that the outer query discards: lock the \

@@ -1,14 +1,15 @@
-//! Compares text search under `aerodb.postgres_rules` with PostgreSQL, through every route that
-//! evaluates it. `AERODB_TEST_SEED` selects other queries.
+//! Compares text search with PostgreSQL, through every route that evaluates it.
+//! `AERODB_TEST_SEED` selects other queries.
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{Cluster, Options};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
+use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::filters::{ORACLE, POSTGRES_RULES, SEARCHES, read_ids, update_ids};
+use super::filters::{ORACLE, SEARCHES, read_ids, update_ids};
 use super::oracle::{quote, read_seed, start_postgres};
 use super::{SOON, expect_sqlstate};
 
@@ -41,7 +42,7 @@ const WORDS: &str = "the fox dog would also run résumé resume café cafe examp
 const EXPRESSIONS: [&str; 10] =
     ["A", "A", "!A", "A & B", "A | B", "the & A", "A <-> B", "A <2> !B", "A:* | B:a", "A B"];
 const SENTENCES: [&str; 6] = ["A", "A", "A B", "A or B", "A -B", "\"A the B\""];
-const CONFIGURATIONS: [&str; 6] = ["", "", "english", "simple", "german", "french"];
+const CONFIGURATIONS: [&str; 7] = ["", "", "english", "simple", "german", "french", "finnish"];
 /// A filter's column, and its `tsvector` in PostgreSQL. `L` stands for the configuration.
 const COLUMNS: [(&str, &str); 7] = [
     ("body", "to_tsvector(L, body)"),
@@ -64,9 +65,8 @@ const OPERANDS: [&str; 6] = [
 const VECTORS: &str =
     "select json_agg(array[words, typed, typed || words, to_tsvector('simple', data)]
     order by typed, words, id) from plain where id < 99";
-/// Without the setting, these are stored as source text.
-const EARLIER_VECTORS: &str = "insert into plain (id, typed) values
-    (1, to_tsvector('Dogs')), (2, to_tsvector('Dogs') || 'tag'::tsvector), (3, 'Note: Dogs')";
+/// Vectors that hold source text, as version 0.2.0 stored them.
+const EARLIER_VECTORS: [&str; 3] = ["Dogs\n", "Dogs\n'tag'", "Note: Dogs"];
 
 fn build_schema() -> String {
     let columns = "(id int primary key, mark int, body text, data jsonb, imported tsvector,
@@ -105,11 +105,13 @@ async fn text_searches_select_the_rows_that_postgresql_selects() -> Result<()> {
     let rows = build_rows(&serde_json::from_str::<Vec<String>>(&vectors).context(vectors)?);
     postgres.run_sql(&(build_schema() + &rows + ORACLE))?;
     let cluster = Cluster::start(1, Options::unproxied()).await?;
-    // The setting replaces the indexes that exist already.
     cluster.define_sql(&build_schema()).await?;
     let client = cluster.client(1);
-    client.query_rows(EARLIER_VECTORS).await?;
-    cluster.wait_until(SOON, "the setting", || client.query_rows(POSTGRES_RULES)).await?;
+    for (at, typed) in EARLIER_VECTORS.into_iter().enumerate() {
+        let row = json!({ "id": at + 1, "typed": typed });
+        let restore = client.request(Method::POST, "/rest/v1/plain").json(&row);
+        restore.header("aerodb-skip-triggers", "true").send().await?.expect_status(201)?;
+    }
     let found = client.query_rows("select count(*) from plain where typed @@ to_tsquery('dog')");
     assert_eq!(found.await?, json!([[3]]));
     assert_eq!(read_ids(&client, "plain", ("typed", "fts.dog")).await?, json!([1, 2, 3]));
@@ -193,5 +195,5 @@ async fn text_searches_select_the_rows_that_postgresql_selects() -> Result<()> {
     cluster.wait_until(SOON, "the text index", uses_index).await?;
     let malformed = client.run_sql("update plain set typed = 'a: b'").await?;
     assert_eq!(malformed.body["sql"]["sqlstate"], "42601");
-    expect_sqlstate(&client.delete("/rest/v1/plain?body=fts(finnish).talo").await?, "0A000")
+    Ok(())
 }

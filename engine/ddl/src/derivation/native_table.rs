@@ -14,7 +14,7 @@ use super::foreign_keys::{is_service_key, stores_numbers};
 use super::index_forms::{note_unused, request_forms};
 use super::role_access::{add_grants, exclude_custom_roles};
 use super::row_constraints::{adapt_constraints, lacks_native_form};
-use super::search_indexes::add_search_indexes;
+use super::search_indexes::{add_lexeme_indexes, add_search_indexes};
 use crate::model::plan::PlanNote;
 use crate::model::table_parts::{ForeignKey, ROW_OPERATIONS};
 use crate::model::{DefinitionModel, ModelColumn, ModelTable, TableDeclaration, is_key};
@@ -49,6 +49,7 @@ pub(super) fn translate_table(facts: &DatabaseFacts<'_>, table: &TableLayout) ->
     translation.notes.extend_from_slice(&table.key_notes);
     add_search_indexes(model, &table.declaration, &mut translation);
     adapt_constraints(model, &table.declaration, &mut translation);
+    add_lexeme_indexes(&mut translation.native);
     note_unused(model, facts.catalog, &table.declaration, &mut translation);
     translation
 }

@@ -1,8 +1,12 @@
 //! Translates `hnsw`, `ivfflat` and `gin` indexes into vector and text indexes.
+//!
+//! SQL and `/rest/v1` search a *lexeme index*, which has PostgreSQL's analysis. Without
+//! `aerodb.postgres_rules`, a text column also has an index with the analysis of the document API,
+//! whose searches take their meaning from it.
 
 use aerodb_engine::prepare::define_text_index;
-use aerodb_engine::search::text::{TextAnalysis, TextLanguage};
-use aerodb_proto::{Index, TextField, VectorIndex};
+use aerodb_engine::search::text::{TextAnalysis, TextLanguage, TokenizerVersion};
+use aerodb_proto::{Index, NativeTable, TextField, VectorIndex};
 use aerodb_sql::CodeFacts;
 use sqlparser::ast::Expr;
 
@@ -11,7 +15,7 @@ use crate::model::plan::NoteSubject;
 use crate::model::{
     DefinitionModel, ElementType, ModelColumn, ModelIndex, ModelTable, ValueSource,
 };
-use crate::translation::indexes::add_index;
+use crate::translation::indexes::{INDEXES_MAX, add_index};
 use crate::translation::sql::{arguments, bare, name_of, parse_expression, parts_of};
 
 /// The maximum number of dimensions of a vector index.
@@ -38,6 +42,24 @@ pub(super) fn add_search_indexes(
     }
 }
 
+/// Adds a lexeme index for each text index that has the analysis of the document API. They come
+/// last, because a search of that API uses the first text index.
+pub(super) fn add_lexeme_indexes(table: &mut NativeTable) {
+    for position in 0..table.indexes.len() {
+        let index = &table.indexes[position];
+        if let Some(text) = &index.text
+            && let Some(version) = TokenizerVersion::from_number(text.analysis_version)
+            && !version.is_postgres()
+            && let Some(language) = TextLanguage::from_name(&text.language)
+            && table.indexes.len() + table.references.len() < INDEXES_MAX
+        {
+            let name = format!("{}_lexemes", index.name);
+            let text = define_text_index(language, TokenizerVersion::Postgres, text.fields.clone());
+            add_index(&mut table.indexes, &name, Index { text: Some(text), ..Index::default() });
+        }
+    }
+}
+
 /// The native index for `gin (to_tsvector('english', body))`, for `gin` on a `tsvector` column, or
 /// for `hnsw (embedding vector_cosine_ops)`. Returns `None` for other kinds of index.
 fn describe_index(
@@ -47,7 +69,7 @@ fn describe_index(
 ) -> Option<Index> {
     let [key] = &index.keys[..] else { return None };
     let describe_text = |column: &ModelColumn, language: TextLanguage| {
-        let analysis = if model.postgres_rules && find_type(column) == Some("tsvector") {
+        let analysis = if find_type(column) == Some("tsvector") {
             TextAnalysis::load_for_vectors(language)
         } else {
             TextAnalysis::load(language, model.postgres_rules)

@@ -79,7 +79,7 @@ fn search_indexes_get_a_native_form() {
         indexes[0]["vector"],
         json!({ "path": "meaning", "dimensions": 3, "distance": "cosine" })
     );
-    assert_eq!(indexes[1]["text"]["language"], "german");
+    assert_eq!(indexes[1]["text"]["language"], "tsvector:german");
 }
 
 #[test]

@@ -141,6 +141,11 @@ impl TextAnalysis {
         self.version.is_postgres()
     }
 
+    /// Whether it reads `tsvector` values instead of plain text.
+    pub fn is_for_vectors(&self) -> bool {
+        self.version == TokenizerVersion::PostgresVector
+    }
+
     /// Whether a word is also found inside compound words.
     pub(super) fn splits_compounds(&self) -> bool {
         self.language.has_compounds() && !self.is_postgres()

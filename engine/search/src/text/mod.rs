@@ -27,7 +27,7 @@ pub use analysis::{TextAnalysis, Word, WordKind};
 pub use language::TextLanguage;
 pub use postgres::{
     Connective, HeadlineOptions, QueryItem, RankOptions, TextQuery, TextVector, WEIGHT_MARKS,
-    WorkCharge, check_stemmer, is_source_text,
+    WorkCharge, is_source_text,
 };
 pub use postings::{BlockSummary, PostingCursor, PostingList};
 pub use relevance::{RelevanceScale, WeightSet, WordScores, WordWeight};

@@ -11,9 +11,7 @@ use std::sync::Arc;
 use super::analysis::{TextAnalysis, Word, WordKind};
 use super::expression;
 use super::phrase::find_joined_spellings;
-use super::postgres::{
-    DEPTH_MAX, DISTANCE_MAX, QUERY_NODES_MAX, QueryNode, TextQuery, check_stemmer,
-};
+use super::postgres::{DEPTH_MAX, DISTANCE_MAX, QUERY_NODES_MAX, QueryNode, TextQuery};
 use super::prefilter::WordPrefilter;
 use super::term::{INNER_LETTERS_MIN, TermGroup, TermRange, compound_part, whole_form};
 
@@ -91,9 +89,6 @@ pub enum SearchError {
     /// An expression that is incomplete or has a misplaced operator.
     #[error("{0}")]
     Syntax(String),
-    /// A language whose stems differ from PostgreSQL's.
-    #[error("PostgreSQL's text search configuration \"{0}\" is not supported: use \"simple\"")]
-    UnsupportedLanguage(&'static str),
 }
 
 impl SearchError {
@@ -109,7 +104,6 @@ impl SearchError {
             Self::TooManyWords | Self::TooComplex => "54000",
             Self::InvalidDistance => "22023",
             Self::Syntax(_) => "42601",
-            Self::UnsupportedLanguage(_) => "0A000",
         }
     }
 }
@@ -158,7 +152,6 @@ impl TextSearch {
             return Err(SearchError::TooManyWords);
         }
         if analysis.is_postgres() {
-            check_stemmer(analysis.language())?;
             let query = TextQuery::analyze(analysis.language(), text, syntax)?;
             return Ok(Self {
                 text: text.to_owned(),
@@ -228,6 +221,10 @@ impl TextSearch {
     pub fn with_analysis(self, analysis: &Arc<TextAnalysis>) -> Self {
         if *self.analysis == **analysis {
             return self;
+        }
+        // The language of a `tsvector` field applies only to its source text, and not to a query.
+        if self.analysis.is_for_vectors() && analysis.is_for_vectors() {
+            return Self { analysis: analysis.clone(), ..self };
         }
         let other = Self::new(&self.text, self.syntax, analysis.clone());
         other.unwrap_or(Self { root: None, postgres_query: None, ..self })

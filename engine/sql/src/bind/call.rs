@@ -155,6 +155,7 @@ impl QueryBinder<'_> {
         mut arguments: Vec<BoundExpr>,
     ) -> SqlResult<(BoundExpr, bool)> {
         builtins::refuse_pgsodium_object(&call.name)?;
+        self.convert_searched_string(call, &mut arguments)?;
         let QualifiedName { schema, name } = &call.name;
         let types = list_types(&arguments);
         let names = &call.argument_names;
@@ -232,13 +233,31 @@ impl QueryBinder<'_> {
         Ok((self.declare_result(name, bound), returns_set))
     }
 
+    /// Applies `to_tsvector` to a string that is ranked or weighted. PostgreSQL rejects such calls,
+    /// but stored definitions can contain them if `aerodb.postgres_rules` is off.
+    fn convert_searched_string(
+        &mut self,
+        call: &CallSyntax,
+        arguments: &mut [BoundExpr],
+    ) -> SqlResult<()> {
+        // An array of weights can precede the vector.
+        if matches!(call.name.name.as_str(), "setweight" | "ts_rank" | "ts_rank_cd")
+            && !self.catalog.has_postgres_rules
+            && self.catalog.find_functions(&call.name, self.path).is_empty()
+            && let Some(searched) = arguments.iter_mut().find(|it| it.result.element().is_none())
+            && matches!(searched.result, SqlType::Text | SqlType::Varchar(_) | SqlType::Dynamic)
+        {
+            let text = convert(searched.clone(), &SqlType::Text)?;
+            *searched = self.call_built_in("to_tsvector", vec![text])?;
+        }
+        Ok(())
+    }
+
     /// The built-in and user-defined overloads that `call` can mean.
     fn list_candidates(&self, call: &CallSyntax, types: &[&SqlType]) -> Vec<CallCandidate> {
         let names = &call.argument_names;
         let mut built_in: Vec<_> = builtins::find_function(&call.name)
             .iter()
-            // Some overloads exist only for one value of the setting `aerodb.postgres_rules`.
-            .filter(|it| it.postgres_rules.is_none_or(|on| on == self.catalog.has_postgres_rules))
             .filter_map(|it| match_built_in(it, types, names))
             .collect();
         let mut defined = Vec::new();

@@ -93,13 +93,8 @@ impl QueryBinder<'_> {
             {
                 common = Some(SqlType::TEXT_QUERY)
             }
-            // In `text @@ text`, the right side is plain words. Without `aerodb.postgres_rules`,
-            // the left string can be a `tsvector`, so the right side stays a `tsquery` literal.
-            ("@@", [_, _])
-                if self.catalog.has_postgres_rules
-                    && types.iter().all(is_string)
-                    && *types[0] != SqlType::Dynamic =>
-            {
+            // In `text @@ text`, the right side is plain words.
+            ("@@", [_, _]) if types.iter().all(is_string) && *types[0] != SqlType::Dynamic => {
                 let words = operands.split_off(1);
                 operands.push(self.call_built_in("plainto_tsquery", words)?);
             }

@@ -217,8 +217,6 @@ pub(crate) struct BuiltInFunction {
     /// The overload is skipped if all arguments are untyped, because it would make such calls
     /// ambiguous.
     pub(crate) needs_typed_argument: bool,
-    /// If set, the overload exists only while `aerodb.postgres_rules` has this value.
-    pub(crate) postgres_rules: Option<bool>,
     /// False if the work does not depend on the size of the arguments.
     pub(crate) reads_arguments: bool,
     /// The fixed cost of a call.
@@ -349,7 +347,6 @@ impl FunctionRegistry {
                     is_extension: false,
                     is_recent: false,
                     needs_typed_argument: false,
-                    postgres_rules: None,
                     reads_arguments: true,
                     // A named function costs more than an operator.
                     steps: if name.starts_with(char::is_alphabetic) { 6 } else { 1 },

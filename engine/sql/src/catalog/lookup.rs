@@ -205,9 +205,6 @@ impl SqlCatalog {
         path: SearchPath<'_>,
     ) -> SqlResult<SqlType> {
         match syntax {
-            TypeSyntax::BuiltIn(it) if *it == SqlType::TEXT_VECTOR && !self.has_postgres_rules => {
-                Ok(SqlType::Text)
-            }
             TypeSyntax::BuiltIn(built_in) => Ok(built_in.clone()),
             TypeSyntax::String(_) => Ok(SqlType::Text),
             TypeSyntax::Array(element) => match self.resolve_type(element, path)? {

@@ -37,7 +37,7 @@ impl VectorTrigger {
             |name: &String| find_column(name, |it| it.category().0 == TypeCategory::String);
         let has_column = function == "tsvector_update_trigger_column";
         Ok(Self {
-            // Without `aerodb.postgres_rules`, a `tsvector` column has the type `text`.
+            // Earlier releases also accepted a `text` column.
             target: find_column(&arguments[0], |it| {
                 [SqlType::TEXT_VECTOR, SqlType::Text].contains(it)
             })?,

@@ -12,11 +12,7 @@ use crate::{
     SqlResult, SqlSession, SqlStatement, SqlType, SqlValue, contain_panics, sqlstate,
 };
 
-static EMPTY_CATALOG: LazyLock<SqlCatalog> = LazyLock::new(|| {
-    let mut catalog = SqlCatalog::default();
-    catalog.set_postgres_rules(true);
-    catalog
-});
+static EMPTY_CATALOG: LazyLock<SqlCatalog> = LazyLock::new(SqlCatalog::default);
 
 /// A bound expression of the parameter `$1`.
 #[derive(Debug)]

@@ -7,19 +7,16 @@ use crate::plan::{ScanPlan, SearchPlan, TextConversion};
 use crate::value::text_query::TextQueryValue;
 use crate::{ScanSearch, SearchKind, SqlResult, SqlSession, SqlValue};
 
-impl SqlSession<'_> {
-    /// The search that finds what `@@` matches, if there is one.
-    fn convert_query(&self, value: &TextQueryValue, plan: &SearchPlan) -> Option<TextSearch> {
-        if !self.catalog.has_postgres_rules {
-            return value.native.clone();
-        }
-        let analysis = match plan.conversion {
-            TextConversion::Stored => TextAnalysis::load_for_vectors(value.source_language()),
-            TextConversion::Analyzed(language) => TextAnalysis::load(language?, true),
-        };
-        TextSearch::from_query(&value.query, analysis).ok()
-    }
+/// The search that finds what `@@` matches, if there is one.
+fn convert_query(value: &TextQueryValue, plan: &SearchPlan) -> Option<TextSearch> {
+    let analysis = match plan.conversion {
+        TextConversion::Stored => TextAnalysis::load_for_vectors(value.source_language()),
+        TextConversion::Analyzed(language) => TextAnalysis::load(language?, true),
+    };
+    TextSearch::from_query(&value.query, analysis).ok()
+}
 
+impl SqlSession<'_> {
     /// Returns the search request for `scan`, if an index can serve it. A vector search is used
     /// only if the query has a limit (`is_limited`).
     pub(super) fn prepare_search<'p>(
@@ -38,7 +35,7 @@ impl SqlSession<'_> {
                 Some(SearchKind::Nearest { distance, vector })
             }
             (Some(_), _) | (None, SqlValue::Null) => None,
-            (None, query) => self.convert_query(query.text_query(), plan).map(SearchKind::Text),
+            (None, query) => convert_query(query.text_query(), plan).map(SearchKind::Text),
         };
         let search = kind.map(|kind| ScanSearch { field: &plan.field, kind });
         Ok(search.filter(|search| self.host.can_search(&scan.table, search)))

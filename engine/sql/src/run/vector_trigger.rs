@@ -7,7 +7,7 @@ use crate::builtins::CallContext;
 use crate::builtins::text_search::convert_columns;
 use crate::catalog::VectorTrigger;
 use crate::sqlstate::NULL_VALUE_NOT_ALLOWED;
-use crate::{SqlResult, SqlSession, SqlTable, SqlTrigger, SqlValue};
+use crate::{SqlResult, SqlSession, SqlTable, SqlTrigger, SqlType, SqlValue};
 
 impl SqlSession<'_> {
     /// Returns the row `new` with its `tsvector` computed.
@@ -37,7 +37,9 @@ impl SqlSession<'_> {
         let strings: Vec<&str> = strings.iter().map(String::as_str).collect();
         let result = &table.field_types[columns.target];
         let mut context = CallContext { session: self, result, path: None };
-        row[columns.target] = convert_columns(&mut context, &configuration, &strings)?;
+        let vector = convert_columns(&mut context, &configuration, &strings)?;
+        row[columns.target] =
+            if *result == SqlType::Text { SqlValue::text(vector.to_string()) } else { vector };
         Ok(SqlValue::row(&table.row_type, row))
     }
 }

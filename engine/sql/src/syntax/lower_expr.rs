@@ -552,20 +552,8 @@ impl<'a> TreeLowering<'a> {
                 data_type,
                 format: None,
             } => {
-                match (self.lower_expr(expr)?, data_type) {
-                    (SyntaxExpr::Constant(SqlValue::Text(words), SqlType::Unknown, _), _)
-                        if data_type.to_string().eq_ignore_ascii_case("tsvector") =>
-                    {
-                        // Normalize the literal now, because without `aerodb.postgres_rules` the
-                        // type is `text`, and the cast would not sort and quote the lexemes.
-                        let parsed = aerodb_search::text::TextVector::parse(&words);
-                        let text = parsed.map(|it| SqlValue::text(it.to_string()));
-                        let text = text.unwrap_or(SqlValue::Text(words));
-                        let literal = SyntaxExpr::constant(text, SqlType::Unknown);
-                        SyntaxExpr::Cast(Box::new(literal), lower_type(data_type)?)
-                    }
-                    (operand, _) => self.cast_with_modifier(operand, data_type)?,
-                }
+                let operand = self.lower_expr(expr)?;
+                self.cast_with_modifier(operand, data_type)?
             }
             Expr::TypedString(ast::TypedString { data_type, value, uses_odbc_syntax: false }) => {
                 if matches!(data_type, ast::DataType::Time(..)) {

@@ -72,7 +72,7 @@ impl SqlValue {
         })
     }
 
-    /// Parses a stored string. Without `aerodb.postgres_rules`, a `tsvector` column stores the
+    /// Parses a stored string. A `tsvector` from a release before 0.3.0 can have the
     /// original, unanalyzed text instead of lexemes. Such a value is kept unchanged, because the
     /// language to analyze it in is unknown.
     pub fn parse_stored(
@@ -80,10 +80,7 @@ impl SqlValue {
         target: &SqlType,
         charge: ConversionCharge<'_>,
     ) -> SqlResult<Self> {
-        let keep = || {
-            let parts = vec![Self::Bytes(text.as_bytes().into())];
-            Ok(crate::StructuredType::TextVector.build(text.to_owned(), parts))
-        };
+        let keep = || Ok(super::structured::build_source_vector(text.to_owned()));
         let is_vector = *target == SqlType::TEXT_VECTOR;
         if is_vector && is_source_text(text) {
             return keep();

@@ -161,8 +161,7 @@ impl StructuredType {
 
 impl StructuredValue {
     pub(super) fn count_bytes(&self) -> usize {
-        let extra = self.text_query.as_ref().map_or(0, |it| it.count_extra_bytes());
-        self.text.len() + SqlValue::count_bytes(&self.parts) + extra
+        self.text.len() + SqlValue::count_bytes(&self.parts)
     }
 
     /// The time of a `timetz`, in its own zone.
@@ -249,6 +248,12 @@ pub(crate) fn build_zoned_time(micros: i64, offset: i64) -> SqlValue {
 pub(crate) fn build_text_vector(vector: &TextVector) -> SqlValue {
     let parts = vec![SqlValue::Bytes(vector.build_sort_key().into())];
     StructuredType::TextVector.build(vector.to_string(), parts)
+}
+
+/// A `tsvector` of unanalyzed text, as releases before 0.3.0 stored it.
+pub(crate) fn build_source_vector(source: String) -> SqlValue {
+    let parts = vec![SqlValue::Bytes(source.as_bytes().into())];
+    StructuredType::TextVector.build(source, parts)
 }
 
 pub(crate) fn build_point(x: f64, y: f64) -> SqlValue {

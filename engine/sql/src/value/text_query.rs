@@ -2,15 +2,12 @@
 
 use std::sync::Arc;
 
-use aerodb_search::text::{SearchError, TextLanguage, TextQuery, TextSearch};
+use aerodb_search::text::{SearchError, TextLanguage, TextQuery};
 
 use crate::{SqlError, SqlResult, SqlState, SqlValue, StructuredType, StructuredValue};
 
 /// PostgreSQL's `default_text_search_config` in a Supabase project.
 pub(crate) const DEFAULT_LANGUAGE: TextLanguage = TextLanguage::English;
-
-/// The estimated memory of a native search for each byte of its text.
-const NATIVE_SEARCH_EXPANSION: usize = 8;
 
 /// A parsed `tsquery`, and how it was made. Only `query` is printed, compared and stored.
 #[derive(Debug)]
@@ -18,9 +15,6 @@ pub(crate) struct TextQueryValue {
     pub(crate) query: TextQuery,
     /// The configuration that produced the lexemes. A literal has none.
     pub(crate) language: Option<TextLanguage>,
-    /// Set by `to_tsquery` and its variants if the setting `aerodb.postgres_rules` is off. Matching
-    /// then uses this search of the document API instead of `query`.
-    pub(crate) native: Option<TextSearch>,
 }
 
 pub(crate) fn report_query_error(cause: SearchError) -> SqlError {
@@ -34,7 +28,7 @@ pub(crate) fn report_query_error(cause: SearchError) -> SqlError {
 impl TextQueryValue {
     pub(crate) fn parse(literal: &str) -> SqlResult<SqlValue> {
         let query = TextQuery::parse(literal).map_err(report_query_error)?;
-        Ok(Self { query, language: None, native: None }.into_value())
+        Ok(Self { query, language: None }.into_value())
     }
 
     /// A `tsvector` can hold unanalyzed text instead of lexemes. Returns the language in which to
@@ -50,11 +44,6 @@ impl TextQueryValue {
             parts: vec![SqlValue::Bytes(self.query.build_sort_key().into())],
             text_query: Some(Box::new(self)),
         }))
-    }
-
-    /// The approximate memory that it takes besides the text form and the sort key.
-    pub(crate) fn count_extra_bytes(&self) -> usize {
-        self.native.as_ref().map_or(0, |search| NATIVE_SEARCH_EXPANSION * search.text().len())
     }
 }
 

@@ -174,7 +174,7 @@ impl SqlType {
     pub(crate) const PADDED: Self = Self::Structured(StructuredType::Char(None));
     pub(crate) const RELATION: Self =
         Self::Structured(StructuredType::ObjectName(ObjectClass::Relation));
-    /// `tsvector`. Without `aerodb.postgres_rules`, that name stands for `text`.
+    /// `tsvector`.
     pub const TEXT_VECTOR: Self = Self::Structured(StructuredType::TextVector);
     pub(crate) const TEXT_QUERY: Self = Self::Structured(StructuredType::TextQuery);
 

@@ -130,7 +130,7 @@ impl ValueEncoder<'_> {
             StructuredType::ObjectId | StructuredType::ObjectName(_) => {
                 output.extend(value.as_oid().unwrap_or(0).to_be_bytes());
             }
-            StructuredType::TextVector => write_text_vector(&content.text, output)?,
+            StructuredType::TextVector => write_text_vector(&content.text, output),
             StructuredType::TextQuery => write_text_query(&value.text_query().query, output),
             StructuredType::JsonPath => {
                 output.push(JSON_VERSION);

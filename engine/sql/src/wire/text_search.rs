@@ -8,6 +8,7 @@ use aerodb_search::text::{Connective, QueryItem, TextQuery, TextVector};
 use super::reader::{ByteReader, report_invalid_format};
 use crate::SqlResult;
 use crate::limits::check_value_depth;
+use crate::value::text_query::DEFAULT_LANGUAGE;
 
 /// The weights, in the order in which the formats number them.
 const WEIGHTS: [char; 4] = ['D', 'C', 'B', 'A'];
@@ -24,8 +25,8 @@ const AND: u8 = 2;
 const OR: u8 = 3;
 const FOLLOWED_BY: u8 = 4;
 
-pub(super) fn write_text_vector(literal: &str, output: &mut Vec<u8>) -> SqlResult<()> {
-    let vector = TextVector::parse(literal).ok_or_else(report_invalid_format)?;
+pub(super) fn write_text_vector(stored: &str, output: &mut Vec<u8>) {
+    let vector = TextVector::read_stored(DEFAULT_LANGUAGE, stored);
     output.extend((vector.entries().count() as u32).to_be_bytes());
     for (lexeme, positions) in vector.entries() {
         output.extend(lexeme.bytes().chain([0]));
@@ -36,7 +37,6 @@ pub(super) fn write_text_vector(literal: &str, output: &mut Vec<u8>) -> SqlResul
             output.extend(((weight << POSITION_BITS) | *position as u16).to_be_bytes());
         }
     }
-    Ok(())
 }
 
 pub(super) fn write_text_query(query: &TextQuery, output: &mut Vec<u8>) {

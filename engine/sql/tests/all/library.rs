@@ -20,10 +20,10 @@ fn text_and_window_functions_return_what_postgresql_returns() {
 }
 
 #[test]
-fn without_postgresql_rules_a_query_still_matches_and_ranks_natively() {
-    let query = "select q, v @@ q, ts_rank(v, q) > 0, v @@ 'open & !shut'
-        from to_tsvector('Open cafés') v, plainto_tsquery('cafes') q";
-    check(&mut set_up(""), query, "('cafe',t,t,t)");
+fn without_postgresql_rules_a_string_can_be_ranked_and_weighted() {
+    let query = "select ts_rank(body, to_tsquery('fox')) > 0, length(setweight(body, 'A'))
+        from lower('The red foxes') body";
+    check(&mut set_up(""), query, "(t,2)");
 }
 
 fn check_recorded_results(setup: &str, recorded: &str) {

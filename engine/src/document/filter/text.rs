@@ -8,7 +8,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use aerodb_proto::{Collection, Index, IndexState, TextIndex, VectorIndex};
-use aerodb_search::text::{SearchSyntax, TextAnalysis, TextLanguage, TextSearch};
+use aerodb_search::text::{SearchSyntax, TextAnalysis, TextLanguage, TextSearch, TokenizerVersion};
 use aerodb_search::vectors::VectorDistance;
 
 use super::{ElemMatch, FieldTest, Filter, FilterCondition, NearTest};
@@ -102,6 +102,26 @@ impl TextTest {
     /// Whether the language of `index` is compatible with this search.
     fn can_use_index(&self, index: &TextIndex) -> bool {
         self.language.as_ref().is_none_or(|language| *language == name_analysis(index))
+    }
+
+    /// Whether `index` is on a `tsvector` and can serve this search, which names another analyzer.
+    fn can_use_vector_index(&self, index: &TextIndex) -> bool {
+        if index.analysis_version != TokenizerVersion::PostgresVector.number() {
+            return false;
+        }
+        if self.search.analysis().is_for_vectors() {
+            // Lexemes match a query in any language. But an index is also English if its column's
+            // language is unknown, and may then have wrong terms for values that hold source text.
+            index.language != TextLanguage::English.name()
+        } else {
+            self.language.as_ref() == Some(&index.language)
+        }
+    }
+
+    /// The one of `indexes` whose analyzer this search adopts.
+    fn choose_index<'i>(&self, indexes: &[&'i TextIndex]) -> Option<&'i TextIndex> {
+        let same_language = indexes.iter().find(|index| self.can_use_index(index));
+        same_language.or_else(|| indexes.iter().find(|it| self.can_use_vector_index(it))).copied()
     }
 
     /// Adopts the analyzer of `index`.
@@ -297,8 +317,10 @@ fn bind_text_searches(filter: &mut Filter, indexes: &[(&str, &TextIndex)]) {
                 tests.iter_mut().for_each(|test| bind_text_test(test, &indexes));
             }
             FilterCondition::Text(condition) if condition.fields.is_empty() => {
-                let fitting = indexes.iter().find(|(_, index)| condition.test.can_use_index(index));
-                fitting.into_iter().for_each(|(_, index)| condition.bind_to_index(index));
+                let all: Vec<&TextIndex> = indexes.iter().map(|(_, index)| *index).collect();
+                if let Some(index) = condition.test.choose_index(&all) {
+                    condition.bind_to_index(index);
+                }
             }
             FilterCondition::Text(_) | FilterCondition::Predicate(_) => {}
         }
@@ -351,7 +373,7 @@ fn find_named_index<'i>(
 fn bind_text_test(test: &mut FieldTest, indexes: &[&TextIndex]) {
     match test {
         FieldTest::Text(test) => {
-            if let Some(index) = indexes.iter().find(|index| test.can_use_index(index)) {
+            if let Some(index) = test.choose_index(indexes) {
                 test.bind_to_index(index);
             }
         }

@@ -58,7 +58,7 @@ pub struct TableSchema {
     date_times: Vec<String>,
     /// The value of `now` in a filter.
     pub(super) now_ms: Option<u64>,
-    /// Whether text searches of SQL columns use PostgreSQL semantics.
+    /// Whether `aerodb.postgres_rules` is on, which rejects a text search of an array.
     pub(super) has_postgres_rules: bool,
 }
 

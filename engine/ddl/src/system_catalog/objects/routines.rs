@@ -30,7 +30,6 @@ static BUILT_IN_ROUTINES: LazyLock<BTreeMap<Oid, BuiltInSignature>> = LazyLock::
         let mut names = vec!["function", signature.schema, signature.name];
         names.extend(signature.parameters.iter().map(|(_, type_name)| type_name.as_str()));
         let oid = derive_oid(&names);
-        // The registry can have a signature once for each value of `aerodb.postgres_rules`.
         routines.insert(oid, signature);
     }
     for (schema, name, result) in IMPLIED_FUNCTIONS {

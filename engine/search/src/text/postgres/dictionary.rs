@@ -1,13 +1,14 @@
 //! Turns a token into its lexeme, as PostgreSQL's `simple` and Snowball dictionaries do.
 //!
 //! PostgreSQL 15 has the stemmers of Snowball 2.2, and `rust_stemmers` has earlier ones. This
-//! module bridges their differences, except in Finnish, for which queries are refused.
+//! module bridges their differences.
 
 use std::collections::HashSet;
 use std::sync::OnceLock;
 
 use rust_stemmers::Stemmer;
 
+use super::finnish::stem_finnish;
 use super::stop_words::list_stop_words;
 use super::tokens::TokenKind;
 use crate::text::TextLanguage;
@@ -36,6 +37,7 @@ pub(super) fn find_lexeme(language: TextLanguage, token: &str, kind: TokenKind) 
     }
     let stemmer = Stemmer::create(algorithm);
     let stem = match language {
+        TextLanguage::Finnish => stem_finnish(&word),
         TextLanguage::French if word.contains(['ë', 'ï']) => stem_diaeresis(&stemmer, &word),
         TextLanguage::Russian => stemmer.stem(&word.replace('ё', "е")).into_owned(),
         // Protect hyphens with the placeholder `H`, because `rust_stemmers` would remove them.

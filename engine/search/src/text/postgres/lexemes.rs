@@ -5,8 +5,8 @@
 //!
 //! - A *literal* is PostgreSQL's output format, which lists the lexemes and their positions.
 //! - *Source text* is the unanalyzed input, with one line for each concatenated part. A line can
-//!   start with one of [`WEIGHT_MARKS`]. Values built without PostgreSQL's text search rules have
-//!   this format, and are tokenized when they are read.
+//!   start with one of [`WEIGHT_MARKS`]. Releases before 0.3.0 stored such values, which
+//!   are tokenized when they are read.
 
 use std::ops::Range;
 

@@ -6,10 +6,10 @@
 //! `tsquery`, and `matching` is `@@`. `ranking` and `headline` present the matches.
 
 mod dictionary;
+mod finnish;
 mod headline;
 mod lexemes;
 mod matching;
-mod native_ranking;
 mod query;
 mod query_value;
 mod quicksort;
@@ -24,7 +24,7 @@ mod vector;
 pub use headline::HeadlineOptions;
 pub(super) use lexemes::each_lexeme;
 pub use lexemes::{WEIGHT_MARKS, is_source_text};
-pub use query::{Connective, check_stemmer};
+pub use query::Connective;
 pub(super) use query::{DEPTH_MAX, DISTANCE_MAX, QUERY_NODES_MAX, QueryNode};
 pub use query_value::{QueryItem, TextQuery};
 pub use ranking::RankOptions;

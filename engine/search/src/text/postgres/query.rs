@@ -125,14 +125,6 @@ impl QueryPart {
     }
 }
 
-/// Fails if the stems of `language` differ from PostgreSQL's.
-pub fn check_stemmer(language: TextLanguage) -> Result<(), SearchError> {
-    if language == TextLanguage::Finnish {
-        return Err(SearchError::UnsupportedLanguage(language.name()));
-    }
-    Ok(())
-}
-
 /// Parses `text`, and analyzes its words if there is a `language`. A query without lexemes is
 /// `None`, and matches nothing.
 pub(super) fn read_query(

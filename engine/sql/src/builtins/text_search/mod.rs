@@ -1,10 +1,8 @@
 //! Full-text search functions, built on the tokenizer and stemmers of AeroDB's text indexes.
 //!
-//! The representation of `tsvector` depends on the setting `aerodb.postgres_rules`:
-//!
-//! - Off: it is plain text, with one line for each source string after an optional weight mark. A
-//!   text index on such a column therefore finds exactly what `@@` matches.
-//! - On: it is a type of its own, which holds lexemes from PostgreSQL's analysis.
+//! A `tsvector` holds lexemes. One that a release before 0.3.0 has stored can hold *source text*
+//! instead, with one line for each string after an optional weight mark. Its language is unknown,
+//! so it is analyzed in that of the query.
 
 mod arguments;
 mod headlines;

@@ -1,11 +1,6 @@
 //! The functions and operators of `tsquery`, including `@@`.
-//!
-//! With `aerodb.postgres_rules` off, a query also carries a *native* search: the same input parsed
-//! for AeroDB's own text indexes. `@@` then uses that search on text values.
 
-use aerodb_search::text::{
-    Connective, SearchError, SearchSyntax, TextAnalysis, TextQuery, TextSearch, check_stemmer,
-};
+use aerodb_search::text::{Connective, SearchError, SearchSyntax, TextAnalysis, TextQuery};
 
 use super::arguments::{
     ANALYZED_BYTES_PER_STEP, charge_lexemes, read_stored_form, split_arguments,
@@ -13,7 +8,6 @@ use super::arguments::{
 use crate::SqlResult;
 use crate::SqlValue::{self, Bool, Int, Text};
 use crate::builtins::{CallContext, FunctionRegistry};
-use crate::differences::KnownDifference;
 use crate::value::text_query::{DEFAULT_LANGUAGE, TextQueryValue, report_query_error};
 
 /// The memory that the words of a query take for each of its bytes.
@@ -29,20 +23,8 @@ fn build_query(
     let text = text.str();
     context.spend(text.len())?;
     context.meter().check_memory(text.len() * QUERY_EXPANSION)?;
-    let mut query = TextQuery::analyze(language, text, syntax);
-    let mut native = None;
-    if context.session.catalog.has_postgres_rules {
-        check_stemmer(language).map_err(report_query_error)?;
-    } else {
-        context.session.warn_of(KnownDifference::NativeTextSearch);
-        let search = TextSearch::new(text, syntax, TextAnalysis::load(language, false));
-        native = Some(search.map_err(report_query_error)?);
-        // The native syntax is more lenient than PostgreSQL's. If only the native parser accepts
-        // the text, its plain words serve as the `tsquery`.
-        query = query.or_else(|_| TextQuery::analyze(language, text, SearchSyntax::Plain));
-    }
-    let query = query.map_err(report_query_error)?;
-    Ok(TextQueryValue { query, language: Some(language), native }.into_value())
+    let query = TextQuery::analyze(language, text, syntax).map_err(report_query_error)?;
+    Ok(TextQueryValue { query, language: Some(language) }.into_value())
 }
 
 /// Wraps a query that was computed from `operands`, and takes over their language.
@@ -54,7 +36,7 @@ fn derive_query(
     charge_lexemes(context, operands.iter().map(|it| it.measure().0).sum())?;
     let language = operands.iter().find_map(|it| it.text_query().language);
     let query = query.map_err(report_query_error)?;
-    Ok(TextQueryValue { query, language, native: None }.into_value())
+    Ok(TextQueryValue { query, language }.into_value())
 }
 
 fn join_queries(
@@ -76,20 +58,12 @@ fn test_match(
     let value = query.text_query();
     let stored = read_stored_form(document);
     charge_lexemes(context, stored.len())?;
-    if let (Text(text), Some(search)) = (document, &value.native) {
-        return Ok(Bool(search.matches([&**text])));
-    }
-    if !context.session.catalog.has_postgres_rules {
-        context.session.warn_of(KnownDifference::NativeTextSearch);
-    }
     // Tokenizing is charged above. Add the further work that a complex query takes.
     context.spend((value.query.work_factor() - 1) * stored.len() / ANALYZED_BYTES_PER_STEP)?;
     Ok(Bool(match document {
         // PostgreSQL converts text with the default configuration, not with that of the query.
-        Text(text) if context.session.catalog.has_postgres_rules => {
-            value.query.matches(&TextAnalysis::load(DEFAULT_LANGUAGE, true), text)
-        }
-        _ => value.query.matches(&TextAnalysis::load_for_vectors(value.source_language()), &stored),
+        Text(text) => value.query.matches(&TextAnalysis::load(DEFAULT_LANGUAGE, true), text),
+        _ => value.query.matches(&TextAnalysis::load_for_vectors(value.source_language()), stored),
     }))
 }
 

@@ -1,9 +1,6 @@
 //! Reads the arguments of `ts_rank` and `ts_rank_cd`. [`RankOptions`] computes the ranks.
-//!
-//! A *native* search is the form of a query that AeroDB's own text indexes use. A query has one
-//! only with `aerodb.postgres_rules` off.
 
-use aerodb_search::text::{RankOptions, TextAnalysis, TextQuery, TextVector};
+use aerodb_search::text::{RankOptions, TextQuery, TextVector};
 
 use super::arguments::{charge_lexemes, read_stored_form};
 use crate::builtins::{CallContext, FunctionRegistry};
@@ -50,20 +47,7 @@ fn read_arguments(context: &mut CallContext<'_, '_>, all: &[SqlValue]) -> SqlRes
     let value = arguments[1].text_query();
     let language = value.source_language();
     charge_lexemes(context, stored.len())?;
-    if let Some(search) = &value.native {
-        // Charge for testing the match: the work grows with the text and the query's complexity.
-        context.spend(stored.len() * value.query.work_factor() / 2)?;
-        // A native search also finds rows that PostgreSQL would not, for example by ignoring
-        // accents. They must not get the rank of a row that does not match.
-        if !value.query.matches(&TextAnalysis::load_for_vectors(language), &stored)
-            && search.matches([&*stored])
-        {
-            context.spend(stored.len() + search.words().len() * stored.len() / 16)?;
-            let (vector, query) = search.convert_for_ranking(&stored);
-            return Ok(RankArguments { options, vector, query });
-        }
-    }
-    let vector = TextVector::read_stored(language, &stored);
+    let vector = TextVector::read_stored(language, stored);
     Ok(RankArguments { options, vector, query: value.query.clone() })
 }
 
@@ -78,13 +62,8 @@ fn rank_covers(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sql
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
-    const OF_VECTOR: &str =
+    const SIGNATURES: &str =
         "tsvector, tsquery, int4 = 0 -> float4; float4[], tsvector, tsquery, int4 = 0 -> float4";
-    const OF_TEXT: &str =
-        "text, tsquery, int4 = 0 -> float4; float4[], text, tsquery, int4 = 0 -> float4";
-    // With `aerodb.postgres_rules` off, a `tsvector` is represented as `text`.
-    r.add_with_rules("ts_rank", OF_VECTOR, rank);
-    r.add_with_rules("ts_rank_cd", OF_VECTOR, rank_covers);
-    r.add_without_rules("ts_rank", OF_TEXT, rank);
-    r.add_without_rules("ts_rank_cd", OF_TEXT, rank_covers);
+    r.add("ts_rank", SIGNATURES, rank);
+    r.add("ts_rank_cd", SIGNATURES, rank_covers);
 }

@@ -1,11 +1,8 @@
 //! The functions and operators that build, change and take apart a `tsvector`.
-//!
-//! Overloads *with rules* apply when `aerodb.postgres_rules` is on. Those *without rules* represent
-//! a `tsvector` as text, with one line for each source string.
 
 use std::collections::BTreeSet;
 
-use aerodb_search::text::{TextLanguage, TextVector, WEIGHT_MARKS};
+use aerodb_search::text::{TextLanguage, TextVector, WEIGHT_MARKS, is_source_text};
 
 use super::arguments::{charge_lexemes, find_language, read_stored_form, split_arguments};
 use super::json_tokens::{JsonTokenKind, split_json};
@@ -13,7 +10,7 @@ use crate::builtins::{CallContext, FunctionRegistry};
 use crate::sqlstate::{
     INVALID_PARAMETER_VALUE, NULL_VALUE_NOT_ALLOWED, ZERO_LENGTH_CHARACTER_STRING,
 };
-use crate::value::structured::build_text_vector;
+use crate::value::structured::{build_source_vector, build_text_vector};
 use crate::value::text_query::DEFAULT_LANGUAGE;
 use crate::{JsonValue, SqlResult, SqlType, SqlValue, StructuredType};
 
@@ -32,22 +29,16 @@ fn find_weight(label: &SqlValue) -> SqlResult<usize> {
 fn read_vector(context: &mut CallContext<'_, '_>, vector: &SqlValue) -> SqlResult<TextVector> {
     let stored = read_stored_form(vector);
     charge_lexemes(context, stored.len())?;
-    Ok(TextVector::read_stored(DEFAULT_LANGUAGE, &stored))
+    Ok(TextVector::read_stored(DEFAULT_LANGUAGE, stored))
 }
 
-/// Builds the `tsvector` of `strings`, in the representation of the call's result type.
+/// Builds the `tsvector` of `strings`.
 fn convert_strings(
     context: &mut CallContext<'_, '_>,
     language: TextLanguage,
     strings: &[&str],
     analyze: fn(TextLanguage, &[&str]) -> TextVector,
 ) -> SqlResult<SqlValue> {
-    // Without rules, the strings are kept as lines. Control characters are blanked, because they
-    // would be read as line breaks or weight marks.
-    if *context.result == SqlType::Text {
-        let lines = strings.iter().map(|it| it.replace(char::is_control, " ") + "\n");
-        return Ok(SqlValue::text(lines.collect::<String>()));
-    }
     charge_lexemes(context, strings.iter().map(|it| it.len()).sum())?;
     Ok(build_text_vector(&analyze(language, strings)))
 }
@@ -142,16 +133,33 @@ fn edit_vector(
     Ok(build_text_vector(&vector))
 }
 
-/// Implements `setweight` on the text representation, by replacing each line's weight mark.
-fn set_source_weight(_: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
-    let mark = WEIGHT_MARKS[find_weight(&arguments[1])?];
+/// `setweight(vector, weight)`. Source text stays unanalyzed, and gets new weight marks.
+fn set_weight(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+    let weight = find_weight(&arguments[1])?;
+    let stored = read_stored_form(&arguments[0]);
+    if !is_source_text(stored) {
+        return Ok(build_text_vector(&read_vector(context, &arguments[0])?.with_weight(weight)));
+    }
+    charge_lexemes(context, stored.len())?;
     let mut weighted = String::new();
-    for line in arguments[0].str().lines() {
-        weighted.push(mark);
+    for line in stored.lines() {
+        weighted.push(WEIGHT_MARKS[weight]);
         weighted.extend(line.split(WEIGHT_MARKS));
         weighted.push('\n');
     }
-    Ok(SqlValue::text(weighted))
+    Ok(build_source_vector(weighted))
+}
+
+/// `vector || vector`. If both are source text, it stays unanalyzed.
+fn concatenate(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+    let left = read_stored_form(&arguments[0]);
+    let right = read_stored_form(&arguments[1]);
+    if is_source_text(left) && is_source_text(right) {
+        charge_lexemes(context, left.len() + right.len())?;
+        return Ok(build_source_vector(format!("{}\n{}\n", left.trim_end(), right.trim_end())));
+    }
+    let first = read_vector(context, &arguments[0])?;
+    Ok(build_text_vector(&first.concatenate(read_vector(context, &arguments[1])?)))
 }
 
 /// `unnest(tsvector)`.
@@ -172,30 +180,24 @@ fn list_entries(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
 }
 
 fn register_conversions(r: &mut FunctionRegistry) {
-    r.add_without_rules(
-        "to_tsvector",
-        "text -> text; text, text -> text; jsonb -> text; text, jsonb -> text; json -> text; \
-         text, json -> text",
-        |c, a| convert_document(c, a, &[JsonTokenKind::String]),
-    );
-    r.add_with_rules(
+    r.add(
         "to_tsvector",
         "text -> tsvector; text, text -> tsvector; jsonb -> tsvector; text, jsonb -> tsvector; \
          json -> tsvector; text, json -> tsvector",
         |c, a| convert_document(c, a, &[JsonTokenKind::String]),
     );
-    r.add_with_rules(
+    r.add(
         "jsonb_to_tsvector",
         "jsonb, jsonb -> tsvector; text, jsonb, jsonb -> tsvector",
         convert_filtered,
     );
-    r.add_with_rules(
+    r.add(
         "json_to_tsvector",
         "json, jsonb -> tsvector; text, json, jsonb -> tsvector",
         convert_filtered,
     );
-    r.add_with_rules("array_to_tsvector", "text[] -> tsvector", collect_lexemes);
-    r.add_with_rules("tsvector_to_array", "tsvector -> text[]", |c, a| {
+    r.add("array_to_tsvector", "text[] -> tsvector", collect_lexemes);
+    r.add("tsvector_to_array", "tsvector -> text[]", |c, a| {
         let vector = read_vector(c, &a[0])?;
         c.collect(vector.entries().map(|(lexeme, _)| Ok(SqlValue::text(lexeme))))
     });
@@ -208,11 +210,8 @@ fn register_conversions(r: &mut FunctionRegistry) {
 
 pub(super) fn register(r: &mut FunctionRegistry) {
     register_conversions(r);
-    r.add_without_rules("setweight", "text, text -> text", set_source_weight);
-    r.add_with_rules("setweight", "tsvector, text -> tsvector", |c, a| {
-        Ok(build_text_vector(&read_vector(c, &a[0])?.with_weight(find_weight(&a[1])?)))
-    });
-    r.add_with_rules("setweight", "tsvector, text, text[] -> tsvector", |c, a| {
+    r.add("setweight", "tsvector, text -> tsvector", set_weight);
+    r.add("setweight", "tsvector, text, text[] -> tsvector", |c, a| {
         let weight = find_weight(&a[1])?;
         let chosen = read_lexeme_set(&a[2]);
         edit_vector(c, &a[0], |lexeme, positions| {
@@ -222,21 +221,17 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             true
         })
     });
-    r.add_with_rules("strip", "tsvector -> tsvector", |c, a| {
+    r.add("strip", "tsvector -> tsvector", |c, a| {
         edit_vector(c, &a[0], |_, positions| {
             positions.clear();
             true
         })
     });
-    r.add_with_rules(
-        "ts_delete",
-        "tsvector, text -> tsvector; tsvector, text[] -> tsvector",
-        |c, a| {
-            let deleted = read_lexeme_set(&a[1]);
-            edit_vector(c, &a[0], |lexeme, _| !deleted.contains(lexeme))
-        },
-    );
-    r.add_with_rules("ts_filter", "tsvector, text[] -> tsvector", |c, a| {
+    r.add("ts_delete", "tsvector, text -> tsvector; tsvector, text[] -> tsvector", |c, a| {
+        let deleted = read_lexeme_set(&a[1]);
+        edit_vector(c, &a[0], |lexeme, _| !deleted.contains(lexeme))
+    });
+    r.add("ts_filter", "tsvector, text[] -> tsvector", |c, a| {
         let kept = a[1].items().iter().map(find_weight).collect::<SqlResult<BTreeSet<_>>>()?;
         edit_vector(c, &a[0], |_, positions| {
             positions.retain(|it| kept.contains(&it.1));
@@ -246,7 +241,5 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add_typed("length", "tsvector -> int4", |c, a| {
         Ok(SqlValue::Int(read_vector(c, &a[0])?.entries().count() as i64))
     });
-    r.add_typed("||", "tsvector, tsvector -> tsvector", |c, a| {
-        Ok(build_text_vector(&read_vector(c, &a[0])?.concatenate(read_vector(c, &a[1])?)))
-    });
+    r.add_typed("||", "tsvector, tsvector -> tsvector", concatenate);
 }

@@ -10,6 +10,7 @@
 
 mod generated_values;
 mod steps;
+mod text_indexes;
 mod unique_keys;
 
 use std::sync::Arc;

@@ -23,6 +23,7 @@ use aerodb_proto::{
 
 use super::super::errors::convert_error;
 use super::super::{ownership, stored};
+use super::text_indexes;
 use crate::routes::admin::policies::find_collection;
 use crate::routes::admin::project::collections::CollectionDefinition;
 use crate::routes::admin::project::policies;
@@ -35,7 +36,7 @@ const BATCH_SOURCE_BYTES_MAX: usize = 64 << 10;
 const REFUSED_REBUILD: &str = "the JSON Schema, indexes and references";
 
 /// One atomic change.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct UpgradeCommand {
     /// The changes of policies, indexes and collection settings.
     pub(super) changes: Vec<Change>,
@@ -77,6 +78,14 @@ pub(super) struct UpgradeStep {
 }
 
 impl UpgradeStep {
+    /// Adds `changes` to the command, which is repeated without them if the leader refuses it.
+    fn add_optional_changes(&mut self, changes: Vec<Change>) {
+        if !changes.is_empty() {
+            self.fallbacks.insert(0, self.command.clone());
+            self.command.changes.extend(changes);
+        }
+    }
+
     /// Whether `next` can become part of this step's command. Only a step that changes a
     /// collection has fallbacks. It stays separate, so that its refusal affects no other table.
     fn can_join(&self, next: &Self) -> bool {
@@ -94,7 +103,7 @@ pub(super) fn plan_steps(state: &ApiState, view: &StateView) -> Result<Vec<Upgra
     let upgrade = plan_upgrade(&catalog).map_err(|error| convert_error(&error))?;
     let mut steps: Vec<UpgradeStep> = Vec::new();
     for (record, new) in &upgrade.tables {
-        let step = plan_step(state, view, new, |mut translation| {
+        let mut step = plan_step(state, view, new, |mut translation| {
             translation.findings.extend_from_slice(&new.row_checks);
             let mut table = record.clone();
             table.translation = Some(Box::new(translation));
@@ -105,6 +114,10 @@ pub(super) fn plan_steps(state: &ApiState, view: &StateView) -> Result<Vec<Upgra
             };
             ChangeSql { tables: vec![change], ..ChangeSql::default() }
         })?;
+        if record.translation.is_none() {
+            let live = find_collection(view, &new.plan.name)?;
+            step.add_optional_changes(text_indexes::list_extra_builds(&live, &new.plan));
+        }
         match steps.last_mut() {
             Some(last) if last.can_join(&step) => {
                 last.command.records.tables.extend(step.command.records.tables);
@@ -223,10 +236,11 @@ struct CurrentOwners {
 impl CurrentOwners {
     fn find(view: &StateView, live: &Collection, new: &NewTranslation) -> Result<Self, Problem> {
         let name = &new.plan.name;
-        // Older releases did not record their translation. They derived the same indexes and
-        // references as this one, and their JSON Schema is the one that the collection has.
+        // Older releases did not record their translation. Apart from text indexes, they derived
+        // the same indexes and references as this one, and their JSON Schema is the collection's.
         let mut in_force = ownership::read_recorded(view, name).unwrap_or_else(|| {
             let mut assumed = new.plan.clone();
+            text_indexes::restore_earlier_forms(&mut assumed.indexes, live);
             if let Some(schema) = &live.schema
                 && !assumed.schema.is_empty()
             {

@@ -2,6 +2,7 @@
 //! fields use document filter semantics, which this module defines.
 
 use aerodb_engine::json::Value;
+use aerodb_engine::sql::interpreter::SqlType;
 use aerodb_engine::sql::translate_like;
 
 use super::reader::array_elements;
@@ -48,7 +49,9 @@ fn compare(
     if !is_index {
         types.check(path)?;
         let column = types.find_typed_column(compared.column())?;
-        if let Some(column) = column.filter(|_| types.has_postgres_rules)
+        // PostgreSQL cannot search an array. Without its rules, the native search does.
+        if let Some(column) = column
+            && (types.has_postgres_rules || !matches!(column.column_type, SqlType::Array(_)))
             && let Some(search) = compared.to_postgres_search(column.column_type)?
         {
             if let Some(comparison) = compared.to_json_search(column.column_type, &search) {
@@ -56,11 +59,6 @@ fn compare(
                 return filter.map_err(|error| QuerySyntaxError::from_sql(path, &error));
             }
             postgres_analysis = Some(search.analysis().name());
-        }
-        if column.as_ref().is_some_and(|it| compared.searches_json(it.column_type)) {
-            let message = "this request cannot search a whole JSON column: search a path in it, \
-                           such as `data->>title`";
-            return Err(QuerySyntaxError { code: "0A000", ..QuerySyntaxError::new(path, message) });
         }
         if let Some(column) = column
             && let Some(comparison) = compared.to_comparison(column.column_type, types.now_ms)?

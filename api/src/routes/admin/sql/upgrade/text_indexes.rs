@@ -1,0 +1,71 @@
+//! Keeps the text searches of SQL and `/rest/v1` indexed after the upgrade to feature level 10.
+//!
+//! Without `aerodb.postgres_rules`, earlier releases searched with the analysis of the document
+//! API. Searches now need a *lexeme index*, which has PostgreSQL's analysis.
+
+use aerodb_engine::index::name_analysis;
+use aerodb_engine::prepare::define_text_index;
+use aerodb_engine::search::text::{TextAnalysis, TextLanguage, TokenizerVersion};
+use aerodb_proto::catalog_change::Change;
+use aerodb_proto::{
+    Collection, CreateIndex, Index, IndexState, NativeTable, REPLACES_BY_NAME, TextField, TextIndex,
+};
+
+/// Changes the text indexes in `derived` into those that an earlier release has built on `live`.
+pub(super) fn restore_earlier_forms(derived: &mut Vec<Index>, live: &Collection) {
+    derived.retain_mut(|index| {
+        let Some(text) = &mut index.text else { return true };
+        let built = live.indexes.iter().find(|it| it.name == index.name);
+        let Some(built) = built.and_then(|it| it.text.as_ref()) else { return false };
+        if name_analysis(built) != name_analysis(text) {
+            text.clone_from(built);
+        }
+        true
+    });
+}
+
+/// The builds that `live` needs besides those of its new `translation`.
+pub(super) fn list_extra_builds(live: &Collection, translation: &NativeTable) -> Vec<Change> {
+    let mut builds: Vec<Index> = Vec::new();
+    for index in live.indexes.iter().filter(|it| it.state() == IndexState::Ready) {
+        let Some(text) = &index.text else { continue };
+        let Some(analysis) = TextAnalysis::from_name(&name_analysis(text)) else { continue };
+        if analysis.is_postgres() {
+            // Earlier releases had other stems for Finnish, and refused to search them.
+            if analysis.language() == TextLanguage::Finnish {
+                let name = index.name.clone();
+                builds.push(Index { name, replaces: REPLACES_BY_NAME, ..Index::default() });
+            }
+        } else if translation.indexes.iter().all(|derived| derived.name != index.name) {
+            // This index was created without SQL, so the translation has no lexeme index for it.
+            for (position, field) in text.fields.iter().enumerate() {
+                let text = define_lexeme_index(live, &field.path, analysis.language());
+                let mut known = live.indexes.iter().chain(&translation.indexes).chain(&builds);
+                if text.is_some() && known.all(|it| it.text != text) {
+                    let name = format!("lexemes_{}_{position}", index.id);
+                    let filter = index.filter.clone();
+                    builds.push(Index { name, text, filter, ..Index::default() });
+                }
+            }
+        }
+    }
+    let create = |index: Index| {
+        Change::CreateIndex(CreateIndex { collection: live.name.clone(), index: Some(index) })
+    };
+    builds.into_iter().map(create).collect()
+}
+
+/// The lexeme index on the field at `path`, if that is a column.
+fn define_lexeme_index(
+    table: &Collection,
+    path: &str,
+    language: TextLanguage,
+) -> Option<TextIndex> {
+    let column = table.sql_table.as_ref()?.columns.iter().find(|column| column.name == path)?;
+    let version = if column.sql_type == "tsvector" {
+        TokenizerVersion::PostgresVector
+    } else {
+        TokenizerVersion::Postgres
+    };
+    Some(define_text_index(language, version, vec![TextField { path: path.to_owned(), weight: 1 }]))
+}

@@ -317,13 +317,15 @@ fn correct_expression(record: &mut SqlTableSchema) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upgrade_reports_stale_generated_values_with_their_repair() {
+async fn an_upgrade_repairs_stale_generated_values_or_reports_them() {
     let api = TestApi::start().await;
     api.run_sql(
         "create table scores (
            id int primary key,
            half numeric generated always as (id / 2.0) stored,
-           capped int generated always as (least(id, 1499)) stored)",
+           repaired int generated always as (least(id, 1499)) stored,
+           capped int unique generated always as (id + id / 1500 * 1499) stored);
+         create table prizes (score int references scores (capped))",
     )
     .await;
     api.run_sql("insert into scores (id) select generate_series(1, 1500)").await;
@@ -333,10 +335,81 @@ async fn an_upgrade_reports_stale_generated_values_with_their_repair() {
     let warnings = api.wait_for_warnings("generated_value_stale").await;
     let [warning] = &warnings[..] else { panic!("{warnings:?}") };
     assert_eq!(warning["object"], "column capped of scores");
-    assert_eq!(api.run_sql("select max(capped) from scores").await, json!([[1499]]));
+    assert_eq!(
+        api.run_sql("select max(repaired), max(capped) from scores").await,
+        json!([[1500, 2999]])
+    );
 
     api.run_sql(warning["sql"].as_str().unwrap()).await;
     assert!(api.wait_for_warnings("generated_value_stale").await.is_empty());
-    assert_eq!(api.run_sql("select max(capped) from scores").await, json!([[1500]]));
+    assert_eq!(api.run_sql("select max(capped) from scores").await, json!([[3000]]));
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_fires_no_trigger_and_keeps_values_that_it_cannot_reproduce() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "create table draws (
+           id int primary key,
+           luck float8 generated always as (random()) stored,
+           total int generated always as (id + 1499) stored check (id <> 2 or total = 1501));
+         create function refuse() returns trigger language plpgsql as $$ begin
+           raise exception 'no updates';
+         end $$;
+         create trigger frozen before update on draws for each row execute function refuse()",
+    )
+    .await;
+    api.run_sql("insert into draws (id) values (1), (2), (3)").await;
+    let luck = api.run_sql("select luck from draws order by id").await;
+    api.edit_record("draws", correct_expression, Vec::new()).await;
+
+    api.run_upgrade().await;
+    assert_eq!(api.wait_for_warnings("generated_value_stale").await.len(), 2);
+    assert_eq!(api.run_sql("select luck from draws order by id").await, luck);
+    let totals = api.run_sql("select total from draws order by id").await;
+    assert_eq!(totals, json!([[1501], [1501], [1503]]));
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upgrade_builds_the_indexes_that_text_searches_need() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "create table posts (id int primary key, title text, body text, words tsvector);
+         create index body on posts using gin (to_tsvector('english', body));
+         create index words on posts using gin (words)",
+    )
+    .await;
+    // Restore the indexes of feature level 9, and add one that SQL does not own.
+    let mut changes = Vec::new();
+    for name in ["body_lexemes", "words"] {
+        let drop = DropIndex { collection: "posts".to_owned(), name: name.to_owned() };
+        changes.push(Change::DropIndex(drop));
+    }
+    for name in ["words", "title"] {
+        let body = json!({ "name": name, "text": [name] }).to_string();
+        let index = aerodb_engine::prepare::index(body.as_bytes(), api.state.limits()).unwrap();
+        let create = CreateIndex { collection: "posts".to_owned(), index: Some(index) };
+        changes.push(Change::CreateIndex(create));
+    }
+    api.edit_record("posts", remove_typed_records, changes).await;
+
+    api.run_upgrade().await;
+    let table = api.state.local().unwrap().collection("posts").unwrap();
+    let mut indexed = Vec::new();
+    for text in table.indexes.iter().filter_map(|index| index.text.as_ref()) {
+        let analysis = aerodb_engine::index::name_analysis(text);
+        indexed.push(format!("{} {analysis}", text.fields[0].path));
+    }
+    indexed.sort();
+    let expected = [
+        "body english",
+        "body postgresql:english",
+        "title english",
+        "title postgresql:english",
+        "words tsvector:english",
+    ];
+    assert_eq!(indexed, expected);
     api.end().await;
 }

@@ -77,8 +77,13 @@ impl GeneratedColumn {
 
     /// The statement that computes the stale values again.
     pub fn render_repair(&self) -> String {
-        let RowSelection { table, filter, .. } = &self.stale_rows;
-        format!("update {table} set {} = default where {filter};", quote_name(&self.name))
+        self.render_update(&self.stale_rows.filter) + ";"
+    }
+
+    /// The statement that computes the values of the rows that meet `condition` again.
+    pub fn render_update(&self, condition: &str) -> String {
+        let table = &self.stale_rows.table;
+        format!("update {table} set {} = default where {condition}", quote_name(&self.name))
     }
 }
 

@@ -90,14 +90,14 @@ fn describe_findings(collection: &Collection, translation: &SqlTranslation) -> V
             SqlUpgradeOutcome::ValuesPending => (
                 AdvisorKind::GeneratedValueStale,
                 AdvisorSeverity::Info,
-                "An upgrade is comparing the stored values with their expressions.",
+                "An upgrade is computing outdated values again.",
             ),
             SqlUpgradeOutcome::ValuesStale => (
                 AdvisorKind::GeneratedValueStale,
                 AdvisorSeverity::Warning,
-                "An upgrade can correct the result of a function, but rewrites no rows. The fix \
-                 updates them, which fires triggers and webhooks, and then repeats this check. For \
-                 a large table, run it with `aerodb sql --batched`.",
+                "The fix updates the rows, which fires triggers and webhooks, and then repeats \
+                 this check. For a large table, run it with `aerodb sql --batched`. Some stored \
+                 values may differ from the result of the column's expression.",
             ),
         };
         // For outcomes that are not about a policy, the field `policy` describes the definition.

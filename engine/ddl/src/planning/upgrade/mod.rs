@@ -9,6 +9,7 @@
 
 mod policy_owners;
 mod row_checks;
+mod value_repairs;
 
 use std::collections::BTreeMap;
 
@@ -20,6 +21,7 @@ use aerodb_sql::SqlResult;
 pub use policy_owners::{InferredOwners, infer_policy_owners};
 pub(super) use row_checks::repeat_row_checks;
 pub use row_checks::{KeyConversion, plan_key_conversion};
+pub use value_repairs::find_repair_obstacle;
 
 use super::load::find_table_key;
 use super::ownership::{OBJECTS, avoid_names, is_untranslated};

@@ -40,7 +40,8 @@ impl SqlSession<'_> {
         assigned: &mut Vec<&'t TableField>,
     ) -> SqlResult<()> {
         for (at, program) in list_generated(table) {
-            if self.catalog.triggers(table).iter().any(can_change_updated_row)
+            if (!self.host.skips_triggers()
+                && self.catalog.triggers(table).iter().any(can_change_updated_row))
                 || self.reads_any_field(table, program, assigned)?
             {
                 assigned.push(&table.column_fields[at]);

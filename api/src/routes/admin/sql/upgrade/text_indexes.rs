@@ -27,7 +27,7 @@ pub(super) fn restore_earlier_forms(derived: &mut Vec<Index>, live: &Collection)
 /// The builds that `live` needs besides those of its new `translation`.
 pub(super) fn list_extra_builds(live: &Collection, translation: &NativeTable) -> Vec<Change> {
     let mut builds: Vec<Index> = Vec::new();
-    for index in live.indexes.iter().filter(|it| it.state() == IndexState::Ready) {
+    for index in live.indexes.iter().filter(|it| it.state() != IndexState::Failed) {
         let Some(text) = &index.text else { continue };
         let Some(analysis) = TextAnalysis::from_name(&name_analysis(text)) else { continue };
         if analysis.is_postgres() {

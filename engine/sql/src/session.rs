@@ -280,8 +280,7 @@ impl<'a> SqlSession<'a> {
                 }
                 let read = |(name, input, _): (&str, &SqlType, bool)| {
                     let Some(text) = arguments.find_member(name) else { return Ok(None) };
-                    let has_dimensions = session.catalog.has_postgres_rules
-                        && input.element().is_some_and(SqlType::is_json);
+                    let has_dimensions = input.element().is_some_and(SqlType::is_json);
                     let value = if has_dimensions {
                         let json = SqlValue::parse_within(text, &SqlType::Json, charge)?;
                         json.populate(input, &SqlValue::Null, charge)

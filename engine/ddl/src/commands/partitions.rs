@@ -79,7 +79,7 @@ impl DefinitionReader {
         // Ranges are usually added by a scheduled function, which cannot define anything here.
         let advice = "; functions cannot add any, so give later rows a DEFAULT partition";
         message.extend((method == "range").then_some(advice));
-        if method == "hash" || !self.model.postgres_rules {
+        if method == "hash" {
             message.push_str("; row triggers see one table too");
         }
         self.notify("warning", message);

@@ -282,7 +282,7 @@ impl SqlSession<'_> {
         is_strict: bool,
         discards_rows: bool,
     ) -> SqlResult<()> {
-        let counts_rows = self.catalog.has_postgres_rules && run.program.reads_row_count;
+        let counts_rows = run.program.reads_row_count;
         let rows_max = match query {
             _ if into.is_empty() => 0,
             // `EXECUTE` runs its query to the end, and counts all rows.

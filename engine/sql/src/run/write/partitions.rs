@@ -1,8 +1,5 @@
 //! Row triggers on a partitioned table. They see the name of the row's partition, and an update
 //! that moves a row to another partition fires them as a delete and an insert.
-//!
-//! This applies only with `aerodb.postgres_rules`. Without it, triggers see the partitioned table
-//! itself, as in released versions.
 
 use super::PendingWrite;
 use crate::{SqlResult, SqlSession, SqlTable, SqlType, SqlValue, TablePartition};
@@ -17,15 +14,12 @@ impl PendingWrite<'_> {
 
 impl SqlSession<'_> {
     /// Returns the partition whose bounds contain `row`, or else the `DEFAULT` partition, which has
-    /// no condition. Always returns `None` without the setting `aerodb.postgres_rules`.
+    /// no condition.
     pub(in crate::run) fn find_partition<'t>(
         &mut self,
         table: &'t SqlTable,
         row: &[SqlValue],
     ) -> SqlResult<Option<&'t TablePartition>> {
-        if !self.catalog.has_postgres_rules {
-            return Ok(None);
-        }
         let mut default = None;
         // Partitions are usually named by date, and recent ones receive the most writes.
         for (at, partition) in table.definition.partitions.iter().enumerate().rev() {

@@ -6,10 +6,11 @@
 use aerodb_proto::SqlEventTrigger;
 use aerodb_sql::{ErrorKind, SqlError, SqlResult, sqlstate};
 
+use super::event_commands::TableCreation;
 use super::reader::{DefinitionReader, read_owner};
 use crate::model::names::is_app_schema;
-use crate::model::{ValueSource, choose_name, describe_key};
-use crate::rendering::{quote_key, quote_string};
+use crate::model::{choose_name, describe_key};
+use crate::rendering::quote_key;
 use crate::syntax::cursor::{StatementCursor, advise, exceed, refuse};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
@@ -22,33 +23,6 @@ const CREATE_TABLE_AS: &str = "CREATE TABLE AS";
 const TABLE_TAGS: [&str; 3] = [CREATE_TABLE, CREATE_TABLE_AS, "SELECT INTO"];
 const SUPPORTED_EVENTS: &str = "Use ON ddl_command_end WHEN TAG IN ('CREATE TABLE', 'CREATE TABLE \
     AS'). For other commands, run the function's statements in each migration.";
-
-/// A command that creates a table.
-#[derive(Clone)]
-pub(crate) struct TableCreation {
-    tag: &'static str,
-    table: ObjectKey,
-}
-
-impl TableCreation {
-    /// The definition of `pg_event_trigger_ddl_commands()` while the command's triggers run.
-    pub(super) fn render_commands_function(&self) -> String {
-        let schema = quote_string(&self.table.0);
-        let name = quote_string(&self.table.1);
-        let relation = quote_string(&quote_key(&self.table));
-        let query = format!(
-            "select 'pg_catalog.pg_class'::regclass::oid, {relation}::regclass::oid, 0, '{}', \
-             'table', {schema}, pg_catalog.format('%I.%I', {schema}, {name}), false",
-            self.tag
-        );
-        format!(
-            "create function pg_event_trigger_ddl_commands() returns table (classid oid, \
-             objid oid, objsubid int, command_tag text, object_type text, schema_name text, \
-             object_identity text, in_extension boolean) language sql stable as {}",
-            quote_string(&query)
-        )
-    }
-}
 
 fn function_key(trigger: &SqlEventTrigger) -> ObjectKey {
     (trigger.function_schema.clone(), trigger.function_name.clone())
@@ -182,47 +156,20 @@ impl DefinitionReader {
     /// Applies a statement other than a block, and fires its event triggers.
     pub(super) fn apply_with_event_triggers(&mut self, text: &str) -> SqlResult<()> {
         let creation = self.read_table_creation(text);
+        self.copied_parts.clear();
         self.apply_plain(text)?;
-        let Some(creation) = creation else { return Ok(()) };
+        let Some(mut creation) = creation else { return Ok(()) };
         if self.firing_command.is_some() {
             return Err(refuse(
                 "CREATE TABLE in an event trigger",
                 "Create the table in a migration.",
             ));
         }
+        creation.add_subcommands(&self.model, &self.copied_parts);
         for trigger in self.model.event_triggers.clone() {
             if !trigger.is_disabled && trigger.tags.iter().any(|tag| tag == creation.tag) {
-                self.warn_of_missing_commands(&trigger, &creation.table)?;
                 self.run_event_function(&function_key(&trigger), &creation)?;
             }
-        }
-        Ok(())
-    }
-
-    /// Warns if PostgreSQL would also report indexes or sequences of the new table `key`, unless
-    /// the trigger's function selects only tables.
-    fn warn_of_missing_commands(
-        &mut self,
-        trigger: &SqlEventTrigger,
-        key: &ObjectKey,
-    ) -> SqlResult<()> {
-        let body = self.find_event_trigger_body(&function_key(trigger))?.to_lowercase();
-        let selects_only_tables = (body.contains("'table'") || body.contains("'create table'"))
-            && !body.contains("index'")
-            && !body.contains("sequence'");
-        if selects_only_tables || !body.contains("pg_event_trigger_ddl_commands") {
-            return Ok(());
-        }
-        let Some(table) = self.model.tables.get(key) else { return Ok(()) };
-        let has_sequence = table.columns.iter().any(|column| {
-            matches!(column.source, ValueSource::Identity { .. } | ValueSource::Sequence(_))
-        });
-        if has_sequence || !table.primary_key.is_empty() || !table.indexes.is_empty() {
-            let message = format!(
-                "event trigger \"{}\" sees no rows for the indexes and sequences of a new table",
-                trigger.name
-            );
-            self.notify("warning", message);
         }
         Ok(())
     }
@@ -240,7 +187,7 @@ impl DefinitionReader {
         cursor.eat("if not exists");
         let table = cursor.read_key().ok()?;
         let tag = if cursor.is_at("as") { CREATE_TABLE_AS } else { CREATE_TABLE };
-        (!self.model.has_relation(&table)).then_some(TableCreation { tag, table })
+        (!self.model.has_relation(&table)).then(|| TableCreation::new(tag, table))
     }
 
     /// Runs `function` for a new table of `schema` in a copy of the definitions, and returns
@@ -256,7 +203,7 @@ impl DefinitionReader {
         let table = locate(&choose_name("event_trigger", "", "probe", is_taken));
         let mut copy = self.clone();
         copy.apply_plain(&format!("create table {} (id uuid primary key)", quote_key(&table)))?;
-        let creation = TableCreation { tag: CREATE_TABLE, table };
+        let creation = TableCreation::new(CREATE_TABLE, table);
         let result = copy.run_event_function(function, &creation);
         self.steps = copy.steps;
         result?;

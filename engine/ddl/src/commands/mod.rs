@@ -12,6 +12,7 @@ pub(crate) mod database_settings;
 pub(crate) mod dependencies;
 mod domains;
 mod drops;
+mod event_commands;
 mod event_triggers;
 mod foreign_tables;
 pub(crate) mod grants;

@@ -75,7 +75,9 @@ pub(crate) struct DefinitionReader {
     /// The statements come from project files, which list every constraint inside its table.
     pub(crate) is_reading_files: bool,
     /// The command whose event trigger is running.
-    pub(crate) firing_command: Option<super::event_triggers::TableCreation>,
+    pub(crate) firing_command: Option<super::event_commands::TableCreation>,
+    /// One entry for each `LIKE` clause of the current statement.
+    pub(crate) copied_parts: Vec<super::event_commands::CopiedParts>,
     /// The `search_path` that an earlier statement has set, for `FROM CURRENT`.
     search_path: Option<Vec<String>>,
     /// The work so far, which counts against [`DEFINITION_STEPS_MAX`].
@@ -98,6 +100,7 @@ impl DefinitionReader {
             is_public_dropped: false,
             is_reading_files: false,
             firing_command: None,
+            copied_parts: Vec::new(),
             search_path: None,
             steps: 0,
         }

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use aerodb_sql::names::apply_edits;
 use aerodb_sql::{OutlineKind, SqlError, SqlResult, SqlType, StatementOutline, sqlstate};
 
+use super::event_commands::CopiedParts;
 use super::materialized_views::split_creation;
 use super::reader::DefinitionReader;
 use super::script::{classify_script, find_block_body};
@@ -65,6 +66,7 @@ impl DefinitionReader {
         self.spend(source.columns.len() + source.indexes.len())?;
         // The kind of each copied part, its name in the source, and its name in the copy.
         let mut parts = Vec::new();
+        let mut has_expressions = false;
         for mut column in source.columns.clone() {
             parts.push((PartKind::Column, column.name.clone(), column.name.clone()));
             self.require_new_column(key, &column.name)?;
@@ -82,11 +84,14 @@ impl DefinitionReader {
                 }
                 _ => ValueSource::Plain,
             };
+            has_expressions |=
+                !matches!(column.source, ValueSource::Plain | ValueSource::Identity { .. });
             self.edit_table(key, USE_COLLECTION_API)?.columns.push(column);
         }
         if included.contains("constraints") {
             let checks = source.checks.iter().filter(|check| check.name != BOUNDS_CHECK).cloned();
             for check in checks {
+                has_expressions = true;
                 parts.push((PartKind::Constraint, check.name.clone(), check.name.clone()));
                 self.edit_table(key, USE_COLLECTION_API)?.checks.push(check);
             }
@@ -107,6 +112,9 @@ impl DefinitionReader {
             index.origin = self.origin;
             self.edit_table(key, USE_COLLECTION_API)?.indexes.push(index);
         }
+        let indexes = parts.iter().filter(|(kind, ..)| *kind == PartKind::Index);
+        let indexes = indexes.map(|(.., name)| name.clone()).collect();
+        self.copied_parts.push(CopiedParts { has_expressions, indexes });
         if included.contains("comments") {
             let original = ObjectName::Relation(from);
             let copy = ObjectName::Relation(key.clone());

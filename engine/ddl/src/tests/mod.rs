@@ -487,18 +487,6 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
              begin return (select min(name) from pgsodium.key); end $$",
             "peek uses pgsodium.key",
         ),
-        (
-            "create function watch() returns event_trigger language plpgsql
-               as $$ declare command record; begin
-                 for command in select * from pg_event_trigger_ddl_commands() loop
-                   null;
-                 end loop;
-               end $$;
-             create event trigger watch on ddl_command_end
-               when tag in ('CREATE TABLE') execute function watch();
-             create table t (a int primary key)",
-            "no rows for the indexes",
-        ),
         ("revoke all on notes_position_seq from anon", "on sequences is not enforced"),
         ("revoke all on notes from service_role", "service_role is not enforced"),
         ("revoke all on function touch from service_role", "service_role is not enforced"),

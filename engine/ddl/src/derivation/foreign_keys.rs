@@ -112,8 +112,9 @@ pub(super) fn list_referrers(model: &DefinitionModel, target: &ObjectKey) -> Vec
     tables.map(|(key, _)| model.name_collection(key)).collect()
 }
 
-/// The condition for the rows of the table `alias` that violate a key to `target`.
-pub(crate) fn render_violation(key: &SqlForeignKey, alias: &str, target: &ObjectKey) -> String {
+/// The condition for the rows of the table `alias` that violate a key to `target`, which is a
+/// quoted name or a subquery.
+pub(crate) fn render_violation(key: &SqlForeignKey, alias: &str, target: &str) -> String {
     let mut present = Vec::new();
     let mut equal = Vec::new();
     for (column, referenced) in key.columns.iter().zip(&key.referenced) {
@@ -122,9 +123,8 @@ pub(crate) fn render_violation(key: &SqlForeignKey, alias: &str, target: &Object
         equal.push(format!("aerodb_target.{} = {column}", quote_always(referenced)));
     }
     format!(
-        "{} and not exists (select 1 from {} aerodb_target where {})",
+        "{} and not exists (select 1 from {target} aerodb_target where {})",
         present.join(" and "),
-        quote_key(target),
         equal.join(" and ")
     )
 }

@@ -151,6 +151,46 @@ impl TableState {
         actions
     }
 
+    /// Verifies the foreign keys to `column`, as it will be once `expression` has converted it.
+    fn verify_referrers(
+        &self,
+        model: &DefinitionModel,
+        column: &SqlColumn,
+        expression: &str,
+    ) -> Vec<StepAction> {
+        let mut actions = Vec::new();
+        // Without `USING`, a value of these types either stays equal or fails to convert.
+        let exact_types = ["smallint", "integer", "bigint", "text", "character varying", "uuid"];
+        let former_type = self.find_column(&column.name).map_or("", |it| it.sql_type.as_str());
+        if expression == quote_always(&column.name)
+            && exact_types.iter().any(|name| former_type.starts_with(name))
+        {
+            return actions;
+        }
+        let render_item = |name: &String| {
+            let quoted = quote_always(name);
+            if *name == column.name {
+                format!("({expression})::{} as {quoted}", column.sql_type)
+            } else {
+                quoted
+            }
+        };
+        let collection = model.name_collection(&self.key);
+        for referrer in self.record.referenced_by.iter().filter_map(|it| Self::find(model, it)) {
+            for key in &referrer.record.foreign_keys {
+                if key.collection != collection || !key.referenced.contains(&column.name) {
+                    continue;
+                }
+                let items: Vec<_> = key.referenced.iter().map(render_item).collect();
+                let target = format!("(select {} from {})", items.join(", "), quote_key(&self.key));
+                let filter = render_violation(key, &referrer.key.1, &target);
+                let message = format!("foreign key \"{}\" is violated by some row", key.name);
+                actions.push(referrer.verify(filter, sqlstate::FOREIGN_KEY_VIOLATION, message));
+            }
+        }
+        actions
+    }
+
     /// Verifies the constraints that are new since `known`, the table's earlier state. Without one,
     /// verifies all constraints.
     pub(super) fn verify_constraints(&self, known: Option<&Self>) -> Vec<StepAction> {
@@ -172,7 +212,7 @@ impl TableState {
             let declared = self.table.foreign_keys.iter().find(|it| it.name == key.name);
             let Some(declared) = declared else { continue };
             let message = format!("foreign key \"{}\" is violated by some row", key.name);
-            let filter = render_violation(key, &self.key.1, &declared.table);
+            let filter = render_violation(key, &self.key.1, &quote_key(&declared.table));
             actions.push(self.verify(filter, sqlstate::FOREIGN_KEY_VIOLATION, message));
         }
         let conflicts =
@@ -319,18 +359,12 @@ impl MigrationPlanner<'_, '_> {
         let is_possible = rewrites.is_empty() && !is_recreated && !moves_mapped;
         let states =
             states.filter(|(old, new)| is_possible && can_rewrite(old, new, moved.as_ref()));
-        if let Some((old, _)) = &states
+        let mut key_checks = Vec::new();
+        if let Some((old, new)) = &states
             && let Some(ColumnMove::Retype { column, expression }) = &moved
-            && *expression != quote_always(column)
+            && let Some(column) = new.find_column(column)
         {
-            let keys = model.tables.values().flat_map(|table| &table.foreign_keys);
-            for key in keys.filter(|key| key.table == old.key && key.referred.contains(column)) {
-                self.warn(format!(
-                    "foreign key \"{}\" is not checked against the converted values: drop it and \
-                     add it again",
-                    key.name
-                ))?;
-            }
+            key_checks = old.verify_referrers(model, column, expression);
         }
         let actions = states.and_then(|(old, new)| match &moved {
             Some(moved) => list_move_actions(text.clone(), &old, &new, moved),
@@ -338,7 +372,7 @@ impl MigrationPlanner<'_, '_> {
         });
         // Without a strategy, the statement succeeds only if the table is empty.
         let Some(actions) = actions else { return self.push_plan(vec![(text, position)], &plan) };
-        for action in actions {
+        for action in key_checks.into_iter().chain(actions) {
             self.push(position, action);
         }
         self.commit(&plan)

@@ -135,7 +135,7 @@ pub(super) fn change_definitions(
         }
     }
     if let Some(definitions) = &change.definitions {
-        effects.extend(replace_definitions(writer, definitions)?);
+        effects.extend(replace_definitions(writer, definitions, &change.recreated_sequences)?);
     }
     let after = writer.overlay.catalog().sql();
     after.check_against(before).map_err(|error| to_refusal(&error))?;
@@ -266,6 +266,7 @@ fn has_documents(overlay: &Overlay, collection: &Collection) -> Result<bool, Dec
 fn replace_definitions(
     writer: &mut OverlayWriter<'_>,
     definitions: &SqlDefinitions,
+    recreated_sequences: &[String],
 ) -> Result<Vec<Effect>, DecideError> {
     let untyped = SqlDefinitions {
         declaration: None,
@@ -278,7 +279,7 @@ fn replace_definitions(
     check_typed_records(writer.overlay, definitions.encoded_len() - bytes)?;
     let overlay = &mut *writer.overlay;
     let current = overlay.catalog().sql_definitions().cloned().unwrap_or_default();
-    if current == *definitions {
+    if current == *definitions && recreated_sequences.is_empty() {
         return Ok(Vec::new());
     }
     let mut effects = Vec::from_iter(system::ensure(overlay, &sql_collection(), writer.stamp)?);
@@ -291,7 +292,7 @@ fn replace_definitions(
     // Delete the last values of dropped sequences, so that a new one with the same name starts
     // over. Staging a missing document has no effect, except that it resets the allocator.
     let before = list_names(&current);
-    for id in before.symmetric_difference(&list_names(definitions)) {
+    for id in before.symmetric_difference(&list_names(definitions)).chain(recreated_sequences) {
         let existing = overlay.document(record.id, id)?;
         if before.contains(id) || (existing.is_none() && overlay.locks.is_transaction()) {
             overlay.stage_document(record.id, id, existing, None);

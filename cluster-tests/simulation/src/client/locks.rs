@@ -74,7 +74,12 @@ fn build_definitions(catalog_revision: u64) -> Op {
     });
     let definitions = proto::SqlDefinitions { functions: functions.to_vec(), ..Default::default() };
     let tables = COLLECTIONS.map(build_table).to_vec();
-    let sql = proto::ChangeSql { catalog_revision, definitions: Some(definitions), tables };
+    let sql = proto::ChangeSql {
+        catalog_revision,
+        definitions: Some(definitions),
+        tables,
+        ..Default::default()
+    };
     let collections = COLLECTIONS.map(|name| {
         let name = name.to_owned();
         Change::CreateCollection(proto::CreateCollection { name, ..Default::default() })

@@ -73,6 +73,7 @@ fn build_definitions(catalog_revision: u64) -> Op {
             table: Some(proto::SqlTableSchema { triggers, ..Default::default() }),
             ..Default::default()
         }],
+        ..Default::default()
     };
     let collections = COLLECTIONS.into_iter().map(|name| {
         Change::CreateCollection(proto::CreateCollection {

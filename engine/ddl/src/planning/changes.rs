@@ -160,10 +160,14 @@ pub(crate) fn plan_changes(
         reader.notify(level, message);
     }
     add_routine_notices(old, &wanted, &mut reader);
+    let recreated_sequences = list_recreated_sequences(old, &wanted, &mut reader);
+    let is_changed =
+        wanted.definitions != old.stored.definitions || !recreated_sequences.is_empty();
     old.stored.cache.keep_planned(derivation.clone());
     Ok(DefinitionPlan {
         collections,
-        definitions: Some(wanted.definitions).filter(|it| *it != old.stored.definitions),
+        definitions: is_changed.then_some(wanted.definitions),
+        recreated_sequences,
         file_policies_before: owned.file_policies_before,
         file_policies_after: owned.file_policies_after,
         notices: reader.notices,
@@ -538,7 +542,7 @@ pub(super) fn list_table_notices(
     list(new).into_iter().filter(|notice| !known.contains(notice)).collect()
 }
 
-/// Warns of new functions that call something unavailable, and of recreated sequences.
+/// Warns of new functions that call something unavailable.
 fn add_routine_notices(old: &StoredState<'_>, wanted: &WantedState, reader: &mut DefinitionReader) {
     let known: BTreeSet<_> = old.model.functions.iter().map(|it| it.source.as_str()).collect();
     let catalog = wanted.derivation.compiled.catalog();
@@ -551,13 +555,28 @@ fn add_routine_notices(old: &StoredState<'_>, wanted: &WantedState, reader: &mut
             );
         }
     }
+}
+
+/// The sequences that must start over. An older leader cannot do that, which causes a warning.
+fn list_recreated_sequences(
+    old: &StoredState<'_>,
+    wanted: &WantedState,
+    reader: &mut DefinitionReader,
+) -> Vec<String> {
+    let mut recreated = Vec::new();
     for (schema, name) in std::mem::take(&mut reader.dropped_sequences) {
         let has_it = |definitions: &SqlDefinitions| {
             definitions.sequences.iter().any(|it| it.schema == schema && it.name == name)
         };
-        if has_it(&old.stored.definitions) && has_it(&wanted.definitions) {
+        if !has_it(&old.stored.definitions) || !has_it(&wanted.definitions) {
+            continue;
+        }
+        if old.stored.is_below_level_9 || old.stored.is_below_level_10 {
             let message = format!("sequence {name} continues from its last value; use setval");
             reader.notify("warning", message);
+        } else {
+            recreated.push(format!("{schema}.{name}"));
         }
     }
+    recreated
 }

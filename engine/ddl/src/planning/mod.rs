@@ -102,12 +102,23 @@ pub struct DefinitionPlan {
     pub collections: Vec<CollectionChange>,
     /// The new definitions that belong to no collection, if they change.
     pub definitions: Option<SqlDefinitions>,
+    /// The stored sequences that are dropped and created again, as `schema.name`.
+    pub recreated_sequences: Vec<String>,
     /// The policies of `_objects` that SQL defines now.
     pub file_policies_before: Vec<Policy>,
     /// The policies of `_objects` that SQL defines afterwards.
     pub file_policies_after: Vec<Policy>,
     /// Skipped statements, cascades, and harmless differences from PostgreSQL.
     pub notices: Vec<SqlNotice>,
+}
+
+impl DefinitionPlan {
+    /// Whether a stored sequence loses its last value.
+    pub fn drops_sequence(&self, schema: &str, name: &str) -> bool {
+        let Some(wanted) = &self.definitions else { return false };
+        !wanted.sequences.iter().any(|it| it.schema == schema && it.name == name)
+            || self.recreated_sequences.contains(&format!("{schema}.{name}"))
+    }
 }
 
 /// The change of one collection. If only the triggers of a native collection change, `before` and

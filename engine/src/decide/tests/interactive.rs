@@ -78,6 +78,7 @@ fn define_tables(leader: &mut TestLeader) {
             ..Default::default()
         }),
         tables: tables.into(),
+        ..Default::default()
     });
     let changes = vec![proto::CatalogChange { change: Some(change) }];
     let change = proto::ChangeCatalog { changes, documents: None };

@@ -163,6 +163,7 @@ fn infinity_is_stored_only_from_level_10() {
         catalog_revision: leader.node.view().catalog_revision(),
         definitions: None,
         tables: vec![proto::ChangeSqlTable { collection: "c".into(), table, ..Default::default() }],
+        ..Default::default()
     });
     let changes = vec![proto::CatalogChange { change: Some(change) }];
     let define = command(Op::ChangeCatalog(proto::ChangeCatalog { changes, documents: None }));

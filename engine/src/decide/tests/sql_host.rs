@@ -52,6 +52,7 @@ fn prepare_with_triggers(
         catalog_revision: leader.node.view().catalog_revision(),
         definitions: Some(definitions),
         tables: tables.collect(),
+        ..Default::default()
     });
     let changes = vec![proto::CatalogChange { change: Some(change) }];
     let change = command(Op::ChangeCatalog(proto::ChangeCatalog { changes, documents: None }));

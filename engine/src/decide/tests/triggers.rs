@@ -79,6 +79,7 @@ fn define(
         catalog_revision: leader.node.view().catalog_revision(),
         definitions: Some(definitions),
         tables: tables.collect(),
+        ..Default::default()
     });
     let changes = vec![proto::CatalogChange { change: Some(change) }];
     let change = proto::ChangeCatalog { changes, ..Default::default() };

@@ -60,7 +60,12 @@ fn plan_change(
         requires_empty: false,
     };
     let catalog_revision = leader.node.view().catalog_revision();
-    ChangeSql { catalog_revision, definitions, tables: tables.iter().map(change).collect() }
+    ChangeSql {
+        catalog_revision,
+        definitions,
+        tables: tables.iter().map(change).collect(),
+        ..Default::default()
+    }
 }
 
 fn to_command(change: ChangeSql) -> Command {

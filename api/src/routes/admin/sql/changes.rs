@@ -188,6 +188,7 @@ pub(in crate::routes::admin) fn build_sql_change(
         catalog_revision: view.catalog_revision(),
         definitions: plan.definitions.clone(),
         tables: tables.collect(),
+        recreated_sequences: plan.recreated_sequences.clone(),
     })
 }
 

@@ -49,10 +49,8 @@ impl DefinitionUndo {
                 constrained = Some(&change.name);
             }
         }
-        let wanted = plan.definitions.as_ref().unwrap_or(&catalog.definitions);
-        let sequence = catalog.definitions.sequences.iter().find(|old| {
-            wanted.sequences.iter().all(|new| (&new.schema, &new.name) != (&old.schema, &old.name))
-        });
+        let mut sequences = catalog.definitions.sequences.iter();
+        let sequence = sequences.find(|old| plan.drops_sequence(&old.schema, &old.name));
         let (Some(dropped), Some(constrained)) =
             (dropped.or(sequence.map(|it| &it.name)), constrained)
         else {

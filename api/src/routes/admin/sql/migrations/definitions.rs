@@ -273,9 +273,8 @@ fn note_dropped_sequences(
     plan: &DefinitionPlan,
     run: &mut RunState,
 ) -> Result<(), Problem> {
-    let Some(wanted) = &plan.definitions else { return Ok(()) };
     for (schema, name) in &migration.sequences {
-        if wanted.sequences.iter().all(|it| (&it.schema, &it.name) != (schema, name))
+        if plan.drops_sequence(schema, name)
             && let Some(stored) = SEQUENCE_VALUES.get::<Value>(view, &format!("{schema}.{name}"))?
             && let Some(last) = stored["last"].as_i64()
         {

@@ -6,7 +6,6 @@ use crate::SqlSession;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum KnownDifference {
     EarlyEffects,
-    JsonOrder,
     LongIdentifier,
     SubqueryLocks,
     UnfetchedLocks,
@@ -18,9 +17,6 @@ impl KnownDifference {
             Self::EarlyEffects => {
                 "a cursor or loop has run the side effects of all its rows when it opened: call \
                  the function separately for each fetched row"
-            }
-            Self::JsonOrder => {
-                "strings in jsonb are ordered by code point: use ->> to order them as text"
             }
             Self::LongIdentifier => {
                 "an identifier is not truncated to 63 bytes inside DO or EXECUTE: shorten it"

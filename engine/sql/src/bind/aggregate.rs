@@ -186,8 +186,8 @@ impl QueryBinder<'_> {
             check_postgres_rules(call, &aggregate)?;
         }
 
-        for key in &aggregate.order {
-            self.note_json_order(key);
+        for (at, direction) in &mut aggregate.directions {
+            *direction = direction.for_type(&aggregate.order[*at].result);
         }
 
         // Sort keys of the type `name` are compared by their bytes.

@@ -199,7 +199,7 @@ pub(super) fn compare(symbol: &str, a: BoundExpr, b: BoundExpr) -> SqlResult<Bou
         common = SqlType::PADDED;
     }
     Ok(BoundExpr::new(
-        ExprKind::Compare(comparison),
+        ExprKind::Compare(comparison.for_type(&common)),
         vec![convert(a, &common)?, convert(b, &common)?],
         SqlType::Bool,
     ))
@@ -691,7 +691,7 @@ impl QueryBinder<'_> {
                 Ok(SqlType::Text) if ignores_padding(&left, right) => SqlType::PADDED,
                 other => other?,
             };
-            Ok((ElementTest::Compare(comparison), [common.clone(), common]))
+            Ok((ElementTest::Compare(comparison.for_type(&common)), [common.clone(), common]))
         };
         let (test, common, array) = if let SyntaxExpr::Subquery(SubqueryKind::Rows, query) = right {
             let mut subquery = self.bind_subquery(SubqueryKind::Rows, query)?;
@@ -742,7 +742,6 @@ impl QueryBinder<'_> {
                 .collect()
         };
         if matches!(symbol, "<" | "<=" | ">" | ">=" | "between") {
-            self.note_json_comparison(&operands);
             operands = self.encode_compared_names(operands)?;
         } else if symbol == "in" {
             super::name_order::add_truncated_literals(&mut operands);
@@ -796,7 +795,9 @@ impl QueryBinder<'_> {
                     for (test, comparison) in
                         tests.iter_mut().zip(at_least.into_iter().chain(at_most))
                     {
-                        test.kind = ExprKind::Compare(comparison);
+                        if let ExprKind::Compare(bound) = &mut test.kind {
+                            bound.nulls = comparison.nulls;
+                        }
                     }
                     Ok(combine(ExprKind::And, tests))
                 })

@@ -49,7 +49,7 @@ fn split_test(condition: &BoundExpr) -> (&BoundExpr, ValueTest) {
         }
         (ExprKind::Not, [value]) => (value, equals(false)),
         (
-            ExprKind::Compare(ValueComparison { accepts, nulls: NullHandling::Strict }),
+            ExprKind::Compare(ValueComparison { accepts, nulls: NullHandling::Strict, .. }),
             [value, other],
         ) if let ExprKind::Constant(constant) = &other.kind => {
             (value, ValueTest::Compare(*accepts, constant.clone()))

@@ -26,7 +26,6 @@ mod inspection;
 mod join_costs;
 mod join_graph;
 mod joins;
-mod json_order;
 mod json_table;
 pub(crate) mod lazy_outputs;
 mod logical_form;

@@ -125,8 +125,8 @@ impl QueryBinder<'_> {
         mut keys: Vec<(usize, SortDirection)>,
     ) -> SqlResult<QueryOutput> {
         let mut encoded = Vec::new();
-        for (at, _) in &mut keys {
-            self.note_json_order(&output.columns[*at].1);
+        for (at, direction) in &mut keys {
+            *direction = direction.for_type(&output.columns[*at].1.result);
             if let Some(bytes) = self.bind_name_order(&output.columns[*at].1)? {
                 *at = output.columns.len() + encoded.len();
                 encoded.push(bytes);

@@ -10,7 +10,7 @@ use crate::builtins::{AggregateKind, FunctionBody};
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::tree::JoinKind;
-use crate::{ScanOrder, SortDirection, SqlType, SqlValue, TableField};
+use crate::{JsonOrder, ScanOrder, SortDirection, SqlType, SqlValue, TableField};
 
 type SortKeys = [(BoundExpr, SortDirection)];
 
@@ -153,8 +153,11 @@ pub(super) fn rewrite_min_max(input: PlanNode, calls: &[AggregateCall]) -> PlanN
     let Some(slot) = slot.filter(|_| call.filter.is_none() && call.order.is_empty()) else {
         return input;
     };
-    let direction =
-        SortDirection { is_descending: winning_order == Ordering::Greater, nulls_first: false };
+    let direction = SortDirection {
+        is_descending: winning_order == Ordering::Greater,
+        nulls_first: false,
+        json_order: JsonOrder::of(&call.result),
+    };
     let mut sort = SortPlan::new(input, slot..slot + 1, vec![(0, direction)]);
     sort.request_order(true);
     let limit = Some(Box::new(BoundExpr::constant(SqlValue::Int(1), SqlType::Int8)));

@@ -21,9 +21,6 @@ impl QueryBinder<'_> {
         } else {
             self.resolve_call(call)?
         };
-        if matches!(call.name.name.as_str(), "greatest" | "least") {
-            self.note_json_comparison(&bound.operands);
-        }
         let declared = bound.declared.clone();
         if let ExprKind::BuiltIn(function) = bound.kind
             && function.combines_rows()

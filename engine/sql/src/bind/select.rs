@@ -129,8 +129,8 @@ impl QueryBinder<'_> {
         });
         let mut sort_keys = sort_keys.collect::<SqlResult<Vec<_>>>()?;
         let distinct = self.bind_distinct(select, &mut outputs, visible, &sort_keys)?;
-        for (at, _) in &mut sort_keys {
-            self.note_json_order(&outputs[*at].1);
+        for (at, direction) in &mut sort_keys {
+            *direction = direction.for_type(&outputs[*at].1.result);
             if let Some(bytes) = self.bind_name_order(&outputs[*at].1)? {
                 *at = outputs.len();
                 outputs.push((String::new(), bytes));

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use super::{AggregateKind, CallContext, FunctionBody, FunctionRegistry, ScalarBody};
 use crate::SqlValue::{self, Int, Null};
 use crate::value::dimensions::{check_dimension_count, count_elements};
-use crate::{SortDirection, SqlResult, SqlState, SqlType, sqlstate};
+use crate::{JsonOrder, SortDirection, SqlResult, SqlState, SqlType, sqlstate};
 
 /// The work that is charged for drawing one random item, and for slicing one innermost array.
 const DRAW_STEPS: usize = 4;
@@ -114,7 +114,8 @@ fn sort_array(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlR
     }
     let is_descending = arguments[1].is_true();
     let nulls_first = arguments.get(2).map_or(is_descending, SqlValue::is_true);
-    let direction = SortDirection { is_descending, nulls_first };
+    let direction =
+        SortDirection { is_descending, nulls_first, json_order: JsonOrder::of(context.result) };
     Ok(arguments[0].with_items(context.session.sort_values(arguments[0].items(), direction)?))
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{CallContext, FunctionBody, FunctionRegistry};
 use crate::SqlValue::{self, *};
-use crate::{SqlResult, SqlType, sqlstate};
+use crate::{JsonOrder, SqlResult, SqlType, sqlstate};
 
 /// If either of two arrays has at most this many elements, they are compared without building a
 /// set, which would allocate.
@@ -81,12 +81,14 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             (it.is_strict, it.reads_arguments, it.steps) = (false, false, 1)
         });
     }
-    r.add_non_strict("greatest", "T, T... -> T", |_, a| {
+    r.add_non_strict("greatest", "T, T... -> T", |c, a| {
+        let json_order = JsonOrder::of(c.result);
         let values = a.iter().filter(|it| !it.is_null()).rev();
-        Ok(values.max_by(|x, y| x.collate(y)).cloned().unwrap_or_default())
+        Ok(values.max_by(|x, y| x.collate_with(y, json_order)).cloned().unwrap_or_default())
     });
-    r.add_non_strict("least", "T, T... -> T", |_, a| {
-        Ok(a.iter().min_by(|x, y| x.collate(y)).cloned().unwrap_or_default())
+    r.add_non_strict("least", "T, T... -> T", |c, a| {
+        let json_order = JsonOrder::of(c.result);
+        Ok(a.iter().min_by(|x, y| x.collate_with(y, json_order)).cloned().unwrap_or_default())
     });
     r.add_non_strict("num_nulls", "any, any... -> int4", |_, a| {
         Ok(Int(a.iter().filter(|it| it.is_null()).count() as i64))

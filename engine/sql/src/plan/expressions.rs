@@ -9,7 +9,7 @@ use super::PlanNode;
 use crate::builtins::BuiltInFunction;
 use crate::limits::with_stack;
 use crate::syntax::tree::SubqueryKind;
-use crate::{RowType, SqlFunction, SqlType, SqlValue};
+use crate::{JsonOrder, RowType, SqlFunction, SqlType, SqlValue};
 
 /// A shared value that is equal only to itself.
 #[derive(Debug)]
@@ -132,6 +132,7 @@ pub(crate) struct ValueComparison {
     /// The result when the left operand is less than, equal to and greater than the right one.
     pub(crate) accepts: [bool; 3],
     pub(crate) nulls: NullHandling,
+    pub(crate) json_order: JsonOrder,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -146,8 +147,11 @@ pub(crate) enum NullHandling {
 }
 
 impl ValueComparison {
-    pub(crate) const EQUAL: Self =
-        Self { accepts: [false, true, false], nulls: NullHandling::Strict };
+    pub(crate) const EQUAL: Self = Self {
+        accepts: [false, true, false],
+        nulls: NullHandling::Strict,
+        json_order: JsonOrder::Linguistic,
+    };
 
     pub(crate) fn from_symbol(symbol: &str) -> Option<Self> {
         let accepts = match symbol {
@@ -161,7 +165,16 @@ impl ValueComparison {
         };
         let nulls =
             if symbol.starts_with("is") { NullHandling::Comparable } else { NullHandling::Strict };
-        Some(Self { accepts, nulls })
+        Some(Self { accepts, nulls, ..Self::EQUAL })
+    }
+
+    /// Adapts an inequality to operands of this type. Equality is the same for all types.
+    pub(crate) fn for_type(self, operand_type: &SqlType) -> Self {
+        let [if_less, _, if_greater] = self.accepts;
+        if if_less == if_greater {
+            return self;
+        }
+        Self { json_order: JsonOrder::of(operand_type), ..self }
     }
 
     /// Compares two values. `None` is SQL's null.
@@ -174,7 +187,7 @@ impl ValueComparison {
             _ if a.is_null() || b.is_null() => None,
             // `=` and `<>` treat less and greater alike, so they need no collation.
             NullHandling::Strict if is_equality => Some(accepts(a.cmp(b))),
-            NullHandling::Strict => Some(accepts(a.collate(b))),
+            NullHandling::Strict => Some(accepts(a.collate_with(b, self.json_order))),
             NullHandling::Fieldwise => {
                 // The first unequal fields decide. A null before them makes an ordering unknown,
                 // but the rows are certainly not equal.
@@ -183,7 +196,8 @@ impl ValueComparison {
                     if a.is_null() || b.is_null() {
                         has_null = true;
                     } else if a != b {
-                        return (is_equality || !has_null).then(|| accepts(a.collate(b)));
+                        return (is_equality || !has_null)
+                            .then(|| accepts(a.collate_with(b, self.json_order)));
                     }
                 }
                 (!has_null).then_some(if_equal)

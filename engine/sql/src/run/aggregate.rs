@@ -11,13 +11,14 @@ mod consumer;
 use std::iter::repeat_n;
 
 use self::consumer::GroupConsumer;
+use super::collation::count_collation_steps;
 use super::row_table::{KeyTable, PackedRows};
-use super::rows::{compare_rows, count_collation_steps};
+use super::rows::compare_rows;
 use super::{QueryFrame, RowSink, count_row_bytes};
 use crate::builtins::{AggregateKind, CallContext, FunctionBody, WindowKind, add_values};
 use crate::limits::BYTES_PER_STEP;
 use crate::plan::{AggregateCall, BoundExpr, GroupingSet, PlanNode};
-use crate::{SqlMeter, SqlResult, SqlSession, SqlValue};
+use crate::{JsonOrder, SortDirection, SqlMeter, SqlResult, SqlSession, SqlValue};
 
 /// The fields of [`PlanNode::Aggregate`] that form its groups.
 #[derive(Clone, Copy)]
@@ -110,8 +111,11 @@ impl AggregateState {
             },
             AggregateKind::Extreme(winning_order) => {
                 // `min` or `max`. On a tie, the later value wins.
-                steps += count_collation_steps(value);
-                if self.count == 1 || value.collate(&self.value) != winning_order.reverse() {
+                let json_order = JsonOrder::of(&call.result);
+                steps += count_collation_steps(value, &self.value, json_order);
+                if self.count == 1
+                    || value.collate_with(&self.value, json_order) != winning_order.reverse()
+                {
                     meter.retain(value.measure().0.saturating_sub(self.value.measure().0))?;
                     self.value = value.clone();
                 }
@@ -270,14 +274,14 @@ impl<'a> SqlSession<'a> {
         if call.is_distinct {
             // PostgreSQL removes duplicates by sorting, so the inputs are ordered by their
             // arguments. The stable sort below then applies `ORDER BY`.
-            let first = call.order.len();
-            self.charge_collation(&[(first + 1, Default::default())], &inputs)?;
-            self.sort_interruptibly(&mut inputs, &|a, b| {
-                SqlValue::collate_lists(&a[first..], &b[first..])
-            })?;
+            let directions =
+                call.arguments.iter().map(|it| SortDirection::default().for_type(&it.result));
+            let keys: Vec<_> = (call.order.len() + 1..).zip(directions).collect();
+            let collator = self.prepare_collator(&keys, &inputs)?;
+            self.sort_collated(&collator, &mut inputs, &|a, b| collator.compare(a, b))?;
         }
-        self.charge_collation(&call.directions, &inputs)?;
-        self.sort_interruptibly(&mut inputs, &|a, b| compare_rows(&call.directions, a, b))?;
+        let collator = self.prepare_collator(&call.directions, &inputs)?;
+        self.sort_collated(&collator, &mut inputs, &|a, b| collator.compare(a, b))?;
         if let FunctionBody::Window(kind) = call.function.body {
             return Ok(rank_hypothetical_row(kind, call, &inputs));
         }

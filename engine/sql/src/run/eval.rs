@@ -50,7 +50,7 @@ pub(super) fn count_comparison_steps(
     if comparison.accepts[0] == comparison.accepts[2] {
         steps
     } else {
-        steps + super::rows::count_collation_steps(a)
+        steps + super::collation::count_collation_steps(a, b, comparison.json_order)
     }
 }
 

@@ -10,6 +10,7 @@ mod aggregate;
 mod batch_eval;
 pub(crate) mod call_stack;
 mod cardinality;
+mod collation;
 pub(crate) mod condition;
 mod cte;
 mod domain;

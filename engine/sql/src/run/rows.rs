@@ -25,23 +25,13 @@ pub(crate) fn compare_rows(
         } else {
             direction.is_descending
         };
-        if is_reversed { b[at].collate(&a[at]) } else { a[at].collate(&b[at]) }
+        if is_reversed {
+            b[at].collate_with(&a[at], direction.json_order)
+        } else {
+            a[at].collate_with(&b[at], direction.json_order)
+        }
     };
     keys.iter().map(compare).find(|ordering| ordering.is_ne()).unwrap_or(Ordering::Equal)
-}
-
-/// Returns the extra work, in budget steps, of comparing `value` by collation instead of by bytes.
-pub(super) fn count_collation_steps(value: &SqlValue) -> usize {
-    /// The collator skips a common prefix and stops at the first different letter, so it rarely
-    /// reads more. Comparisons and sorts also pay for the whole length, at a lower rate.
-    const CHARGED_BYTES_MAX: usize = 128;
-    match value {
-        SqlValue::Text(text) => 1 + text.len().min(CHARGED_BYTES_MAX) / BYTES_PER_STEP,
-        SqlValue::Citext(_) | SqlValue::Array(_) | SqlValue::Row(..) => {
-            1 + value.measure().0 / BYTES_PER_STEP
-        }
-        _ => 0,
-    }
 }
 
 /// Returns the work, in budget steps, of finding `key` in a hash table or a sorted list.
@@ -223,23 +213,9 @@ impl<'a> SqlSession<'a> {
         let keys = [(0, direction)];
         let mut rows: Vec<_> = values.iter().map(|value| vec![value.clone()]).collect();
         self.charge_sort(rows.len(), SqlValue::count_bytes(values))?;
-        self.charge_collation(&keys, &rows)?;
-        self.sort_interruptibly(&mut rows, &|a, b| compare_rows(&keys, a, b))?;
+        let collator = self.prepare_collator(&keys, &rows)?;
+        self.sort_collated(&collator, &mut rows, &|a, b| collator.compare(a, b))?;
         Ok(rows.concat())
-    }
-
-    /// Charges the work budget for the string comparisons of sorting `rows` by `keys`.
-    pub(super) fn charge_collation(
-        &mut self,
-        keys: &[(usize, SortDirection)],
-        rows: &[impl AsRef<[SqlValue]>],
-    ) -> SqlResult<()> {
-        let values = rows
-            .iter()
-            .flat_map(|row| keys.iter().filter_map(move |(at, _)| row.as_ref().get(*at)));
-        let steps: usize = values.map(count_collation_steps).sum();
-        self.poll_interrupt()?;
-        self.meter.spend(steps * rows.len().max(1).ilog2() as usize)
     }
 
     /// Emits the results of set-returning calls side by side. Shorter results are padded with

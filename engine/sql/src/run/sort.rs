@@ -8,7 +8,8 @@
 
 use std::cmp::Ordering;
 
-use super::rows::{compare_rows, count_collation_steps};
+use super::collation::count_collation_steps;
+use super::rows::compare_rows;
 use super::{QueryFrame, RowList, RowSink, count_row_bytes};
 use crate::limits::{BYTES_PER_STEP, NEAREST_ROWS_MAX, NEAREST_ROWS_MIN};
 use crate::plan::SortPlan;
@@ -17,7 +18,7 @@ use crate::{OperatorWork, SqlResult, SqlSession};
 /// The maximum number of items that are sorted without a check for an interrupt.
 const UNINTERRUPTED_ITEMS_MAX: usize = 16_384;
 /// The number of parts into which a longer list is split.
-const MERGED_PARTS: usize = 8;
+pub(super) const MERGED_PARTS: usize = 8;
 
 /// The state of one run of a sort.
 struct SortRun<'p> {
@@ -61,8 +62,8 @@ impl<'a> SqlSession<'a> {
     fn trim_rows(&mut self, run: &mut SortRun<'_>) -> SqlResult<()> {
         let (rows, keys) = (&mut run.rows, &run.sort.keys);
         self.charge_sort(rows.len(), rows.iter().map(|row| count_row_bytes(row)).sum())?;
-        self.charge_collation(keys, rows)?;
-        self.sort_interruptibly(rows, &|a, b| compare_rows(keys, a, b))?;
+        let collator = self.prepare_collator(keys, rows)?;
+        self.sort_collated(&collator, rows, &|a, b| collator.compare(a, b))?;
         if rows.len() >= run.rows_max {
             self.meter.release(rows.drain(run.rows_max..).map(|row| count_row_bytes(&row)).sum());
             run.cutoff = run.rows_max.checked_sub(1);
@@ -131,11 +132,13 @@ impl<'a> SqlSession<'a> {
             }
             frame.restore(sort.list_slots(), current);
         } else if let Some(cutoff) = run.cutoff {
-            let keys = sort.keys.iter().map(|(at, _)| &row[*at]);
-            let steps =
-                keys.map(|it| 1 + count_collation_steps(it) + it.measure().0 / BYTES_PER_STEP);
+            let last = &run.rows[cutoff];
+            let steps = sort.keys.iter().map(|(at, direction)| {
+                let collation = count_collation_steps(&row[*at], &last[*at], direction.json_order);
+                1 + collation + row[*at].measure().0 / BYTES_PER_STEP
+            });
             self.meter.spend(steps.sum())?;
-            if compare_rows(&sort.keys, row, &run.rows[cutoff]).is_ge() {
+            if compare_rows(&sort.keys, row, last).is_ge() {
                 return Ok(true);
             }
         }

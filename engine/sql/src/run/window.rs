@@ -9,7 +9,6 @@
 use std::ops::Range;
 
 use super::aggregate::AggregateState;
-use super::rows::compare_rows;
 use super::window_frame::{FrameRows, RowPosition, WindowPartition};
 use super::{QueryFrame, RowList, RowSink, count_row_bytes};
 use crate::builtins::{FunctionBody, WindowKind};
@@ -118,9 +117,9 @@ impl<'a> SqlSession<'a> {
                 inputs.len(),
                 inputs.iter().map(|input| count_row_bytes(input)).sum(),
             )?;
-            self.charge_collation(&call.directions, inputs)?;
-            self.sort_interruptibly(&mut order, &|a, b| {
-                compare_rows(&call.directions, &inputs[*a], &inputs[*b])
+            let collator = self.prepare_collator(&call.directions, inputs)?;
+            self.sort_collated(&collator, &mut order, &|a, b| {
+                collator.compare(&inputs[*a], &inputs[*b])
             })?;
             let partition_keys = call.window.map_or(0, |(partition_keys, _)| partition_keys);
             for partition in

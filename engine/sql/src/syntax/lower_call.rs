@@ -172,7 +172,11 @@ call.argument_names.clear();
         };
         Ok((
             expr,
-            SortDirection { is_descending, nulls_first: nulls_first.unwrap_or(is_descending) },
+            SortDirection {
+                is_descending,
+                nulls_first: nulls_first.unwrap_or(is_descending),
+                ..SortDirection::default()
+            },
         ))
     }
 }

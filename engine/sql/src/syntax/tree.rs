@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::window_frame::WindowFrame;
-use crate::{RowOperation, SourcePosition, SqlError, SqlType, SqlValue};
+use crate::{JsonOrder, RowOperation, SourcePosition, SqlError, SqlType, SqlValue};
 
 /// The name of a table, function, type or sequence.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -162,6 +162,15 @@ pub struct SortDirection {
     pub is_descending: bool,
     /// Whether nulls come first.
     pub nulls_first: bool,
+    /// How strings in JSON values sort. The binder chooses it from the key's type.
+    pub json_order: JsonOrder,
+}
+
+impl SortDirection {
+    /// Adapts the direction to a key of this type.
+    pub(crate) fn for_type(self, key_type: &SqlType) -> Self {
+        Self { json_order: JsonOrder::of(key_type), ..self }
+    }
 }
 
 pub(crate) type OrderSyntax = (SyntaxExpr, SortDirection);

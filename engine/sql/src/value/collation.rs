@@ -8,12 +8,36 @@ use std::cmp::Ordering;
 use icu_collator::{Collator, CollatorBorrowed};
 use unicode_normalization::char::is_combining_mark;
 
-use crate::SqlValue;
+use crate::{SqlType, SqlValue};
 
 /// The leading bytes of a string that an index from before feature level 10 collates.
 const PREFIX_KEY_BYTES: usize = 128;
 /// The size of the blocks that [`cut_excessive_marks`] tests. Stored sort keys depend on it.
 const MARK_BLOCK_BYTES: usize = 256;
+/// The bytes of each string in which [`estimate_collated_bytes`] first looks for different letters.
+const FIRST_WINDOW_BYTES: usize = 128;
+/// The factor by which that window grows.
+const WINDOW_GROWTH: usize = 4;
+/// The character with the highest primary weight.
+const LAST_CHARACTER: char = '\u{ffff}';
+
+/// How the strings and keys inside JSON values are ordered.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum JsonOrder {
+    /// Like `text`, as in `jsonb`.
+    #[default]
+    Linguistic,
+    /// By code point. Schemaless fields sort as the native API does, and their IDs as they are
+    /// stored.
+    CodePoint,
+}
+
+impl JsonOrder {
+    /// The order for values of this type.
+    pub(crate) fn of(value_type: &SqlType) -> Self {
+        if value_type.holds(&SqlType::Dynamic) { Self::CodePoint } else { Self::Linguistic }
+    }
+}
 
 thread_local! {
     static ROOT_COLLATOR: CollatorBorrowed<'static> =
@@ -58,6 +82,44 @@ pub fn collate_text(a: &str, b: &str) -> Ordering {
     collated.then_with(|| a.cmp(b))
 }
 
+/// Whether `a` sorts before `b` whatever is appended to them.
+fn has_lower_letter(a: &str, b: &str) -> bool {
+    !b.contains(LAST_CHARACTER) && collate_text(&format!("{a}{LAST_CHARACTER}"), b).is_lt()
+}
+
+/// Estimates how many bytes [`collate_text`] collates beyond a short window. It skips a common
+/// prefix and stops at the first different letter, but reads past accents and differences in case.
+pub(crate) fn estimate_collated_bytes(a: &str, b: &str) -> usize {
+    let blocks =
+        a.as_bytes().chunks(FIRST_WINDOW_BYTES).zip(b.as_bytes().chunks(FIRST_WINDOW_BYTES));
+    let skipped: usize = blocks.take_while(|(a, b)| a == b).map(|(block, _)| block.len()).sum();
+    let bytes = a.as_bytes()[skipped..].iter().zip(&b.as_bytes()[skipped..]);
+    let start = a.floor_char_boundary(skipped + bytes.take_while(|(a, b)| a == b).count());
+    let a = &a[start..];
+    let b = &b[start..];
+    if let ([a, ..], [b, ..]) = (a.as_bytes(), b.as_bytes())
+        && a.is_ascii_graphic()
+        && b.is_ascii_graphic()
+        && !a.eq_ignore_ascii_case(b)
+    {
+        return 0;
+    }
+
+    let shorter_bytes = a.len().min(b.len());
+    let mut window_bytes = FIRST_WINDOW_BYTES;
+    let mut collated_bytes = 0;
+    while window_bytes < shorter_bytes {
+        let a = &a[..a.floor_char_boundary(window_bytes)];
+        let b = &b[..b.floor_char_boundary(window_bytes)];
+        if has_lower_letter(a, b) || has_lower_letter(b, a) {
+            break;
+        }
+        window_bytes *= WINDOW_GROWTH;
+        collated_bytes += 2 * window_bytes.min(shorter_bytes);
+    }
+    collated_bytes
+}
+
 /// Builds a key whose byte order matches the order of [`collate_text`].
 pub fn build_sort_key(text: &str) -> Vec<u8> {
     join_sort_key(cut_excessive_marks(text), text)
@@ -82,8 +144,17 @@ impl SqlValue {
     /// The order of `ORDER BY` and `<`. It differs from [`Ord`] only in how unequal text sorts.
     #[inline]
     pub fn collate(&self, other: &Self) -> Ordering {
+        self.collate_with(other, JsonOrder::Linguistic)
+    }
+
+    /// Like [`Self::collate`], for values that can be schemaless fields.
+    #[inline]
+    pub(crate) fn collate_with(&self, other: &Self, json_order: JsonOrder) -> Ordering {
         match (self, other) {
             (Self::Text(a), Self::Text(b)) => collate_text(a, b),
+            (Self::Json(a), Self::Json(b)) if json_order == JsonOrder::Linguistic => {
+                a.compare_documents(b, &collate_text)
+            }
             (Self::Citext(a), Self::Citext(b)) => {
                 let fold =
                     |text: &str| text.chars().flat_map(char::to_lowercase).collect::<String>();
@@ -94,19 +165,25 @@ impl SqlValue {
                     || other.is_multidimensional()
                     || self.lower_bound() != other.lower_bound() =>
             {
-                self.collate_arrays(other)
+                self.collate_arrays(other, json_order)
             }
             (Self::Array(a), Self::Array(b)) | (Self::Row(_, a), Self::Row(_, b)) => {
-                Self::collate_lists(a, b)
+                Self::collate_lists(a, b, json_order)
             }
-            (Self::Structured(a), Self::Structured(b)) => Self::collate_lists(&a.parts, &b.parts),
+            (Self::Structured(a), Self::Structured(b)) => {
+                Self::collate_lists(&a.parts, &b.parts, json_order)
+            }
             _ => self.cmp(other),
         }
     }
 
     /// Compares lists element by element with [`Self::collate`].
-    pub(crate) fn collate_lists(a: &[Self], b: &[Self]) -> Ordering {
-        let unequal = a.iter().zip(b).map(|(a, b)| a.collate(b)).find(|ordering| ordering.is_ne());
+    pub(crate) fn collate_lists(a: &[Self], b: &[Self], json_order: JsonOrder) -> Ordering {
+        let unequal = a
+            .iter()
+            .zip(b)
+            .map(|(a, b)| a.collate_with(b, json_order))
+            .find(|ordering| ordering.is_ne());
         unequal.unwrap_or(a.len().cmp(&b.len()))
     }
 }
@@ -171,6 +248,20 @@ mod tests {
         let run = format!("e{}", "\u{301}".repeat(1_000));
         assert!(cut_excessive_marks(&run).len() <= 2 * MARK_BLOCK_BYTES);
         assert_eq!(cut_excessive_marks(&"\u{1}".repeat(1_000)).len(), MARK_BLOCK_BYTES);
+    }
+
+    #[test]
+    fn long_strings_are_costly_only_while_their_letters_are_equal() {
+        let long = "é x".repeat(2_000);
+        let estimate = |a: &str, b: &str| {
+            estimate_collated_bytes(&format!("{long}{a}{long}"), &format!("{long}{b}{long}"))
+        };
+        for (a, b) in [("a", "a"), ("a", "b"), ("Ab", "ac"), ("я", "ю")] {
+            assert_eq!(estimate(a, b), 0, "{a} and {b}");
+        }
+        for (a, b) in [("a", "A"), ("e", "é"), ("ß", "ss")] {
+            assert!(estimate(a, b) >= 2 * long.len(), "{a} and {b}");
+        }
     }
 
     #[test]

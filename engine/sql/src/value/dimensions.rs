@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::SharedList;
-use crate::{SqlResult, SqlValue, sqlstate};
+use crate::{JsonOrder, SqlResult, SqlValue, sqlstate};
 
 /// The maximum number of dimensions of an array, as in PostgreSQL.
 const DIMENSIONS_MAX: usize = 6;
@@ -178,13 +178,17 @@ impl SqlValue {
     }
 
     /// Orders arrays of any dimensions by their elements, and then by their shape.
-    pub(super) fn collate_arrays(&self, other: &Self) -> Ordering {
+    pub(super) fn collate_arrays(&self, other: &Self, json_order: JsonOrder) -> Ordering {
         let describe_shape = |array: &Self| {
             let firsts: Vec<_> = array.list_bounds().iter().map(|range| *range.start()).collect();
             (firsts.len(), array.list_dimensions(), firsts)
         };
-        Self::collate_lists(self.clone().flatten().items(), other.clone().flatten().items())
-            .then_with(|| describe_shape(self).cmp(&describe_shape(other)))
+        Self::collate_lists(
+            self.clone().flatten().items(),
+            other.clone().flatten().items(),
+            json_order,
+        )
+        .then_with(|| describe_shape(self).cmp(&describe_shape(other)))
     }
 
     /// Returns an error if this is an array with more than one dimension.

@@ -127,22 +127,45 @@ impl JsonValue {
 
     /// Compares top-level values. Unlike [`Ord`], it sorts an empty array first, as PostgreSQL
     /// does.
-    pub(crate) fn compare_documents(&self, other: &Self) -> Ordering {
+    pub(crate) fn compare_documents(
+        &self,
+        other: &Self,
+        compare_strings: &impl Fn(&str, &str) -> Ordering,
+    ) -> Ordering {
         let is_empty = |json: &Self| matches!(json, Self::Array(items) if items.is_empty());
-        is_empty(other).cmp(&is_empty(self)).then_with(|| self.cmp(other))
+        is_empty(other).cmp(&is_empty(self)).then_with(|| self.compare(other, compare_strings))
     }
+
+    /// The order of `jsonb`, in which `compare_strings` orders both strings and keys.
+    fn compare(&self, other: &Self, compare_strings: &impl Fn(&str, &str) -> Ordering) -> Ordering {
+        match (self, other) {
+            (Self::String(a), Self::String(b)) => compare_strings(a, b),
+            (Self::Number(a), Self::Number(b)) => a.cmp(b),
+            (Self::Bool(a), Self::Bool(b)) => a.cmp(b),
+            (Self::Array(a), Self::Array(b)) => {
+                compare_containers::<Self>(a, b, |a, b| a.compare(b, compare_strings))
+            }
+            (Self::Object(_), Self::Object(_)) => {
+                compare_containers(self.members(), other.members(), |(a_key, a), (b_key, b)| {
+                    compare_strings(a_key, b_key).then_with(|| a.compare(b, compare_strings))
+                })
+            }
+            _ => self.kind().0.cmp(&other.kind().0),
+        }
+    }
+}
+
+/// Orders arrays or objects by their length, and then by their first unequal items.
+fn compare_containers<T>(a: &[T], b: &[T], compare: impl Fn(&T, &T) -> Ordering) -> Ordering {
+    a.len().cmp(&b.len()).then_with(|| {
+        let mut orderings = a.iter().zip(b).map(|(a, b)| compare(a, b));
+        orderings.find(|ordering| ordering.is_ne()).unwrap_or(Ordering::Equal)
+    })
 }
 
 impl Ord for JsonValue {
     fn cmp(&self, other: &Self) -> Ordering {
-        match (self, other) {
-            (Self::String(a), Self::String(b)) => a.cmp(b),
-            (Self::Number(a), Self::Number(b)) => a.cmp(b),
-            (Self::Bool(a), Self::Bool(b)) => a.cmp(b),
-            (Self::Array(a), Self::Array(b)) => a.len().cmp(&b.len()).then_with(|| a[..].cmp(b)),
-            (Self::Object(a), Self::Object(b)) => a.len().cmp(&b.len()).then_with(|| a[..].cmp(b)),
-            _ => self.kind().0.cmp(&other.kind().0),
-        }
+        self.compare(other, &str::cmp)
     }
 }
 

@@ -297,7 +297,7 @@ impl Ord for SqlValue {
             (Numeric(a), Numeric(b)) => a.cmp(b),
             (Bytes(a), Bytes(b)) => a.cmp(b),
             (Interval(a), Interval(b)) => a.total_micros().cmp(&b.total_micros()),
-            (Json(a), Json(b)) => a.compare_documents(b),
+            (Json(a), Json(b)) => a.compare_documents(b, &str::cmp),
             (Self::JsonText(a), Self::JsonText(b)) => a.as_str().cmp(b.as_str()),
             (Vector(a), Vector(b)) => a.partial_cmp(b).unwrap_or(Ordering::Equal),
             (Enum(_, a), Enum(_, b)) => a.cmp(b),

@@ -121,14 +121,18 @@ impl TypedShortcut {
             (_, Value::Null) => return Some(decide_for_null()),
             (Self::TextIsNull(result), _) => !*result,
             (Self::JsonContains(inner), _) => contains(value, inner, meter)?,
+            (
+                Self::TextCompares(other, accepts)
+                | Self::JsonCompares(Value::String(other), accepts),
+                Value::String(text),
+            ) if comparison.operator != "=" => {
+                meter.allows(COLLATION_STEPS.max(text.len() + other.len()))
+                    && accepts(collate_text(text, other))
+            }
             (Self::JsonCompares(other, accepts), _) => accepts(compare_scalars(value, other)?),
             (Self::TextIn(operand), Value::String(_)) => operand.contains(value),
             (Self::TextIn(operand), Value::Int(_) | Value::Bool(_)) => {
                 operand.contains(&Value::String(value.to_string()))
-            }
-            (Self::TextCompares(other, accepts), Value::String(text)) => {
-                meter.allows(COLLATION_STEPS.max(text.len() + other.len()))
-                    && accepts(collate_text(text, other))
             }
             (Self::TextLike(parts), Value::String(text)) if !parts.occurs_in(text, meter) => false,
             (_, Value::Array(items)) => self.compare_array(items, meter)?,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use aerodb_engine::BodyHeader;
 use aerodb_engine::json::{self, FieldPath, PathMatch, Value};
+use aerodb_engine::sql::interpreter::{JsonValue, SqlType};
 use bytes::Bytes;
 
 use super::error::RestFailure;
@@ -141,6 +142,34 @@ impl DocumentRow {
         Ok(())
     }
 
+    /// The text that SQL returns for `->>` or `::text` of a JSON column. Returns `None` where
+    /// [`column_of`] has the same result. `verbatim` keeps the document once it is parsed.
+    fn render_json(
+        &self,
+        column: &SelectedColumn,
+        types: &TableSchema,
+        verbatim: &OnceCell<Option<Value>>,
+    ) -> Option<String> {
+        if !column.as_text {
+            return None;
+        }
+        let (name, steps) =
+            column.path.split_at(column.path.find('.').unwrap_or(column.path.len()));
+        let json_type = types.find_json_type(name)?;
+        let path = FieldPath::parse(&format!("{}{steps}", types.stored_path(name))).ok()?;
+        let document =
+            verbatim.get_or_init(|| json::parse_with_verbatim(&self.document).ok()).as_ref()?;
+        let PathMatch::One(value) = path.single(document) else { return None };
+        if column.conversion.extracts_text && (value.is_null() || value.as_str().is_some()) {
+            return None;
+        }
+        let text = document.find_json_text(&path)?;
+        if *json_type == SqlType::Json {
+            return Some(text);
+        }
+        JsonValue::parse(&text).ok().map(|jsonb| jsonb.to_string())
+    }
+
     /// The columns that were selected. `parsed` keeps the document once it is parsed.
     fn cells<'r>(
         &'r self,
@@ -155,6 +184,7 @@ impl DocumentRow {
                 self.parsed().map(|document| parsed.get_or_init(|| types.document_to_row(document)))
             }
         };
+        let verbatim = OnceCell::new();
         let mut cells = RowCells::with_capacity(16);
         for item in items {
             match item {
@@ -196,7 +226,13 @@ impl DocumentRow {
                             let found = members.iter().find(|(name, _)| *name == path);
                             found.map_or(NULL, |(name, text)| types.member_to_row(name, text))
                         }
-                        None => Cow::Owned(column_of(document()?, column).to_bytes()),
+                        None => {
+                            let value = match self.render_json(column, types, &verbatim) {
+                                Some(text) => Value::String(text),
+                                None => column_of(document()?, column),
+                            };
+                            Cow::Owned(value.to_bytes())
+                        }
                     };
                     let known = cells.len();
                     put(&mut cells, known, Cow::Borrowed(&column.name), value);

@@ -149,7 +149,10 @@ pub(super) fn compute_changes(
         if let (Some(base), Some(now)) = (base, now)
             && !index.is_incomplete()
             && !index.is_building()
-            && index.members.names().all(|name| is_unchanged(base.get(name), now.get(name)))
+            && index
+                .members
+                .names()
+                .all(|name| is_unchanged(base.get_verbatim(name), now.get_verbatim(name)))
         {
             continue;
         }

@@ -68,6 +68,9 @@ pub(super) fn create(
     if new.text.is_some() || new.place.is_some() || new.vector.is_some() {
         overlay.require_level(proto::FEATURE_LEVEL_7, "A search index")?;
     }
+    if crate::document::index::has_typed_filter(&new) {
+        overlay.require_level(proto::FEATURE_LEVEL_10, "An index filter with `$typed`")?;
+    }
     if let Some(level) = crate::document::index::find_function_level(&new) {
         overlay.require_level(level, "An index with a function")?;
     }

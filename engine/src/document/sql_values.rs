@@ -51,6 +51,11 @@ pub(crate) struct ColumnFidelity {
     pub(crate) is_verbatim: bool,
 }
 
+/// Whether a value of this type can differ from the ordinary JSON that it is parsed as.
+pub(crate) fn has_verbatim_form(column_type: &SqlType) -> bool {
+    matches!(column_type, SqlType::Json | SqlType::Array(_) | SqlType::Row(_))
+}
+
 /// A stored value as the interpreter's JSON.
 pub(crate) fn to_sql_json(value: &Value) -> JsonValue {
     match value {

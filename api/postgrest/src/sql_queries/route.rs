@@ -22,7 +22,7 @@ use aerodb_api_core::postgrest_query::{
 pub(crate) enum QueryRoute {
     /// Documents and SQL give the same result.
     Either,
-    /// Documents have floating-point aggregates and compact JSON strings, and ignore array bounds.
+    /// Documents have floating-point aggregates, and compare a `name` as `text`.
     /// They serve a request that exceeds a limit of SQL.
     SqlPreferred,
     /// Its meaning depends on SQL types or functions.

@@ -110,8 +110,9 @@ impl<'q> StoredColumns<'q> {
             };
             match item {
                 SelectItem::Everything => items.extend(self.items.iter().cloned()),
-                SelectItem::Column(column) => match self.find(&column.path)? {
+                SelectItem::Column(mut column) => match self.find(&column.path)? {
                     ColumnSource::Own { path, as_text } => {
+                        column.conversion.extracts_text |= as_text;
                         let as_text = as_text || column.as_text;
                         items.push(SelectItem::Column(SelectedColumn { path, as_text, ..column }));
                     }

@@ -13,7 +13,6 @@ use aerodb_proto::{SqlDefinitions, SqlTableSchema};
 use aerodb_sql::SqlError;
 
 use super::index_forms::choose_forms;
-use super::json_keys::list_json_key_warnings;
 use super::load::{load_native, read_sources};
 use super::ownership::RecordedChange;
 use super::policy_notifications::list_notification_warnings;
@@ -73,7 +72,6 @@ pub(crate) fn plan_changes(
     let derivation = wanted.derivation.clone();
     review_notes(old, &derivation, &mut reader)?;
     let mut warnings = list_notification_warnings(&derivation);
-    warnings.extend(list_json_key_warnings(&derivation));
     warnings.extend(list_time_zone_warnings(old, &derivation));
     for warning in warnings {
         reader.notify("warning", warning);

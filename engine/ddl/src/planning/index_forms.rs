@@ -8,9 +8,22 @@ use super::stored_state::StoredState;
 use crate::derivation::index_forms::{find_form, is_marked};
 use crate::model::{DefinitionModel, ModelTable};
 use crate::rendering::render_type;
+use crate::syntax::tokens::tokenize;
 use crate::translation::indexes::is_json_key;
 
-/// Whether a unique key of `table` has an interval or a JSON path.
+/// Whether `condition` may test a JSON or array column of `table` for null. An ordinary filter
+/// would also accept JSON `null`, and an array that contains a null.
+fn tests_container_for_null(model: &DefinitionModel, table: &ModelTable, condition: &str) -> bool {
+    let tokens = tokenize(condition);
+    let mut columns = tokens.iter().filter_map(|token| table.find_column(token.name()?));
+    tokens.iter().any(|token| token.is("null") || token.is("isnull") || token.is("notnull"))
+        && columns.any(|column| {
+            let type_name = render_type(model.resolve_type(&column.column_type));
+            type_name == "json" || type_name == "jsonb" || type_name.ends_with("[]")
+        })
+}
+
+/// Whether a unique key of `table` has an interval, a JSON path or such a null test.
 /// Equal values of these kinds can be stored differently, like `1 day` and `24 hours`, so the index
 /// must *normalize* them to detect duplicates.
 fn needs_normalized_keys(model: &DefinitionModel, table: &ModelTable) -> bool {
@@ -18,8 +31,11 @@ fn needs_normalized_keys(model: &DefinitionModel, table: &ModelTable) -> bool {
         let column = table.find_column(name);
         column.is_some_and(|it| render_type(model.resolve_type(&it.column_type)) == "interval")
     };
-    let mut keys = table.indexes.iter().filter(|it| it.is_unique).flat_map(|it| &it.keys);
+    let unique = || table.indexes.iter().filter(|it| it.is_unique);
+    let mut keys = unique().flat_map(|it| &it.keys);
+    let mut conditions = unique().filter_map(|it| it.condition.as_deref());
     table.primary_key.iter().any(is_interval)
+        || conditions.any(|condition| tests_container_for_null(model, table, condition))
         || keys.any(|key| {
             if key.is_expression { is_json_key(&key.source) } else { is_interval(&key.source) }
         })

@@ -10,7 +10,6 @@ pub(crate) mod changes;
 pub(crate) mod column_edits;
 pub(crate) mod exposure;
 mod index_forms;
-mod json_keys;
 pub(crate) mod lenient;
 pub(crate) mod load;
 mod ownership;

@@ -472,11 +472,6 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
         ("create table t (a date); create policy p on t using (a > current_date)", "uses UTC"),
         ("revoke select (id) on boards from service_role", "service_role is not enforced"),
         ("create extension pgsodium", "pgsodium is not installed"),
-        ("create table t (a json); create unique index on t ((a ->> 'b'))", "reads json as jsonb"),
-        (
-            "create table t (a jsonb, b int); create unique index on t (b) where a is null",
-            "JSON null as NULL",
-        ),
         (
             "create function long_alias() returns int language sql as
              'select 1 as a_name_that_has_exactly_the_sixty_three_bytes_which_are_allowed_and_more'",

@@ -5,7 +5,7 @@
 //!
 //! Values that are equal in SQL can be stored differently, such as the intervals `1 day` and
 //! `24 hours`. If a table has *normalized keys*, its unique indexes compare them as SQL does, by
-//! adding `$interval`, `$text` (for `->>`) or `$json` (for `->`) to the path.
+//! adding `$interval`, `$text` or `$verbatim` (for `->>`), or `$json` (for `->`) to the path.
 
 use aerodb_proto::{Index, IndexField};
 use sqlparser::ast::{
@@ -169,7 +169,7 @@ pub(crate) fn translate_indexes(
 /// and cannot use an index on `data.city.$text`.
 fn add_path_lookups(indexes: &mut Vec<Index>, indexes_max: usize) {
     let to_plain = |field: &IndexField| IndexField {
-        path: field.path.replace(".$text", "").replace(".$json", ""),
+        path: field.path.replace(".$text", "").replace(".$verbatim", "").replace(".$json", ""),
         descending: field.descending,
     };
     for unique in indexes.clone() {
@@ -215,6 +215,7 @@ fn translate_key(
             let path = match find_path(&expression, table) {
                 None if index.is_unique => find_computed_path(&expression, table),
                 Some(path) if is_normalized => match find_json_function(&expression) {
+                    Some("$text") => Some(format!("{path}.{}", choose_text_function(&path, table))),
                     Some(function) => Some(format!("{path}.{function}")),
                     None => Some(path),
                 },
@@ -287,7 +288,7 @@ fn translate_index(
     fields.truncate(FIELDS_MAX);
     let mut built = Index { fields, unique: index.is_unique, ..Index::default() };
     if let Some(condition) = &index.condition {
-        match translate_index_condition(facts, table, condition) {
+        match translate_index_condition(facts, table, index, condition) {
             Some(filter) => built.filter = filter.to_string().into(),
             None if index.is_unique => {
                 return IndexOutcome::Unsupported(
@@ -308,20 +309,27 @@ fn translate_index(
 /// The path of `lower`, `upper` or `trim` of a string, such as `email.$lower`.
 fn find_computed_path(expression: &Expr, table: &TableLayout) -> Option<String> {
     let (operand, mut functions) = split_key_functions(expression);
+    let path = find_path(operand, table)?;
     if table.has_normalized_keys && !functions.is_empty() {
         match find_json_function(operand) {
-            Some("$text") => functions.insert(0, "$text"),
+            Some("$text") => functions.insert(0, choose_text_function(&path, table)),
             // No function of a path casts `jsonb` to text.
             Some(_) => return None,
             None => {}
         }
     }
-    let path = find_path(operand, table)?;
     // The string functions would not apply to the stored value of another type.
     let is_string = |column: &ColumnField| column.name != path || column.kind == ColumnKind::Text;
     let is_supported =
         (1..=KEY_FUNCTIONS_MAX).contains(&functions.len()) && table.fields.iter().all(is_string);
     is_supported.then(|| format!("{path}.{}", functions.join(".")))
+}
+
+/// The native function for `->>` at `path`. Unlike `jsonb`, `json` returns values as written.
+fn choose_text_function(path: &str, table: &TableLayout) -> &'static str {
+    let column = path.split('.').next().unwrap_or_default();
+    let is_json = table.fields.iter().any(|it| it.name == column && it.type_name == "json");
+    if is_json { "$verbatim" } else { "$text" }
 }
 
 /// The native function that has the result of `expression`, if that ends in `->>` or `->`.

@@ -125,6 +125,17 @@ impl<'v, M: Metering> TestSubject<'v, M> {
         }
     }
 
+    /// Like [`Self::read_whole`], but prefers the field's verbatim form.
+    fn read_verbatim(self) -> &'v Value {
+        match self {
+            TestSubject::Field { path, document, .. } => {
+                let field = path.segments().first().and_then(|it| document.get_verbatim(it.name()));
+                field.unwrap_or(&Value::Null)
+            }
+            TestSubject::Element { value, .. } => value,
+        }
+    }
+
     /// All strings among the subject's values.
     fn collect_strings(self) -> Vec<&'v str> {
         match self {
@@ -256,7 +267,7 @@ fn passes_test(test: &FieldTest, subject: TestSubject<'_, impl Metering>) -> boo
         FieldTest::StartsWith(start) => subject.any_string(|text| text.starts_with(start.as_str())),
         FieldTest::Regex(pattern) => subject.any_string(|text| pattern.search(text, meter)),
         FieldTest::Text(test) => has_words(test, subject.collect_strings(), meter),
-        FieldTest::Typed(test) => test.holds(subject.read_whole(), meter),
+        FieldTest::Typed(test) => test.holds(subject.read_whole(), subject.read_verbatim(), meter),
         FieldTest::Hint(hint) => hint.admits(subject.read_whole(), meter),
         FieldTest::Near(test) => subject.any(|value| test.holds(value)),
         FieldTest::Within(area) => {

@@ -73,12 +73,25 @@ impl Filter {
 
     /// Whether it has a `$typed` test, which always applies directly to a field.
     pub fn has_typed_test(&self) -> bool {
+        self.has_typed_test_where(|_| true)
+    }
+
+    /// Whether it has a `$typed` test whose result can depend on the SQL interpreter.
+    pub(crate) fn has_interpreted_test(&self) -> bool {
+        self.has_typed_test_where(|test| !test.is_null_test())
+    }
+
+    fn has_typed_test_where(&self, accepts: fn(&TypedTest) -> bool) -> bool {
         self.conditions.iter().any(|condition| match condition {
             FilterCondition::And(filters)
             | FilterCondition::Or(filters)
-            | FilterCondition::Nor(filters) => filters.iter().any(Filter::has_typed_test),
-            FilterCondition::Not(filter) => filter.has_typed_test(),
-            FilterCondition::Field { tests, .. } => matches!(tests[..], [FieldTest::Typed(_)]),
+            | FilterCondition::Nor(filters) => {
+                filters.iter().any(|filter| filter.has_typed_test_where(accepts))
+            }
+            FilterCondition::Not(filter) => filter.has_typed_test_where(accepts),
+            FilterCondition::Field { tests, .. } => {
+                matches!(&tests[..], [FieldTest::Typed(test)] if accepts(test))
+            }
             FilterCondition::Text(_) | FilterCondition::Predicate(_) => false,
         })
     }
@@ -126,7 +139,12 @@ impl Filter {
                     filters.iter().for_each(|filter| filter.each_path(visit));
                 }
                 FilterCondition::Not(filter) => filter.each_path(visit),
-                FilterCondition::Field { path, .. } => visit(path),
+                FilterCondition::Field { path, tests } => match &tests[..] {
+                    [FieldTest::Typed(test)] if test.needs_verbatim() => {
+                        visit(&path.clone().into_verbatim())
+                    }
+                    _ => visit(path),
+                },
                 FilterCondition::Text(condition) => condition.fields.iter().for_each(&mut *visit),
                 FilterCondition::Predicate(it) => it.paths().iter().for_each(&mut *visit),
             }

@@ -23,7 +23,7 @@ use super::{FilterRegex, KeyHint};
 use crate::base::work::Metering;
 use crate::document::filter::comparison::{ColumnComparison, JsonStep};
 use crate::document::json::Value;
-use crate::document::sql_values::read_plain_value;
+use crate::document::sql_values::{has_verbatim_form, read_plain_value};
 
 /// The filter steps (units of the work budget) that one step of the interpreter costs.
 const STEPS_PER_SQL_STEP: usize = 32;
@@ -236,27 +236,41 @@ impl TypedComparison {
 }
 
 impl TypedTest {
-    /// Whether the field passes. Halts `meter` if the interpreter fails.
-    pub(super) fn holds(&self, stored: &Value, meter: impl Metering) -> bool {
+    /// Whether it tests the whole field for SQL `NULL`. Index entries can depend on such a test.
+    pub(super) fn is_null_test(&self) -> bool {
+        let ColumnComparison { steps, operator, literal, .. } = &self.bound.comparison;
+        steps.is_empty() && operator == "is" && literal.ends_with("null")
+    }
+
+    /// Whether the text of `json` or the shape of an array can change the result.
+    pub(super) fn needs_verbatim(&self) -> bool {
+        has_verbatim_form(&self.bound.column_type) && !self.is_null_test()
+    }
+
+    /// Whether a field passes, given as ordinary JSON and in its `verbatim` form. Halts `meter` if
+    /// the interpreter fails.
+    pub(super) fn holds(&self, stored: &Value, verbatim: &Value, meter: impl Metering) -> bool {
         let bound = &*self.bound;
-        let ColumnComparison { steps, operator, literal, .. } = &bound.comparison;
         // A null test needs no conversion, which is expensive for a vector or a large document.
-        if steps.is_empty() && operator == "is" && literal.ends_with("null") {
+        if self.is_null_test() {
             let is_null = *stored == Value::Null && !bound.has_json_null;
-            return (is_null == (literal == "null")) != bound.is_negated;
+            return (is_null == (bound.comparison.literal == "null")) != bound.is_negated;
         }
         // An index scan skips fields that fail a hint. Rejecting them here too gives the same
         // result without an index, even for a field of the wrong type.
         if !bound.hints.iter().all(|hint| hint.admits(stored, meter)) {
             return false;
         }
+        // The shortcuts for `json` decide only on values that have a single spelling.
+        let subject =
+            if matches!(bound.column_type, SqlType::Array(_)) { verbatim } else { stored };
         if let Some(shortcut) = &bound.shortcut
             && let Some(result) =
-                shortcut.decide(stored, &bound.comparison, !bound.is_negated, meter)
+                shortcut.decide(subject, &bound.comparison, !bound.is_negated, meter)
         {
             return result;
         }
-        let Some(input) = bound.convert_field(stored, meter) else { return false };
+        let Some(input) = bound.convert_field(verbatim, meter) else { return false };
         let mut steps = SQL_STEPS_MIN;
         // The interpreter cannot consult `meter`, so its step limit is charged in advance. If it
         // reaches that limit (`54000`), retry with four times as many steps.
@@ -329,8 +343,8 @@ mod tests {
             let tests = [bind(), TypedComparison { hints: Vec::new(), shortcut: None, ..bind() }];
             let [fast, slow] = tests.map(|it| TypedTest { bound: it.into(), regex: None });
             for field in fields.split_whitespace().map(value) {
-                let expected = slow.holds(&field, Unmetered);
-                assert_eq!(fast.holds(&field, Unmetered), expected, "{operand} on {field}");
+                let expected = slow.holds(&field, &field, Unmetered);
+                assert_eq!(fast.holds(&field, &field, Unmetered), expected, "{operand} on {field}");
             }
         };
         for (subject, operators, literals, fields) in groups {

@@ -64,7 +64,8 @@ impl TypedShortcut {
                 "@>" => Some(Self::ArrayContains(ValueSet::new(elements))),
                 "<@" => Some(Self::ArrayContained(ValueSet::new(elements))),
                 "&&" => Some(Self::ArrayOverlaps(ValueSet::new(elements))),
-                "=" => Some(Self::ArrayEquals(elements)),
+                // Equal arrays also have equal bounds, as in `[0:1]={a,b}`.
+                "=" if !literal.trim_start().starts_with('[') => Some(Self::ArrayEquals(elements)),
                 _ => None,
             };
         }

@@ -14,8 +14,8 @@ const KEY_FUNCTIONS_MAX: usize = 5;
 const SHORTENED_BYTES_MAX: usize = 256;
 
 /// A string transform or an index option. Transforms leave non-string values unchanged. The options
-/// (`Nulls`, `Collate` and `Substrings`) are applied outside this module. `Text` and `Json`
-/// determine how the field is read, and so apply before all others.
+/// (`Nulls`, `Collate` and `Substrings`) are applied outside this module. `Text`, `Verbatim` and
+/// `Json` determine how the field is read, and so apply before all others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeyFunction {
     Lower,
@@ -26,6 +26,8 @@ pub(crate) enum KeyFunction {
     Interval,
     /// Reads the field as SQL's `->>` does, so that `1` equals `"1"`.
     Text,
+    /// Like `Text`, for a `json` column: numbers, arrays and objects are read as they were written.
+    Verbatim,
     /// Reads the field as SQL's `->` does: an array is one value, and so is JSON `null`.
     Json,
     /// Changes no value, but makes null equal to null, as `NULLS NOT DISTINCT` does.
@@ -48,7 +50,7 @@ impl KeyFunction {
 
     /// Whether it gives a unique index the equality of a SQL type.
     fn is_sql_equality(&self) -> bool {
-        matches!(self, Self::Interval | Self::Text | Self::Json)
+        matches!(self, Self::Interval | Self::Text | Self::Verbatim | Self::Json)
     }
 }
 
@@ -110,7 +112,7 @@ pub(crate) fn find_function_problem(index: &Index) -> Option<&'static str> {
                 Some("an index with `ttl_seconds` cannot have functions such as `$lower`")
             }
             _ if function.is_sql_equality() && !index.unique => {
-                Some("`$interval`, `$text` and `$json` require a unique index")
+                Some("`$interval`, `$text`, `$verbatim` and `$json` require a unique index")
             }
             KeyFunction::Interval
                 if TextTransform::compose(functions.iter().copied()).is_some() =>
@@ -141,6 +143,7 @@ pub(crate) fn split_key_functions(mut path: &str) -> (&str, Vec<KeyFunction>) {
             "trim" => KeyFunction::Trim,
             "interval" => KeyFunction::Interval,
             "text" => KeyFunction::Text,
+            "verbatim" => KeyFunction::Verbatim,
             "json" => KeyFunction::Json,
             "nulls" => KeyFunction::Nulls,
             "collate1" => KeyFunction::Collate,
@@ -176,6 +179,7 @@ pub(super) fn apply_key_functions(functions: &[KeyFunction], value: &Value) -> O
             _ => text,
         },
         KeyFunction::Text
+        | KeyFunction::Verbatim
         | KeyFunction::Json
         | KeyFunction::Nulls
         | KeyFunction::Collate
@@ -191,13 +195,15 @@ impl IndexedField {
         self.functions.iter().any(KeyFunction::is_lossy) || self.is_sql_path()
     }
 
-    /// Whether the field has `$text` or `$json`. It then serves no filter, because filters also
-    /// match the elements of arrays.
+    /// Whether the field has `$text`, `$verbatim` or `$json`. It then serves no filter, because
+    /// filters also match the elements of arrays.
     pub(super) fn is_sql_path(&self) -> bool {
-        self.functions.iter().any(|it| matches!(it, KeyFunction::Text | KeyFunction::Json))
+        self.functions
+            .iter()
+            .any(|it| matches!(it, KeyFunction::Text | KeyFunction::Verbatim | KeyFunction::Json))
     }
 
-    /// The only value of a field with `$text` or `$json`. Its path does not enter arrays.
+    /// The only value of such a field. Its path does not enter arrays.
     pub(super) fn read_sql_path(&self, document: &Value) -> Value {
         let mut segments = self.path.segments().iter();
         match segments.try_fold(document, |parent, segment| parent.get(segment.name())) {
@@ -208,6 +214,9 @@ impl IndexedField {
             }
             Some(value) if value.is_null() => Value::Null,
             Some(Value::String(text)) => Value::String(text.clone()),
+            Some(_) if self.functions.contains(&KeyFunction::Verbatim) => {
+                document.find_json_text(&self.path).map_or(Value::Null, Value::String)
+            }
             Some(value) => Value::String(to_sql_json(value).to_string()),
         }
     }

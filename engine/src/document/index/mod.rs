@@ -140,6 +140,13 @@ pub(crate) enum IndexingError {
     NotComparable(String),
 }
 
+/// Whether the filter of `index` has a `$typed` test.
+pub(crate) fn has_typed_filter(index: &proto::Index) -> bool {
+    json::parse(&index.filter, &json::STORED).is_ok_and(|value| {
+        Filter::parse_index_filter(&value, index.reads_times).is_ok_and(|it| it.has_typed_test())
+    })
+}
+
 impl CompiledIndex {
     /// Compiles a definition from the catalog.
     ///
@@ -156,6 +163,9 @@ impl CompiledIndex {
             let mut path = if is_date_time { path.into_date_time() } else { path };
             if functions.contains(&KeyFunction::Collate) {
                 path.set_string_order(StringOrder::Linguistic);
+            }
+            if functions.contains(&KeyFunction::Verbatim) {
+                path = path.into_verbatim();
             }
             if !definition.unique && functions.iter().any(KeyFunction::is_lossy) {
                 functions.push(KeyFunction::Shorten);

@@ -117,9 +117,12 @@ fn read_filter(value: &Value) -> Result<bytes::Bytes, Error> {
     if filter.has_search() {
         return Err(invalid(path, "an index filter cannot contain search operators"));
     }
-    if filter.has_typed_test() {
+    if filter.has_interpreted_test() {
         // Entries must not change when the interpreter does.
-        return Err(invalid(path, "an index filter cannot contain $typed"));
+        return Err(invalid(
+            path,
+            "an index filter cannot contain $typed, except to test for null",
+        ));
     }
     Ok(value.to_bytes().into())
 }

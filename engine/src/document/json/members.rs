@@ -5,6 +5,7 @@
 
 use super::parse::{Error, JsonParser, STORED};
 use super::stored::{self, FastPathMiss, MemberScanner, RawMemberName};
+use super::verbatim_fields::attach_verbatim;
 use super::{FieldPath, Value};
 
 /// Up to this many names, a linear scan is faster than a binary search.
@@ -19,6 +20,8 @@ const EXPECTED_BYTES_MAX: usize = 64;
 pub struct MemberNames {
     /// Sorted and deduplicated.
     names: Vec<String>,
+    /// Those of `names` that are also read in their verbatim form.
+    verbatim: Vec<String>,
 }
 
 impl MemberNames {
@@ -26,12 +29,22 @@ impl MemberNames {
     pub fn add(&mut self, path: &FieldPath) {
         if let Some(first) = path.segments().first() {
             self.add_name(first.name());
+            if path.needs_verbatim {
+                self.add_verbatim(first.name());
+            }
+        }
+    }
+
+    fn add_verbatim(&mut self, name: &str) {
+        if let Err(position) = self.verbatim.binary_search_by(|other| other.as_str().cmp(name)) {
+            self.verbatim.insert(position, name.to_owned());
         }
     }
 
     /// Adds all of `others`.
     pub fn extend(&mut self, others: &Self) {
         others.names.iter().for_each(|name| self.add_name(name));
+        others.verbatim.iter().for_each(|name| self.add_verbatim(name));
     }
 
     /// Adds the member called `name`.
@@ -163,10 +176,13 @@ fn read(
     shape: Option<&mut MemberShape>,
     members: &mut Vec<(String, Value)>,
 ) -> Result<(), Error> {
-    match read_fast(bytes, begin, wanted, shape, members) {
-        Ok(()) => Ok(()),
-        Err(FastPathMiss) => parse(bytes, begin, wanted, members),
+    if read_fast(bytes, begin, wanted, shape, members).is_err() {
+        parse(bytes, begin, wanted, members)?;
     }
+    if wanted.verbatim.is_empty() {
+        return Ok(());
+    }
+    attach_verbatim(bytes, begin, &wanted.verbatim, members)
 }
 
 /// The fast path of [`read`], for documents in the usual stored form.

@@ -15,6 +15,7 @@ mod splice;
 mod stored;
 mod value;
 mod verbatim;
+mod verbatim_fields;
 mod write;
 
 #[cfg(test)]
@@ -30,6 +31,7 @@ pub(crate) use stored::{locate_expected, parse_into};
 pub use value::{JsonType, Value};
 pub(crate) use verbatim::ArrayDimension;
 pub use verbatim::VerbatimJson;
+pub use verbatim_fields::parse_with_verbatim;
 
 pub(crate) use floats::read_floats;
 pub(crate) use parse::{parse_restored, parse_row};

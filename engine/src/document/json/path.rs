@@ -30,6 +30,8 @@ pub struct FieldPath {
     is_date_time: bool,
     /// How its strings sort, if not by code point.
     string_order: Option<Arc<StringOrder>>,
+    /// Whether its reader needs the verbatim form of the field (`verbatim_fields.rs`).
+    pub(super) needs_verbatim: bool,
 }
 
 /// One step of a path.
@@ -112,18 +114,24 @@ impl FieldPath {
             return Err(PathError::TooManySegments);
         }
         let segments = text.split('.').map(PathSegment::parse).collect::<Result<_, _>>()?;
-        Ok(Self { segments, is_date_time: false, string_order: None })
+        Ok(Self { segments, is_date_time: false, string_order: None, needs_verbatim: false })
     }
 
     /// The path to the id of a document.
     pub(crate) fn id() -> Self {
         let segments = vec![PathSegment { name: "id".to_owned(), index: None }];
-        Self { segments, is_date_time: false, string_order: None }
+        Self { segments, is_date_time: false, string_order: None, needs_verbatim: false }
     }
 
     /// The segments, of which there is at least one.
     pub fn segments(&self) -> &[PathSegment] {
         &self.segments
+    }
+
+    /// Marks the field to be read in its verbatim form too.
+    pub(crate) fn into_verbatim(mut self) -> Self {
+        self.needs_verbatim = true;
+        self
     }
 
     /// Marks the field's strings to be compared as timestamps.

@@ -149,10 +149,10 @@ impl VerbatimJson {
 }
 
 impl Value {
-    /// Replaces each [`Value::Verbatim`] with the ordinary value that filters and indexes see.
+    /// Converts the fields of a row to the document that filters and indexes see.
     pub(crate) fn expand_verbatim(&mut self) {
         if self.has_verbatim()
-            && let Ok(plain) = super::parse(&self.to_bytes(), &super::STORED)
+            && let Ok(plain) = super::parse_with_verbatim(&self.to_bytes())
         {
             *self = plain;
         }

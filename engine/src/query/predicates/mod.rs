@@ -41,6 +41,7 @@ use crate::document::filter::{
 };
 use crate::document::json::{FieldPath, MemberNames, Value};
 use crate::document::query_error::QueryError;
+use crate::document::sql_values::has_verbatim_form;
 use crate::query::sql::{self, ScanSource};
 use crate::storage::error::Error;
 
@@ -316,8 +317,9 @@ impl<'a> PredicateRun<'a> {
         document: &Value,
     ) -> Result<bool, QueryError> {
         let names = predicate.paths.iter().filter_map(|path| path.segments().first());
-        let fields =
-            names.filter_map(|it| Some((it.name().to_owned(), document.get(it.name())?.clone())));
+        let fields = names.filter_map(|it| {
+            Some((it.name().to_owned(), document.get_verbatim(it.name())?.clone()))
+        });
         // The JSON of the fields that the predicate reads is both its input and its cache key.
         let key = Value::Object(fields.collect()).to_bytes();
         self.charge((1 + key.len() / COPIED_BYTES_PER_STEP) as u64);
@@ -485,6 +487,11 @@ fn list_paths(table: &MappedTable, condition: &RowCondition) -> SqlResult<Vec<Fi
         let names = if name.is_empty() { &OBJECT_FIELDS[..] } else { std::slice::from_ref(&name) };
         for name in names {
             match (parse(name), &field) {
+                (Some(path), TableField::Column(at))
+                    if has_verbatim_form(&table.table.definition.columns[*at].column_type) =>
+                {
+                    paths.insert((*name).to_owned(), path.into_verbatim());
+                }
                 (Some(path), _) => drop(paths.insert((*name).to_owned(), path)),
                 // No document has a field with this name.
                 (None, TableField::Undeclared(_)) => {}

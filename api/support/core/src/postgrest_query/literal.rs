@@ -50,6 +50,8 @@ pub struct TableSchema {
     hides_id: bool,
     /// The `timestamptz` fields of a SQL table. They end in `Z` in documents and `+00:00` in rows.
     timestamps: Vec<String>,
+    /// The `json` and `jsonb` columns of a SQL table.
+    json_columns: Vec<(String, SqlType)>,
     /// The columns of a SQL table.
     sql_columns: Vec<String>,
     /// Where filters find the SQL types of columns.
@@ -142,6 +144,11 @@ impl TableSchema {
         let timestamps = timestamps
             .map(|it| if it.field.is_empty() { &it.name } else { &it.field }.clone())
             .collect();
+        let json_columns = columns.iter().filter_map(|column| match column.sql_type.as_str() {
+            "json" => Some((column.name.clone(), SqlType::Json)),
+            "jsonb" => Some((column.name.clone(), SqlType::Jsonb)),
+            _ => None,
+        });
         Self {
             table,
             integer_ids,
@@ -151,8 +158,14 @@ impl TableSchema {
             has_text_id,
             hides_id,
             timestamps,
+            json_columns: json_columns.collect(),
             ..Self::default()
         }
+    }
+
+    /// The type of `column`, if it is `json` or `jsonb`.
+    pub fn find_json_type(&self, column: &str) -> Option<&SqlType> {
+        self.json_columns.iter().find(|(name, _)| name == column).map(|(_, json_type)| json_type)
     }
 
     /// Whether `path` names a full-text index instead of a column.

@@ -154,6 +154,14 @@ impl FilterTranslator<'_> {
             {
                 Err(FilterObstacle::new("a filter cannot test this value for null"))
             }
+            (Some(field), _)
+                if self.has_typed_null_tests
+                    && (field.is_array() || field.kind == ColumnKind::Json) =>
+            {
+                let keyword = if wanted { "null" } else { "not null" };
+                let typed = json!({ "type": "jsonb", "operator": "is", "value": keyword });
+                Ok(Formula::test(&field.path, json!({ "$typed": typed })))
+            }
             (Some(field), _) => Ok(Formula::test(&field.path, test)),
             (_, Null) => Ok(Formula::constant(wanted)),
             _ if value.is_certain() => Ok(Formula::constant(!wanted)),

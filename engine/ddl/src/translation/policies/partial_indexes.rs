@@ -7,6 +7,7 @@ use sqlparser::ast::{BinaryOperator, Expr, visit_expressions};
 
 use super::facts::{CallerClass, DatabaseFacts};
 use super::translator::{FilterTranslator, FilterUse};
+use crate::translation::indexes::IndexRequest;
 use crate::translation::layout::TableLayout;
 use crate::translation::sql::{arguments, bare, type_text};
 
@@ -14,6 +15,7 @@ use crate::translation::sql::{arguments, bare, type_text};
 pub(in crate::translation) fn translate_index_condition(
     facts: &DatabaseFacts<'_>,
     table: &TableLayout,
+    index: &IndexRequest,
     condition: &str,
 ) -> Option<Value> {
     let syntax = facts.cache.parse(condition).ok()?;
@@ -22,7 +24,8 @@ pub(in crate::translation) fn translate_index_condition(
     }
     // An index condition cannot depend on the caller, so any class of callers will do.
     let caller = CallerClass::Anonymous;
-    let translator = FilterTranslator::new(facts, &caller, FilterUse::Index);
+    let mut translator = FilterTranslator::new(facts, &caller, FilterUse::Index);
+    translator.has_typed_null_tests = index.is_unique && table.has_normalized_keys;
     let formula = translator.translate(table, condition).ok()?;
     (!formula.looks_elsewhere()).then(|| formula.to_filter())
 }

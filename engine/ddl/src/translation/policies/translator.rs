@@ -49,6 +49,8 @@ pub(super) struct FilterTranslator<'s> {
     pub(super) facts: &'s DatabaseFacts<'s>,
     pub(super) caller: &'s CallerClass,
     pub(super) usage: FilterUse,
+    /// Whether JSON and arrays are tested for null with `$typed`, which only SQL `NULL` passes.
+    pub(super) has_typed_null_tests: bool,
     /// The tables whose columns are in scope.
     pub(super) rows: Vec<TableRow<'s>>,
     /// The number of the row that the filter tests.
@@ -83,6 +85,7 @@ impl<'s> FilterTranslator<'s> {
             facts,
             caller,
             usage,
+            has_typed_null_tests: false,
             rows: Vec::new(),
             tested_row: 0,
             last_row: 0,

@@ -157,7 +157,7 @@ fn read<'r>(
     body: &Option<Bytes>,
 ) -> Result<Option<&'r Value>, QueryError> {
     if known.get().is_none() {
-        let parsed = body.as_ref().map(|body| json::parse(body, &json::STORED)).transpose();
+        let parsed = body.as_deref().map(json::parse_with_verbatim).transpose();
         let parsed =
             parsed.map_err(|error| Error::Inconsistent(format!("corrupted document: {error}")))?;
         let _ = known.set(parsed);

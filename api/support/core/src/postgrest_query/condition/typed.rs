@@ -63,8 +63,8 @@ impl RowCondition {
         })
     }
 
-    /// Whether it depends on what document filters ignore in a row of this type: the length and
-    /// order of a `name`, the spacing of `json`, or the bounds of an array.
+    /// Whether it depends on what ordinary JSON lacks in a row of this type: the length and order
+    /// of a `name`, the spacing of `json`, or the bounds of an array.
     pub fn has_inexact_filter(&self, row_type: &RowType) -> bool {
         self.has(&|condition| matches!(condition, Self::Compare(it) if it.is_inexact(row_type)))
     }

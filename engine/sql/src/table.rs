@@ -40,7 +40,7 @@ pub struct TableDefinition {
     pub expression_keys: Vec<ExpressionKey>,
     /// Whether its rows belong to partitions.
     pub is_partitioned: bool,
-    /// Its list or range partitions.
+    /// Its partitions.
     pub partitions: Vec<TablePartition>,
     /// The name of the sequence that stands for the counter from which the host assigns IDs.
     pub id_sequence: Option<String>,

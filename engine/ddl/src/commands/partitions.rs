@@ -79,9 +79,6 @@ impl DefinitionReader {
         // Ranges are usually added by a scheduled function, which cannot define anything here.
         let advice = "; functions cannot add any, so give later rows a DEFAULT partition";
         message.extend((method == "range").then_some(advice));
-        if method == "hash" {
-            message.push_str("; row triggers see one table too");
-        }
         self.notify("warning", message);
         Ok(())
     }

@@ -34,7 +34,10 @@ impl PartitionBound {
     /// Conditions on the partition key. A row belongs to the partition if it meets any of them.
     pub(crate) fn render_tests(&self, key: &str) -> Vec<String> {
         match self {
-            Self::Default | Self::Hash { .. } => Vec::new(),
+            Self::Default => Vec::new(),
+            Self::Hash { modulus, remainder } => {
+                vec![format!("aerodb_guards.hash_remainder({modulus}, {key}) = {remainder}")]
+            }
             Self::List(values) => {
                 let mut tests = vec![format!("({key}) in ({})", values.join(", "))];
                 if values.iter().any(|it| it.eq_ignore_ascii_case("null")) {

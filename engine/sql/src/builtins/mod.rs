@@ -40,6 +40,7 @@ pub(crate) mod locks;
 mod math;
 mod networks;
 mod ordered_sets;
+mod partition_hashes;
 mod patterns;
 mod periods;
 mod pgp;
@@ -448,6 +449,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         math::register,
         networks::register,
         ordered_sets::register,
+        partition_hashes::register,
         patterns::register,
         periods::register,
         pgp::register,

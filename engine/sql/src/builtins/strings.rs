@@ -295,7 +295,7 @@ fn escape_byte(byte: u8) -> String {
 
 /// Bob Jenkins's `lookup3` hash, with PostgreSQL's initial state and final block. The low half is
 /// the 32-bit hash.
-fn hash_text(bytes: &[u8], seed: i64) -> i64 {
+pub(super) fn hash_text(bytes: &[u8], seed: i64) -> i64 {
     let mut state = [0x9e37_79b9_u32.wrapping_add(bytes.len() as u32).wrapping_add(3_923_095); 3];
     let absorb = |state: &mut [u32; 3], block: &[u8], last_shift: usize| {
         for (at, byte) in block.iter().enumerate() {

@@ -271,11 +271,14 @@ impl SqlSession<'_> {
         let argument = |at: usize, default| {
             arguments.get(at).map(String::as_str).filter(|it| *it != "null").unwrap_or(default)
         };
+        let row = if change.old.is_null() { &change.new } else { &change.old };
+        let partition =
+            if row.is_null() { None } else { self.find_partition(&change.table, row.items())? };
         let string = |text: &str| JsonValue::String(text.into());
         let body = JsonValue::object(vec![
             ("type".into(), string(super::function::name_operation(change.operation))),
-            ("schema".into(), string(&table.schema)),
-            ("table".into(), string(&table.name)),
+            ("schema".into(), string(partition.map_or(&table.schema, |it| &it.schema).as_str())),
+            ("table".into(), string(partition.map_or(&table.name, |it| &it.name).as_str())),
             ("record".into(), change.new.to_json()?),
             ("old_record".into(), change.old.to_json()?),
         ]);

@@ -270,9 +270,15 @@ impl SqlSession<'_> {
         index: usize,
         text: &str,
     ) -> SqlResult<SqlValue> {
+        let truncate = |mut value: SqlValue| {
+            if let Some(declared) = prepared.declared_parameters.get(index) {
+                declared.truncate(&mut value);
+            }
+            value
+        };
         let value = SqlValue::text(text);
         let target = match prepared.parameter_types().get(index) {
-            None | Some(SqlType::Unknown | SqlType::Text) => return Ok(value),
+            None | Some(SqlType::Unknown | SqlType::Text) => return Ok(truncate(value)),
             Some(target) => target,
         };
         let path = prepared.search_path.as_deref();
@@ -280,7 +286,7 @@ impl SqlSession<'_> {
         let was_in_script = std::mem::replace(&mut self.is_in_script, true);
         let parsed = contain_panics(|| self.cast_value(value, &SqlType::Unknown, target, path));
         self.is_in_script = was_in_script;
-        self.meter.charge_value(parsed?)
+        self.meter.charge_value(truncate(parsed?))
     }
 
     /// Runs a statement that this session's catalog has prepared. `values` must have the

@@ -230,12 +230,9 @@ impl ClientConnection<'_> {
         let mut charge = limit_conversion();
         let pairs = statement.parameters.iter().zip(&message.parameters).enumerate();
         let values = pairs.map(|(position, (parameter, bytes))| {
-            decoder.decode(
-                bytes.as_deref(),
-                &parameter.value_type,
-                formats.get(position),
-                &mut charge,
-            )
+            decoder
+                .decode(bytes.as_deref(), &parameter.value_type, formats.get(position), &mut charge)
+                .map(|value| parameter.truncate(value))
         });
         values.collect()
     }

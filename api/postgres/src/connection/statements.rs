@@ -6,7 +6,8 @@ use aerodb_api_core::sql::wait_for_definitions;
 use aerodb_sql::protocol_commands::ProtocolCommand;
 use aerodb_sql::wire::WireType;
 use aerodb_sql::{
-    DeclaredType, ObjectClass, RowType, SqlError, SqlResult, SqlType, SqlValue, sqlstate,
+    DeclaredType, ObjectClass, RowType, SqlError, SqlResult, SqlType, SqlValue, StringType,
+    sqlstate,
 };
 use pgwire::messages::data::{NoData, ParameterDescription};
 use pgwire::messages::extendedquery::{Parse, ParseComplete};
@@ -24,6 +25,10 @@ use crate::wire::rows::{FormatList, ResultColumns};
 const STATEMENT_BYTES: usize = 1_024;
 /// The estimated memory of a column or parameter.
 const FIELD_BYTES: usize = 192;
+/// The OIDs of `name` and `name[]`.
+const NAME_OIDS: [u32; 2] = [19, 1003];
+/// The OIDs of `"char"` and `"char"[]`.
+const CHAR_OIDS: [u32; 2] = [18, 1002];
 
 /// A parsed statement. The description, parameters and columns are set only if it has been
 /// prepared, so they are empty in a simple query.
@@ -43,6 +48,19 @@ pub(super) struct ClientStatement {
 pub(super) struct StatementParameter {
     pub(super) value_type: SqlType,
     oid: u32,
+}
+
+impl StatementParameter {
+    /// Truncates a `name` or a `"char"`, which has been decoded as `text`.
+    pub(super) fn truncate(&self, value: SqlValue) -> SqlValue {
+        if NAME_OIDS.contains(&self.oid) {
+            StringType::Name.truncate(&value)
+        } else if CHAR_OIDS.contains(&self.oid) {
+            StringType::Char.truncate(&value)
+        } else {
+            value
+        }
+    }
 }
 
 /// A prepared statement. Dropping it releases its memory and its row in `pg_prepared_statements`.
@@ -279,16 +297,22 @@ impl ClientConnection<'_> {
         text: &str,
     ) -> SqlResult<()> {
         let mut declared = Vec::new();
+        let mut oids = Vec::new();
         for written in types {
             if written.eq_ignore_ascii_case("unknown") {
                 declared.push(None);
+                oids.push(None);
                 continue;
             }
             // A query resolves the name on the session's search path.
             let cast = self.prepare_text(&format!("select cast(null as {written})"), &[]).await?;
+            oids.push(cast.columns.as_ref().and_then(|it| it.wire_types.first()).map(|it| it.oid));
             declared.push(cast.columns.and_then(|it| Some(it.row_type.fields().first()?.1.base())));
         }
-        let statement = self.prepare_text(query, &declared).await?;
+        let mut statement = self.prepare_text(query, &declared).await?;
+        for (parameter, oid) in statement.parameters.iter_mut().zip(oids) {
+            parameter.oid = oid.unwrap_or(parameter.oid);
+        }
         self.store_statement(name.to_owned(), statement, StatementOrigin::Sql(text))
     }
 
@@ -320,11 +344,8 @@ impl ClientConnection<'_> {
             for ((value, (_, source)), parameter) in
                 values.into_iter().zip(fields).zip(&statement.parameters)
             {
-                input.parameters.push(decoder.convert_argument(
-                    value,
-                    source,
-                    &parameter.value_type,
-                )?);
+                let value = decoder.convert_argument(value, source, &parameter.value_type)?;
+                input.parameters.push(parameter.truncate(value));
             }
         }
         self.run_in_session(&statement, input).await

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::QueryBinder;
 use super::expr::{build_row, compare, convert, evaluate_once, read_field, unify};
+use super::name_order::{truncate_branch, truncate_compared};
 use super::overloads::{
     CallCandidate, CallForm, CallTarget, choose_candidate, list_types, match_built_in,
     match_polymorphic, resolve_built_in,
@@ -55,7 +56,7 @@ fn bind_spread_call(name: &str, mut arguments: Vec<BoundExpr>) -> SqlResult<Boun
 /// Binds `NULLIF(value, other)` as `CASE WHEN value = other THEN NULL ELSE value END`.
 fn bind_nullif(value: BoundExpr, other: BoundExpr) -> SqlResult<BoundExpr> {
     evaluate_once(value, |value| {
-        let test = compare("=", value.clone(), other)?;
+        let test = compare("=", value.clone(), truncate_compared(&value, other))?;
         // The result has the type in which the values are compared, except where
         // PostgreSQL has a cross-type `=` that needs no cast.
         let keeps_type = value.result.is_integer() && test.operands[0].result.is_integer()
@@ -131,6 +132,8 @@ impl QueryBinder<'_> {
                 ("coalesce", 1..) => {
                     let declared = unify_declared(&arguments);
                     let (operands, result) = unify(arguments, "COALESCE")?;
+                    let operands =
+                        operands.into_iter().map(|it| truncate_branch(it, &declared)).collect();
                     let call = BoundExpr::new(ExprKind::Coalesce, operands, result);
                     return Ok((call.declared_as(declared), false));
                 }

@@ -1,6 +1,7 @@
 //! Binds expressions: resolves the type of each [`SyntaxExpr`], inserts implicit casts, and returns
 //! a [`BoundExpr`]. Overloaded functions and operators are resolved in `call`.
 
+use super::name_order::{truncate_branch, truncate_compared, truncate_literal};
 use super::type_names::{is_type_of, unify_declared};
 use super::{QueryBinder, describe_columns, read_member};
 use crate::catalog::expand_search_path;
@@ -48,7 +49,9 @@ pub(super) fn convert(mut expr: BoundExpr, target: &SqlType) -> SqlResult<BoundE
     let is_widening = source.is_integer()
         && target.is_integer()
         && source.casts_to(target, CastContext::Implicit);
-    if source == *target || source.base() == *target || is_widening {
+    let is_truncating = matches!((&source, target), (SqlType::Row(from), SqlType::Row(to))
+        if to.truncates_fields_of(from));
+    if (source == *target || source.base() == *target || is_widening) && !is_truncating {
         expr.result = target.clone();
         return Ok(expr);
     }
@@ -213,7 +216,8 @@ pub(super) fn evaluate_once(
     if matches!(subject.kind, ExprKind::Constant(_) | ExprKind::Slot(_) | ExprKind::Variable(_)) {
         return build(subject);
     }
-    let body = build(BoundExpr::new(ExprKind::Subject, Vec::new(), subject.result.clone()))?;
+    let placeholder = BoundExpr::new(ExprKind::Subject, Vec::new(), subject.result.clone());
+    let body = build(placeholder.declared_as(subject.declared.clone()))?;
     let result = body.result.clone();
     let declared = body.declared.clone();
     Ok(BoundExpr::new(ExprKind::Let, vec![subject, body], result).declared_as(declared))
@@ -280,9 +284,7 @@ fn bind_mixed_list(subject: BoundExpr, items: Vec<BoundExpr>) -> SqlResult<Bound
 
 /// Builds `subject = items[0] OR subject = items[1] ...`.
 fn compare_with_each(subject: BoundExpr, items: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
-    let declared = subject.declared.clone();
     evaluate_once(subject, |subject| {
-        let subject = subject.declared_as(declared);
         let tests = items.into_iter().map(|item| compare("=", subject.clone(), item));
         let mut tests = tests.collect::<SqlResult<Vec<_>>>()?;
         Ok(if tests.len() == 1 { tests.remove(0) } else { combine(ExprKind::Or, tests) })
@@ -512,6 +514,7 @@ impl QueryBinder<'_> {
                 let items = self.bind_all(items)?;
                 let declared = unify_declared(&items).to_array();
                 let (items, element) = unify(items, "ARRAY")?;
+                let items = items.into_iter().map(|it| truncate_branch(it, &declared)).collect();
                 // The number of dimensions is not part of the type.
                 let result = element.element().unwrap_or(&element).to_array();
                 Ok(BoundExpr::new(ExprKind::Array, items, result).declared_as(declared))
@@ -588,7 +591,7 @@ impl QueryBinder<'_> {
             bail!(sqlstate::CANNOT_COERCE, "cannot cast type {} to {target}", operand.result);
         }
         if operand.declared == crate::StringType::Char.into() && *target == SqlType::Int4 {
-            return self.call_built_in("ascii", vec![operand]);
+            return self.call_built_in("aerodb_guards.byte_code", vec![operand]);
         }
         // A redundant cast of a JWT claim decides whether a stored policy is a filter.
         if self.logical_rules.is_some() && operand.result == *target && *target == SqlType::Jsonb {
@@ -628,11 +631,14 @@ impl QueryBinder<'_> {
             if let Some((condition, _)) = arms.get(index) {
                 let condition = self.bind_expr(condition)?;
                 operands.push(match subject {
-                    Some(subject) => compare("=", subject.clone(), condition)?,
+                    Some(subject) => {
+                        self.infer_string_type(&condition, subject.declared.truncating_type());
+                        compare("=", subject.clone(), truncate_compared(subject, condition))?
+                    }
                     None => assign(condition, &SqlType::Bool, "argument of CASE/WHEN")?,
                 });
             }
-            operands.push(value);
+            operands.push(truncate_branch(value, &declared));
         }
         Ok(BoundExpr::new(ExprKind::Case, operands, result).declared_as(declared))
     }
@@ -679,7 +685,9 @@ impl QueryBinder<'_> {
         is_all: bool,
         right: &SyntaxExpr,
     ) -> SqlResult<BoundExpr> {
-        let left = self.bind_expr(left)?;
+        let mut left = self.bind_expr(left)?;
+        let is_comparison = ValueComparison::from_symbol(symbol).is_some();
+        let element_type;
         let is_lenient = self.is_lenient();
         // Returns the test for one element, and the types to which the two sides are cast.
         let choose_test = |right: &BoundExpr, element: &SqlType| {
@@ -697,6 +705,7 @@ impl QueryBinder<'_> {
             let mut subquery = self.bind_subquery(SubqueryKind::Rows, query)?;
             let (test, [left_type, common]) =
                 choose_test(&subquery.output, &subquery.output.result)?;
+            element_type = subquery.output.declared.truncating_type();
             subquery.output = convert(subquery.output, &common)?;
             // `= ANY (subquery)` is a membership test, which can look up one key (a probe) instead
             // of comparing with every row.
@@ -707,7 +716,11 @@ impl QueryBinder<'_> {
             let array = self.finish_subquery(subquery, common.to_array())?;
             (if is_search { ElementTest::Search } else { test }, left_type, array)
         } else {
-            let array = self.bind_expr(right)?;
+            let mut array = self.bind_expr(right)?;
+            element_type = array.declared.truncating_type();
+            if is_comparison {
+                array = self.share_element_type(&left, array)?;
+            }
             let element = if array.result.is_untyped() {
                 Some(&array.result)
             } else {
@@ -725,6 +738,13 @@ impl QueryBinder<'_> {
             let array = convert(array, &common.to_array())?;
             (test, left_type, array)
         };
+        if is_comparison
+            && common == SqlType::Text
+            && let Some(target) = element_type
+        {
+            self.infer_string_type(&left, element_type);
+            left = truncate_literal(&left, target).unwrap_or(left);
+        }
         Ok(combine(ExprKind::Quantified { test, is_all }, vec![convert(left, &common)?, array]))
     }
 
@@ -741,6 +761,11 @@ impl QueryBinder<'_> {
                 })
                 .collect()
         };
+        if matches!(symbol, "in" | "between" | "@>" | "<@" | "&&")
+            || ValueComparison::from_symbol(symbol).is_some()
+        {
+            operands = self.share_name_type(operands)?;
+        }
         if matches!(symbol, "<" | "<=" | ">" | ">=" | "between") {
             operands = self.encode_compared_names(operands)?;
         } else if symbol == "in" {

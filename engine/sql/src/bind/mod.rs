@@ -151,6 +151,8 @@ struct QueryBinder<'a> {
     assumptions: BTreeMap<usize, SqlType>,
     /// While types are inferred, the first conversion of each untyped parameter that is used.
     inferred_parameters: Vec<Option<Arc<std::sync::OnceLock<SqlType>>>>,
+    /// The untyped parameters that are compared with a `name` or a `"char"`, by variable.
+    inferred_strings: BTreeMap<usize, crate::StringType>,
     /// The enclosing `FROM` clauses, innermost last.
     scopes: Vec<NameScope>,
     ctes: Vec<VisibleCte>,
@@ -359,6 +361,7 @@ impl<'a> QueryBinder<'a> {
             temporary_tables: &[],
             assumptions: BTreeMap::new(),
             inferred_parameters: Vec::new(),
+            inferred_strings: BTreeMap::new(),
             scopes: Vec::new(),
             ctes: Vec::new(),
             pending: PendingCalls::default(),

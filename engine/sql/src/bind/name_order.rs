@@ -1,39 +1,89 @@
 //! Orders `name` and `"char"` by their bytes, as their collation `C` does. They share the values of
-//! `text`, so they are converted to `bytea` wherever their order matters.
+//! `text`, so they are converted to `bytea` wherever their order matters. Also truncates the
+//! expressions that take one of these types from their context.
 
+use super::expr::convert;
 use super::query::sort_rows;
 use super::{QueryBinder, QueryOutput};
-use crate::builtins::{AggregateKind, FunctionBody};
+use crate::builtins::{AggregateKind, FunctionBody, find_overloads};
 use crate::plan::{BoundExpr, ExprKind, PlanNode};
-use crate::{SortDirection, SqlResult, SqlType, SqlValue, StringType};
+use crate::{DeclaredType, SortDirection, SqlResult, SqlType, SqlValue, StringType};
 
 fn is_name(value: &BoundExpr) -> bool {
     value.result == SqlType::Text
         && matches!(value.declared.string_type, Some(StringType::Name | StringType::Char))
 }
 
-/// The length to which `value` is truncated, if it is a name.
-fn find_bytes_max(value: &BoundExpr) -> Option<usize> {
-    if is_name(value) { value.declared.string_type?.bytes_max() } else { None }
+/// The type of `value`, if it is a name.
+fn find_name_type(value: &BoundExpr) -> Option<StringType> {
+    if is_name(value) { value.declared.string_type } else { None }
 }
 
-/// Truncates `value` if it is an untyped literal of more than `bytes_max` bytes.
-fn truncate_literal(value: &BoundExpr, bytes_max: usize) -> Option<BoundExpr> {
+/// Truncates `value` if it is an untyped literal that is too long for `target`.
+pub(super) fn truncate_literal(value: &BoundExpr, target: StringType) -> Option<BoundExpr> {
     match (&value.kind, &value.result) {
-        (ExprKind::Constant(SqlValue::Text(text)), SqlType::Unknown) if text.len() > bytes_max => {
-            let prefix = &text[..text.floor_char_boundary(bytes_max)];
-            Some(BoundExpr::constant(SqlValue::text(prefix), SqlType::Unknown))
+        (ExprKind::Constant(literal @ SqlValue::Text(text)), SqlType::Unknown)
+            if target.bytes_max().is_some_and(|bytes_max| text.len() > bytes_max) =>
+        {
+            Some(BoundExpr::constant(target.truncate(literal), SqlType::Unknown))
         }
         _ => None,
     }
 }
 
+/// Converts `value` to `target`, if it is `text` or an array of it.
+pub(super) fn truncate_to(mut value: BoundExpr, target: StringType) -> BoundExpr {
+    let is_text = *value.result.element().unwrap_or(&value.result) == SqlType::Text;
+    if !is_text || value.declared.string_type == Some(target) {
+        return value;
+    }
+    let function = match target {
+        StringType::Varchar => return value,
+        StringType::Name => "aerodb_guards.to_name",
+        StringType::Char => "aerodb_guards.to_byte",
+    };
+    match &mut value.kind {
+        ExprKind::Constant(constant) => *constant = target.truncate(constant),
+        ExprKind::Array => {
+            value.operands = value.operands.into_iter().map(|it| truncate_to(it, target)).collect();
+        }
+        _ => {
+            let kind = ExprKind::BuiltIn(&find_overloads(function)[0]);
+            let result = value.result.clone();
+            return BoundExpr::new(kind, vec![value], result);
+        }
+    }
+    value
+}
+
+/// Converts a branch of a construct such as `CASE` or `UNION` to the `common` declared type.
+pub(super) fn truncate_branch(branch: BoundExpr, common: &DeclaredType) -> BoundExpr {
+    match common.truncating_type() {
+        // Only a literal becomes a `"char"` implicitly.
+        Some(StringType::Char) if !matches!(branch.kind, ExprKind::Constant(_)) => branch,
+        Some(target) => truncate_to(branch, target),
+        None => branch,
+    }
+}
+
+/// Truncates `value` if it is an untyped literal and `subject` is a name.
+pub(super) fn truncate_compared(subject: &BoundExpr, value: BoundExpr) -> BoundExpr {
+    find_name_type(subject).and_then(|target| truncate_literal(&value, target)).unwrap_or(value)
+}
+
+/// Reads `array` as an array of `target`, if it is an untyped literal.
+fn truncate_array_literal(array: BoundExpr, target: StringType) -> SqlResult<BoundExpr> {
+    if array.result != SqlType::Unknown || !matches!(array.kind, ExprKind::Constant(_)) {
+        return Ok(array);
+    }
+    Ok(truncate_to(convert(array, &SqlType::Text.to_array())?, target))
+}
+
 /// Extends the operands of `name IN (...)` with the truncated form of each long literal. The whole
 /// literal stays, because earlier versions stored values without truncating them.
 pub(super) fn add_truncated_literals(operands: &mut Vec<BoundExpr>) {
-    let Some(bytes_max) = operands.first().and_then(find_bytes_max) else { return };
-    let truncated: Vec<_> =
-        operands.iter().filter_map(|it| truncate_literal(it, bytes_max)).collect();
+    let Some(target) = operands.first().and_then(find_name_type) else { return };
+    let truncated: Vec<_> = operands.iter().filter_map(|it| truncate_literal(it, target)).collect();
     operands.extend(truncated);
 }
 
@@ -49,6 +99,35 @@ fn build_encoding() -> BoundExpr {
 }
 
 impl QueryBinder<'_> {
+    /// If an operand of a comparison is a name or an array of names, gives its type to the untyped
+    /// parameters and array literals among the others.
+    pub(super) fn share_name_type(
+        &mut self,
+        operands: Vec<BoundExpr>,
+    ) -> SqlResult<Vec<BoundExpr>> {
+        let Some(target) = operands.iter().find_map(|it| it.declared.truncating_type()) else {
+            return Ok(operands);
+        };
+        for operand in &operands {
+            self.infer_string_type(operand, Some(target));
+        }
+        if operands.iter().all(|it| it.result.element().is_none()) {
+            return Ok(operands);
+        }
+        operands.into_iter().map(|it| truncate_array_literal(it, target)).collect()
+    }
+
+    /// Gives an untyped `array` the type of `subject` in `subject = ANY (array)`, if that is a name.
+    pub(super) fn share_element_type(
+        &mut self,
+        subject: &BoundExpr,
+        array: BoundExpr,
+    ) -> SqlResult<BoundExpr> {
+        let Some(target) = find_name_type(subject) else { return Ok(array) };
+        self.infer_string_type(&array, Some(target));
+        truncate_array_literal(array, target)
+    }
+
     pub(super) fn encode_name(&mut self, name: BoundExpr) -> SqlResult<BoundExpr> {
         self.call_built_in("convert_to", vec![name, build_encoding()])
     }
@@ -83,9 +162,8 @@ impl QueryBinder<'_> {
         if !operands.iter().any(is_name) || !operands.iter().all(is_string) {
             return Ok(operands);
         }
-        let bytes_max = operands.iter().find_map(find_bytes_max).unwrap_or(usize::MAX);
-        let truncated =
-            operands.into_iter().map(|it| truncate_literal(&it, bytes_max).unwrap_or(it));
+        let target = operands.iter().find_map(find_name_type).unwrap_or(StringType::Name);
+        let truncated = operands.into_iter().map(|it| truncate_literal(&it, target).unwrap_or(it));
         truncated.map(|operand| self.encode_name(operand)).collect()
     }
 
@@ -101,7 +179,7 @@ impl QueryBinder<'_> {
             [literal, name] => (name, literal),
             _ => return Ok(None),
         };
-        if find_bytes_max(name).and_then(|max| truncate_literal(literal, max)).is_none() {
+        if find_name_type(name).and_then(|target| truncate_literal(literal, target)).is_none() {
             return Ok(None);
         }
         let outer_operator = match symbol {

@@ -41,7 +41,12 @@ pub(crate) fn infer_parameter_types(
     }
     outcome?;
     let targets = binder.inferred_parameters.iter().map(|cell| cell.as_ref()?.get());
-    Ok(targets.map(|it| DeclaredType::default().fit(it.unwrap_or(&SqlType::Text))).collect())
+    let declared = targets.enumerate().map(|(index, target)| {
+        let string_type = binder.inferred_strings.get(&index).copied();
+        DeclaredType { string_type, ..DeclaredType::default() }
+            .fit(target.unwrap_or(&SqlType::Text))
+    });
+    Ok(declared.collect())
 }
 
 /// Infers `varchar` for a parameter that is assigned to a `varchar` column without a length. The
@@ -73,6 +78,15 @@ pub(super) fn note_conversion(expr: &mut BoundExpr, target: &SqlType) {
 }
 
 impl QueryBinder<'_> {
+    /// Infers the string type `target` for `expr`, if it is a parameter that has no type yet.
+    pub(super) fn infer_string_type(&mut self, expr: &BoundExpr, target: Option<StringType>) {
+        if let (ExprKind::Variable(index), Some(target)) = (&expr.kind, target)
+            && expr.inferred_type.as_ref().is_some_and(|cell| cell.get().is_none())
+        {
+            self.inferred_strings.insert(*index, target);
+        }
+    }
+
     /// Binds the parameter that is the variable at `index`.
     pub(super) fn bind_parameter(&mut self, index: usize) -> BoundExpr {
         let mut parameter = self.bind_variable(index);

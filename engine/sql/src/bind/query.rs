@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::expr::{assign, convert, unify_types};
 use super::from::rename_fields;
+use super::name_order::truncate_branch;
 use super::optimize::optimize;
 use super::type_names::unify_declared;
 use super::{PendingCalls, QueryBinder, QueryOutput, VisibleCte, describe_columns};
@@ -123,6 +124,7 @@ fn project_into(
     let pairs = output.columns.into_iter().zip(columns);
     let exprs = pairs.map(|((_, column), (_, target))| {
         assign(column, &target.result, "a column of a set operation")
+            .map(|value| truncate_branch(value, &target.declared))
     });
     Ok(PlanNode::Project(Box::new(output.plan), exprs.collect::<SqlResult<_>>()?, base))
 }
@@ -360,10 +362,14 @@ impl QueryBinder<'_> {
         let types = (0..width)
             .map(|at| unify_types(rows.iter().map(|row| &row[at].result), "VALUES"))
             .collect::<SqlResult<Vec<_>>>()?;
-        let declared =
+        let declared: Vec<_> =
             (0..width).map(|at| unify_declared(rows.iter().map(|row| &row[at]))).collect();
         let convert_row = |row: Vec<BoundExpr>| {
-            row.into_iter().zip(&types).map(|(value, target)| convert(value, target)).collect()
+            let values = row.into_iter().zip(&types).map(|(value, target)| convert(value, target));
+            values
+                .zip(&declared)
+                .map(|(value, common)| value.map(|it| truncate_branch(it, common)))
+                .collect()
         };
         let (rows, base) = (
             rows.into_iter().map(convert_row).collect::<SqlResult<_>>()?,

@@ -8,7 +8,7 @@ use crate::builtins::{AggregateKind, BuiltInFunction, FunctionBody, TypePattern}
 use crate::catalog::ObjectKey;
 use crate::names::{quote_key, quote_name};
 use crate::plan::{BoundExpr, ExprKind};
-use crate::syntax::tree::{SyntaxExpr, TypeSyntax};
+use crate::syntax::tree::SyntaxExpr;
 use crate::{DeclaredType, SqlResult, SqlType, SqlValue, StringType};
 
 /// The built-in functions that return `name`, or an array of it.
@@ -177,28 +177,21 @@ impl QueryBinder<'_> {
         mut bound: BoundExpr,
     ) -> SqlResult<BoundExpr> {
         let SyntaxExpr::Cast(_, target) = expr else { return Ok(bound) };
-        if let TypeSyntax::String(string_type) = target
-            && bound.declared.string_type != Some(*string_type)
-        {
-            bound = self.truncate_string(bound, *string_type)?;
+        let declared = self.catalog.resolve_declared(target, self.path);
+        if let Some(string_type) = declared.truncating_type() {
+            bound = self.truncate_string(bound, string_type)?;
         }
-        Ok(bound.declared_as(self.catalog.resolve_declared(target, self.path)))
+        Ok(bound.declared_as(declared))
     }
 
     /// Finishes a cast to `target`, whose operand is already converted to `text`.
     fn truncate_string(&mut self, text: BoundExpr, target: StringType) -> SqlResult<BoundExpr> {
-        let Some(bytes_max) = target.bytes_max() else { return Ok(text) };
         match &text.kind {
-            ExprKind::Constant(SqlValue::Null) => Ok(text),
-            ExprKind::Constant(SqlValue::Text(short)) if short.len() <= bytes_max => Ok(text),
             // An integer is a character code: `65::"char"` is `A`.
             ExprKind::Cast(SqlType::Int4, _) if target == StringType::Char => {
                 self.call_built_in("chr", text.operands)
             }
-            _ => {
-                let length = BoundExpr::constant(SqlValue::Int(bytes_max as i64), SqlType::Int4);
-                self.call_built_in("aerodb_guards.truncate", vec![text, length])
-            }
+            _ => Ok(super::name_order::truncate_to(text, target)),
         }
     }
 }

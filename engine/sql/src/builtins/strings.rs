@@ -332,10 +332,11 @@ fn require_utf8(encoding: &SqlValue) -> SqlResult<()> {
 /// Registers each function with its space-separated SQL names, its `;`-separated signatures and its
 /// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(super) fn register(r: &mut FunctionRegistry) {
-    // A cast to `name` or `"char"` calls this with the type's length in bytes.
-    r.add("aerodb_guards.truncate", "text, int4 -> text", |_, a| {
-        let end = a[0].str().floor_char_boundary(a[1].int().max(0) as usize);
-        Ok(SqlValue::text(&a[0].str()[..end]))
+    // The binder converts to and from `name` and `"char"` with these.
+    r.add("aerodb_guards.to_name", "T -> T", |_, a| Ok(crate::StringType::Name.truncate(&a[0])));
+    r.add("aerodb_guards.to_byte", "T -> T", |_, a| Ok(crate::StringType::Char.truncate(&a[0])));
+    r.add("aerodb_guards.byte_code", "text -> int4", |_, a| {
+        Ok(Int(crate::value::declared::read_char_byte(a[0].str()).cast_signed().into()))
     });
     const TRIMMED: &str = "text, characters: text = ' ' -> text";
     const PADDED: &str = "text, int4, fill: text = ' ' -> text";

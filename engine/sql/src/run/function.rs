@@ -359,7 +359,7 @@ impl SqlSession<'_> {
         run.check_open_cursors(self)?;
         // A SQL function that finds no row returns null, even if its result domain forbids nulls.
         let has_no_row = options.is_sql && run.results.is_empty();
-        let result = match flow {
+        let mut result = match flow {
             _ if options.returns_set => SqlValue::array(run.results),
             _ if options.is_sql => run.results.pop().unwrap_or_default(),
             ControlFlow::Return(Some(value)) => value,
@@ -374,6 +374,7 @@ impl SqlSession<'_> {
             ),
         };
         if !has_no_row {
+            self.truncate_result(function, &mut result);
             self.check_result_domains(function, &result)?;
         }
         Ok(result)

@@ -81,6 +81,12 @@ impl SqlValue {
         meter: &mut SqlMeter,
     ) -> SqlResult<Self> {
         if source == target {
+            // Equal row types can still differ in their declared types.
+            if let (Self::Row(from, values), SqlType::Row(to)) = (&self, target)
+                && to.truncates_fields_of(from)
+            {
+                return Ok(Self::row(to, to.truncate_fields(values.to_vec())));
+            }
             return Ok(self);
         }
         if let SqlType::RoundedTimestamp { digits, .. } = target {
@@ -257,7 +263,7 @@ impl SqlValue {
                 }
                 let fields = values.iter().zip(from.fields.iter().zip(&to.fields));
                 let values = fields.map(|(value, (a, b))| value.clone().cast(&a.1, &b.1, meter));
-                Self::row(to, values.collect::<SqlResult<_>>()?)
+                Self::row(to, to.truncate_fields(values.collect::<SqlResult<_>>()?))
             }
             (Text(text), _) => {
                 let is_nested = matches!(

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::SqlType;
+use crate::{RowType, SqlType, SqlValue};
 
 /// The length of the type `name`.
 const NAME_BYTES_MAX: usize = 63;
@@ -18,7 +18,36 @@ pub enum StringType {
     Char,
 }
 
+/// The byte that `text` stands for as a `"char"`: that of an octal escape, or else its first.
+pub(crate) fn read_char_byte(text: &str) -> u8 {
+    match *text.as_bytes() {
+        [b'\\', high @ b'0'..=b'7', middle @ b'0'..=b'7', low @ b'0'..=b'7'] => {
+            ((high - b'0') << 6) | ((middle - b'0') << 3) | (low - b'0')
+        }
+        [first, ..] => first,
+        [] => 0,
+    }
+}
+
 impl StringType {
+    /// Converts a string, or each string of an array, to this type.
+    pub fn truncate(self, value: &SqlValue) -> SqlValue {
+        match (self, value) {
+            (Self::Name, SqlValue::Text(text)) if text.len() > NAME_BYTES_MAX => {
+                SqlValue::text(&text[..text.floor_char_boundary(NAME_BYTES_MAX)])
+            }
+            (Self::Char, SqlValue::Text(text)) if text.len() > 1 => match read_char_byte(text) {
+                0 => SqlValue::text(""),
+                byte if byte.is_ascii() => SqlValue::text(char::from(byte).to_string()),
+                byte => SqlValue::text(format!("\\{byte:o}")),
+            },
+            (Self::Name | Self::Char, SqlValue::Array(items)) => {
+                value.with_items(items.iter().map(|item| self.truncate(item)).collect())
+            }
+            _ => value.clone(),
+        }
+    }
+
     /// The length to which its values are truncated.
     pub fn bytes_max(self) -> Option<usize> {
         match self {
@@ -68,7 +97,37 @@ impl From<StringType> for DeclaredType {
     }
 }
 
+impl RowType {
+    /// Truncates the `name` and `"char"` fields among the new `values` of a row.
+    pub(crate) fn truncate_fields(&self, mut values: Vec<SqlValue>) -> Vec<SqlValue> {
+        for (declared, value) in self.declared.iter().zip(&mut values) {
+            declared.truncate(value);
+        }
+        values
+    }
+
+    /// Whether it has a `name` or `"char"` field for which `source` has another type.
+    pub(crate) fn truncates_fields_of(&self, source: &Self) -> bool {
+        let mut pairs = self.declared.iter().zip(&source.declared);
+        pairs.any(|(own, other)| {
+            own.truncating_type().is_some() && own.string_type != other.string_type
+        })
+    }
+}
+
 impl DeclaredType {
+    /// The string type, if it is `name` or `"char"`.
+    pub fn truncating_type(&self) -> Option<StringType> {
+        self.string_type.filter(|it| it.bytes_max().is_some())
+    }
+
+    /// Truncates a new value of this type, if the type requires that.
+    pub fn truncate(&self, value: &mut SqlValue) {
+        if let Some(string_type) = self.truncating_type() {
+            *value = string_type.truncate(value);
+        }
+    }
+
     /// Makes `string_type` agree with `resolved`.
     pub(crate) fn fit(mut self, resolved: &SqlType) -> Self {
         match resolved.element().unwrap_or(resolved) {

@@ -190,7 +190,7 @@ impl SqlValue {
                 None => fallback.clone(),
             });
         }
-        Ok(Self::row(row_type, values))
+        Ok(Self::row(row_type, row_type.truncate_fields(values)))
     }
 
     /// Returns the bytes to charge for listing the entries. `jsonb` shares them, and costs nothing.

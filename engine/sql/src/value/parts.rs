@@ -107,6 +107,7 @@ impl SqlValue {
                 let mut fields = self.items().to_vec();
                 fields.resize(row.fields.len(), Self::Null);
                 fields[at] = fields[at].with_part(&row.fields[at].1, &steps[1..], value, meter)?;
+                row.declared[at].truncate(&mut fields[at]);
                 Ok(Self::row(row, fields))
             }
             // A slice: `SET items[2:3] = value`.

@@ -263,7 +263,11 @@ fn parse_row(
             })?);
         rest = after;
     }
-    if rest == ")" { Ok(SqlValue::row(row_type, values)) } else { Err(malformed()) }
+    if rest == ")" {
+        Ok(SqlValue::row(row_type, row_type.truncate_fields(values)))
+    } else {
+        Err(malformed())
+    }
 }
 
 /// Splits the first row field off `text`. Returns the unescaped field (`None` for `NULL`) and the

@@ -38,7 +38,7 @@ impl ValueEncoder<'_> {
             SqlValue::Numeric(number) => write_numeric(number, output),
             // A `"char"` always has one byte.
             SqlValue::Text(text) if self.declared.string_type == Some(StringType::Char) => {
-                output.push(text.bytes().next().unwrap_or(0));
+                output.push(crate::value::declared::read_char_byte(text));
             }
             SqlValue::Text(_)
             | SqlValue::Citext(_)

@@ -337,10 +337,13 @@ impl RequestExecution<'_> {
             catalog.prepare(source, &types, None)?
         };
         for parameter in self.parameters {
-            let value = match &parameter.text {
+            let mut value = match &parameter.text {
                 Some(text) => self.session.parse_parameter(&prepared, values.len(), text)?,
                 None => SqlValue::Null,
             };
+            if !parameter.sql_type.is_empty() {
+                catalog.parse_declared_type(&parameter.sql_type)?.truncate(&mut value);
+            }
             values.push(value);
         }
         self.session.execute_prepared(&prepared, &values)

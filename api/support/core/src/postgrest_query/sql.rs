@@ -148,7 +148,7 @@ impl SqlRelation<'_> {
             column_type.has_time_zone() && compared.operand.to_lowercase().contains("now");
         let now_ms =
             self.now_ms.saturating_add_signed(if is_instant { 0 } else { self.zone_offset_ms });
-        let Some(mut comparison) = compared.to_comparison(column_type, Some(now_ms))? else {
+        let Some(comparison) = compared.to_comparison(column_type, Some(now_ms))? else {
             return self.render_search(compared, column_type, parameters);
         };
         if *column_type == SqlType::Dynamic {
@@ -156,10 +156,12 @@ impl SqlRelation<'_> {
         }
         let column = self.render_column(compared.column(), false);
         let sql = match compared.find_name_bytes_max(self.row_type) {
-            // SQL truncates a literal that is compared with a name, but not a parameter or array.
+            // Earlier versions stored names without truncating them. SQL finds those only by a
+            // literal, not by a parameter or an untyped array.
             Some(bytes_max) if comparison.literal.len() > bytes_max => {
                 if compared.operator == ColumnOperator::In {
-                    comparison.literal = compared.format_name_list(bytes_max)?;
+                    let names = parameters.add(&compared.format_name_list(bytes_max)?);
+                    return Ok(format!("{column} = any({names}::text[])"));
                 }
                 comparison.render(&column, column_type)
             }

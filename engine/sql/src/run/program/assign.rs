@@ -42,7 +42,8 @@ impl SqlSession<'_> {
                 let fields = sources
                     .zip(&target_type.fields)
                     .map(|((value, source), field)| value.cast(source, &field.1, &mut self.meter));
-                let value = SqlValue::row(target_type, fields.collect::<SqlResult<_>>()?);
+                let fields = target_type.truncate_fields(fields.collect::<SqlResult<_>>()?);
+                let value = SqlValue::row(target_type, fields);
                 self.assign(run, whole, value, declared)
             }
             _ => targets
@@ -95,7 +96,8 @@ impl SqlSession<'_> {
                             &row_type.fields[at].1,
                             value,
                             source,
-                        )?
+                        )?;
+                        row_type.declared[at].truncate(&mut fields[at]);
                     }
                     // A schemaless row keeps its undeclared fields in one JSON object.
                     (None, Some(rest)) if target.steps.is_empty() => {

@@ -1,21 +1,8 @@
-//! Truncates the values that are written to columns and variables of the types `name` and `"char"`.
+//! Truncates the new values of columns, variables and results of the types `name` and `"char"`.
 
 use crate::catalog::SearchPath;
 use crate::syntax::tree::TypeSyntax;
-use crate::{SqlSession, SqlTable, SqlValue, StoredRow, StringType};
-
-/// Truncates a string, or each string of an array.
-fn truncate_value(value: &SqlValue, bytes_max: usize) -> SqlValue {
-    match value {
-        SqlValue::Text(text) if text.len() > bytes_max => {
-            SqlValue::text(&text[..text.floor_char_boundary(bytes_max)])
-        }
-        SqlValue::Array(items) => {
-            value.with_items(items.iter().map(|item| truncate_value(item, bytes_max)).collect())
-        }
-        _ => value.clone(),
-    }
-}
+use crate::{SqlFunction, SqlSession, SqlTable, SqlValue, StoredRow};
 
 impl SqlSession<'_> {
     /// Truncates the new value of a variable or parameter, if its declared type requires that.
@@ -28,9 +15,17 @@ impl SqlSession<'_> {
         if !matches!(value, SqlValue::Text(_) | SqlValue::Array(_)) {
             return;
         }
-        let string_type = self.catalog.resolve_declared(declared, path).string_type;
-        if let Some(bytes_max) = string_type.and_then(StringType::bytes_max) {
-            *value = truncate_value(value, bytes_max);
+        self.catalog.resolve_declared(declared, path).truncate(value);
+    }
+
+    /// Truncates the result of a function with one column. Rows are truncated by their cast.
+    pub(in crate::run) fn truncate_result(&self, function: &SqlFunction, result: &mut SqlValue) {
+        let declared = match function.outputs[..] {
+            [only] => Some(&function.syntax.parameters[only].declared),
+            _ => function.syntax.returns.as_ref(),
+        };
+        if let Some(declared) = declared {
+            self.truncate_variable(declared, None, result);
         }
     }
 }
@@ -39,10 +34,10 @@ impl SqlSession<'_> {
 /// which an update of another column must not change.
 pub(super) fn truncate_names(table: &SqlTable, row: &mut [SqlValue], old: Option<&StoredRow>) {
     for (at, (declared, value)) in table.row_type.declared.iter().zip(row).enumerate() {
-        if let Some(bytes_max) = declared.string_type.and_then(StringType::bytes_max)
+        if let Some(string_type) = declared.truncating_type()
             && old.is_none_or(|old| old.values[at] != *value)
         {
-            *value = truncate_value(value, bytes_max);
+            *value = string_type.truncate(value);
         }
     }
 }

@@ -85,6 +85,7 @@ impl ColumnCondition {
                 matches!(self.operator, Like { .. } | Match { .. } | Range(_))
                     || (is_equality && self.operand.contains(['{', '[']))
             }
+            SqlType::Array(_) if row_type.declared_types()[at].truncating_type().is_some() => true,
             SqlType::Array(_) => self.operand.starts_with('[') && self.operand.contains('='),
             _ => false,
         }

@@ -10,6 +10,7 @@
 
 mod filtered;
 mod inserts;
+mod json_columns;
 mod key_updates;
 mod preparation;
 mod privileges;
@@ -195,6 +196,8 @@ struct RowWrite<'a> {
     body: Value,
     /// The body as it was sent.
     text: Bytes,
+    /// Whether `body` has the values of `json` columns as they were sent.
+    keeps_json_text: bool,
     /// The columns that have a default, or that a trigger may fill.
     defaults: Vec<String>,
     /// The primary key of a table that has SQL columns.
@@ -214,6 +217,7 @@ impl RowWrite<'_> {
             transaction_operations_max: self.count_rows_max(),
             allows_any_nested_names: self.sql_key.is_some(),
             keeps_digits: self.sql_key.is_some(),
+            keeps_verbatim: self.keeps_json_text,
             ..limits.clone()
         }
     }

@@ -27,7 +27,7 @@ impl DocumentPatch {
     /// Parses a patch. The node that prepared it may have different limits, so a failure here is a
     /// refusal and not corruption.
     pub(super) fn parse(bytes: &[u8], limits: &Limits) -> Result<Self, Refusal> {
-        let change = json::parse(bytes, &prepare::command_limits(limits));
+        let change = json::parse_restored(bytes, &prepare::command_limits(limits));
         let change = change.map_err(|error| refusal(error.code(), error.to_string()))?;
         let kind = match change.as_object().filter(|change| DocumentUpdate::is_meant(change)) {
             None => PatchKind::Merge(change),

@@ -27,7 +27,7 @@ impl RowWrite<'_> {
     /// no other document can change it.
     pub(super) fn add_assigned_id(&self, patch: &mut Bytes) -> Result<(), Problem> {
         let Some(id) = &self.assigned_id else { return Ok(()) };
-        let parsed = json::parse(&patch[..], &json::STORED).map_err(Problem::internal)?;
+        let parsed = json::parse_row(&patch[..]).map_err(Problem::internal)?;
         let mut columns =
             parsed.get("$set").and_then(Value::as_object).unwrap_or_default().to_vec();
         columns.push(("id".to_owned(), Value::from(id.as_str())));

@@ -8,6 +8,7 @@ use aerodb_proto as proto;
 use axum::body::Body;
 use http::request::Parts;
 
+use super::json_columns::restore_json_text;
 use super::privileges::list_other_privileges;
 use super::{RowWrite, rules};
 use crate::csv_bodies::convert_body;
@@ -93,7 +94,8 @@ impl<'a> RowWrite<'a> {
         };
         check_size(bytes, action, find_rows_max(state, caller), state.limits())?;
         let text = body.bytes.clone();
-        let body = prepare::body(bytes, &state.write_limits(collection)).map_err(Problem::from)?;
+        let mut body =
+            prepare::body(bytes, &state.write_limits(collection)).map_err(Problem::from)?;
         let (types, defaults) = columns_of(state, collection, query.columns.is_some())?;
         check_named(collection, query.columns.as_deref().unwrap_or_default(), &types)?;
         let catalog = state.catalog();
@@ -102,6 +104,8 @@ impl<'a> RowWrite<'a> {
         if let Some(table) = table.filter(|_| action != AccessOperation::Delete) {
             check_sql_columns(collection, table, query.columns.as_deref(), &body)?;
         }
+        let keeps_json_text = state.feature_level() >= proto::FEATURE_LEVEL_10
+            && table.is_some_and(|table| restore_json_text(table, &text, &mut body));
         let sql_key = table.map(|table| table.primary_key.clone());
         drop(catalog);
         query.items = with_own_count(std::mem::take(&mut query.items), &types);
@@ -118,6 +122,7 @@ impl<'a> RowWrite<'a> {
             preferences,
             body,
             text,
+            keeps_json_text,
             defaults,
             sql_key,
             assigned_id: None,

@@ -24,7 +24,7 @@ pub(crate) mod tests;
 pub use count::{count_values, has_more_items};
 pub use decimal::{DecimalNumber, NumberMode};
 pub use members::{MemberNames, MembersReader, parse_members};
-pub use parse::{DEPTH_CEILING, EXACT, Error, JsonErrorKind, Limits, STORED, parse};
+pub use parse::{DEPTH_CEILING, EXACT, Error, JsonErrorKind, Limits, STORED, parse, parse_row};
 pub use path::{FieldPath, PATH_BYTES_MAX, PATH_SEGMENTS_MAX, PathError, PathMatch, PathSegment};
 pub use stored::{RawMember, each_member, member_as_text, members_as_text};
 pub(crate) use stored::{locate_expected, parse_into};
@@ -34,6 +34,6 @@ pub use verbatim::VerbatimJson;
 pub use verbatim_fields::parse_with_verbatim;
 
 pub(crate) use floats::read_floats;
-pub(crate) use parse::{parse_restored, parse_row};
+pub(crate) use parse::parse_restored;
 pub(crate) use splice::{SpliceResult, splice};
 pub(crate) use write::write_string;

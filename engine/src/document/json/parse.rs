@@ -109,7 +109,10 @@ pub fn parse(bytes: &[u8], limits: &Limits) -> Result<Value, Error> {
 }
 
 /// Parses a stored document, or one of its values, and keeps the text of its `json` columns.
-pub(crate) fn parse_row(bytes: &[u8]) -> Result<Value, Error> {
+///
+/// # Errors
+/// As [`parse`].
+pub fn parse_row(bytes: &[u8]) -> Result<Value, Error> {
     JsonParser { keeps_text: true, ..JsonParser::new(bytes, &STORED) }.run()
 }
 

@@ -149,6 +149,15 @@ impl VerbatimJson {
 }
 
 impl Value {
+    /// Makes the value verbatim if it would not be written as `text`, from which it was parsed.
+    pub fn keep_spelling(&mut self, text: &str) {
+        if self.to_bytes() != text.as_bytes()
+            && let Ok(verbatim) = JsonText::parse(text).and_then(|json| VerbatimJson::encode(&json))
+        {
+            *self = Self::Verbatim(verbatim);
+        }
+    }
+
     /// Converts the fields of a row to the document that filters and indexes see.
     pub(crate) fn expand_verbatim(&mut self) {
         if self.has_verbatim()

@@ -6,7 +6,6 @@ use crate::SqlSession;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum KnownDifference {
     EarlyEffects,
-    LongIdentifier,
     SubqueryLocks,
     UnfetchedLocks,
 }
@@ -17,9 +16,6 @@ impl KnownDifference {
             Self::EarlyEffects => {
                 "a cursor or loop has run the side effects of all its rows when it opened: call \
                  the function separately for each fetched row"
-            }
-            Self::LongIdentifier => {
-                "an identifier is not truncated to 63 bytes inside DO or EXECUTE: shorten it"
             }
             Self::SubqueryLocks => {
                 "locking a view or subquery can lock rows that the outer query discards: lock the \

@@ -169,7 +169,7 @@ impl SqlCatalog {
         self.prepare_generated(&self.truncate_identifiers(source), declared_types, search_path)
     }
 
-    /// Like [`Self::prepare`], but keeps long identifiers, as the aliases of `/rest/v1` require.
+    /// Like [`Self::prepare`], but keeps long identifiers, so generated aliases stay distinct.
     ///
     /// # Errors
     /// If `source` does not parse.

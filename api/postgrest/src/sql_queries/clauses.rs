@@ -1,12 +1,19 @@
 //! The clauses of one generated query, and how an embedded resource becomes its columns.
 
 use aerodb_engine::sql::interpreter::UNDECLARED_FIELDS;
+use aerodb_engine::sql::interpreter::names::truncate_identifier;
 
 use super::links::SourceLink;
 use crate::error::RestError;
 use aerodb_api_core::postgrest_query::{
     AggregateFunction, EmbeddedResource, SelectedAggregate, quote_name,
 };
+
+/// The key of an item in the response. An alias is truncated, as in PostgreSQL, but the name of the
+/// field or collection `source` can be longer.
+pub(super) fn name_output<'n>(name: &'n str, source: &str) -> &'n str {
+    if name == source { name } else { truncate_identifier(name) }
+}
 
 /// An item of a select list.
 pub(super) struct OutputColumn<'q> {
@@ -156,7 +163,7 @@ impl<'q> SelectClauses<'q> {
         let value =
             if link.is_to_one { format!("({rows} limit 1)") } else { format!("array({rows})") };
         let value = if is_grouped { self.share_value(&value) } else { value };
-        self.add_column(&wanted.name, value, None);
+        self.add_column(name_output(&wanted.name, &wanted.target), value, None);
     }
 
     /// Adds the columns of a spread resource. Its aggregates apply to the rows of this query.

@@ -3,8 +3,10 @@
 
 use aerodb_engine::Catalog;
 use aerodb_engine::order::list_sql_columns;
+use aerodb_engine::sql::interpreter::names::truncate_identifier;
 use aerodb_engine::sql::interpreter::{RowType, SqlType, StringType};
 
+use super::clauses::name_output;
 use super::is_view;
 use super::links::{embeds_by_sql_key, find_computed_link};
 use super::source::RowSource;
@@ -69,6 +71,7 @@ fn route_relation(
             let needs_sql = table.has_composite_columns()
                 || table.is_materialized()
                 || has_name_columns(&table.table.row_type)
+                || items.iter().any(has_long_alias)
                 || caller.is_key_hidden(collection)
                 || columns
                     .iter()
@@ -115,6 +118,16 @@ fn route_relation(
 fn has_name_columns(row_type: &RowType) -> bool {
     let mut types = row_type.declared_types().iter();
     types.any(|it| matches!(it.string_type, Some(StringType::Name | StringType::Char)))
+}
+
+/// Whether SQL truncates the key of `item` in the response.
+fn has_long_alias(item: &SelectItem) -> bool {
+    match item {
+        SelectItem::Everything => false,
+        SelectItem::Column(it) => name_output(&it.name, &it.path).len() < it.name.len(),
+        SelectItem::Aggregate(it) => truncate_identifier(&it.name).len() < it.name.len(),
+        SelectItem::Embedded(it) => name_output(&it.name, &it.target).len() < it.name.len(),
+    }
 }
 
 fn is_system_field(item: &SelectItem) -> bool {

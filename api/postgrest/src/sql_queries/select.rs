@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_engine::Catalog;
+use aerodb_engine::sql::interpreter::names::truncate_identifier;
 use aerodb_engine::sql::interpreter::{
     DOCUMENT_ID_COLUMN, RowType, SessionZone, SqlType, sqlstate,
 };
 
-use super::clauses::{EmbeddedSelect, SelectClauses, render_cast};
+use super::clauses::{EmbeddedSelect, SelectClauses, name_output, render_cast};
 use super::links::{SourceLink, find_link};
 use super::source::{RowSource, find_source, quote_relation};
 use crate::error::RestError;
@@ -164,7 +165,8 @@ fn add_order(
             if is_grouped { format!("min({})", clauses.share_value(&value)) } else { value }
         } else {
             // Groups can also be sorted by the names in the response.
-            let output = clauses.columns.iter().find(|it| is_grouped && it.name == key.path);
+            let name = truncate_identifier(&key.path);
+            let output = clauses.columns.iter().find(|it| is_grouped && it.name == name);
             let own = relation.render_column(&key.path, key.as_text);
             let is_group =
                 clauses.columns.iter().any(|it| it.aggregate.is_none() && it.value == own);
@@ -346,12 +348,16 @@ impl<'a> QueryBuilder<'a> {
                     clauses.add_column(&it.name, relation.render_column("count", false), None);
                 }
                 SelectItem::Aggregate(it) => {
-                    clauses.add_column(&it.name, render_input(relation, it), Some(it));
+                    clauses.add_column(
+                        truncate_identifier(&it.name),
+                        render_input(relation, it),
+                        Some(it),
+                    );
                 }
                 SelectItem::Column(it) => {
                     let value = relation.render_column(&it.path, it.conversion.extracts_text);
                     let value = render_cast(value, it.conversion.cast.as_deref());
-                    clauses.add_column(&it.name, value, None);
+                    clauses.add_column(name_output(&it.name, &it.path), value, None);
                 }
             }
         }

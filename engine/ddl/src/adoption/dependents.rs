@@ -156,7 +156,8 @@ fn list_missing_names(
     let (catalog, mut missing) = (lenient.reader.compile()?.catalog(), BTreeMap::new());
     for unit in units.iter().filter(|unit| unit.subject.kind == ObjectKind::Function) {
         let overloads = catalog.list_overloads(&unit.subject.key.0, &unit.subject.key.1).iter();
-        let own = overloads.filter(|function| function.source() == unit.text);
+        let source = catalog.truncate_identifiers(&unit.text);
+        let own = overloads.filter(|function| function.source() == source);
         let calls = own.flat_map(|function| catalog.list_missing_calls(function));
         let relations = unit.relations.iter().filter_map(|it| match &it.schema {
             Some(schema) if !is_app_schema(schema) => {

@@ -2,10 +2,12 @@
 //! errors. This file has its state and dispatches each statement. The sibling modules add the
 //! methods for each kind of object.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::SqlNotice;
+use aerodb_sql::names::has_long_identifier;
 use aerodb_sql::{SqlError, SqlResult, is_tuning_setting, sqlstate};
 
 use super::database_settings::read_setting_name;
@@ -19,9 +21,9 @@ use crate::model::{
 };
 use crate::syntax::current_path::capture_current_path;
 use crate::syntax::cursor::{START, StatementCursor, advance_position, advise, exceed, refuse};
-use crate::syntax::names::{NAME_BYTES_MAX, ObjectKey, truncate_name};
+use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::TEMPORARY_SCHEMA;
-use crate::syntax::tokens::{SqlToken, TokenKind, tokenize};
+use crate::syntax::tokens::{TokenKind, tokenize};
 use crate::syntax::vacuum::read_full_vacuum;
 use crate::translation::custom_settings::is_custom_setting;
 
@@ -157,8 +159,34 @@ impl DefinitionReader {
             Some(body) => self
                 .apply_block(&text[body.clone()])
                 .map_err(|error| shift_error(error, advance_position(START, &text[..body.start]))),
-            None => self.apply_with_event_triggers(text),
+            None => {
+                let truncated = self.truncate_identifiers(text)?;
+                self.apply_with_event_triggers(&truncated)
+            }
         }
+    }
+
+    /// Truncates the identifiers of a new statement. Stored definitions keep their long names.
+    fn truncate_identifiers<'t>(&mut self, text: &'t str) -> SqlResult<Cow<'t, str>> {
+        if self.is_loading() || !has_long_identifier(text) {
+            return Ok(Cow::Borrowed(text));
+        }
+        // Project files are read into an empty model, so only `earlier` has the stored names.
+        if self.is_reading_files
+            && let Some(earlier) = &self.earlier
+        {
+            let stored = earlier.compiled.catalog();
+            if stored.functions().any(|function| function.source() == text) {
+                return Ok(Cow::Borrowed(text));
+            }
+            return Ok(stored.truncate_identifiers(text));
+        }
+        // A stale catalog has the stored names too. Compiling for each long name of a constraint or
+        // policy would exhaust the budget of a large migration.
+        if let Some(compiled) = &self.compiled {
+            return Ok(compiled.catalog().truncate_identifiers(text));
+        }
+        Ok(self.compile()?.catalog().truncate_identifiers(text))
     }
 
     /// Remembers the path if the statement sets or resets it.
@@ -241,31 +269,8 @@ impl DefinitionReader {
         cursor.expect_end()
     }
 
-    /// Routines, triggers and views are stored as they are written, with any long identifiers.
-    fn warn_of_long_names(&mut self, cursor: &StatementCursor<'_>) {
-        const KINDS: [&str; 6] =
-            ["function", "procedure", "trigger", "constraint trigger", "view", "materialized view"];
-        if !self.is_strict() || !KINDS.iter().any(|kind| cursor.is_at(kind)) {
-            return;
-        }
-        let tokens = cursor.tokens.0;
-        let body = tokens.windows(2).find(|it| it[0].is("as") && it[1].kind == TokenKind::Literal);
-        let body_tokens = body.map(|it| tokenize(&it[1].text)).unwrap_or_default();
-        for name in tokens.iter().chain(&body_tokens).filter_map(SqlToken::name) {
-            if name.len() > NAME_BYTES_MAX && !name.starts_with(|it: char| it.is_ascii_digit()) {
-                let message = format!(
-                    "identifier \"{}...\" is not truncated to {NAME_BYTES_MAX} bytes inside a \
-                     routine, trigger or view: shorten it",
-                    truncate_name(name, 0)
-                );
-                self.notify("warning", message);
-            }
-        }
-    }
-
     fn create_object(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let replaces = cursor.eat("or replace");
-        self.warn_of_long_names(cursor);
         if cursor.eat_any(&["function", "procedure"]).is_some() {
             return self.create_function(cursor);
         }

@@ -23,7 +23,7 @@ use crate::model::{
 };
 use crate::rendering::{quote_key, quote_name, quote_string};
 use crate::syntax::cursor::{StatementCursor, refuse};
-use crate::syntax::names::{NAME_BYTES_MAX, ObjectKey};
+use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::{CREATE_VERBS, TEMPORARY_SCHEMA};
 use crate::syntax::tokens::tokenize;
 
@@ -158,10 +158,6 @@ impl DefinitionReader {
         }
         for (column, name) in columns.iter_mut().zip(names) {
             column.name = name;
-        }
-        if columns.iter().any(|column| column.name.len() > NAME_BYTES_MAX) {
-            let message = "an alias is not truncated to 63 bytes in CREATE TABLE AS: shorten it";
-            self.notify("warning", message.to_owned());
         }
         Ok(Some(columns))
     }

@@ -473,11 +473,6 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
         ("revoke select (id) on boards from service_role", "service_role is not enforced"),
         ("create extension pgsodium", "pgsodium is not installed"),
         (
-            "create function long_alias() returns int language sql as
-             'select 1 as a_name_that_has_exactly_the_sixty_three_bytes_which_are_allowed_and_more'",
-            "is not truncated to 63 bytes",
-        ),
-        (
             "create function peek() returns text language plpgsql as $$
              begin return (select min(name) from pgsodium.key); end $$",
             "peek uses pgsodium.key",

@@ -1,18 +1,24 @@
-//! Truncates the identifiers of a query to 63 bytes, as PostgreSQL does.
+//! Truncates the identifiers of a statement to 63 bytes, as PostgreSQL does.
 //!
-//! This depends on the catalog, because collections, their fields, functions and the columns of
-//! views can have longer names, which must stay reachable.
+//! This depends on the catalog, because longer names must stay reachable. Collections and their
+//! fields can have them, as can the routines, triggers and views that earlier versions stored.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use super::SqlCatalog;
+use super::{SqlCatalog, SqlTrigger};
 use crate::lexer::{LexemeKind, SqlLexeme, take_lexeme};
-use crate::names::quote_always;
+use crate::names::{quote_always, quote_string};
+use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::{RowType, SqlType, UNDECLARED_FIELDS};
 
 /// The maximum length of an identifier in PostgreSQL.
 const NAME_BYTES_MAX: usize = 63;
+
+/// An identifier as PostgreSQL keeps it.
+pub fn truncate_identifier(name: &str) -> &str {
+    &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
+}
 
 fn list_lexemes(mut source: &str) -> impl Iterator<Item = SqlLexeme<'_>> {
     std::iter::from_fn(move || take_lexeme(&mut source))
@@ -38,9 +44,61 @@ fn read_long_identifier(lexeme: SqlLexeme<'_>) -> Option<String> {
     read_identifier(lexeme).filter(|name| name.len() > NAME_BYTES_MAX)
 }
 
-/// Whether PostgreSQL would truncate an identifier of `source`.
-pub(crate) fn has_long_identifier(source: &str) -> bool {
-    list_lexemes(source).any(|lexeme| read_long_identifier(lexeme).is_some())
+/// The string literal that holds the code of a routine or a `DO` block.
+struct QuotedBody<'s> {
+    /// The byte offset of `literal` in its statement.
+    offset: usize,
+    literal: SqlLexeme<'s>,
+    code: String,
+}
+
+impl<'s> QuotedBody<'s> {
+    fn find(statement: &'s str) -> Option<Self> {
+        let words = list_lexemes(statement).filter(|it| !it.kind.is_blank());
+        let mut words = words.filter(|it| !is_any_word(it.text, &["create", "or", "replace"]));
+        let kind = words.next()?.text;
+        if !is_any_word(kind, &["do", "function", "procedure"]) {
+            return None;
+        }
+        let mut offset = 0;
+        let mut previous = "";
+        for literal in list_lexemes(statement) {
+            let is_string = matches!(
+                literal.kind,
+                LexemeKind::String | LexemeKind::EscapeString | LexemeKind::DollarString
+            );
+            if is_string && (is_any_word(kind, &["do"]) || is_any_word(previous, &["as"])) {
+                let tokens = tokenize(literal.text).ok()?;
+                let code = TokenCursor::new(&tokens).read_string().ok()?;
+                return Some(Self { offset, literal, code });
+            }
+            if !literal.kind.is_blank() {
+                previous = literal.text;
+            }
+            offset += literal.text.len();
+        }
+        None
+    }
+
+    /// The literal that has `code` in place of its own.
+    fn quote(&self, code: &str) -> String {
+        if self.literal.kind == LexemeKind::DollarString {
+            let tag = self.literal.opening_quote();
+            format!("{tag}{code}{tag}")
+        } else {
+            quote_string(code)
+        }
+    }
+}
+
+fn is_any_word(text: &str, words: &[&str]) -> bool {
+    words.iter().any(|word| text.eq_ignore_ascii_case(word))
+}
+
+/// Whether PostgreSQL would truncate an identifier of the statement `source`, or of its body.
+pub fn has_long_identifier(source: &str) -> bool {
+    let has_long = |code: &str| list_lexemes(code).any(|it| read_long_identifier(it).is_some());
+    has_long(source) || QuotedBody::find(source).is_some_and(|body| has_long(&body.code))
 }
 
 /// The names that a query can reach through the relations and functions that it mentions.
@@ -52,6 +110,12 @@ struct ReachableNames<'c> {
 }
 
 impl<'c> ReachableNames<'c> {
+    /// Whether the long identifier `name` can mean something in full.
+    fn can_have(&self, name: &str) -> bool {
+        self.declared.contains(name)
+            || (self.has_undeclared && !self.declared.contains(truncate_identifier(name)))
+    }
+
     fn add_row(&mut self, row_type: &'c RowType) {
         for (name, field_type) in row_type.fields() {
             self.declared.insert(name);
@@ -69,27 +133,31 @@ impl<'c> ReachableNames<'c> {
     }
 }
 
-impl SqlCatalog {
-    /// Truncates each long identifier of `source`, unless it can name something in full. The other
-    /// tokens keep their positions.
-    pub(crate) fn truncate_identifiers<'s>(&self, source: &'s str) -> Cow<'s, str> {
-        if !has_long_identifier(source) {
-            return Cow::Borrowed(source);
-        }
-        let reachable = self.list_reachable_names(source);
-        let mut truncated = String::with_capacity(source.len());
-        for lexeme in list_lexemes(source) {
-            let Some(name) = read_long_identifier(lexeme) else {
+/// The long names that a statement must keep.
+struct KeptNames<'c> {
+    anywhere: ReachableNames<'c>,
+    /// The fields of `NEW` and `OLD`. A trigger function does not name its table.
+    trigger_fields: ReachableNames<'c>,
+}
+
+impl KeptNames<'_> {
+    /// Truncates the other identifiers of `code`, and pads them to their former width.
+    fn truncate_others(&self, code: &str) -> String {
+        let mut truncated = String::with_capacity(code.len());
+        let mut preceding = ["", ""];
+        for lexeme in list_lexemes(code) {
+            let is_field = preceding[1] == "." && is_any_word(preceding[0], &["new", "old"]);
+            if !lexeme.kind.is_blank() {
+                preceding = [preceding[1], lexeme.text];
+            }
+            let is_kept = |name: &str| {
+                self.anywhere.can_have(name) || (is_field && self.trigger_fields.can_have(name))
+            };
+            let Some(name) = read_long_identifier(lexeme).filter(|name| !is_kept(name)) else {
                 truncated.push_str(lexeme.text);
                 continue;
             };
-            let prefix = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
-            let can_be_undeclared =
-                reachable.has_undeclared && !reachable.declared.contains(prefix);
-            if can_be_undeclared || reachable.declared.contains(name.as_str()) {
-                truncated.push_str(lexeme.text);
-                continue;
-            }
+            let prefix = truncate_identifier(&name);
             let spelling = if lexeme.kind == LexemeKind::Word {
                 prefix.to_owned()
             } else {
@@ -99,16 +167,47 @@ impl SqlCatalog {
             truncated.push_str(&spelling);
             truncated.push_str(&" ".repeat(padding));
         }
-        Cow::Owned(truncated)
+        truncated
+    }
+}
+
+impl SqlCatalog {
+    /// Truncates each long identifier of `source` and of its quoted body, unless it can name
+    /// something in full. The other tokens keep their positions.
+    pub fn truncate_identifiers<'s>(&self, source: &'s str) -> Cow<'s, str> {
+        if !has_long_identifier(source) {
+            return Cow::Borrowed(source);
+        }
+        let body = QuotedBody::find(source);
+        let code = body.as_ref().map_or("", |body| body.code.as_str());
+        let mut mentioned = BTreeSet::new();
+        for name in list_lexemes(source).chain(list_lexemes(code)).filter_map(read_identifier) {
+            mentioned.insert(truncate_identifier(&name).to_owned());
+            mentioned.insert(name);
+        }
+        let mut trigger_fields = ReachableNames::default();
+        if body.is_some() && mentioned.contains("trigger") {
+            for table in self.tables.values().chain(self.views.values().map(|view| &view.table)) {
+                trigger_fields.add_row(&table.row_type);
+            }
+        }
+        let kept = KeptNames { anywhere: self.list_reachable_names(&mentioned), trigger_fields };
+        let Some(body) = body else { return Cow::Owned(kept.truncate_others(source)) };
+        let parts = [
+            kept.truncate_others(&source[..body.offset]),
+            body.quote(&kept.truncate_others(&body.code)),
+            kept.truncate_others(&source[body.offset + body.literal.text.len()..]),
+        ];
+        Cow::Owned(parts.concat())
+    }
+
+    /// The work of [`Self::truncate_identifiers`] for a statement that has a long one.
+    pub(crate) fn count_truncation_steps(&self) -> usize {
+        self.tables.len() + self.views.len() + self.sequences.len() + self.functions.len()
     }
 
     /// Matches objects by name alone, in every schema, so it never misses one.
-    fn list_reachable_names(&self, source: &str) -> ReachableNames<'_> {
-        let mut mentioned = BTreeSet::new();
-        for name in list_lexemes(source).filter_map(read_identifier) {
-            mentioned.insert(name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned());
-            mentioned.insert(name);
-        }
+    fn list_reachable_names(&self, mentioned: &BTreeSet<String>) -> ReachableNames<'_> {
         let mut reachable = ReachableNames::default();
         reachable.declared.extend(self.sequences.iter().map(|(_, name)| name.as_str()));
         let views = self.views.iter().map(|(key, view)| (key, &view.table));
@@ -118,9 +217,13 @@ impl SqlCatalog {
                 reachable.add_row(&table.row_type);
                 let indexes = table.definition.indexes.iter();
                 reachable.declared.extend(indexes.map(|index| index.name.as_str()));
+                reachable.declared.extend(self.triggers(table).iter().map(SqlTrigger::name));
             }
         }
         for function in self.functions.values().flatten() {
+            // A function that is dropped and created again must stay visible to stored callers.
+            let calls = function.syntax.program.summary.calls.iter().map(|it| it.name.as_str());
+            reachable.declared.extend(calls.filter(|name| name.len() > NAME_BYTES_MAX));
             let (_, name) = function.name();
             if mentioned.contains(name) {
                 reachable.declared.insert(name);

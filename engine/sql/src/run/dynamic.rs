@@ -3,10 +3,10 @@
 //! A delegated block is a `DO` block in a migration. It can change the schema as it runs, so the
 //! interpreter executes only its control flow, and passes each statement to the host as source.
 
+use std::borrow::Cow;
+
 use super::QueryContext;
-use crate::catalog::long_names::has_long_identifier;
 use crate::catalog::{ProgramCache, SearchPath};
-use crate::differences::KnownDifference;
 use crate::limits::{DYNAMIC_SOURCE_BYTES_MAX, too_complex};
 use crate::syntax::plpgsql::{ProgramParser, separate_ranges};
 use crate::syntax::program::{ProgramSyntax, QueryId, RowCommand, VariableSyntax};
@@ -87,9 +87,6 @@ impl SqlSession<'_> {
     /// [`crate::SqlHost::apply_definition`].
     pub fn run_delegated(&mut self, body: &str) -> SqlResult<()> {
         self.enter(|session| {
-            if has_long_identifier(body) {
-                session.warn_of(KnownDifference::LongIdentifier);
-            }
             let tokens = separate_ranges(tokenize(body)?);
             let program = with_parser_stack(|| ProgramParser::parse_delegated(&tokens))?;
             session.run_anonymous(&program)
@@ -152,9 +149,6 @@ impl SqlSession<'_> {
             return Err(too_complex("dynamic_source_bytes_max", DYNAMIC_SOURCE_BYTES_MAX));
         }
         self.meter.spend(script.len() * PARSE_STEPS_PER_BYTE)?;
-        if has_long_identifier(&script) {
-            self.warn_of(KnownDifference::LongIdentifier);
-        }
         let (mut values, mut types) = (Vec::new(), Vec::new());
         for parameter in parameters {
             let (value, value_type) = self.evaluate(context, *parameter)?;
@@ -165,6 +159,11 @@ impl SqlSession<'_> {
         let mut output = None;
         for source in split_script(&script)? {
             self.meter.spend(PARSE_STEPS + values.len())?;
+            let truncated = self.catalog.truncate_identifiers(source);
+            if matches!(truncated, Cow::Owned(_)) {
+                self.meter.spend(self.catalog.count_truncation_steps())?;
+            }
+            let source = &*truncated;
             let query = BlockQuery { source, scope: None, values: &values, types: &types };
             let result = if !starts_query(&TokenCursor::new(&tokenize(source)?)) {
                 self.run_definition(context, &query).map(Some)

@@ -13,7 +13,6 @@ use super::call_stack::CallFrame;
 use super::path_owner::PathOwner;
 use super::program::{ControlFlow, ProgramRun};
 use super::write::RowChange;
-use crate::differences::KnownDifference;
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tree::TypeSyntax;
 use crate::{
@@ -273,9 +272,6 @@ impl SqlSession<'_> {
     }
 
     pub(crate) fn run_anonymous(&mut self, program: &ProgramSyntax) -> SqlResult<()> {
-        if program.has_long_names {
-            self.warn_of(KnownDifference::LongIdentifier);
-        }
         let path_owner = self.path_owner.clone();
         let path = path_owner.as_ref().and_then(PathOwner::path);
         let cache = self.catalog.prepare_program(program, &[], path)?;

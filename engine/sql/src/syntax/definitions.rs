@@ -9,7 +9,6 @@ use super::plpgsql::{ProgramParser, ReturnRules, separate_ranges};
 use super::program::{ProgramSyntax, StatementKind};
 use super::tokens::{TokenCursor, parse_expression, tokenize, tokenize_at, with_parser_stack};
 use super::tree::{QualifiedName, TypeSyntax};
-use crate::catalog::long_names::has_long_identifier;
 use crate::{RowOperation, SessionZone, SourcePosition, SqlResult, SqlType, sqlstate};
 
 /// Parameters that a top-level statement can refer to.
@@ -296,12 +295,11 @@ fn read_statement(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<TopLe
         Some("do") => {
             cursor.eat("language plpgsql");
             let lines_before = cursor.position().line.saturating_sub(1);
-            let has_long_names = has_long_identifier(&cursor.clone().read_string()?);
             let body = read_body(cursor)?;
             cursor.eat("language plpgsql");
             let program =
                 ProgramParser::new(&body, "", &[], ReturnRules::default())?.parse_plpgsql(false)?;
-            TopLevelSyntax::Do(ProgramSyntax { lines_before, has_long_names, ..program })
+            TopLevelSyntax::Do(ProgramSyntax { lines_before, ..program })
         }
         Some(verb) => read_grant(cursor, verb == "grant")?,
         None => {

@@ -72,8 +72,6 @@ pub(crate) struct ProgramSyntax {
     pub(crate) reads_error_context: bool,
     /// Whether it reads `ROW_COUNT`.
     pub(crate) reads_row_count: bool,
-    /// Whether it is a `DO` block with an identifier that PostgreSQL would truncate.
-    pub(crate) has_long_names: bool,
     /// The value of a leading `SET LOCAL search_path`.
     pub(crate) search_path: Option<Vec<String>>,
 }

@@ -136,3 +136,18 @@ fn long_names_of_schemaless_tables_and_their_fields_are_not_truncated() {
     let query = format!("select {field}::int from {table} where id = $1");
     assert_eq!(run_with(&mut database, &query, "a").unwrap(), "7");
 }
+
+#[test]
+fn stored_routines_keep_their_long_names() {
+    let name = "f".repeat(70);
+    let create = format!("create function {name}() returns int language sql as 'select 1'");
+    let caller = format!("create function caller() returns int language sql as 'select {name}()'");
+    let empty = aerodb_sql::SqlCatalog::default();
+    for statement in [&create, &caller, &format!("do $$ begin perform {name}(); end $$")] {
+        assert!(!empty.truncate_identifiers(statement).contains(&name), "{statement}");
+        for stored in [&create, &caller] {
+            let catalog = empty.with_routine(stored).unwrap();
+            assert_eq!(catalog.truncate_identifiers(statement), statement.as_str());
+        }
+    }
+}

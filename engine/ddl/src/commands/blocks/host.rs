@@ -171,7 +171,8 @@ impl<'h> BlockHost<'h> {
 
     pub(super) fn run_body(&mut self, body: &str) -> SqlResult<()> {
         self.reader.spend(self.reader.model.functions.len() + body.len() / 64)?;
-        let divided = divide_block(body, self.reader.compile()?.catalog())?;
+        let catalog = self.reader.compile()?.catalog();
+        let divided = divide_block(&catalog.truncate_identifiers(body), catalog)?;
         self.run_divided(divided)
     }
 

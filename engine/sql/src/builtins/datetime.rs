@@ -134,17 +134,13 @@ pub(super) fn read_zone(
     }
 }
 
-/// Looks `name` up with `find`, unless it is a current abbreviation of the session's zone.
+/// Looks `name` up with `find`, unless it is an abbreviation of the session's zone.
 pub(super) fn find_named_zone(
     context: &CallContext<'_, '_>,
     name: &str,
     find: fn(&str) -> SqlResult<WrittenZone>,
 ) -> SqlResult<WrittenZone> {
-    let zone = find(name)?;
-    if context.zone().is_utc() {
-        return Ok(zone);
-    }
-    Ok(zone.adapt_to_session(name, context.zone(), context.session.host.now_micros()))
+    Ok(find(name)?.adapt_to_session(name, context.zone()))
 }
 
 /// `timezone([zone,] value)`, which implements `AT TIME ZONE` and `AT LOCAL`.

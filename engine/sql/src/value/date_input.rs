@@ -324,8 +324,10 @@ impl DateTimeInput {
     }
 
     /// Parses a `timetz`. A zone such as `Europe/Paris` needs a date, on which its offset depends.
-    pub(crate) fn parse_zoned_time(text: &str) -> SqlResult<SqlValue> {
-        let input = Self::parse_time(text)?;
+    pub(crate) fn parse_zoned_time(text: &str, session: &SessionZone) -> SqlResult<SqlValue> {
+        let mut input = Self::parse_time(text)?;
+        let name = input.abbreviation.take().unwrap_or_default();
+        input.zone = input.zone.map(|zone| zone.adapt_to_session(&name, session));
         let offset = match &input.zone {
             Some(zone) if input.days.is_none() => {
                 zone.find_fixed_offset().ok_or_else(|| Syntax.describe(text))?
@@ -349,7 +351,7 @@ impl DateTimeInput {
         let local = self.to_local()?;
         let Some(zone) = self.zone.clone() else { return session.to_utc(local) };
         let name = self.abbreviation.as_deref().unwrap_or_default();
-        zone.adapt_to_session(name, session, local).to_utc(local)
+        zone.adapt_to_session(name, session).to_utc(local)
     }
 
     pub(crate) fn to_date(&self) -> i64 {

@@ -134,7 +134,9 @@ impl StructuredType {
                     error!(sqlstate::SYNTAX_ERROR, "syntax error in tsvector: \"{text}\"")
                 });
             }
-            Self::TimeTz => return DateTimeInput::parse_zoned_time(text),
+            Self::TimeTz => {
+                return DateTimeInput::parse_zoned_time(text, &crate::SessionZone::default());
+            }
             Self::Inet | Self::Cidr => NetworkAddress::parse(text)
                 .filter(|it| self == Self::Inet || it.mask(it.prefix_bits) == it.bits)
                 .map(|it| it.into_value(self)),

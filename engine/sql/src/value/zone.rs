@@ -5,6 +5,8 @@
 //! local strings before they are formatted.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::{LazyLock, OnceLock};
 
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone, TimeZoneDatabase};
 
@@ -22,6 +24,41 @@ use crate::{
 
 /// The cost of converting one instant to or from a local string.
 const CONVERSION_STEPS: usize = 16;
+
+/// The start of 2100, in seconds since 1970. Later transitions only repeat earlier ones.
+const HISTORY_END_SECONDS: i64 = 4_102_444_800;
+
+/// What an abbreviation means in a zone from an instant on. Both fields are in microseconds.
+pub(crate) struct AbbreviationMeaning {
+    pub(super) since: i64,
+    pub(super) east: i64,
+}
+
+/// The meanings of each uppercase abbreviation of a zone, oldest first.
+type AbbreviationHistory = BTreeMap<String, Vec<AbbreviationMeaning>>;
+
+/// By zone name. Each is built on first use, because a zone has hundreds of transitions.
+static HISTORIES: LazyLock<BTreeMap<String, OnceLock<AbbreviationHistory>>> = LazyLock::new(|| {
+    SessionZone::list_names().into_iter().map(|name| (name, OnceLock::new())).collect()
+});
+
+fn build_history(zone: &TimeZone) -> AbbreviationHistory {
+    let mut history = AbbreviationHistory::new();
+    let mut previous = jiff::Timestamp::MIN;
+    for transition in zone.following(jiff::Timestamp::MIN) {
+        let instant = transition.timestamp();
+        if instant <= previous || instant.as_second() >= HISTORY_END_SECONDS {
+            break;
+        }
+        previous = instant;
+        let east = i64::from(transition.offset().seconds()) * SECOND;
+        let meanings = history.entry(transition.abbreviation().to_ascii_uppercase()).or_default();
+        if meanings.last().is_none_or(|last| last.east != east) {
+            meanings.push(AbbreviationMeaning { since: instant.as_microsecond(), east });
+        }
+    }
+    history
+}
 
 /// A zone of the IANA database. The default is UTC.
 #[derive(Clone, Debug, Default)]
@@ -64,7 +101,7 @@ pub(crate) fn is_local_literal(text: &str, target: &SqlType) -> bool {
             DateTimeInput::parse_date(text).is_ok_and(|it| it.depends_on_session())
         }
         SqlType::Structured(StructuredType::TimeTz) => {
-            DateTimeInput::parse_time(text).is_ok_and(|it| it.is_local())
+            DateTimeInput::parse_time(text).is_ok_and(|it| it.depends_on_session())
         }
         other => other.has_time_zone(),
     }
@@ -104,6 +141,13 @@ impl SessionZone {
             SqlValue::Interval(TimeInterval::from_micros(self.find_offset(micros))),
             SqlValue::Bool(self.0.as_ref().is_some_and(is_summer)),
         ]
+    }
+
+    /// The meanings of the abbreviation `name`, if this zone has ever used it.
+    pub(super) fn find_meanings(&self, name: &str) -> Option<&'static [AbbreviationMeaning]> {
+        let zone = self.0.as_ref()?;
+        let history = HISTORIES.get(zone.iana_name()?)?.get_or_init(|| build_history(zone));
+        history.get(&name.to_ascii_uppercase()).map(Vec::as_slice)
     }
 
     /// Whether the offset has never changed.
@@ -194,10 +238,15 @@ impl SessionZone {
             SqlType::TimestampTz => {
                 format_timestamp(DateTimeInput::parse_date(text)?.to_instant(self)?, 'T', "Z")
             }
-            SqlType::Structured(StructuredType::TimeTz) => refuse!(
-                format!("a timetz without an offset in the time zone {}", self.name()),
-                "Add the offset, as in 10:00+09."
-            ),
+            SqlType::Structured(StructuredType::TimeTz) => {
+                if DateTimeInput::parse_time(text)?.is_local() {
+                    refuse!(
+                        format!("a timetz without an offset in the time zone {}", self.name()),
+                        "Add the offset, as in 10:00+09."
+                    );
+                }
+                DateTimeInput::parse_zoned_time(text, self)?.to_string()
+            }
             SqlType::Array(element) => {
                 let strings = SqlValue::parse(text, &SqlType::Text.to_array())?;
                 self.resolve_elements(&strings, &element)?.to_string()

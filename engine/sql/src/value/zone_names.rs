@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use super::time::{DAY, HOUR, MINUTE, SECOND, add_interval, check_timestamp, map_finite};
+use super::time::{HOUR, MINUTE, SECOND, add_interval, check_timestamp, map_finite};
 use super::time_tokens::{TIME_INPUT_BYTES_MAX, TimeInputError, TimeInputResult, parse_field};
+use super::zone::AbbreviationMeaning;
 use crate::{SessionZone, SqlResult, TimeInterval, sqlstate};
 
 pub(crate) const ABBREVIATION_BYTES_MAX: usize = 6;
@@ -26,6 +27,8 @@ pub(crate) enum WrittenZone {
     Rules(SessionZone),
     /// `MSK`, the only abbreviation that has changed its offset and excludes summer time.
     MoscowStandard(SessionZone),
+    /// An abbreviation of the session's zone, with its meanings from oldest to latest.
+    Abbreviation(&'static [AbbreviationMeaning]),
 }
 
 /// Validates the hours, minutes and seconds of an offset, and converts them to microseconds.
@@ -116,19 +119,13 @@ impl WrittenZone {
         }
     }
 
-    /// Gives the abbreviation `name` the meaning that it has in the session's zone around `micros`,
-    /// if any. `IST` is Israel's by default, but India's in `Asia/Kolkata`.
-    pub(crate) fn adapt_to_session(self, name: &str, session: &SessionZone, micros: i64) -> Self {
-        if !matches!(self, Self::Fixed(_)) || !name.starts_with(char::is_alphabetic) {
+    /// Gives the abbreviation `name` its meaning in the session's zone, if that has ever used it.
+    /// `IST` is Israel's by default, but India's in `Asia/Kolkata`.
+    pub(crate) fn adapt_to_session(self, name: &str, session: &SessionZone) -> Self {
+        if !name.starts_with(char::is_alphabetic) {
             return self;
         }
-
-        // Also look four months back and ahead, to find both standard and daylight saving time.
-        let seasons = [0_i64, -120, 120].map(|days| micros.saturating_add(days * DAY));
-        let used = seasons
-            .into_iter()
-            .find(|at| session.find_abbreviation(*at).eq_ignore_ascii_case(name));
-        used.map_or(self, |at| Self::Fixed(session.find_offset(at)))
+        session.find_meanings(name).map_or(self, Self::Abbreviation)
     }
 
     /// The offset of a time without a date, unless it depends on the date.
@@ -137,6 +134,7 @@ impl WrittenZone {
             Self::Fixed(east) => Some(*east),
             Self::Rules(zone) => zone.is_fixed().then(|| zone.find_offset(0)),
             Self::MoscowStandard(_) => Some(MOSCOW_OFFSET),
+            Self::Abbreviation(meanings) => meanings.last().map(|it| it.east),
         }
     }
 
@@ -146,6 +144,10 @@ impl WrittenZone {
             Self::Fixed(east) => *east,
             Self::MoscowStandard(zone) if zone.find_abbreviation(instant) != "MSK" => MOSCOW_OFFSET,
             Self::Rules(zone) | Self::MoscowStandard(zone) => zone.find_offset(instant),
+            Self::Abbreviation(meanings) => {
+                let current = meanings.iter().rfind(|it| it.since <= instant);
+                current.or(meanings.first()).map_or(0, |it| it.east)
+            }
         }
     }
 
@@ -158,13 +160,18 @@ impl WrittenZone {
             Self::Fixed(east) => *east,
             Self::Rules(zone) => return zone.to_utc(local),
             Self::MoscowStandard(zone) => self.find_offset(zone.to_utc(local)?),
+            Self::Abbreviation(_) => {
+                self.find_offset(local.saturating_sub(self.find_offset(local)))
+            }
         };
         map_finite(local, |it| check_timestamp(it.saturating_sub(east)))
     }
 
     pub(crate) fn add_interval(&self, instant: i64, interval: TimeInterval) -> SqlResult<i64> {
         match self {
-            Self::Fixed(_) => self.to_utc(add_interval(self.to_local(instant)?, interval)?),
+            Self::Fixed(_) | Self::Abbreviation(_) => {
+                self.to_utc(add_interval(self.to_local(instant)?, interval)?)
+            }
             Self::Rules(zone) | Self::MoscowStandard(zone) => zone.add_interval(instant, interval),
         }
     }

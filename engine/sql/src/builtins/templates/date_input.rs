@@ -172,7 +172,7 @@ impl TemplateValues {
                 WrittenZone::Fixed(sign * build_offset([hours, minutes, 0])?).to_utc(local)?
             }
             (None, Some(zone)) => {
-                zone.clone().adapt_to_session(&self.abbreviation, session, local).to_utc(local)?
+                zone.clone().adapt_to_session(&self.abbreviation, session).to_utc(local)?
             }
             (None, None) => session.to_utc(local)?,
         };

@@ -72,6 +72,8 @@ pub struct SqlSchema {
     api_settings: aerodb_proto::SqlApiSettings,
     /// By `schema.name`.
     sequences: BTreeMap<String, SqlSequence>,
+    /// The maximums that column types give sequences, by `schema.name`. Computed at first use.
+    implied_maximums: OnceLock<BTreeMap<String, i64>>,
     /// Parsed statements by their source, which the next compilation reuses.
     parsed: ParsedStatements,
     broken: Vec<BrokenStatement>,
@@ -611,6 +613,15 @@ impl SqlSchema {
     /// The custom role `name`, if it owns a function.
     pub(crate) fn find_owner_role(&self, name: &str) -> Option<&Arc<OwnerRole>> {
         self.owner_roles.get(name)
+    }
+
+    /// The maximum of the sequence or ID counter `schema.name`, if its column's type implies one.
+    pub(crate) fn find_implied_maximum(&self, qualified: &str) -> Option<i64> {
+        let maximums = self.implied_maximums.get_or_init(|| {
+            let tables = self.table_inputs.values().filter_map(|it| it.sql_table.as_deref());
+            tables.flat_map(super::sequence_limits::list_implied_maximums).collect()
+        });
+        maximums.get(qualified).copied()
     }
 
     /// The sequence `schema.name`.

@@ -5,7 +5,7 @@
 //! failed HTTP request does, because it writes nothing. Open transactions share an allocator
 //! (`locks/sequences.rs`).
 
-use aerodb_proto::{FEATURE_LEVEL_9, FEATURE_LEVEL_10};
+use aerodb_proto::{FEATURE_LEVEL_9, FEATURE_LEVEL_10, SqlSequenceBounds};
 use aerodb_sql::{SequenceRow, SqlError, sqlstate};
 
 use super::host::{HostError, OverlayHost, stage_system_document};
@@ -14,6 +14,11 @@ use crate::decide::NUMBER_MAX;
 use crate::decide::error::DecideError;
 use crate::decide::target::TargetCollection;
 use crate::query::sql::sequences::{SequenceLayout, StoredSequence, find_counter_owner};
+
+fn report_exhausted(name: &str) -> SqlError {
+    let message = format!("sequence \"{name}\" has reached the limit of its values");
+    SqlError::new(sqlstate::SEQUENCE_GENERATOR_LIMIT_EXCEEDED, message)
+}
 
 impl OverlayHost<'_, '_> {
     /// Implements `nextval`, or `setval` if `restart` has its arguments `(value, is_called)`.
@@ -28,7 +33,11 @@ impl OverlayHost<'_, '_> {
             let collection = find_counter_owner(self.schema, name)?;
             return self.change_counter(collection, name, restart);
         };
-        if let Some(((value, _), bounds)) = restart.zip(sequence.bounds)
+        let bounds = sequence.bounds.or_else(|| {
+            let maximum = self.schema.find_implied_maximum(name)?;
+            Some(SqlSequenceBounds { minimum: i64::MIN, maximum, cycles: false })
+        });
+        if let Some(((value, _), bounds)) = restart.zip(bounds)
             && !(bounds.minimum..=bounds.maximum).contains(&value)
         {
             return Err(SqlError::new(
@@ -37,7 +46,7 @@ impl OverlayHost<'_, '_> {
             )
             .into());
         }
-        let wrap = |last: Option<i64>| match sequence.bounds {
+        let wrap = |last: Option<i64>| match bounds {
             Some(bounds) if last.is_none_or(|last| last > bounds.maximum) => {
                 bounds.cycles.then_some(bounds.minimum)
             }
@@ -59,10 +68,7 @@ impl OverlayHost<'_, '_> {
             }
             None => advance(self.read_last_value(name)?),
         };
-        let exhausted = || format!("sequence \"{name}\" has reached the limit of its values");
-        let last = last.ok_or_else(|| {
-            SqlError::new(sqlstate::SEQUENCE_GENERATOR_LIMIT_EXCEEDED, exhausted())
-        })?;
+        let last = last.ok_or_else(|| report_exhausted(name))?;
         if !is_shared {
             self.sequences.insert(name.to_owned(), last);
             if self.is_stored_as_restart(restart) {
@@ -92,11 +98,13 @@ impl OverlayHost<'_, '_> {
             .require_level(FEATURE_LEVEL_9, "Using the sequence of a primary key")?;
         let target =
             TargetCollection::find_any(self.writer.overlay, collection, "nothing was written")?;
+        let maximum = self.schema.find_implied_maximum(name).unwrap_or(NUMBER_MAX.cast_signed());
         let Some((value, is_called)) = restart else {
-            return Ok(self.writer.take_number(&target)?.cast_signed());
+            let next = self.writer.take_number(&target)?.cast_signed();
+            return if next <= maximum { Ok(next) } else { Err(report_exhausted(name).into()) };
         };
-        if !(1..=NUMBER_MAX).contains(&value.cast_unsigned()) {
-            let message = format!("{value} is out of bounds for sequence {name} (1..{NUMBER_MAX})");
+        if !(1..=maximum).contains(&value) {
+            let message = format!("{value} is out of bounds for sequence {name} (1..{maximum})");
             return Err(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, message).into());
         }
         let last = value - i64::from(!is_called);

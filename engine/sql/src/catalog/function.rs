@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::SqlCatalog;
 use crate::syntax::definitions::FunctionSyntax;
-use crate::syntax::tree::TypeSyntax;
+use crate::syntax::tree::{QueryBody, TypeSyntax};
 use crate::{RowType, SqlResult, SqlType, sqlstate};
 
 /// A user-defined function or procedure, with the types of its signature resolved.
@@ -92,6 +92,27 @@ impl SqlFunction {
             Ok(row) if !name.is_empty() => SqlType::Row(row),
             _ => self.result.clone(),
         }
+    }
+
+    /// Whether it returns `void`, and PostgreSQL replaces its calls with the one expression that it
+    /// selects. It then returns that value instead of `NULL`.
+    pub(crate) fn is_inlined_void(&self) -> bool {
+        let FunctionSyntax { options, program, .. } = &*self.syntax;
+        let [(query, _)] = &program.queries[..] else { return false };
+        let QueryBody::Select(select) = &query.body else { return false };
+        let needs_call = options.is_procedure
+            || options.returns_set
+            || options.is_definer
+            || options.is_strict
+            || options.is_stable
+            || options.search_path.is_some()
+            || options.zone.is_some();
+        let has_clauses = select.from.is_some() || select.filter.is_some() || query.limit.is_some();
+        options.is_sql
+            && self.result == SqlType::Void
+            && !needs_call
+            && !has_clauses
+            && program.summary.relations.is_empty()
     }
 
     /// Whether it returns a set.

@@ -283,7 +283,9 @@ impl SqlSession<'_> {
         discards_rows: bool,
     ) -> SqlResult<()> {
         let counts_rows = run.program.reads_row_count;
+        let is_inlined = run.function.is_some_and(SqlFunction::is_inlined_void);
         let rows_max = match query {
+            _ if is_inlined => usize::MAX,
             _ if into.is_empty() => 0,
             // `EXECUTE` runs its query to the end, and counts all rows.
             RowCommand::Dynamic(..) if counts_rows => usize::MAX,
@@ -293,6 +295,9 @@ impl SqlSession<'_> {
         let (mut result, returns_rows, is_write) =
             self.run_command(&run.context(), query, rows_max)?;
         result.rows.truncate(1);
+        if is_inlined && matches!(result.row_type.fields(), [(_, SqlType::Void)]) {
+            run.results.extend(result.rows.pop().unwrap_or_default());
+        }
         // A statement must have `INTO` if and only if it returns rows.
         if !discards_rows && returns_rows == into.is_empty() {
             bail!(

@@ -33,6 +33,7 @@ pub use adoption::{
     describe_custom_settings, plan_adoption, read_source,
 };
 pub use aerodb_engine::ids::{digest_key, format_integer_id, join_key};
+pub use aerodb_engine::json as stored_json;
 pub use commands::blocks::{BlockContext, RowSampler};
 pub use commands::buckets::MigrationBucket;
 pub use commands::script::{

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use aerodb_ddl::{CollectionColumn, format_integer_id};
+use aerodb_ddl::{CollectionColumn, format_integer_id, stored_json};
 
 use crate::postgres::ColumnKind;
 use crate::postgres::documents::array::{ArrayItem, split_array};
@@ -13,6 +13,37 @@ use crate::storable::{DocumentConversion, column_json};
 const NO_NUMBER: &str = "is infinite or `NaN`, which JSON cannot represent, and becomes null";
 /// What becomes of `infinity` as a time.
 const NO_TIME: &str = "is infinite and becomes the earliest or latest supported timestamp";
+
+/// What becomes of a `json` value whose text is not kept.
+const NO_SPACING: &str = "has JSON that loses its original spacing";
+/// The most bytes that keeping the text of a `json` value can add to a document.
+const SPACING_BYTES_MAX: usize = 64 << 10;
+
+/// Replaces the compact JSON after `start` in `document` with the stored form of its original
+/// `text`. Returns what is different if that is not possible.
+pub(super) fn restore_spelling(
+    text: &str,
+    start: usize,
+    document: &mut Vec<u8>,
+) -> Option<&'static str> {
+    let parse = |json: &[u8]| stored_json::parse(json, &stored_json::EXACT).ok();
+    let compact = &document[start..];
+    // JSON `null` is in its stored form already.
+    if text == "null" {
+        return None;
+    }
+    let value = parse(compact)?;
+    let mut verbatim = value.clone();
+    verbatim.keep_spelling(text);
+    let stored = verbatim.to_bytes();
+    // The conversion may have replaced a part that cannot be stored.
+    if stored.len() > compact.len() + SPACING_BYTES_MAX || parse(&stored) != Some(value) {
+        return Some(NO_SPACING);
+    }
+    document.truncate(start);
+    document.extend(stored);
+    None
+}
 
 /// Appends a value as JSON, `depth` levels deep in the document, and returns what is different
 /// there, if anything is. The error says why JSON cannot have the value.
@@ -283,5 +314,14 @@ mod tests {
         ] {
             assert!(json(&kind, text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn json_keeps_its_spelling_unless_its_value_was_changed() {
+        let mut document = b"a:[1,2]".to_vec();
+        assert_eq!(restore_spelling("[1,  2]", 2, &mut document), None);
+        assert_eq!(document, b"a: \t[1,  2]");
+        let mut document = br#"["1e999"]"#.to_vec();
+        assert_eq!(restore_spelling("[ 1e999]", 0, &mut document), Some(NO_SPACING));
     }
 }

@@ -3,7 +3,7 @@
 use aerodb_ddl::{ColumnField, ColumnKind, SourceTable};
 
 use crate::postgres::documents::ids::document_id;
-use crate::postgres::documents::value::write_value;
+use crate::postgres::documents::value::{restore_spelling, write_value};
 use crate::postgres::equal_rows::EqualRows;
 use crate::postgres::rows::{RowPart, RowValues};
 use crate::storable::{ConversionLog, DocumentConversion};
@@ -105,8 +105,9 @@ impl DocumentWriter {
             // The column restores its scale, and indexes hold the value of a float but no decimal.
             let has_scale = column.kind == ColumnKind::Number && column.type_name.contains(',');
             let text = if has_scale { trim_zeros(text) } else { text };
+            let start = self.json.len();
             let written = write_value(&column.kind, text, 2, &mut document, &mut self.json);
-            let change = written.map_err(|problem| {
+            let mut change = written.map_err(|problem| {
                 let mut shown: String = text.chars().take(SHOWN_CHARACTERS).collect();
                 if shown.len() < text.len() {
                     shown.push('…');
@@ -118,6 +119,9 @@ impl DocumentWriter {
                         "change the value or the column's type in the database, then dump again",
                     )
             })?;
+            if column.type_name == "json" {
+                change = restore_spelling(text, start, &mut self.json);
+            }
             if let Some(change) = change {
                 document.changed(&format!("column {}", column.name), change, "");
             }

@@ -5,21 +5,22 @@ use std::sync::OnceLock;
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 
 /// The name and the members of each class, in the bracket syntax of the `regex` crate. The first
-/// three must stay in this order, because `\d`, `\s` and `\w` are found by position.
+/// three must stay in this order, because `\d`, `\s` and `\w` are found by position. The members
+/// are those of PostgreSQL with an ICU collation, which is also how text is ordered.
 const CLASSES: [(&str, &str); 14] = [
-    ("digit", "0-9"),
-    ("space", r"\s"),
-    ("word", r"\p{Alphabetic}\d_"),
-    ("alnum", r"\p{Alphabetic}0-9"),
-    ("alpha", r"\p{Alphabetic}"),
+    ("digit", r"\d"),
+    ("space", r"\s\x1c-\x1f"),
+    ("word", r"\p{L}\d_"),
+    ("alnum", r"\p{L}\d"),
+    ("alpha", r"\p{L}"),
     ("ascii", r"\x00-\x7f"),
     ("blank", r" \t"),
     ("cntrl", r"\p{Cc}"),
-    ("graph", r"[^\p{Cc}\s]"),
-    ("lower", r"\p{Lowercase}"),
-    ("print", r"\P{Cc}"),
-    ("punct", r"[:punct:]\p{P}"),
-    ("upper", r"\p{Uppercase}"),
+    ("graph", r"[^\p{C}\p{Z}]\p{Co}"),
+    ("lower", r"\p{Ll}"),
+    ("print", r"\P{C}"),
+    ("punct", r"\p{P}"),
+    ("upper", r"\p{Lu}"),
     ("xdigit", "0-9A-Fa-f"),
 ];
 

@@ -49,9 +49,7 @@ pub(super) fn convert(mut expr: BoundExpr, target: &SqlType) -> SqlResult<BoundE
     let is_widening = source.is_integer()
         && target.is_integer()
         && source.casts_to(target, CastContext::Implicit);
-    let is_truncating = matches!((&source, target), (SqlType::Row(from), SqlType::Row(to))
-        if to.truncates_fields_of(from));
-    if (source == *target || source.base() == *target || is_widening) && !is_truncating {
+    if source == *target || source.base() == *target || is_widening {
         expr.result = target.clone();
         return Ok(expr);
     }
@@ -86,12 +84,25 @@ pub(super) fn convert(mut expr: BoundExpr, target: &SqlType) -> SqlResult<BoundE
     })
 }
 
+/// Like [`convert`], but also casts a row that differs from `target` only in its string types. A
+/// comparison must not truncate its fields.
+fn convert_declared(expr: BoundExpr, target: &SqlType) -> SqlResult<BoundExpr> {
+    if let (SqlType::Row(from), SqlType::Row(to)) = (&expr.result, target)
+        && from == to
+        && to.truncates_fields_of(from)
+    {
+        let kind = ExprKind::Cast(expr.result.clone(), target.clone());
+        return Ok(BoundExpr::new(kind, vec![expr], target.clone()));
+    }
+    convert(expr, target)
+}
+
 /// Applies an assignment cast to `target`. `place` names the clause or column in the error.
 pub(super) fn assign(expr: BoundExpr, target: &SqlType, place: &str) -> SqlResult<BoundExpr> {
     if !expr.result.casts_to(target, CastContext::Assignment) {
         bail!(sqlstate::DATATYPE_MISMATCH, "{place} must be of type {target}, not {}", expr.result);
     }
-    convert(expr, target)
+    convert_declared(expr, target)
 }
 
 pub(super) fn unify_types<'t>(
@@ -606,7 +617,7 @@ impl QueryBinder<'_> {
             operand =
                 self.call_built_in("left", vec![convert(operand, &SqlType::Text)?, length])?;
         }
-        convert(operand, target)
+        convert_declared(operand, target)
     }
 
     /// Binds `CASE`. The operands are `[condition, value, .., ELSE value]`.

@@ -117,7 +117,7 @@ impl QueryBinder<'_> {
         operands.into_iter().map(|it| truncate_array_literal(it, target)).collect()
     }
 
-    /// Gives an untyped `array` the type of `subject` in `subject = ANY (array)`, if that is a name.
+    /// In `name = ANY (array)`, gives an untyped `array` the type of the name.
     pub(super) fn share_element_type(
         &mut self,
         subject: &BoundExpr,

@@ -448,6 +448,16 @@ pub trait SqlHost {
         Ok(true)
     }
 
+    /// The latest version of the row `key`. `None` if it does not exist, or cannot change.
+    fn read_row_version(
+        &mut self,
+        _table: &SqlTable,
+        _key: &str,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<Option<crate::RowVersion>> {
+        Ok(None)
+    }
+
     /// Whether the transaction stays open after this call, concurrently with other writes.
     fn is_interactive(&self) -> bool {
         false

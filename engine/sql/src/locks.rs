@@ -98,3 +98,12 @@ pub enum LockCall<'a> {
     /// Releases all advisory locks of the session.
     UnlockAll,
 }
+
+/// Tells whether a row has changed between being read and being locked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowVersion {
+    /// Another transaction has written it at this revision.
+    Committed(u64),
+    /// This transaction has written it. The number is a hash of its content.
+    Uncommitted(u64),
+}

@@ -19,7 +19,6 @@ pub(crate) use self::joins::*;
 pub(crate) use self::scans::*;
 pub(crate) use self::writes::*;
 use crate::builtins::BuiltInFunction;
-use crate::differences::KnownDifference;
 use crate::syntax::tree::SetOperator;
 use crate::syntax::window_frame::WindowFrame;
 use crate::{RowOperation, RowType, SortDirection, SqlFunction, SqlType, SqlView};
@@ -39,8 +38,8 @@ pub(crate) struct BoundQuery {
     pub(crate) writes_while_reading: bool,
     /// Whether a locking clause covers one of its tables.
     pub(crate) locks_rows: bool,
-    /// What to warn of when it runs.
-    pub(crate) differences: Vec<KnownDifference>,
+    /// Whether it calls a volatile function that can write, lock, notify or change a setting.
+    pub(crate) has_effects: bool,
     /// Whether it calls a volatile function, so that the order of evaluation can be observed.
     pub(crate) is_volatile: bool,
     pub(crate) slot_count: usize,

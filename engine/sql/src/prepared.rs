@@ -53,6 +53,14 @@ impl PreparedStatement {
         self.can_write
     }
 
+    /// Whether the query can have side effects for the rows after its first `row_count`.
+    pub fn has_effects_after(&self, row_count: u64) -> bool {
+        self.find_bound_query().is_some_and(|query| {
+            let has_one_row = matches!(query.plan, crate::plan::PlanNode::Unit);
+            query.has_effects && (row_count == 0 || !has_one_row)
+        })
+    }
+
     /// The declared or inferred types of `$1`, `$2` and so on. An untyped parameter that the
     /// statement does not use stays [`SqlType::Unknown`].
     pub fn parameter_types(&self) -> &[SqlType] {

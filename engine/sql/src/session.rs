@@ -3,11 +3,10 @@
 //! This file has the session's state, savepoints and panic handling. The `run` modules add the
 //! methods that execute plans.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use crate::differences::KnownDifference;
 use crate::limits::{INTERRUPT_INTERVAL_STEPS, with_stack};
 use crate::run::QueryContext;
 use crate::run::write::RowChange;
@@ -70,6 +69,8 @@ pub struct SqlSession<'a> {
     pub(crate) truncated_searches: u64,
     /// The source of the `search_path` for the functions that set none.
     pub(crate) path_owner: Option<crate::run::PathOwner>,
+    /// Set if a connection fetches only some rows of the next query.
+    pub(crate) portal_fetch: Option<crate::PortalFetch>,
     /// Set if the statement comes from a PostgreSQL connection.
     pub(crate) connection: Option<crate::ConnectionContext>,
     /// The triggers to fire when the call ends: a row change, and an index into its table's
@@ -85,8 +86,8 @@ pub struct SqlSession<'a> {
     has_next_statement: bool,
     /// Whether `has_next_statement` has ever been set.
     pub(crate) has_several_statements: bool,
-    /// The differences from PostgreSQL that this session has warned of.
-    pub(crate) reported_differences: BTreeSet<KnownDifference>,
+    /// Whether this session has warned that a cursor has run ahead of its fetches.
+    pub(crate) has_cursor_warning: bool,
     open_savepoints: usize,
     /// The step count at which the host is next asked for an interrupt.
     next_interrupt_check: u64,
@@ -149,12 +150,13 @@ impl<'a> SqlSession<'a> {
             regexes: BTreeMap::new(),
             truncated_searches: 0,
             path_owner: None,
+            portal_fetch: None,
             connection: None,
             deferred_triggers: Vec::new(),
             replaced_triggers: Vec::new(),
             has_next_statement: false,
             has_several_statements: false,
-            reported_differences: BTreeSet::new(),
+            has_cursor_warning: false,
             open_savepoints: 0,
             next_interrupt_check: INTERRUPT_INTERVAL_STEPS,
         }

@@ -27,6 +27,8 @@ pub struct SessionState {
     /// The chunks of the next statement's parameters that have arrived so far. Large parameters
     /// are sent in several requests.
     pub parameter_parts: Vec<Arc<[u8]>>,
+    /// The queries that compute their rows when the connection fetches them.
+    pub portals: crate::SuspendedPortals,
 }
 
 impl SessionState {
@@ -134,6 +136,7 @@ impl SqlSession<'_> {
             sequence_values: self.sequence_values.clone(),
             deferred_triggers: Vec::new(),
             parameter_parts: Vec::new(),
+            portals: crate::SuspendedPortals::default(),
         }
     }
 

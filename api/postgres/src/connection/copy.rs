@@ -118,7 +118,8 @@ impl ClientConnection<'_> {
         let encoder =
             self.build_encoder(Some(&columns), &FormatList::for_all(format.value_format()))?;
         let output = RowOutput::Copy(encoder, format.clone());
-        let input = StatementInput { parameters: Vec::new(), output, is_last, rows_max: None };
+        let input =
+            StatementInput { parameters: Vec::new(), output, is_last, rows_max: None, fetch: None };
         let rows = self.run_in_session(&query, input).await?.rows;
 
         let codes = vec![format.value_format() as i16; columns.wire_types.len()];
@@ -194,6 +195,7 @@ impl ClientConnection<'_> {
             output: RowOutput::Packed,
             is_last: false,
             rows_max: None,
+            fetch: None,
         };
         Ok(self.run_in_session(&insert, input).await.map_err(recommend_import)?.row_count)
     }

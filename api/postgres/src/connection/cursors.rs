@@ -1,4 +1,4 @@
-//! SQL's `DECLARE`, `FETCH`, `MOVE` and `CLOSE`. A cursor is a portal that runs when it is
+//! SQL's `DECLARE`, `FETCH`, `MOVE` and `CLOSE`. A cursor is a portal that opens when it is
 //! declared.
 
 use std::sync::Arc;
@@ -82,24 +82,24 @@ impl ClientConnection<'_> {
         Ok(())
     }
 
-    /// Runs the portal's query and keeps its rows, unless that has already happened.
+    /// Starts the portal's query, unless that has already happened.
     async fn open_cursor(&mut self, portal: &mut ClientPortal) -> ConnectionResult<()> {
         if portal.columns.is_none() {
             let message = "a cursor needs a statement that returns rows";
             return Err(SqlError::new(sqlstate::INVALID_CURSOR_DEFINITION, message).into());
         }
         if let Some(parameters) = portal.parameters.take() {
+            // Only an explicit `COMMIT` computes the remaining rows of a held cursor.
+            let can_suspend = portal.lifetime == PortalLifetime::Transaction || self.is_in_block();
+            let fetch = can_suspend.then(|| self.allow_suspension(portal, &parameters, 0));
             let input = StatementInput {
                 parameters,
                 output: RowOutput::Packed,
                 is_last: false,
                 rows_max: None,
+                fetch,
             };
             let result = self.run_in_session(&portal.statement, input).await?;
-            if result.rows.row_count > 1 {
-                self.warn_of_early_locks(portal);
-            }
-            self.warn_of_early_effects(portal.statement.text(), result.rows.last_writing_row).await;
             portal.keep_result(result, &mut self.session);
         }
         Ok(())
@@ -117,6 +117,7 @@ impl ClientConnection<'_> {
         // The portal is put back only on success, so a failed read closes the cursor.
         let mut portal = self.portals.remove(&fetch.name).ok_or_else(missing)?;
         self.open_cursor(&mut portal).await?;
+        self.resume_portal(&mut portal, range.skipped.saturating_add(range.rows_max)).await?;
         portal.skip_rows(range.skipped).await?;
         let result = if fetch.is_move {
             let count = portal.skip_rows(range.rows_max).await?;

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aerodb_proto::SqlPortalFetch;
 use aerodb_sql::protocol_commands::ProtocolCommand;
 use aerodb_sql::{SqlError, SqlResult, SqlValue, sqlstate};
 use pgwire::messages::response::{CommandComplete, EmptyQueryResponse};
@@ -30,6 +31,8 @@ pub(super) struct StatementInput {
     pub(super) is_last: bool,
     /// The most rows that the client can fetch before the transaction ends.
     pub(super) rows_max: Option<u32>,
+    /// Set if the client reads the rows in parts.
+    pub(super) fetch: Option<SqlPortalFetch>,
 }
 
 pub(super) struct StatementResult {
@@ -69,6 +72,7 @@ impl ClientConnection<'_> {
                 output: RowOutput::Messages(encoder),
                 is_last: position + 1 == statements.len(),
                 rows_max: None,
+                fetch: None,
             };
             let StatementResult { tag, rows, .. } = self.run_statement(statement, input).await?;
 
@@ -115,6 +119,9 @@ impl ClientConnection<'_> {
         let _timer = self.service.metrics.statement_seconds.start_timer();
         let result = match &statement.command {
             Some(command) => Box::pin(self.run_command(statement, command, input)).await,
+            None if self.must_complete_cursors(statement) => {
+                Box::pin(self.commit_with_cursors(statement, input)).await
+            }
             None => self.run_in_session(statement, input).await.inspect_err(|failure| {
                 if let (ConnectionError::Statement(error), Some(source)) =
                     (failure, &statement.source)
@@ -191,6 +198,7 @@ impl ClientConnection<'_> {
             parameters: input.parameters,
             is_last: input.is_last,
             rows_max: input.rows_max,
+            fetch: input.fetch,
             cancel: &cancel,
         };
         let sink = SpoolingSink::new(&self.storage, input.output);

@@ -10,6 +10,7 @@ mod execution;
 mod portals;
 mod sink;
 mod statements;
+mod suspension;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -70,6 +71,8 @@ pub(crate) struct ClientConnection<'a> {
     statements: HashMap<String, StoredStatement>,
     /// The portals and cursors by name. The unnamed portal has the empty name.
     portals: HashMap<String, ClientPortal>,
+    /// The ID of the latest portal that was opened to be read in parts.
+    last_portal_id: u64,
     /// The number of transactions whose portals have been closed.
     ended_transactions: u64,
     phase: ExchangePhase,
@@ -133,6 +136,7 @@ impl<'a> ClientConnection<'a> {
             storage,
             statements: HashMap::new(),
             portals: HashMap::new(),
+            last_portal_id: 0,
             phase: ExchangePhase::Ready,
             cancel: CancellationToken::new(),
             error_position: None,

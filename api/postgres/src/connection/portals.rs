@@ -1,11 +1,10 @@
-//! Portals: statements with their parameters, whose rows a client can read in parts. The executor
-//! cannot pause, so a portal runs completely when it is first read. If its query has written
-//! something for a row that the client never fetches, the transaction cannot commit.
+//! Portals: statements with their parameters, whose rows a client can read in parts. Unless it is
+//! suspended, a portal runs completely when it is first read. If its query has then had side
+//! effects for a row that the client never fetches, the transaction cannot commit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use aerodb_sql::lexer::take_lexeme;
 use aerodb_sql::wire::ValueDecoder;
 use aerodb_sql::{SqlError, SqlResult, SqlValue, limit_conversion, sqlstate};
 use pgwire::messages::data::NoData;
@@ -16,6 +15,7 @@ use super::ClientConnection;
 use super::execution::{StatementInput, StatementResult};
 use super::sink::{RowOutput, SpoolingSink, read_packed_row};
 use super::statements::ClientStatement;
+use super::suspension::PortalSuspension;
 use crate::activity::ListedRow;
 use crate::quota::QuotaLease;
 use crate::session::{DatabaseSession, ResultSink};
@@ -52,6 +52,8 @@ pub(super) struct ClientPortal {
     rows: Option<ResultSpool>,
     /// The number of rows that have been read.
     pub(super) position: u64,
+    /// Set while the leader can compute further rows.
+    pub(super) suspension: Option<PortalSuspension>,
     early_writes: Option<EarlyWrites>,
     /// The command tag, such as `SELECT 3`, once the statement has run.
     tag: String,
@@ -67,6 +69,9 @@ pub(super) struct ClientPortal {
 impl ClientPortal {
     pub(super) fn keep_result(&mut self, result: StatementResult, session: &mut DatabaseSession) {
         let last_row = result.rows.last_writing_row;
+        if !result.rows.is_suspended {
+            self.suspension = None;
+        }
         self.tag = result.tag;
         self.rows = Some(result.rows.spool);
         if last_row > 0 {
@@ -124,42 +129,7 @@ pub(super) fn report_missing(kind: &str, name: &str) -> SqlError {
     SqlError::new(sqlstate::INVALID_CURSOR_NAME, format!("{kind} \"{name}\" does not exist"))
 }
 
-/// Whether `sql` has a clause such as `FOR UPDATE` or `FOR KEY SHARE`.
-fn has_locking_clause(mut sql: &str) -> bool {
-    let mut follows_for = false;
-    while let Some(lexeme) = take_lexeme(&mut sql) {
-        let is_word = |word: &str| lexeme.text.eq_ignore_ascii_case(word);
-        if follows_for && ["update", "share", "no", "key"].into_iter().any(is_word) {
-            return true;
-        }
-        if !lexeme.kind.is_blank() {
-            follows_for = lexeme.text.eq_ignore_ascii_case("for");
-        }
-    }
-    false
-}
-
 impl ClientConnection<'_> {
-    /// Warns if `portal` has locked its rows. PostgreSQL locks each row when it is fetched.
-    pub(super) fn warn_of_early_locks(&mut self, portal: &ClientPortal) {
-        if has_locking_clause(portal.statement.text()) {
-            self.session.warn("a cursor locks all its rows when it opens: add LIMIT to lock fewer");
-            self.send_notices();
-        }
-    }
-
-    /// Warns if the query `text` has side effects, which PostgreSQL runs at each fetch.
-    pub(super) async fn warn_of_early_effects(&mut self, text: &str, last_writing_row: u64) {
-        // The query has already run, so a failed inspection must not fail it.
-        if last_writing_row > 0 || self.session.can_have_side_effects(text).await.unwrap_or(true) {
-            self.session.warn(
-                "a cursor runs the side effects of all its rows when it opens: call the function \
-                 separately for each fetched row",
-            );
-            self.send_notices();
-        }
-    }
-
     pub(super) fn create_portal(
         &self,
         name: &str,
@@ -180,6 +150,7 @@ impl ClientConnection<'_> {
             parameters: Some(parameters),
             rows: None,
             position: 0,
+            suspension: None,
             early_writes: None,
             tag: String::new(),
             lifetime: PortalLifetime::Transaction,
@@ -269,21 +240,13 @@ impl ClientConnection<'_> {
             // The first call, with a row limit: keep the result and send its first part.
             Some(parameters) if has_limit => {
                 let result =
-                    self.run_portal(&portal, parameters, RowOutput::Packed, rows_max).await?;
-                if result.rows.row_count > rows_max {
-                    self.warn_of_early_locks(&portal);
-                    self.warn_of_early_effects(
-                        portal.statement.text(),
-                        result.rows.last_writing_row,
-                    )
-                    .await;
-                }
+                    self.run_portal(&mut portal, parameters, RowOutput::Packed, rows_max).await?;
                 portal.keep_result(result, &mut self.session);
                 self.send_part(&mut portal, rows_max, output).await?;
             }
             // The first call, without a limit: send the whole result.
             Some(parameters) => {
-                let result = self.run_portal(&portal, parameters, output, rows_max).await?;
+                let result = self.run_portal(&mut portal, parameters, output, rows_max).await?;
                 self.send_rows(result.rows.spool).await?;
                 self.transport.send(&CommandComplete::new(result.tag.clone()));
                 portal.tag = result.tag;
@@ -291,6 +254,7 @@ impl ClientConnection<'_> {
             // A later call continues with the unread rows.
             None if portal.columns.is_some() => {
                 self.session.check_usable()?;
+                self.resume_portal(&mut portal, rows_max).await?;
                 self.send_part(&mut portal, rows_max, output).await?;
             }
             // The statement returns no rows, and must not run twice.
@@ -309,7 +273,7 @@ impl ClientConnection<'_> {
 
     async fn run_portal(
         &mut self,
-        portal: &ClientPortal,
+        portal: &mut ClientPortal,
         parameters: Vec<SqlValue>,
         output: RowOutput,
         rows_max: u64,
@@ -325,8 +289,11 @@ impl ClientConnection<'_> {
         let is_last = self.transport.is_sync_next();
         // If the transaction ends now, the client cannot fetch further rows.
         let is_only_fetch = is_last && !self.is_in_block();
+        let can_suspend =
+            rows_max < u64::MAX && !is_only_fetch && portal.statement.command.is_none();
+        let fetch = can_suspend.then(|| self.allow_suspension(portal, &parameters, rows_max));
         let rows_max = if is_only_fetch { u32::try_from(rows_max).ok() } else { None };
-        let input = StatementInput { parameters, output, is_last, rows_max };
+        let input = StatementInput { parameters, output, is_last, rows_max, fetch };
         self.run_statement(&portal.statement, input).await
     }
 

@@ -31,6 +31,8 @@ pub(super) struct SpoolingSink {
     pub(super) row_type: Option<Arc<RowType>>,
     pub(super) row_count: u64,
     pub(super) last_writing_row: u64,
+    /// Whether a later fetch can compute further rows.
+    pub(super) is_suspended: bool,
 }
 
 impl SpoolingSink {
@@ -43,6 +45,7 @@ impl SpoolingSink {
             row_type: None,
             row_count: 0,
             last_writing_row: 0,
+            is_suspended: false,
         }
     }
 }
@@ -59,6 +62,10 @@ impl ResultSink for SpoolingSink {
 
     fn set_last_writing_row(&mut self, row: u64) {
         self.last_writing_row = row;
+    }
+
+    fn set_suspended(&mut self, is_suspended: bool) {
+        self.is_suspended = is_suspended;
     }
 
     fn push(&mut self, row: &[SqlValue]) -> SqlResult<()> {

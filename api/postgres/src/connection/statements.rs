@@ -336,6 +336,7 @@ impl ClientConnection<'_> {
                 output: RowOutput::Packed,
                 is_last: false,
                 rows_max: None,
+                fetch: None,
             };
             let mut rows = self.run_in_session(&query, evaluation).await?.rows;
             let values = read_packed_row(&mut rows.spool).await?.unwrap_or_default();

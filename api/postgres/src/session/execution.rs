@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aerodb_proto::SqlPortalFetch;
 use aerodb_sql::{
     DeclaredType, RowType, SessionCommand, SqlError, SqlResult, SqlType, SqlValue, sqlstate,
 };
@@ -39,6 +40,9 @@ pub trait ResultSink: Send + 'static {
     /// Receives the last row, counted from 1, for which a function in the query has written
     /// something, or 0. The end of the result counts as one more row.
     fn set_last_writing_row(&mut self, _row: u64) {}
+
+    /// Learns whether a later fetch can compute further rows.
+    fn set_suspended(&mut self, _is_suspended: bool) {}
 }
 
 /// A statement to execute.
@@ -54,6 +58,8 @@ pub struct StatementRun<'a> {
     pub is_last: bool,
     /// The most rows that the client can fetch before the transaction ends.
     pub rows_max: Option<u32>,
+    /// Set if the client reads the rows in parts.
+    pub fetch: Option<SqlPortalFetch>,
     /// Triggered by a cancel request from the client.
     pub cancel: &'a CancellationToken,
 }

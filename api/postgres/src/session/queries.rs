@@ -19,12 +19,12 @@ use aerodb_engine::sql::{
 };
 use aerodb_proto::command::Op;
 use aerodb_proto::transaction_step::Action;
-use aerodb_proto::{IsolationLevel, RunSql, SqlConnectionCall, SqlResultSet, SqlResults};
+use aerodb_proto::{
+    IsolationLevel, RunSql, SqlConnectionCall, SqlPortalFetch, SqlResultSet, SqlResults,
+};
 use aerodb_raft::TransactionError;
 use aerodb_sql::wire::{pack_types, pack_values, unpack_rows};
-use aerodb_sql::{
-    CodeFacts, PreparedStatement, RowType, SqlError, SqlResult, SqlType, SqlValue, sqlstate,
-};
+use aerodb_sql::{PreparedStatement, RowType, SqlError, SqlResult, SqlType, SqlValue, sqlstate};
 use tokio::time::{Instant, sleep_until};
 
 use super::errors::is_transient;
@@ -51,6 +51,8 @@ pub(super) struct BoundQuery<'a> {
     pub(super) columns: Option<&'a Arc<RowType>>,
     /// The most rows that the client can fetch.
     pub(super) rows_max: Option<u32>,
+    /// Set if the client reads the rows in parts.
+    pub(super) fetch: Option<&'a SqlPortalFetch>,
 }
 
 /// What a statement may do, judging by its call graph.
@@ -61,6 +63,8 @@ enum QueryEffect {
     /// It reads one row by a unique key, and calls no functions.
     PointLookup,
     Read,
+    /// It is a read in parts that can notify or change settings. Only the leader can suspend it.
+    Fetch,
     Lock,
     Write,
 }
@@ -78,6 +82,7 @@ fn send_result(sink: &mut impl ResultSink, result: &SqlResultSet) -> SqlResult<(
     {
         send_rows(sink, &columns, &unpack_rows(&wire_result.rows)?)?;
         sink.set_last_writing_row(wire_result.last_writing_row);
+        sink.set_suspended(wire_result.is_suspended);
     }
     Ok(())
 }
@@ -90,6 +95,7 @@ impl<'a> BoundQuery<'a> {
             types: run.description.map(|it| it.parameters.as_slice()).unwrap_or_default(),
             values: &run.parameters,
             rows_max: if verb == "SELECT" { run.rows_max } else { None },
+            fetch: if verb == "SELECT" { run.fetch.as_ref() } else { None },
             columns: run.description.and_then(|description| description.columns.as_ref()),
         }
     }
@@ -125,27 +131,6 @@ impl DatabaseSession {
         let prepare =
             move || schema.catalog().prepare_with_tables(&text, &types, path.as_deref(), &tables);
         self.run_on_thread(prepare).await
-    }
-
-    /// Whether the query `text` can change a sequence, a setting or an advisory lock.
-    pub(crate) async fn can_have_side_effects(&self, text: &str) -> SqlResult<bool> {
-        let schema = self.view()?.sql_schema().clone();
-        let is_short = text.len() <= INLINE_SOURCE_BYTES_MAX;
-        let text = text.to_owned();
-        let inspect = move || {
-            let mut facts = CodeFacts::of_script(&text);
-            // PostgreSQL also runs a write to its end before it returns the first row.
-            if !facts.writes.is_empty() {
-                return false;
-            }
-            schema.catalog().add_reachable_code(&mut facts);
-            facts.calls.iter().any(|call| {
-                matches!(call.name.as_str(), "nextval" | "setval" | "set_config")
-                    || call.name.starts_with("pg_advisory_")
-                    || call.name.starts_with("pg_try_advisory_")
-            })
-        };
-        if is_short { Ok(inspect()) } else { self.run_on_thread(move || Ok(inspect())).await }
     }
 
     /// Returns the parameter and column types of a query under the current schema.
@@ -185,6 +170,8 @@ impl DatabaseSession {
                     QueryEffect::Lock
                 } else if catalog.only_inspects_connections(prepared.statement()) {
                     QueryEffect::Inspect
+                } else if query.fetch.is_some_and(|it| prepared.has_effects_after(it.row_count)) {
+                    QueryEffect::Fetch
                 } else if prepared.is_point_lookup() {
                     QueryEffect::PointLookup
                 } else {
@@ -217,6 +204,12 @@ impl DatabaseSession {
             && (transaction.leader.is_some() || self.may_write_later())
     }
 
+    /// Whether the login can open a transaction on the leader, and reads the same snapshot there.
+    fn can_suspend_reads(&self) -> bool {
+        self.caller.is_developer()
+            && (self.isolation() == IsolationLevel::ReadCommitted || self.reads_on_leader())
+    }
+
     /// Whether the transaction can still write. `ROLLBACK TO` can undo `SET TRANSACTION READ ONLY`.
     pub(super) fn may_write_later(&self) -> bool {
         let mut savepoints = self.transaction.savepoints.iter();
@@ -242,7 +235,16 @@ impl DatabaseSession {
         } else {
             self.read_session_view().await?
         };
-        let effect = self.classify(&view, query).await?;
+        let mut effect = self.classify(&view, query).await?;
+        if query.fetch.is_some_and(|fetch| fetch.number > 0) {
+            // The leader has the suspended query, whatever has changed since it was opened.
+            if effect != QueryEffect::Write {
+                effect = QueryEffect::Fetch;
+            }
+        } else if effect == QueryEffect::Fetch && !self.can_suspend_reads() {
+            self.warn("a read-only cursor runs the side effects of all its rows when it opens");
+            effect = QueryEffect::Read;
+        }
 
         let is_read = matches!(effect, QueryEffect::Read | QueryEffect::PointLookup);
         let is_local_read = is_read && !self.reads_on_leader();
@@ -373,6 +375,7 @@ impl DatabaseSession {
             state: Some(encode_connection_state(&self.variables)),
             process_id: self.process_id,
             rows_max: query.rows_max,
+            fetch: query.fetch.cloned(),
             row_type: query.columns.map(pack_columns).unwrap_or_default(),
             ..SqlConnectionCall::default()
         };

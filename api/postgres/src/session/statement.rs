@@ -61,6 +61,17 @@ impl SessionStatement {
         )
     }
 
+    /// Whether it is `COMMIT`.
+    pub fn is_commit(&self) -> bool {
+        matches!(
+            self.action,
+            StatementAction::Command(SessionCommand::Transaction(TransactionCommand::End {
+                commits: true,
+                ..
+            }))
+        )
+    }
+
     /// Whether it is `DISCARD ALL`.
     pub fn discards_all(&self) -> bool {
         matches!(self.action, StatementAction::Command(SessionCommand::Discard(DiscardTarget::All)))

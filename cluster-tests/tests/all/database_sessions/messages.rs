@@ -101,8 +101,7 @@ async fn results_that_can_differ_from_postgres_have_a_warning() -> Result<()> {
     owner.batch_execute("insert into queue values (1, '1'), (2, '2')").await?;
     let (client, mut messages) = listen(&login.url(cluster.node(1))).await?;
     for (statement, expected) in [
-        ("select id from (select id from queue) q where id = 1 for update", "outer query"),
-        ("declare c cursor for select id from queue for update", "locks all its rows"),
+        ("declare c cursor for select 1 from (select from queue limit 2) q for update", "locks"),
         ("do $$ begin perform http_get(''); exception when others then null; end $$", "http_get"),
     ] {
         client.batch_execute(&format!("begin; {statement}; rollback")).await?;

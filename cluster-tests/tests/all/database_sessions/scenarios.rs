@@ -84,3 +84,23 @@ async fn each_isolation_level_prevents_the_anomalies_that_postgres_prevents() ->
 async fn transactions_settings_and_definitions_behave_as_in_postgres() -> Result<()> {
     ScenarioRunner::start().await?.run_file(include_str!("sessions.txt"), 0).await
 }
+
+#[tokio::test]
+async fn locks_and_side_effects_cover_only_the_returned_rows() -> Result<()> {
+    ScenarioRunner::start().await?.run_file(include_str!("row_locks.txt"), 0).await
+}
+
+#[tokio::test]
+async fn a_portal_locks_the_rows_of_each_execute_message() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let observer = login.connect(cluster.node(1)).await?;
+    let mut client = login.connect(cluster.node(1)).await?;
+    let transaction = client.transaction().await?;
+    let query = "select id from test where value > $1 order by id for update";
+    let portal = transaction.bind(query, &[&0_i32]).await?;
+    for (id, free) in [(1, "2"), (2, OK)] {
+        assert_eq!(transaction.query_portal(&portal, 1).await?[0].get::<_, i32>(0), id);
+        expect(&observer, "select id from test for update skip locked", free).await?;
+    }
+    Ok(())
+}

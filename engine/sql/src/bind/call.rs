@@ -227,6 +227,13 @@ impl QueryBinder<'_> {
                 self.volatile_functions.push(function.clone());
             }
         }
+        self.has_effects = self.has_effects
+            || match &candidate.target {
+                CallTarget::BuiltIn(function) => function.has_effects(),
+                CallTarget::Defined(function) => {
+                    !function.is_stable() && self.catalog.can_have_effects(function)
+                }
+            };
         self.volatile_calls += usize::from(match &candidate.target {
             CallTarget::BuiltIn(function) => function.is_volatile,
             CallTarget::Defined(function) => !function.syntax.options.is_stable,

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use super::expr::{assign, compare, read_field, unify};
 use super::recorder::RecordedSource;
+use super::row_locks::lift_row_locks;
 use super::system_columns::SystemColumn;
 use super::{BoundRelation, NameScope, QueryBinder, describe_columns, find_column};
 use crate::builtins::{READ_SEQUENCE, build_sequence_row_type};
@@ -102,6 +103,7 @@ pub(super) fn join(
     }
     scope.relations.extend(other.relations);
     scope.hidden_locked.extend(other.hidden_locked);
+    scope.lifted_locks.extend(other.lifted_locks);
     scope.columns.extend(other.columns);
     let kind = if kind == JoinKind::Right { JoinKind::Left } else { kind };
     Ok((JoinPlan::new(kind, sides, slots, is_lateral), scope))
@@ -182,17 +184,19 @@ impl QueryBinder<'_> {
                 });
                 self.next_query_lock =
                     self.find_locking_clause(alias.as_ref().map_or("", |it| &it.name));
-                let output = self.bind_statement(query, false)?;
+                let mut output = self.bind_statement(query, false)?;
+                let lifted_locks = lift_row_locks(query, &mut output.plan);
                 self.scopes.extend(hidden_scopes);
                 let base =
                     output.columns.first().and_then(|(_, column)| column.as_slot()).unwrap_or(0);
-                self.name_relation(
+                let (plan, scope) = self.name_relation(
                     output.plan,
                     describe_columns(&output.columns)?,
                     base,
                     "",
                     alias.as_ref(),
-                )
+                )?;
+                Ok((plan, NameScope { lifted_locks, ..scope }))
             }
             FromSyntax::Functions { calls, alias, has_ordinality: false }
                 if let [call] = &calls[..]
@@ -213,6 +217,7 @@ impl QueryBinder<'_> {
                 let hidden = scope.relations.into_iter().chain(scope.hidden_locked);
                 named.hidden_locked =
                     hidden.filter(|it| self.find_locking_clause(&it.name).is_some()).collect();
+                named.lifted_locks = scope.lifted_locks;
                 Ok((plan, named))
             }
             FromSyntax::AliasedUsing { join, alias, column_count } => {

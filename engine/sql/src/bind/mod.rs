@@ -14,6 +14,7 @@ mod bodies;
 mod call;
 mod column_names;
 mod conflict_target;
+pub(crate) mod cursor_plan;
 mod decorrelation;
 mod definitions;
 mod disjunctions;
@@ -27,7 +28,6 @@ mod join_costs;
 mod join_graph;
 mod joins;
 mod json_table;
-pub(crate) mod lazy_outputs;
 mod logical_form;
 mod logical_sources;
 mod merge;
@@ -74,7 +74,6 @@ pub(crate) use search::is_call_of;
 pub(crate) use view::{describe_view, trace_origins};
 
 use crate::catalog::SearchPath;
-use crate::differences::KnownDifference;
 use crate::limits::{PLAN_NODES_MAX, too_complex};
 use crate::plan::*;
 use crate::syntax::program::{NameConflict, ProgramSyntax, QueryId};
@@ -106,6 +105,8 @@ struct NameScope {
     relations: Vec<BoundRelation>,
     /// The relations to lock whose names the alias of a join hides.
     hidden_locked: Vec<BoundRelation>,
+    /// The locks and probes for the tables of its views and subqueries.
+    lifted_locks: Vec<BoundExpr>,
     /// What unqualified names and `*` refer to.
     columns: Vec<(String, BoundExpr)>,
 }
@@ -181,7 +182,7 @@ struct QueryBinder<'a> {
     /// The locking clause that covers the view or subquery that is bound next.
     next_query_lock: Option<crate::syntax::locking::LockingClause>,
     locks_rows: bool,
-    differences: std::collections::BTreeSet<KnownDifference>,
+    has_effects: bool,
     /// The slot that holds the row of the latest `SET (a, b) = row`.
     assigned_row: Option<BoundExpr>,
     slot_count: usize,
@@ -242,7 +243,7 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
         tracks_written_rows: binder.has_upsert && binder.has_writing_cte,
         writes_while_reading: binder.writing_calls > 0,
         locks_rows: binder.locks_rows,
-        differences: binder.differences.iter().copied().collect(),
+        has_effects: binder.has_effects,
         is_volatile: binder.volatile_calls > 0,
         slot_count: binder.slot_count,
         buffer_count: binder.buffer_count,
@@ -341,7 +342,8 @@ impl NameScope {
     fn list_slots(&self) -> Vec<usize> {
         let list =
             |it: &BoundRelation| (it.base..it.base + it.row_type.fields.len()).chain([it.marker]);
-        self.relations.iter().chain(&self.hidden_locked).flat_map(list).collect()
+        let relations = self.relations.iter().chain(&self.hidden_locked);
+        relations.flat_map(list).chain(self.list_lifted_keys()).collect()
     }
 }
 
@@ -378,7 +380,7 @@ impl<'a> QueryBinder<'a> {
             locks: Vec::new(),
             next_query_lock: None,
             locks_rows: false,
-            differences: std::collections::BTreeSet::new(),
+            has_effects: false,
             assigned_row: None,
             slot_count: 0,
             buffer_count: 0,

@@ -13,7 +13,6 @@ use super::name_order::truncate_branch;
 use super::optimize::optimize;
 use super::type_names::unify_declared;
 use super::{PendingCalls, QueryBinder, QueryOutput, VisibleCte, describe_columns};
-use crate::differences::KnownDifference;
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::tree::*;
@@ -142,10 +141,7 @@ impl QueryBinder<'_> {
         );
         let (visible, outer_locks) =
             (self.ctes.len(), std::mem::replace(&mut self.locks, query.locks.clone()));
-        if let Some(inherited) = self.next_query_lock.take() {
-            self.locks.push(inherited);
-            self.differences.insert(KnownDifference::SubqueryLocks);
-        }
+        self.locks.extend(self.next_query_lock.take());
         let ctes = self.bind_ctes(query, can_write)?;
         let mut output = with_stack(|| match &query.body {
             QueryBody::Select(select) => self.bind_select(select, &query.order),

@@ -5,16 +5,18 @@
 //! rows within the `LIMIT`.
 //!
 //! `SKIP LOCKED` adds a *probe*: a filter that drops locked rows before the sort, and locks none.
+//!
+//! A clause also covers the views and subqueries in `FROM`. If one only filters, joins and
+//! projects, its calls are *lifted* into the outer query, so that discarded rows stay unlocked.
 
-use super::{NameScope, QueryBinder};
-use crate::builtins::find_overloads;
+use super::{NameScope, QueryBinder, is_call_of};
 use crate::builtins::locks::{LOCK_ROW, PROBE_ROW};
-use crate::plan::{BoundExpr, ExprKind};
+use crate::plan::{BoundExpr, PlanNode};
 use crate::syntax::locking::LockingClause;
+use crate::syntax::tree::{QueryBody, QuerySyntax};
 use crate::{LockPolicy, SqlResult, SqlType, SqlValue};
 
 /// The calls for the tables of one `SELECT`.
-#[derive(Default)]
 pub(super) struct RowLockCalls {
     /// The calls that test whether a row can be locked.
     pub(super) probes: Vec<BoundExpr>,
@@ -24,7 +26,34 @@ pub(super) struct RowLockCalls {
 
 impl BoundExpr {
     pub(super) fn locks_row(&self) -> bool {
-        matches!(self.kind, ExprKind::BuiltIn(called) if find_overloads(LOCK_ROW).contains(called))
+        is_call_of(self, LOCK_ROW)
+    }
+
+    pub(super) fn probes_row(&self) -> bool {
+        is_call_of(self, PROBE_ROW)
+    }
+}
+
+/// Removes the locks and probes that the outer query can take over from `plan`, the unoptimized
+/// plan of `query`. As in PostgreSQL, a query with its own locking clause keeps them.
+pub(super) fn lift_row_locks(query: &QuerySyntax, plan: &mut PlanNode) -> Vec<BoundExpr> {
+    match (&query.body, plan) {
+        _ if !query.locks.is_empty() => Vec::new(),
+        (QueryBody::Select(_), PlanNode::Project(input, outputs, _))
+            if !outputs.iter().any(BoundExpr::is_volatile) =>
+        {
+            let PlanNode::Filter(_, conditions) = &mut **input else { return Vec::new() };
+            conditions.extract_if(.., |it| it.locks_row() || it.probes_row()).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+impl NameScope {
+    /// The slots with the keys of the rows that the lifted calls lock.
+    pub(super) fn list_lifted_keys(&self) -> impl Iterator<Item = usize> {
+        let locks = self.lifted_locks.iter().filter(|call| call.locks_row());
+        locks.flat_map(|call| &call.operands).filter_map(BoundExpr::as_slot)
     }
 }
 
@@ -45,7 +74,8 @@ impl QueryBinder<'_> {
     pub(super) fn bind_row_locks(&mut self, scope: &NameScope) -> SqlResult<RowLockCalls> {
         let text = |value: &str| BoundExpr::constant(SqlValue::text(value), SqlType::Text);
         let number = |value: i64| BoundExpr::constant(SqlValue::Int(value), SqlType::Int4);
-        let mut calls = RowLockCalls::default();
+        let (locks, probes) = scope.lifted_locks.iter().cloned().partition(BoundExpr::locks_row);
+        let mut calls = RowLockCalls { probes, locks };
         for relation in scope.relations.iter().chain(&scope.hidden_locked) {
             let Some(clause) = self.find_locking_clause(&relation.name) else { continue };
             let Some(table) = relation.table.as_ref().filter(|it| !it.is_system) else { continue };

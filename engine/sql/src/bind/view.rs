@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::from::BoundFrom;
+use super::row_locks::lift_row_locks;
 use super::{QueryBinder, QueryOutput, describe_columns};
 use crate::limits::{BARRIER_OPERANDS_MAX, VIEW_DEPTH_MAX, too_complex, with_stack};
 use crate::plan::*;
@@ -178,6 +179,7 @@ impl<'a> QueryBinder<'a> {
         let row_type = name_columns(&output, definition)?;
         let base = output.columns.first().and_then(|(_, column)| column.as_slot()).unwrap_or(0);
         let mut plan = output.plan;
+        let lifted_locks = lift_row_locks(query, &mut plan);
         if !definition.is_invoker {
             // Reserve slots for the precomputed operands of conditions that are pushed down later.
             let operand_base = self.allocate_slots(BARRIER_OPERANDS_MAX)?;
@@ -192,6 +194,7 @@ impl<'a> QueryBinder<'a> {
             self.name_relation(plan, row_type, base, &definition.name, alias)?;
         self.note_item_type(&SqlType::Row(view.row_type.clone()));
         scope.relations[0].view_schema = Some(definition.schema.clone());
+        scope.lifted_locks = lifted_locks;
         Ok((plan, scope))
     }
 }

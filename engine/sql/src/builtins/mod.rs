@@ -26,6 +26,7 @@ mod cron;
 mod crypto;
 mod datetime;
 mod discrete_math;
+mod effects;
 mod fuzzy;
 mod hashids;
 pub(crate) mod http;

@@ -56,6 +56,14 @@ impl SqlCatalog {
         })
     }
 
+    /// Whether a call of `function` can write, lock, notify or change a setting.
+    pub(crate) fn can_have_effects(&self, function: &SqlFunction) -> bool {
+        self.reaches(summarize(&function.syntax).collect(), |summary| {
+            let mut called = summary.calls.iter().flat_map(builtins::find_function);
+            summary.has_writes || summary.has_locks || called.any(|it| it.has_effects())
+        })
+    }
+
     /// Whether a call of `function` can run dynamic SQL.
     pub(crate) fn can_run_dynamic_sql(&self, function: &SqlFunction) -> bool {
         self.reaches(summarize(&function.syntax).collect(), |summary| summary.is_dynamic)

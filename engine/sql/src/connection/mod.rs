@@ -40,6 +40,8 @@ pub struct ConnectionContext {
     /// The last row, counted from 1, for which a function in the query has written something, or 0.
     /// The end of the result counts as one more row.
     pub last_writing_row: usize,
+    /// Whether a later fetch can compute further rows of the query.
+    pub is_suspended: bool,
 }
 
 impl SqlSession<'_> {

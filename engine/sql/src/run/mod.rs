@@ -13,6 +13,7 @@ mod cardinality;
 mod collation;
 pub(crate) mod condition;
 mod cte;
+mod cursor;
 mod domain;
 pub(crate) mod dynamic;
 mod estimate;
@@ -22,6 +23,7 @@ mod join;
 mod join_planning;
 pub(crate) mod materialized;
 mod path_owner;
+pub(crate) mod portal;
 mod program;
 mod row_batch;
 mod row_table;
@@ -241,9 +243,6 @@ impl SqlSession<'_> {
         }
         self.authorize_views(&query.views)?;
         query.required_calls.iter().try_for_each(|function| self.require_execute(function))?;
-        for difference in &query.differences {
-            self.warn_of(*difference);
-        }
         self.meter.spend(2 + query.slot_count / 4)?;
         let mut frame = QueryFrame {
             variables: context.values,
@@ -312,7 +311,7 @@ impl SqlSession<'_> {
         let mut result =
             QueryResult { row_type: query.row_type.clone(), rows: Vec::new(), row_count: 0 };
         let mut last_writing_row = 0;
-        let mut known_writes = self.count_all_writes();
+        let mut known_writes = self.count_effects(query);
         frame.rows_wanted = (1..usize::MAX).contains(&rows_max).then_some(rows_max);
         let reads_all = frame.rows_wanted.is_none();
         self.feed_sink(frame, plan, reads_all, &mut |session, frame| {
@@ -321,21 +320,23 @@ impl SqlSession<'_> {
             if query.returns_rows && result.rows.len() < rows_max {
                 result.rows.push(session.retain_row(row)?);
             }
-            if known_writes != session.count_all_writes() {
-                known_writes = session.count_all_writes();
+            if known_writes != session.count_effects(query) {
+                known_writes = session.count_effects(query);
                 last_writing_row = result.rows.len();
             }
             Ok(query.is_write || rows_max == 0 || result.rows.len() < rows_max)
         })?;
-        if known_writes != self.count_all_writes() {
+        if known_writes != self.count_effects(query) {
             last_writing_row = result.rows.len() + 1;
         }
         Ok(ReadResult { result, last_writing_row })
     }
 
     /// Counts the written rows, including temporary ones, and the queued requests and messages.
-    fn count_all_writes(&self) -> u64 {
-        self.meter.written_rows() + self.temporary.now() as u64
+    /// If `query` has side effects, also counts changes of sequences, settings and advisory locks.
+    fn count_effects(&self, query: &BoundQuery) -> u64 {
+        let other_effects = if query.has_effects { self.effect_count } else { 0 };
+        other_effects + self.meter.written_rows() + self.temporary.now() as u64
     }
 
     /// Evaluates a query that has one column and at most one row.

@@ -236,7 +236,7 @@ impl SqlSession<'_> {
             StatementKind::Close(cursor) => {
                 let cursor = run.cursors.remove(cursor).ok_or_else(report_closed_cursor)?;
                 self.meter.function_bytes -= cursor.held_bytes;
-                cursor.check_end(self)?;
+                cursor.check_end()?;
             }
             StatementKind::Query { query, into, is_strict, discards_rows } => {
                 self.run_sql_statement(run, query, into, *is_strict, *discards_rows)?;
@@ -347,7 +347,7 @@ impl SqlSession<'_> {
                 run.program.variables[variable].name
             );
         }
-        let cursor = self.start_cursor(run, query)?;
+        let cursor = self.start_cursor(run, query, None)?;
         run.cursors.insert(variable, cursor);
         if run.values[variable].is_null() && run.types[variable] == SqlType::Text {
             let name = SqlValue::text(format!("<unnamed portal {}>", run.cursors.len()));
@@ -528,19 +528,19 @@ impl SqlSession<'_> {
                 })
             }
             LoopSource::Rows(targets, query) | LoopSource::Cursor(targets, query) => {
-                let mut cursor = self.start_cursor(run, query)?;
-                if cursor.rows.is_empty() {
-                    self.assign_row(run, targets, &cursor.row_type, Vec::new())?;
-                }
+                let mut cursor = self.start_cursor(run, query, Some(source))?;
                 let flow = repeat(self, run, &mut |session, run| {
                     let Some(row) = session.take_loop_row(run, source, &mut cursor)? else {
+                        if cursor.rows.is_empty() {
+                            session.assign_row(run, targets, &cursor.row_type, Vec::new())?;
+                        }
                         return Ok(false);
                     };
                     session.assign_row(run, targets, &cursor.row_type, row).map(|()| true)
                 });
                 self.meter.function_bytes -= cursor.held_bytes;
                 if flow.is_ok() {
-                    cursor.check_end(self)?;
+                    cursor.check_end()?;
                 }
                 flow
             }

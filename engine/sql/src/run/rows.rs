@@ -256,15 +256,12 @@ impl<'a> SqlSession<'a> {
         Ok(true)
     }
 
-    fn run_limit(
+    pub(super) fn eval_offset_and_limit(
         &mut self,
         frame: &mut QueryFrame<'_>,
-        input: &PlanNode,
-        limit: Option<&BoundExpr>,
         offset: Option<&BoundExpr>,
-        ties: &[usize],
-        sink: RowSink<'_, 'a>,
-    ) -> SqlResult<bool> {
+        limit: Option<&BoundExpr>,
+    ) -> SqlResult<(usize, Option<usize>)> {
         let mut read = |count: Option<&BoundExpr>, code: SqlState| match count
             .map(|it| self.eval(frame, it))
             .transpose()?
@@ -277,6 +274,19 @@ impl<'a> SqlSession<'a> {
         let offset =
             read(offset, sqlstate::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE)?.unwrap_or(0);
         let limit = read(limit, sqlstate::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE)?;
+        Ok((offset, limit))
+    }
+
+    fn run_limit(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        input: &PlanNode,
+        limit: Option<&BoundExpr>,
+        offset: Option<&BoundExpr>,
+        ties: &[usize],
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let (offset, limit) = self.eval_offset_and_limit(frame, offset, limit)?;
         if limit == Some(0) {
             return Ok(true);
         }

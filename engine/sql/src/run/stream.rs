@@ -29,6 +29,11 @@ impl SqlSession<'_> {
         let query_id = 0;
         let Some(sink) = sink else {
             return self.with_query(context, query_id, |session, query, frame| {
+                if let Some(fetch) = session.portal_fetch.take()
+                    && (fetch.number > 0 || query.has_effects || query.locks_rows)
+                {
+                    return session.fetch_from_portal(frame, query, &fetch);
+                }
                 let rows_max = session.connection.and_then(|it| it.rows_max).unwrap_or(usize::MAX);
                 let read =
                     session.read_result(frame, query, &query.plan, &query.outputs, rows_max)?;

@@ -389,6 +389,10 @@ impl ActiveTransaction {
         let read_bytes = overlay.detached.as_ref().map_or(0, |it| it.snapshot.measure_reads());
         let parts = &self.run.connection.parameter_parts;
         let parameter_bytes: usize = parts.iter().map(|part| part.len()).sum();
-        overlay.measure_memory() + parameter_bytes + read_bytes + self.savepoints.bytes
+        overlay.measure_memory()
+            + self.run.connection.portals.count_bytes()
+            + parameter_bytes
+            + read_bytes
+            + self.savepoints.bytes
     }
 }

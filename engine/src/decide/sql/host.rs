@@ -689,6 +689,15 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.attempt(|host| host.run_lock_call(call))
     }
 
+    fn read_row_version(
+        &mut self,
+        table: &SqlTable,
+        key: &str,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<aerodb_sql::RowVersion>> {
+        self.attempt(|host| host.find_row_version(table, key, meter))
+    }
+
     fn is_interactive(&self) -> bool {
         self.writer.overlay.locks.is_transaction()
     }

@@ -1,9 +1,11 @@
 //! Takes the locks that SQL asks for: `FOR UPDATE`, `LOCK TABLE` and advisory locks. Also locks the
 //! values that a constraint without a unique index, such as `EXCLUDE`, searches for.
 
+use std::hash::{DefaultHasher, Hasher};
+
 use aerodb_sql::{
-    LockCall, LockMode, LockPolicy, LockScope, ScanCondition, ScanOperator, ScanRequest, SqlTable,
-    SqlValue,
+    LockCall, LockMode, LockPolicy, LockScope, RowVersion, ScanCondition, ScanOperator,
+    ScanRequest, SqlMeter, SqlTable, SqlValue,
 };
 
 use super::host::{HostError, OverlayHost};
@@ -74,6 +76,30 @@ impl OverlayHost<'_, '_> {
             }
         };
         taken.map_err(HostError::Request)
+    }
+
+    pub(super) fn find_row_version(
+        &self,
+        table: &SqlTable,
+        key: &str,
+        meter: &mut SqlMeter,
+    ) -> Result<Option<RowVersion>, HostError> {
+        let overlay = &*self.writer.overlay;
+        let name = &self.schema.mapped(table)?.collection;
+        let Some(collection) = overlay.catalog().get(name) else { return Ok(None) };
+        let is_own = overlay.is_staged(collection.id, key);
+        // A command never sees the writes of others, so it need not read the revision.
+        if !is_own && !overlay.locks.is_transaction() {
+            return Ok(Some(RowVersion::Committed(0)));
+        }
+        let Some(document) = overlay.document(collection.id, key)? else { return Ok(None) };
+        if !is_own {
+            return Ok(Some(RowVersion::Committed(document.revision)));
+        }
+        meter.count_read(document.body.len())?;
+        let mut hasher = DefaultHasher::new();
+        hasher.write(&document.body);
+        Ok(Some(RowVersion::Uncommitted(hasher.finish())))
     }
 
     /// Runs `LOCK TABLE`. In a transaction, the caller needs the `UPDATE` privilege, or another one

@@ -13,9 +13,9 @@ use aerodb_proto::{
 };
 use aerodb_sql::wire::{pack_rows, pack_types, unpack_types, unpack_values};
 use aerodb_sql::{
-    CommitAction, ConnectionContext, ConnectionSettings, ConnectionState, ErrorKind, ResultSink,
-    RowType, SavedTable, SavedTables, SessionState, SqlError, SqlHost, SqlLimits, SqlResult,
-    SqlSession, SqlType, sqlstate,
+    CommitAction, ConnectionContext, ConnectionSettings, ConnectionState, ErrorKind, PortalFetch,
+    ResultSink, RowType, SavedTable, SavedTables, SessionState, SqlError, SqlHost, SqlLimits,
+    SqlResult, SqlSession, SqlType, sqlstate,
 };
 
 use super::execute::{PARSE_STEPS_PER_BYTE, SqlOutput};
@@ -211,6 +211,7 @@ impl ConnectionStatement<'_> {
             StatementMode::Autocommit | StatementMode::Read(_) => {}
         }
         result.sleep_micros = context.sleep_micros.unsigned_abs();
+        result.is_suspended = context.is_suspended;
         result.last_writing_row = context.last_writing_row as u64;
         result.state = Some(self.list_changes(&state));
         Ok(SqlResultSet { row_count, connection: Some(Box::new(result)), ..Default::default() })
@@ -279,6 +280,15 @@ impl ConnectionStatement<'_> {
         if let StatementMode::Read(sink) = mode {
             let streamed = session.execute_prepared_into(&prepared, &values, Some(&mut **sink))?;
             return Ok(streamed.row_count);
+        }
+        if let (StatementMode::Step(transaction), Some(fetch)) = (&*mode, &self.call.fetch) {
+            transaction.portals.retain(&fetch.open_ids);
+            session.set_portal_fetch(PortalFetch {
+                portals: transaction.portals.clone(),
+                id: fetch.id,
+                number: fetch.number,
+                row_count: usize::try_from(fetch.row_count).unwrap_or(usize::MAX),
+            });
         }
         let returned = session.execute_prepared(&prepared, &values)?;
         if let Some(columns) = &columns {

@@ -14,17 +14,21 @@ impl OpenCursor {
         self.rows.get(usize::try_from(self.position - 1).ok()?)
     }
 
+    /// The row that a motion leads to. `None` if it is counted from the end.
+    fn find_target(&self, motion: CursorMotion, count: i64) -> Option<i64> {
+        match motion {
+            CursorMotion::Absolute if count < 0 => None,
+            CursorMotion::Absolute => Some(count),
+            CursorMotion::Relative | CursorMotion::Forward => Some(self.position + count),
+            CursorMotion::Backward => Some(self.position - count),
+        }
+    }
+
     /// Moves the cursor, and returns the number of rows that this would fetch.
     fn move_by(&mut self, motion: CursorMotion, count: i64) -> u64 {
         let start = self.position;
         let end = self.rows.len() as i64 + 1;
-        let target = match motion {
-            CursorMotion::Absolute if count < 0 => end + count,
-            CursorMotion::Absolute => count,
-            CursorMotion::Relative | CursorMotion::Forward => start + count,
-            CursorMotion::Backward => start - count,
-        };
-        self.position = target.clamp(0, end);
+        self.position = self.find_target(motion, count).unwrap_or(end + count).clamp(0, end);
         // `FORWARD n` and `BACKWARD n` also count the rows that they pass over.
         let skipped = match motion {
             CursorMotion::Absolute | CursorMotion::Relative => 0,
@@ -51,10 +55,10 @@ impl SqlSession<'_> {
             }
         };
         let cursor = run.cursors.get_mut(&fetch.cursor).ok_or_else(report_closed_cursor)?;
-        let row_count = cursor.move_by(fetch.motion, count);
-        let is_from_end = matches!(fetch.motion, CursorMotion::Absolute) && count < 0;
-        let furthest = if is_from_end { cursor.rows.len() + 1 } else { cursor.position as usize };
+        let target = cursor.find_target(fetch.motion, count);
+        let furthest = target.map_or(usize::MAX, |row| usize::try_from(row).unwrap_or(0));
         self.reach_row(cursor, furthest, run.path)?;
+        let row_count = cursor.move_by(fetch.motion, count);
         let row_type = cursor.row_type.clone();
         let row = cursor.current_row().cloned().unwrap_or_default();
         self.meter.spend(row.len() / 4)?;

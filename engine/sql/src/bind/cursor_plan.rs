@@ -1,0 +1,344 @@
+//! Divides the plan of a cursor's query in two, because the executor cannot pause.
+//!
+//! The *source* reads the tables when the cursor opens, and so sees the right snapshot. The
+//! *stages* hold the row locks and volatile calls, and run for a row when it is fetched.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::walk::count_copied_nodes;
+use crate::limits::{RETAINED_NODES_MAX, with_stack};
+use crate::plan::{BoundExpr, BoundQuery, ExprKind, PlanNode};
+use crate::syntax::tree::JoinKind;
+use crate::{SqlType, SqlValue};
+
+/// One step of the work for a fetched row.
+pub(crate) enum CursorStage {
+    /// Evaluates the expression into the slot.
+    Assign(usize, BoundExpr),
+    Filter(BoundExpr),
+    /// Continues once for each row that the function calls of the plan write into the slots.
+    Expand(PlanNode, Vec<usize>),
+    /// Takes [`CursorPlan::locks`].
+    Lock,
+}
+
+/// A query that can run in parts.
+pub(crate) struct CursorPlan {
+    pub(crate) source: PlanNode,
+    /// What is kept of each row of the source, by the slot from which the stages read it.
+    pub(crate) saved: BTreeMap<usize, BoundExpr>,
+    pub(crate) stages: Vec<CursorStage>,
+    /// The calls of `lock_row`, one for each locked table.
+    pub(crate) locks: Vec<BoundExpr>,
+    pub(crate) outputs: Vec<BoundExpr>,
+    /// These count the rows that have passed all stages.
+    pub(crate) limit: Option<Box<BoundExpr>>,
+    pub(crate) offset: Option<Box<BoundExpr>>,
+    /// The slot from which the source reads its own limit.
+    pub(crate) limit_slot: usize,
+    /// Whether a stage filters or expands rows, so that the source cannot stop at the limit.
+    pub(crate) changes_row_count: bool,
+    pub(crate) slot_count: usize,
+    pub(crate) used_slots: Vec<bool>,
+    pub(crate) buffer_count: usize,
+    pub(crate) writes_while_reading: bool,
+}
+
+/// Whether an expression needs the snapshot or other state of its statement. A volatile function
+/// does not, because it takes its own snapshots.
+fn needs_statement(kind: &ExprKind) -> bool {
+    match kind {
+        ExprKind::Subquery(_) | ExprKind::Exists(_) | ExprKind::Store(_) => true,
+        ExprKind::Call(..) => !kind.is_volatile(),
+        _ => false,
+    }
+}
+
+/// Whether `plan` is too large to inspect, or one of its expressions passes `test`.
+fn can_contain(plan: &PlanNode, test: impl Fn(&BoundExpr) -> bool) -> bool {
+    let is_free = |node: &PlanNode| !node.list_exprs().into_iter().any(&test);
+    count_copied_nodes(vec![plan], Vec::new(), RETAINED_NODES_MAX, is_free).is_none()
+}
+
+/// Whether `plan` only calls functions, and filters or projects their rows.
+fn only_calls_functions(mut plan: &PlanNode) -> bool {
+    while let PlanNode::Project(input, ..)
+    | PlanNode::Filter(input, _)
+    | PlanNode::Expand { input, .. } = plan
+    {
+        plan = &**input;
+    }
+    matches!(plan, PlanNode::Unit)
+}
+
+/// Removes the probes of `SKIP LOCKED`, because a row can be released before it is fetched.
+fn remove_probes(plan: &mut PlanNode) {
+    with_stack(|| match plan {
+        PlanNode::Filter(input, conditions) => {
+            conditions.retain(|it| !it.probes_row());
+            remove_probes(input);
+        }
+        PlanNode::With(_, input) | PlanNode::Project(input, ..) | PlanNode::Limit { input, .. } => {
+            remove_probes(input);
+        }
+        PlanNode::Sort(sort) => remove_probes(&mut sort.input),
+        PlanNode::Barrier(barrier) => remove_probes(&mut barrier.input),
+        _ => {}
+    });
+}
+
+/// Moves work from a source into the stages. Its methods return `None` if that is impossible.
+struct PlanSplitter<'q> {
+    query: &'q BoundQuery,
+    plan: CursorPlan,
+    /// The slots that the stages write.
+    late_slots: BTreeSet<usize>,
+}
+
+/// Whether a stage always evaluates an expression, or only for some rows of the source.
+#[derive(Clone, Copy, PartialEq)]
+enum Evaluation {
+    Always,
+    Conditional,
+}
+
+impl PlanSplitter<'_> {
+    fn has_effects(&self, expr: &BoundExpr) -> bool {
+        self.query.has_effects
+            && expr.any(&mut |kind| match kind {
+                ExprKind::BuiltIn(function) => function.has_effects(),
+                other => other.is_volatile(),
+            })
+    }
+
+    fn reads_late_slot(&self, expr: &BoundExpr) -> bool {
+        expr.reads(|slot| self.late_slots.contains(&slot))
+    }
+
+    fn must_wait(&self, expr: &BoundExpr) -> bool {
+        self.plan.changes_row_count || self.has_effects(expr) || self.reads_late_slot(expr)
+    }
+
+    fn allocate_slot(&mut self) -> usize {
+        self.plan.slot_count += 1;
+        self.plan.slot_count - 1
+    }
+
+    /// Makes the source save the slots that `expr` reads, and its parts that need the snapshot.
+    fn save_inputs(&mut self, expr: &mut BoundExpr, mut evaluation: Evaluation) -> Option<()> {
+        if let Some(slot) = expr.as_slot()
+            && !self.late_slots.contains(&slot)
+        {
+            self.plan.saved.insert(slot, expr.clone());
+        }
+        let is_fixed = |kind: &ExprKind| {
+            kind.is_volatile() || matches!(kind, ExprKind::Subject | ExprKind::Store(_))
+        };
+        // A conditional part could fail for a row that never reaches it.
+        if evaluation == Evaluation::Always
+            && expr.any(&mut needs_statement)
+            && !expr.any(&mut &is_fixed)
+            && !self.must_wait(expr)
+        {
+            let slot = self.allocate_slot();
+            let saved = BoundExpr::slot(slot, expr.result.clone());
+            self.plan.saved.insert(slot, std::mem::replace(expr, saved));
+        }
+        if needs_statement(&expr.kind) {
+            return None;
+        }
+        let can_skip =
+            matches!(expr.kind, ExprKind::And | ExprKind::Or | ExprKind::Case | ExprKind::Coalesce);
+        for operand in &mut expr.operands {
+            with_stack(|| self.save_inputs(operand, evaluation))?;
+            if can_skip {
+                evaluation = Evaluation::Conditional;
+            }
+        }
+        Some(())
+    }
+
+    /// Takes `expr` out of the source, and leaves null in its place.
+    fn take_expr(&mut self, expr: &mut BoundExpr) -> Option<BoundExpr> {
+        self.save_inputs(expr, Evaluation::Always)?;
+        let null = BoundExpr::constant(SqlValue::Null, expr.result.clone());
+        Some(std::mem::replace(expr, null))
+    }
+
+    fn take_lock(&mut self, call: &mut BoundExpr) -> Option<()> {
+        let call = self.take_expr(call)?;
+        self.plan.locks.push(call);
+        Some(())
+    }
+
+    fn split_output(&mut self, slot: usize, output: &mut BoundExpr) -> Option<()> {
+        if output.locks_row() {
+            return self.take_lock(output);
+        }
+        let is_used = self.query.used_slots.get(slot) != Some(&false);
+        // Without side effects, a volatile call waits only if it is a column of the result.
+        let is_returned = self.query.outputs.iter().any(|it| it.as_slot() == Some(slot));
+        let is_volatile = output.is_volatile();
+        if (is_used || is_volatile) && (self.must_wait(output) || (is_returned && is_volatile)) {
+            let value = self.take_expr(output)?;
+            self.plan.stages.push(CursorStage::Assign(slot, value));
+            self.late_slots.insert(slot);
+        }
+        Some(())
+    }
+
+    fn split_conditions(&mut self, conditions: &mut Vec<BoundExpr>) -> Option<()> {
+        for mut condition in std::mem::take(conditions) {
+            if condition.locks_row() {
+                self.take_lock(&mut condition)?;
+            } else if !condition.probes_row() && self.must_wait(&condition) {
+                let condition = self.take_expr(&mut condition)?;
+                self.plan.stages.push(CursorStage::Filter(condition));
+                self.plan.changes_row_count = true;
+            } else {
+                conditions.push(condition);
+            }
+        }
+        Some(())
+    }
+
+    /// Splits the operators that pass on one row at a time, from the lowest one up to `node`.
+    fn split_node(&mut self, node: &mut PlanNode) -> Option<()> {
+        match node {
+            PlanNode::With(_, input) => with_stack(|| self.split_node(input))?,
+            PlanNode::Project(input, outputs, base) => {
+                with_stack(|| self.split_node(input))?;
+                for (slot, output) in (*base..).zip(outputs) {
+                    self.split_output(slot, output)?;
+                }
+            }
+            PlanNode::Filter(input, conditions) => {
+                with_stack(|| self.split_node(input))?;
+                self.split_conditions(conditions)?;
+            }
+            PlanNode::Sort(sort) => {
+                for (slot, output) in &mut sort.deferred {
+                    self.split_output(*slot, output)?;
+                }
+            }
+            // Only locks may leave a definer view. Other errors could reveal its hidden values.
+            PlanNode::Barrier(barrier) => {
+                with_stack(|| self.split_node(&mut barrier.input))?;
+                return self.plan.stages.is_empty().then_some(());
+            }
+            PlanNode::Expand { .. } => self.split_calls(node)?,
+            PlanNode::Join(join)
+                if join.kind == JoinKind::Inner
+                    && join.is_lateral
+                    && only_calls_functions(&join.sides[1])
+                    && can_contain(&join.sides[1], |it| self.has_effects(it)) =>
+            {
+                with_stack(|| self.split_node(&mut join.sides[0]))?;
+                // This makes all of the right side wait.
+                self.plan.changes_row_count = true;
+                with_stack(|| self.split_node(&mut join.sides[1]))?;
+                self.split_conditions(&mut join.conditions)?;
+                *node = std::mem::replace(&mut join.sides[0], PlanNode::Unit);
+            }
+            _ => {}
+        }
+        Some(())
+    }
+
+    /// Splits a [`PlanNode::Expand`].
+    fn split_calls(&mut self, node: &mut PlanNode) -> Option<()> {
+        let PlanNode::Expand { input, calls, ordinal_slot } = node else { return None };
+        with_stack(|| self.split_node(input))?;
+        if self.plan.stages.is_empty() && !calls.iter().any(|it| self.must_wait(&it.call)) {
+            return Some(());
+        }
+        let mut slots = vec![*ordinal_slot];
+        for call in calls {
+            self.save_inputs(&mut call.call, Evaluation::Always)?;
+            slots.extend(call.slots.clone());
+        }
+        self.late_slots.extend(&slots);
+        self.plan.changes_row_count = true;
+        let source = std::mem::replace(&mut **input, PlanNode::Unit);
+        self.plan.stages.push(CursorStage::Expand(std::mem::replace(node, source), slots));
+        Some(())
+    }
+
+    /// Splits a whole plan, including its `LIMIT` and `OFFSET`.
+    fn split_root(&mut self, root: &mut PlanNode) -> Option<()> {
+        match root {
+            PlanNode::With(_, input) => with_stack(|| self.split_root(input)),
+            PlanNode::Limit { input, limit, offset, ties }
+                if ties.is_empty()
+                    && !limit.iter().chain(offset.iter()).any(|it| it.is_volatile()) =>
+            {
+                let own_limit = BoundExpr::slot(self.plan.limit_slot, SqlType::Int8);
+                self.plan.limit = limit.replace(Box::new(own_limit));
+                self.plan.offset = offset.take();
+                self.split_node(input)
+            }
+            other => self.split_node(other),
+        }
+    }
+
+    /// Adds the stage that locks a row, after the conditions that can discard it.
+    fn add_lock_stage(&mut self, source: &mut PlanNode) -> Option<()> {
+        let stages = &mut self.plan.stages;
+        let expands = stages.iter().any(|it| matches!(it, CursorStage::Expand(..)));
+        if expands || can_contain(source, BoundExpr::locks_row) {
+            return None;
+        }
+        let last_filter = stages.iter().rposition(|it| matches!(it, CursorStage::Filter(_)));
+        stages.insert(last_filter.map_or(0, |at| at + 1), CursorStage::Lock);
+        if self.plan.limit.is_none() {
+            remove_probes(source);
+        }
+        Some(())
+    }
+}
+
+impl BoundQuery {
+    /// Returns `None` if nothing has to wait for its fetch, or if some side effects cannot, because
+    /// postponing only the others would change their order.
+    pub(crate) fn plan_cursor(&self) -> Option<CursorPlan> {
+        if self.is_write || !(self.is_volatile || self.locks_rows) {
+            return None;
+        }
+        count_copied_nodes(vec![&self.plan], Vec::new(), RETAINED_NODES_MAX, |_| true)?;
+        let plan = CursorPlan {
+            source: PlanNode::Unit,
+            saved: BTreeMap::new(),
+            stages: Vec::new(),
+            locks: Vec::new(),
+            outputs: Vec::new(),
+            limit: None,
+            offset: None,
+            limit_slot: self.slot_count,
+            changes_row_count: false,
+            slot_count: self.slot_count + 1,
+            used_slots: self.used_slots.clone(),
+            buffer_count: self.buffer_count,
+            writes_while_reading: self.writes_while_reading,
+        };
+        let mut splitter = PlanSplitter { query: self, plan, late_slots: BTreeSet::new() };
+        let mut source = self.plan.clone();
+        splitter.split_root(&mut source)?;
+        let mut outputs = self.outputs.clone();
+        for output in &mut outputs {
+            splitter.save_inputs(output, Evaluation::Always)?;
+        }
+        if !splitter.plan.locks.is_empty() {
+            splitter.add_lock_stage(&mut source)?;
+        }
+        if can_contain(&source, |it| splitter.has_effects(it)) {
+            return None;
+        }
+        let plan = CursorPlan { source, outputs, ..splitter.plan };
+        // Keep a limit from becoming a full scan. A query that writes reads whole tables anyway.
+        if plan.limit.is_some() && plan.changes_row_count && !self.writes_while_reading {
+            return None;
+        }
+        let has_work = !plan.stages.is_empty() || plan.outputs.iter().any(BoundExpr::is_volatile);
+        has_work.then_some(plan)
+    }
+}

@@ -1,0 +1,416 @@
+//! Runs a [`CursorPlan`]: its source when the cursor opens, and its stages at each fetch. Portals,
+//! SQL cursors, PL/pgSQL cursors and `FOR` loops all use this.
+//!
+//! A row can change before the cursor locks it. As in PostgreSQL, it is then skipped if this
+//! transaction has changed it, and otherwise read and tested again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::{QueryFrame, ReadResult, RowList, count_row_bytes};
+use crate::bind::cursor_plan::{CursorPlan, CursorStage};
+use crate::catalog::SearchPath;
+use crate::plan::{BoundExpr, BoundQuery};
+use crate::{LockPolicy, QueryResult, RowVersion, SqlResult, SqlSession, SqlValue};
+
+const EARLY_EFFECTS_WARNING: &str = "a cursor or loop has run side effects or taken locks before \
+    their rows were fetched: move them to the outermost SELECT";
+
+/// Finds a row again in a later run of the source.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct RowIdentity {
+    /// Its key in each locked table.
+    keys: Vec<String>,
+    /// Distinguishes the rows of a join that have the same keys.
+    occurrence: usize,
+}
+
+#[derive(Clone, Default)]
+struct SourceRow {
+    /// The values of [`CursorPlan::saved`].
+    values: Vec<SqlValue>,
+    identity: RowIdentity,
+    /// Its version in each locked table.
+    versions: Vec<Option<RowVersion>>,
+}
+
+impl SourceRow {
+    fn count_bytes(&self) -> usize {
+        let keys = self.identity.keys.iter().map(|key| size_of::<String>() + key.len());
+        SqlValue::count_bytes(&self.values) + keys.sum::<usize>() + size_of_val(&self.versions[..])
+    }
+}
+
+/// The result of a [`CursorStage::Expand`] whose rows have not all been fetched.
+#[derive(Clone)]
+struct ExpandedRows {
+    rows: Arc<RowList>,
+    next_row: usize,
+    slots: Vec<usize>,
+    next_stage: usize,
+    bytes: usize,
+}
+
+/// What a cursor keeps between fetches. Clones share the rows.
+#[derive(Clone, Default)]
+pub(super) struct CursorProgress {
+    rows: Arc<Vec<SourceRow>>,
+    row_bytes: usize,
+    next_row: usize,
+    /// The innermost one is last.
+    expansions: Vec<ExpandedRows>,
+    slots: Vec<SqlValue>,
+    /// What remains of `OFFSET`.
+    rows_to_skip: usize,
+    /// What remains of `LIMIT`.
+    rows_left: Option<usize>,
+    source_limit: Option<usize>,
+    /// Whether the source has stopped at its limit.
+    is_truncated: bool,
+    /// Whether a subquery in the source has had side effects, so that it must not run again.
+    has_source_effects: bool,
+}
+
+impl CursorProgress {
+    pub(super) fn count_bytes(&self) -> usize {
+        let expanded: usize = self.expansions.iter().map(|it| it.bytes).sum();
+        self.row_bytes + expanded + SqlValue::count_bytes(&self.slots)
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        let has_rows = self.next_row < self.rows.len() || !self.expansions.is_empty();
+        self.rows_left == Some(0) || !(has_rows || self.is_truncated)
+    }
+
+    fn add_rows(&mut self, rows: Vec<SourceRow>) {
+        self.row_bytes += rows.iter().map(SourceRow::count_bytes).sum::<usize>();
+        Arc::make_mut(&mut self.rows).extend(rows);
+    }
+}
+
+/// A query whose remaining rows are computed when they are fetched.
+pub(super) struct SuspendedQuery {
+    pub(super) plan: CursorPlan,
+    pub(super) progress: CursorProgress,
+}
+
+/// The state of one fetch.
+struct FetchRun<'p> {
+    plan: &'p CursorPlan,
+    progress: &'p mut CursorProgress,
+    frame: QueryFrame<'p>,
+    /// The rows that the source has now, once a changed row has needed them.
+    current_rows: Option<BTreeMap<RowIdentity, Vec<SqlValue>>>,
+}
+
+enum LockOutcome {
+    Unchanged,
+    /// The frame now has a newer version of the row.
+    Replaced,
+    Skipped,
+}
+
+fn create_frame<'p>(
+    plan: &'p CursorPlan,
+    variables: &'p [SqlValue],
+    path: SearchPath<'p>,
+) -> QueryFrame<'p> {
+    QueryFrame {
+        variables,
+        path,
+        slots: vec![SqlValue::Null; plan.slot_count],
+        used_slots: &plan.used_slots,
+        buffers: vec![None; plan.buffer_count],
+        drains_scans: plan.writes_while_reading,
+        ..QueryFrame::default()
+    }
+}
+
+impl SqlSession<'_> {
+    /// Starts a cursor from which `first_fetch_rows` are fetched at once. The result has all rows,
+    /// unless the query is suspended.
+    pub(super) fn start_cursor_query(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        query: &BoundQuery,
+        first_fetch_rows: usize,
+    ) -> SqlResult<(ReadResult, Option<SuspendedQuery>)> {
+        let suspended = self.suspend_query(frame, query, first_fetch_rows)?;
+        let mut read = match &suspended {
+            Some(suspended) => ReadResult {
+                result: QueryResult {
+                    row_type: query.row_type.clone(),
+                    rows: Vec::new(),
+                    row_count: 0,
+                },
+                last_writing_row: usize::from(suspended.progress.has_source_effects),
+            },
+            None => self.read_result(frame, query, &query.plan, &query.outputs, usize::MAX)?,
+        };
+        let mut last_locked_row = 0;
+        if query.is_write {
+            // PostgreSQL runs a whole `INSERT`, `UPDATE` or `DELETE` at the first fetch.
+            read.last_writing_row = 1;
+        } else if query.locks_rows && self.host.is_interactive() {
+            last_locked_row = read.result.rows.len();
+        }
+        if read.last_writing_row.max(last_locked_row) > first_fetch_rows && !self.has_cursor_warning
+        {
+            self.has_cursor_warning = true;
+            self.host.report_notice("warning", EARLY_EFFECTS_WARNING);
+        }
+        Ok((read, suspended))
+    }
+
+    /// Runs only the source of `query`. Returns `None` if the query has to run as a whole instead.
+    fn suspend_query(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        query: &BoundQuery,
+        first_fetch_rows: usize,
+    ) -> SqlResult<Option<SuspendedQuery>> {
+        let Some(plan) = query.plan_cursor() else { return Ok(None) };
+        let (offset, limit) =
+            self.eval_offset_and_limit(frame, plan.offset.as_deref(), plan.limit.as_deref())?;
+        if limit.is_some_and(|limit| limit <= first_fetch_rows) {
+            return Ok(None);
+        }
+        let mut progress =
+            CursorProgress { rows_to_skip: offset, rows_left: limit, ..CursorProgress::default() };
+        if !plan.changes_row_count {
+            progress.source_limit = limit.map(|limit| limit.saturating_add(offset));
+        }
+        let known_effects = self.count_effects(query);
+        let rows = self.read_cursor_source(frame, &plan, &mut progress)?;
+        progress.has_source_effects = known_effects != self.count_effects(query);
+        progress.add_rows(rows);
+        Ok(Some(SuspendedQuery { plan, progress }))
+    }
+
+    /// Runs the source with the variables of `outer`.
+    fn read_cursor_source(
+        &mut self,
+        outer: &QueryFrame<'_>,
+        plan: &CursorPlan,
+        progress: &mut CursorProgress,
+    ) -> SqlResult<Vec<SourceRow>> {
+        let mut frame = create_frame(plan, outer.variables, outer.path);
+        if let Some(limit) = progress.source_limit {
+            frame.slots[plan.limit_slot] = SqlValue::Int(i64::try_from(limit).unwrap_or(i64::MAX));
+        }
+        let mut rows = Vec::new();
+        let mut occurrences: BTreeMap<Vec<String>, usize> = BTreeMap::new();
+        self.drain_plan(&mut frame, &plan.source, &mut |session, frame| {
+            let mut row = SourceRow::default();
+            for value in plan.saved.values() {
+                row.values.push(session.eval(frame, value)?);
+            }
+            for call in &plan.locks {
+                let (key, version) = session.identify_locked_row(frame, call)?;
+                row.identity.keys.push(key);
+                row.versions.push(version);
+            }
+            let count = occurrences.entry(row.identity.keys.clone()).or_default();
+            row.identity.occurrence = *count;
+            *count += 1;
+            session.meter.retain(size_of::<SourceRow>() + row.count_bytes())?;
+            rows.push(row);
+            Ok(true)
+        })?;
+        progress.is_truncated = progress.source_limit == Some(rows.len());
+        Ok(rows)
+    }
+
+    /// Runs the source again, on the current data.
+    fn reread_cursor_source(&mut self, run: &mut FetchRun<'_>) -> SqlResult<Vec<SourceRow>> {
+        if run.progress.has_source_effects {
+            refuse!(
+                "fetching a changed row from a locking cursor whose subquery has side effects",
+                "Run the subquery before the cursor opens."
+            );
+        }
+        self.host.begin_statement();
+        let rows = self.read_cursor_source(&run.frame, run.plan, run.progress);
+        self.host.end_statement();
+        rows
+    }
+
+    /// The key and the current version of the row that `call` locks.
+    fn identify_locked_row(
+        &mut self,
+        frame: &QueryFrame<'_>,
+        call: &BoundExpr,
+    ) -> SqlResult<(String, Option<RowVersion>)> {
+        let arguments = [0, 1, 2].map(|at: usize| frame.peek(&call.operands[at]));
+        // The key is null if an outer join has found no row.
+        let [Some(SqlValue::Text(schema)), Some(SqlValue::Text(name)), Some(SqlValue::Text(key))] =
+            arguments
+        else {
+            return Ok((String::new(), None));
+        };
+        let version = match self.catalog.table(schema, name) {
+            Some(table) => self.host.read_row_version(table, key, &mut self.meter)?,
+            None => None,
+        };
+        Ok((key.to_string(), version))
+    }
+
+    /// Computes up to `count` further rows, which count as memory of the running statement.
+    pub(super) fn fetch_suspended(
+        &mut self,
+        query: &mut SuspendedQuery,
+        variables: &[SqlValue],
+        path: SearchPath<'_>,
+        count: usize,
+    ) -> SqlResult<RowList> {
+        let plan = &query.plan;
+        self.meter.spend(1 + plan.slot_count / 4)?;
+        let mut frame = create_frame(plan, variables, path);
+        frame.restore(0..plan.slot_count, query.progress.slots.iter().cloned());
+        let mut run = FetchRun { plan, progress: &mut query.progress, frame, current_rows: None };
+        let mut rows = Vec::new();
+        let computed_bytes = self.meter.computed_bytes;
+        while rows.len() < count && !run.progress.is_finished() {
+            self.meter.spend(1 + plan.saved.len() / 4)?;
+            self.poll_interrupt()?;
+            self.meter.computed_bytes = computed_bytes;
+            let Some(first_stage) = run.load_next_row() else {
+                self.extend_cursor_source(&mut run)?;
+                continue;
+            };
+            if !self.run_cursor_stages(&mut run, first_stage)? {
+                continue;
+            }
+            if run.progress.rows_to_skip > 0 {
+                run.progress.rows_to_skip -= 1;
+                continue;
+            }
+            run.progress.rows_left = run.progress.rows_left.map(|left| left - 1);
+            let row = self.eval_all(&mut run.frame, &plan.outputs)?;
+            rows.push(self.retain_row(row)?);
+        }
+        run.progress.slots = run.frame.slots;
+        Ok(rows)
+    }
+
+    /// Reads beyond the limit of the source, to replace the rows that were skipped.
+    fn extend_cursor_source(&mut self, run: &mut FetchRun<'_>) -> SqlResult<()> {
+        run.progress.source_limit = run.progress.source_limit.map(|limit| limit.saturating_mul(2));
+        let mut rows = self.reread_cursor_source(run)?;
+        let known: BTreeSet<_> = run.progress.rows.iter().map(|row| &row.identity).collect();
+        rows.retain(|row| !known.contains(&row.identity));
+        drop(known);
+        run.progress.add_rows(rows);
+        Ok(())
+    }
+
+    /// Runs the stages from `next_stage` on, and returns whether the row has passed all of them.
+    fn run_cursor_stages(
+        &mut self,
+        run: &mut FetchRun<'_>,
+        mut next_stage: usize,
+    ) -> SqlResult<bool> {
+        let plan = run.plan;
+        let mut is_locked = false;
+        while let Some(stage) = plan.stages.get(next_stage) {
+            next_stage += 1;
+            match stage {
+                CursorStage::Assign(slot, value) => {
+                    run.frame.slots[*slot] = self.eval(&mut run.frame, value)?;
+                }
+                CursorStage::Filter(condition) => {
+                    let value = self.eval(&mut run.frame, condition)?;
+                    if !value.is_true() {
+                        return Ok(false);
+                    }
+                }
+                CursorStage::Expand(calls, slots) => {
+                    let rows = self.collect_rows(&mut run.frame, calls, |_, frame| {
+                        Ok(frame.save(slots.iter().copied()))
+                    })?;
+                    let bytes = rows.iter().map(|row| count_row_bytes(row)).sum();
+                    self.meter.release(bytes);
+                    if !rows.is_empty() {
+                        let rows = Arc::new(rows);
+                        let slots = slots.clone();
+                        let expanded = ExpandedRows { rows, next_row: 0, slots, next_stage, bytes };
+                        run.progress.expansions.push(expanded);
+                    }
+                    return Ok(false);
+                }
+                CursorStage::Lock if is_locked => {}
+                CursorStage::Lock => match self.lock_cursor_row(run)? {
+                    LockOutcome::Unchanged => {}
+                    LockOutcome::Replaced => {
+                        is_locked = true;
+                        next_stage = 0;
+                    }
+                    LockOutcome::Skipped => return Ok(false),
+                },
+            }
+        }
+        Ok(true)
+    }
+
+    fn lock_cursor_row(&mut self, run: &mut FetchRun<'_>) -> SqlResult<LockOutcome> {
+        let plan = run.plan;
+        for call in &plan.locks {
+            let policy = call.operands.last().and_then(|it| run.frame.peek(it)).map(SqlValue::int);
+            if policy == Some(LockPolicy::SkipLocked as i64) {
+                // Without its policy, the call only tests whether the row is free.
+                let mut probe = call.clone();
+                probe.operands.pop();
+                if !self.eval(&mut run.frame, &probe)?.is_true() {
+                    return Ok(LockOutcome::Skipped);
+                }
+            }
+        }
+        let rows = Arc::clone(&run.progress.rows);
+        let row = &rows[run.progress.next_row - 1];
+        let mut has_changed = false;
+        for (call, known) in plan.locks.iter().zip(&row.versions) {
+            self.eval(&mut run.frame, call)?;
+            let Some(known) = known else { continue };
+            let (_, current) = self.identify_locked_row(&run.frame, call)?;
+            match current {
+                Some(current) if current == *known => {}
+                Some(RowVersion::Committed(_)) => has_changed = true,
+                Some(RowVersion::Uncommitted(_)) | None => return Ok(LockOutcome::Skipped),
+            }
+        }
+        if !has_changed {
+            return Ok(LockOutcome::Unchanged);
+        }
+        if run.current_rows.is_none() {
+            let was_truncated = run.progress.is_truncated;
+            let current = self.reread_cursor_source(run)?.into_iter();
+            run.current_rows = Some(current.map(|it| (it.identity, it.values)).collect());
+            run.progress.is_truncated |= was_truncated;
+        }
+        let values = run.current_rows.as_mut().and_then(|current| current.remove(&row.identity));
+        let Some(values) = values else { return Ok(LockOutcome::Skipped) };
+        run.frame.restore(plan.saved.keys().copied(), values);
+        Ok(LockOutcome::Replaced)
+    }
+}
+
+impl FetchRun<'_> {
+    /// Puts the next row into the frame, and returns the first stage that it needs.
+    fn load_next_row(&mut self) -> Option<usize> {
+        let progress = &mut *self.progress;
+        let Some(mut expanded) = progress.expansions.pop() else {
+            let row = progress.rows.get(progress.next_row)?;
+            self.frame.restore(self.plan.saved.keys().copied(), row.values.iter().cloned());
+            progress.next_row += 1;
+            return Some(0);
+        };
+        let next_stage = expanded.next_stage;
+        let values = expanded.rows[expanded.next_row].iter().cloned();
+        self.frame.restore(expanded.slots.iter().copied(), values);
+        expanded.next_row += 1;
+        if expanded.next_row < expanded.rows.len() {
+            progress.expansions.push(expanded);
+        }
+        Some(next_stage)
+    }
+}

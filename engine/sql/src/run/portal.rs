@@ -1,0 +1,123 @@
+//! Suspends the query of a connection's portal or cursor between the statements of a transaction.
+//!
+//! Each fetch sends the query again. Only its progress is kept, because a plan is valid for one
+//! catalog.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::QueryFrame;
+use super::cursor::{CursorProgress, SuspendedQuery};
+use crate::bind::cursor_plan::CursorPlan;
+use crate::plan::BoundQuery;
+use crate::{QueryResult, SqlResult, SqlSession, sqlstate};
+
+/// What a plan must have in common with an earlier one to continue its progress.
+#[derive(PartialEq)]
+struct PlanLayout {
+    slot_count: usize,
+    stage_count: usize,
+    /// The saved slots, with the names of their types.
+    saved: Vec<(usize, String)>,
+}
+
+impl PlanLayout {
+    fn new(plan: &CursorPlan) -> Self {
+        let saved = plan.saved.iter().map(|(slot, it)| (*slot, it.result.to_string())).collect();
+        Self { slot_count: plan.slot_count, stage_count: plan.stages.len(), saved }
+    }
+}
+
+struct SuspendedPortal {
+    layout: PlanLayout,
+    /// The number of the latest fetch.
+    fetch_number: u64,
+    /// The progress before that fetch, which runs again if it has to wait for a lock.
+    before: CursorProgress,
+    after: CursorProgress,
+}
+
+/// The suspended portals of a transaction, by their IDs. Clones share them, because a rollback to a
+/// savepoint does not move a cursor.
+#[derive(Clone, Default)]
+pub struct SuspendedPortals(Arc<Mutex<BTreeMap<u64, SuspendedPortal>>>);
+
+impl SuspendedPortals {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, SuspendedPortal>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The memory of their rows.
+    pub fn count_bytes(&self) -> usize {
+        self.lock().values().map(|it| it.before.count_bytes().max(it.after.count_bytes())).sum()
+    }
+
+    /// Forgets the portals that are not among the sorted `open_ids`.
+    pub fn retain(&self, open_ids: &[u64]) {
+        self.lock().retain(|id, _| open_ids.binary_search(id).is_ok());
+    }
+}
+
+/// A request for the next rows of a portal.
+pub struct PortalFetch {
+    /// Those of the transaction.
+    pub portals: SuspendedPortals,
+    /// Identifies the portal in its connection.
+    pub id: u64,
+    /// Counts the portal's fetches. Number 0 opens it.
+    pub number: u64,
+    /// The rows to compute. A query that cannot be suspended returns all of its rows.
+    pub row_count: usize,
+}
+
+impl PortalFetch {
+    fn resume(&self, query: &BoundQuery) -> SqlResult<SuspendedQuery> {
+        let portals = self.portals.lock();
+        let Some(portal) = portals.get(&self.id) else {
+            bail!(sqlstate::INVALID_CURSOR_NAME, "the cursor has ended with its transaction");
+        };
+        let Some(plan) = query.plan_cursor().filter(|it| PlanLayout::new(it) == portal.layout)
+        else {
+            refuse!("changing the definitions that an open cursor uses", "Open the cursor again.");
+        };
+        let is_repeated = portal.fetch_number == self.number;
+        let progress = if is_repeated { &portal.before } else { &portal.after };
+        Ok(SuspendedQuery { plan, progress: progress.clone() })
+    }
+}
+
+impl SqlSession<'_> {
+    /// Makes the next query compute only the rows of `fetch`.
+    pub fn set_portal_fetch(&mut self, fetch: PortalFetch) {
+        self.portal_fetch = Some(fetch);
+    }
+
+    pub(super) fn fetch_from_portal(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        query: &BoundQuery,
+        fetch: &PortalFetch,
+    ) -> SqlResult<QueryResult> {
+        let mut suspended = if fetch.number == 0 {
+            let (read, suspended) = self.start_cursor_query(frame, query, fetch.row_count)?;
+            if let Some(connection) = &mut self.connection {
+                connection.last_writing_row = read.last_writing_row;
+            }
+            let Some(suspended) = suspended else { return Ok(read.result) };
+            suspended
+        } else {
+            fetch.resume(query)?
+        };
+        let before = suspended.progress.clone();
+        let rows =
+            self.fetch_suspended(&mut suspended, frame.variables, frame.path, fetch.row_count)?;
+        let after = suspended.progress;
+        if let Some(connection) = &mut self.connection {
+            connection.is_suspended = !after.is_finished();
+        }
+        let layout = PlanLayout::new(&suspended.plan);
+        let portal = SuspendedPortal { layout, fetch_number: fetch.number, before, after };
+        fetch.portals.lock().insert(fetch.id, portal);
+        Ok(QueryResult { row_type: query.row_type.clone(), row_count: rows.len() as u64, rows })
+    }
+}

@@ -165,8 +165,8 @@ impl ConnectionRegistry {
             lock: Some(lock),
         };
         let mut locks = self.locks.list();
-        // Put the awaited locks first, so that the limit drops granted ones.
-        locks.sort_by_key(|lock| lock.is_granted);
+        // The limit must drop neither awaited locks nor advisory ones, which reads rely on.
+        locks.sort_by_key(|lock| (lock.is_granted, lock.lock_type != "advisory"));
         locks.into_iter().take(LISTED_LOCKS_MAX).map(identify).collect()
     }
 }

@@ -110,7 +110,7 @@ impl DatabaseSession {
             // Set the scheduling priority that this thread has if the query runs for long.
             choose_read_priority(&view.choose_read_limits(&who));
             let context = SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled };
-            let inspection = SqlInspection { assumed: None, explain };
+            let inspection = SqlInspection { explain, ..SqlInspection::default() };
             let mut forwarder = ForwardingSink(if has_rows { Some(&mut sink) } else { None });
             let mut read = ConnectionRead {
                 sink: Some(&mut forwarder),

@@ -1,16 +1,20 @@
 //! Runs SQL for a caller: on this node if it cannot write, and otherwise on the leader.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use aerodb_engine::credential::Principal;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::system::SystemCatalog;
+use aerodb_engine::sql::interpreter::{SqlState, sqlstate};
 use aerodb_engine::sql::{
-    ConnectionRead, SqlInspection, SqlReadContext, SqlReadOutcome, SqlSchema,
+    AdvisoryLockUse, ConnectionRead, HeldAdvisoryLocks, SqlInspection, SqlReadContext,
+    SqlReadOutcome, SqlSchema,
 };
 use aerodb_engine::{StateView, levels};
 use aerodb_proto as proto;
 use serde_json::Value;
+use tokio::time::{Instant, sleep};
 
 use crate::audit::{AuditedReader, command_with_audit_entry};
 use crate::caller::Caller;
@@ -23,6 +27,9 @@ use aerodb_api_http::headers::ReadRevision;
 pub const EXPOSED_SCHEMA: &str = "public";
 /// Makes the leader assign a transaction ID.
 pub const TRANSACTION_ID_QUERY: &str = "select pg_catalog.txid_current() as id";
+
+/// How often a read that waits for an advisory lock asks the leader.
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Adds the relations about connections, such as `pg_stat_activity`, to an operator's queries.
 pub trait CatalogExtension: Send + Sync {
@@ -118,16 +125,36 @@ pub async fn run_sql(
             return submit_to_leader(state, caller, request).await;
         }
     }
-    let (view, age) = state.read(caller, request.freshness.consistency()).await?;
+    let (mut view, age) = state.read(caller, request.freshness.consistency()).await?;
     levels::check(view.feature_level(), proto::FEATURE_LEVEL_8, "SQL")
         .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
-    let at = ReadRevision {
+    let mut at = ReadRevision {
         revision: view.revision(),
         age: request.freshness.shows_age().then_some(age),
     };
     let mut sql = Arc::new(std::mem::take(&mut request.sql));
     let budgets = state.front().budgets();
+    // Set once the read has been given the locks of connections.
+    let mut lock_deadline: Option<Instant> = None;
     while let Some(outcome) = run_on_view(state, caller, &view, &sql, &request.inspection).await? {
+        let needs_locks = match outcome.lock_use {
+            AdvisoryLockUse::Unused => false,
+            AdvisoryLockUse::Tested => lock_deadline.is_none(),
+            AdvisoryLockUse::Blocked(..) => true,
+        };
+        if needs_locks && view.feature_level() >= proto::FEATURE_LEVEL_10 {
+            let deadline =
+                *lock_deadline.get_or_insert(Instant::now() + state.options().read_timeout);
+            let held = Box::pin(wait_for_locks(state, outcome.lock_use, deadline)).await?;
+            // The snapshot must include what earlier holders of the locks have committed.
+            (view, _) =
+                Box::pin(state.read(caller, aerodb_raft::ReadConsistency::Linearizable)).await?;
+            if held != request.inspection.held_locks || view.revision() != at.revision {
+                request.inspection.held_locks = held;
+                at.revision = view.revision();
+                continue;
+            }
+        }
         if outcome.needs_transaction_id {
             let id = Box::pin(allocate_transaction_id(state, caller)).await?;
             Arc::make_mut(&mut sql).transaction_id = Some(id);
@@ -157,8 +184,34 @@ pub async fn run_sql(
     submit_to_leader(state, caller, SqlRequest { sql: Arc::unwrap_or_clone(sql), ..request }).await
 }
 
-/// Whether the function that `sql` calls can write or use advisory locks. A read-only caller takes
-/// no locks.
+/// Lists the advisory locks of connections, once the one that has blocked a read is free.
+async fn wait_for_locks(
+    state: &ApiState,
+    lock_use: AdvisoryLockUse,
+    deadline: Instant,
+) -> Result<HeldAdvisoryLocks, Problem> {
+    let fail = |code: SqlState, message: &str| -> Problem {
+        let sqlstate = code.as_str().to_owned();
+        proto::SqlFailure { sqlstate, message: message.to_owned(), ..Default::default() }.into()
+    };
+    while Instant::now() < deadline {
+        let listed = state.handle().list_locks(state.options().read_timeout).await?;
+        let Some(held) = HeldAdvisoryLocks::from_list(&listed) else {
+            let message = "connections hold too many advisory locks for a read to test one";
+            return Err(fail(sqlstate::OUT_OF_MEMORY, message));
+        };
+        match lock_use {
+            AdvisoryLockUse::Blocked(key, mode) if !held.is_free(key, mode) => {
+                sleep(LOCK_POLL_INTERVAL).await;
+            }
+            _ => return Ok(held),
+        }
+    }
+    Err(fail(sqlstate::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout"))
+}
+
+/// Whether the function that `sql` calls can write or use advisory locks. A read-only caller tests
+/// its locks on this node instead.
 fn needs_leader(state: &ApiState, caller: &Caller, sql: &proto::RunSql) -> Result<bool, Problem> {
     let view = state.local()?;
     let schema = view.sql_schema();
@@ -199,6 +252,7 @@ pub async fn run_as_owner(
     };
     if let Some(outcome) = state.blocking_of(None, run).await?
         && outcome.notifying_statement.is_none()
+        && outcome.lock_use == AdvisoryLockUse::Unused
         && !outcome.needs_transaction_id
     {
         return outcome.result.map_err(|refusal| refusal_problem(refusal, revision));

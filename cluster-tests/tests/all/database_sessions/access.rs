@@ -124,6 +124,19 @@ async fn an_rpc_without_writes_sees_the_advisory_lock_of_a_connection() -> Resul
     for (wanted, is_free) in [(1, false), (2, true)] {
         let response = service.post("/rest/v1/rpc/try_lock", &json!({ "wanted": wanted })).await?;
         ensure!(response.body == is_free, "{wanted}: {response}");
+        let response = service.get(&format!("/rest/v1/rpc/try_lock?wanted={wanted}")).await?;
+        ensure!(response.body == is_free, "GET {wanted}: {response}");
     }
+
+    // A read waits for the lock, and then sees what its holder has written.
+    let definition = "create function count_locked() returns bigint language sql
+        as 'select pg_advisory_xact_lock(1); select count(*) from test'";
+    expect(&owner, definition, OK).await?;
+    let release = "select pg_sleep(0.3); delete from test; commit;
+        select pg_advisory_unlock(1)";
+    let (response, released) =
+        tokio::join!(service.get("/rest/v1/rpc/count_locked"), owner.batch_execute(release));
+    released?;
+    assert_eq!(response?.body, 0);
     Ok(())
 }

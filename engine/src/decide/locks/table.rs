@@ -94,14 +94,21 @@ impl LockTable {
     pub fn list(&self) -> Vec<LockDescription> {
         let state = self.state();
         let mut listed = Vec::new();
+        // Reads rely on the advisory locks in this list, so those have a separate, larger limit.
+        let mut advisory_left = crate::query::sql::LISTED_ADVISORY_LOCKS_MAX;
         for (&owner, locks) in state.owners.range(..FIRST_COMMAND_OWNER) {
-            let granted: BTreeSet<_> = locks
-                .session
-                .keys()
-                .chain(&locks.held)
-                .filter(|it| !matches!(it.target, LockTarget::Row(..) | LockTarget::Value(..)))
-                .take(LISTED_LOCKS_MAX)
-                .collect();
+            let mut granted = BTreeSet::new();
+            let mut others_left = LISTED_LOCKS_MAX;
+            for request in locks.session.keys().chain(&locks.held) {
+                let left = match request.target {
+                    LockTarget::Row(..) | LockTarget::Value(..) => continue,
+                    LockTarget::Advisory(_) => &mut advisory_left,
+                    LockTarget::Catalog | LockTarget::Table(_) => &mut others_left,
+                };
+                if *left > 0 && granted.insert(request) {
+                    *left -= 1;
+                }
+            }
             listed.extend(granted.into_iter().map(|request| describe_lock(owner, request)));
             if let Some(request) = &locks.awaited {
                 let blockers: BTreeSet<_> = state.list_blockers(owner).collect();

@@ -31,10 +31,12 @@ pub struct SqlInspection {
     pub assumed: Option<Principal>,
     /// Replaces the results with a report of the scans.
     pub explain: Option<ExplainMode>,
+    /// The advisory locks that the statements cannot get.
+    pub held_locks: super::HeldAdvisoryLocks,
 }
 
 impl SqlInspection {
-    /// Whether any option is set.
+    /// Whether the statements are explained, or run as another user.
     pub fn is_active(&self) -> bool {
         self.assumed.is_some() || self.explain.is_some()
     }

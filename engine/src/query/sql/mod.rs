@@ -4,6 +4,7 @@
 //! The host that writes is in `decide/sql`, and the one that only reads is in `view/sql.rs`.
 
 mod access;
+mod advisory_locks;
 mod connection;
 mod execute;
 mod explain;
@@ -27,6 +28,8 @@ pub use access::{
     is_delete_unread,
 };
 pub(crate) use access::{assume_role, check_available, decide_access};
+pub(crate) use advisory_locks::LISTED_ADVISORY_LOCKS_MAX;
+pub use advisory_locks::{AdvisoryLockUse, HeldAdvisoryLocks};
 pub use aerodb_sql as interpreter;
 pub use aerodb_sql::names::{quote_always, quote_string};
 pub(crate) use connection::{ConnectionStatement, StatementMode};

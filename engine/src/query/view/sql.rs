@@ -28,6 +28,7 @@ use crate::query::index_usage::IndexUsage;
 use crate::query::predicates::{PolicyMessages, PolicySession, read_zone};
 use crate::query::sql::sequences::{SequenceLayout, StoredSequence};
 use crate::query::sql::{self, NoticeLog, READ_RESULT_BYTES_MAX, ScanError, ScanSource, SqlRandom};
+use crate::query::sql::{AdvisoryLockUse, HeldAdvisoryLocks};
 use crate::query::sql::{ScanReport, SqlInspection, SqlOrigin, SqlTrace};
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
@@ -68,6 +69,8 @@ pub struct SqlReadOutcome {
     pub audited: Vec<Arc<Collection>>,
     /// If the SQL has called `pg_notify`, the statement that the leader must run to send that.
     pub notifying_statement: Option<String>,
+    /// Whether the result depends on [`SqlInspection::held_locks`].
+    pub lock_use: AdvisoryLockUse,
     /// Whether the SQL has failed for lack of [`RunSql::transaction_id`], and should be retried.
     pub needs_transaction_id: bool,
 }
@@ -205,6 +208,8 @@ impl StateView {
             notices: NoticeLog::default(),
             notifications: sql::PendingNotifications::default(),
             needs_transaction_id: false,
+            held_locks: &inspection.held_locks,
+            lock_use: AdvisoryLockUse::Unused,
             failure: None,
             report: inspection.explain.map(ScanReport::new),
         };
@@ -240,6 +245,7 @@ impl StateView {
         }
         Ok(SqlReadOutcome {
             steps: output.steps,
+            lock_use: host.lock_use,
             needs_transaction_id: host.needs_transaction_id,
             notifying_statement: host.notifications.render_statement(),
             result: output.into_result(run, host.notices),
@@ -346,6 +352,8 @@ struct ReadingHost<'a> {
     failure: Option<QueryError>,
     /// The scans so far, for `EXPLAIN`.
     report: Option<ScanReport>,
+    held_locks: &'a HeldAdvisoryLocks,
+    lock_use: AdvisoryLockUse,
 }
 
 impl ReadingHost<'_> {
@@ -546,10 +554,18 @@ impl SqlHost for ReadingHost<'_> {
             let message = "a lock inside a view is not supported";
             return Err(unsupported(message, "Lock the rows in the statement itself."));
         }
-        if matches!(call, aerodb_sql::LockCall::Advisory(..)) {
-            self.report_notice("warning", "a request that only reads ignores advisory locks");
+        let aerodb_sql::LockCall::Advisory(key, mode, _, policy) = call else { return Ok(true) };
+        if self.lock_use == AdvisoryLockUse::Unused {
+            self.lock_use = AdvisoryLockUse::Tested;
         }
-        Ok(true)
+        let is_free = self.held_locks.is_free(key, mode);
+        if !is_free && policy == aerodb_sql::LockPolicy::Wait {
+            // The result is discarded, even if SQL catches this error.
+            self.lock_use = AdvisoryLockUse::Blocked(key, mode);
+            let message = "could not obtain an advisory lock";
+            return Err(SqlError::new(sqlstate::LOCK_NOT_AVAILABLE, message));
+        }
+        Ok(is_free)
     }
 
     fn assume_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {

@@ -189,7 +189,8 @@ pub(super) async fn run(
     let author = caller.clone();
     let check = move || {
         let assumed = as_user.map(|name| inspection::resolve_user(&view, &name)).transpose()?;
-        let inspection = SqlInspection { assumed, explain: inspection::strip_explain(&mut sql)? };
+        let explain = inspection::strip_explain(&mut sql)?;
+        let inspection = SqlInspection { assumed, explain, ..SqlInspection::default() };
         let is_read_only = read_only || inspection.is_active();
         let (mut script, notices) =
             CheckedScript::check(&sql, is_read_only, &planning, &author, &view)?;

@@ -656,7 +656,17 @@ impl SqlHost for OverlayHost<'_, '_> {
         if let Some(orphan) = self.statement.orphans.pop() {
             return Ok(Some(orphan));
         }
-        self.attempt(|host| host.enforce_keys(writes.end, meter))
+        let action = self.attempt(|host| host.enforce_keys(writes.end, meter))?;
+        // PostgreSQL would keep the row, but a native reference cannot be left dangling.
+        if self.is_replica
+            && let Some(CascadeAction { table, row: Some(_), .. }) = &action
+        {
+            let name = &table.definition.name;
+            let message = format!("replica mode cannot suspend a foreign key action on \"{name}\"");
+            let hint = "Delete the referencing rows first, or drop the key and add it again.";
+            return Err(crate::catalog::sql::errors::unsupported(message.as_str(), hint));
+        }
+        Ok(action)
     }
 
     fn check_constraints(&mut self, _: usize, meter: &mut SqlMeter) -> SqlResult<()> {

@@ -40,7 +40,7 @@ impl SqlSession<'_> {
         assigned: &mut Vec<&'t TableField>,
     ) -> SqlResult<()> {
         for (at, program) in list_generated(table) {
-            if (!self.host.skips_triggers()
+            if (self.host.trigger_mode() != crate::TriggerMode::Off
                 && self.catalog.triggers(table).iter().any(can_change_updated_row))
                 || self.reads_any_field(table, program, assigned)?
             {

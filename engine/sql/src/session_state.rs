@@ -32,6 +32,12 @@ pub struct SessionState {
 }
 
 impl SessionState {
+    /// Sets the time zone to a connection's value of `TimeZone`.
+    pub fn set_zone(&mut self, name: &str) {
+        let values = BTreeMap::from([("timezone".to_owned(), name.to_owned())]);
+        self.zone = crate::ConnectionSettings::from_map(&values).zone();
+    }
+
     /// Whether [`SqlSession::fire_postponed_triggers`] has anything to do.
     pub fn has_deferred_triggers(&self) -> bool {
         !self.deferred_triggers.is_empty()

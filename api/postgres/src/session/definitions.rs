@@ -13,7 +13,7 @@ use aerodb_engine::snapshots::SNAPSHOTS;
 use aerodb_engine::{StateView, prepare};
 use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{SqlNotice, SqlTransaction, SystemWrite};
-use aerodb_sql::{SqlResult, sqlstate};
+use aerodb_sql::{SessionZone, SqlResult, sqlstate};
 use futures::future::BoxFuture;
 
 use super::DatabaseSession;
@@ -61,6 +61,7 @@ pub trait StagedDefinitions: Send + Sync {
         &'a self,
         statement: &'a str,
         path: Vec<String>,
+        zone: SessionZone,
         has_written: bool,
     ) -> BoxFuture<'a, Result<PlannedDefinition, Problem>>;
 
@@ -181,10 +182,11 @@ impl DatabaseSession {
             }
         };
         let path = self.search_path().unwrap_or_else(|| vec!["public".to_owned()]);
-        let planning = earlier.plan(text, path, self.transaction.effects.has_written);
+        let planning = earlier.plan(text, path, self.zone(), self.transaction.effects.has_written);
         let planned = self.interrupt.guard(planning).await?;
-        let PlannedDefinition { operation, notices, staged } =
+        let PlannedDefinition { mut operation, notices, staged } =
             planned.map_err(|problem| self.report_problem(&problem))?;
+        operation.time_zone = self.variables.settings.show("timezone").unwrap_or_default();
         let results = self.attempt_step(Action::Define(operation)).await?;
         let results = results.map_err(|it| self.report_problem(&staged.explain_refusal(it)))?;
         self.notices.extend(notices);

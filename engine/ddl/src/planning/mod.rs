@@ -12,6 +12,7 @@ pub(crate) mod exposure;
 mod index_forms;
 pub(crate) mod lenient;
 pub(crate) mod load;
+pub(crate) mod local_times;
 mod ownership;
 mod policy_notifications;
 mod policy_time_zones;

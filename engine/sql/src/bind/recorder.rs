@@ -348,6 +348,9 @@ impl QueryBinder<'_> {
     /// another type or cannot be resolved.
     fn resolve_literal(&mut self, literal: &RecordedLiteral) -> Option<()> {
         let inferred_type = literal.inferred_type.get()?;
+        if matches!(inferred_type.base(), SqlType::TimestampTz) {
+            self.recorder.as_mut()?.names.instant_literals.push(literal.text.clone());
+        }
         if *inferred_type == SqlType::RELATION {
             let name = QualifiedName::parse(&literal.text).ok()?;
             let relation = self.catalog.identify_type(&name, self.path)?;

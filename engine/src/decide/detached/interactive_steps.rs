@@ -77,6 +77,7 @@ impl OpenRun {
             }
             Some(Action::Define(definitions)) => {
                 self.statements.session.take_triggers_from(&mut self.connection);
+                self.statements.session.set_zone(&definitions.time_zone);
                 let defined = self.run_definitions(definitions);
                 self.connection.take_triggers_from(&mut self.statements.session);
                 let mut results = std::mem::take(&mut self.statements).into_results();

@@ -43,7 +43,11 @@ pub(super) fn join(leader: &TestLeader, commands: &[Command]) -> Command {
     };
     let steps = commands.iter().map(convert).collect();
     let catalog_revision = leader.node.view().catalog_revision();
-    command(Op::SqlTransaction(proto::SqlTransaction { steps, catalog_revision }))
+    command(Op::SqlTransaction(proto::SqlTransaction {
+        steps,
+        catalog_revision,
+        ..Default::default()
+    }))
 }
 
 fn is_refused(outcome: &Outcome) -> bool {

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use aerodb_api_postgres::session::{
     DefinitionService, PlannedDefinition, RewriteMode, StagedDefinitions,
 };
-use aerodb_ddl::{StepAction, creates_temporary_object, qualify_definition};
+use aerodb_ddl::{StepAction, creates_temporary_object, qualify_definition, resolve_local_times};
 use aerodb_engine::StateView;
 use aerodb_engine::decide::CatalogPreview;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::SqlInspection;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::{SessionZone, sqlstate};
 use aerodb_engine::view::QueryError;
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
@@ -90,6 +90,7 @@ impl TransactionDefinitions {
         mut self,
         text: &str,
         search_path: &[String],
+        zone: &SessionZone,
     ) -> Result<PlannedDefinition, Problem> {
         self.check_size()?;
         // Each statement is planned as a script, at whose end the object would be dropped.
@@ -103,6 +104,7 @@ impl TransactionDefinitions {
         let mut catalog = stored::read_catalog(&self.view);
         let text =
             qualify_definition(&catalog, text, search_path).map_err(|it| convert_error(&it))?;
+        let text = resolve_local_times(&catalog, &text, zone).map_err(|it| convert_error(&it))?;
         let mut block = BlockScript::default();
         for statement in script::split_statements(&text)? {
             // The client sent one statement, so errors in any of its parts belong to the first.
@@ -142,11 +144,12 @@ impl StagedDefinitions for TransactionDefinitions {
         &'a self,
         statement: &'a str,
         search_path: Vec<String>,
+        zone: SessionZone,
         has_written: bool,
     ) -> BoxFuture<'a, Result<PlannedDefinition, Problem>> {
         let next = Self { has_written: self.has_written || has_written, ..self.clone() };
         let text = statement.to_owned();
-        let plan = move || next.add_statement(&text, &search_path).map_err(ensure_sqlstate);
+        let plan = move || next.add_statement(&text, &search_path, &zone).map_err(ensure_sqlstate);
         Box::pin(run_planner(&self.state, &self.caller, plan))
     }
 

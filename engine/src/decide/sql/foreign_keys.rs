@@ -50,8 +50,14 @@ impl KeyTask {
             }
         };
         let unchanged = side.read_values(lacking, meter)?;
+        // As in PostgreSQL, an action also runs if the referenced value changes to an equal one.
+        let has_action = direction == KeyDirection::Incoming
+            && (key.on_update != SqlKeyAction::Restrict || key.restricts_update);
+        let is_unchanged = |value: &KeyValue| {
+            unchanged.get(value).is_some_and(|equal| !has_action || equal.has_same_form(value))
+        };
         let values = side.read_values(having, meter)?.into_iter();
-        let values = values.filter(|value| !value.has_null() && !unchanged.contains(value));
+        let values = values.filter(|value| !value.has_null() && !is_unchanged(value));
         Ok(values
             .map(|value| Self { change: change.clone(), key: key.clone(), direction, value })
             .collect())

@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_proto::SqlKeyAction;
-use aerodb_sql::{CascadeAction, RowOperation, SqlError, SqlMeter, SqlValue, TableField, sqlstate};
+use aerodb_sql::{
+    CascadeAction, RowOperation, SqlError, SqlMeter, SqlType, SqlValue, TableField, sqlstate,
+};
 
 use super::KeyTask;
 use super::sides::{KeySide, KeyValue};
@@ -112,7 +114,14 @@ impl KeyTask {
         // The types of the referencing columns can be narrower.
         let convert = |(at, value): (&usize, SqlValue)| {
             let column_type = &table.table.definition.columns[*at].column_type;
-            Ok((TableField::Column(*at), SqlValue::from_json(&value.to_json()?, column_type)?))
+            let converted = match (&value, column_type) {
+                // JSON would lose the sign of -0.
+                (SqlValue::Float(_), SqlType::Float8) | (SqlValue::Real(_), SqlType::Float4) => {
+                    value
+                }
+                _ => SqlValue::from_json(&value.to_json()?, column_type)?,
+            };
+            Ok((TableField::Column(*at), converted))
         };
         columns.iter().zip(values).map(convert).collect()
     }

@@ -38,6 +38,12 @@ impl KeyValue {
     pub(super) fn has_null(&self) -> bool {
         matches!(self, Self::Columns(values) if values.iter().any(SqlValue::is_null))
     }
+
+    /// Whether `equal` is also written alike, unlike 1.5 and 1.50, or `citext` in another case.
+    pub(super) fn has_same_form(&self, equal: &Self) -> bool {
+        let (Self::Columns(own), Self::Columns(other)) = (self, equal) else { return true };
+        own.iter().map(SqlValue::to_string).eq(other.iter().map(SqlValue::to_string))
+    }
 }
 
 /// Where the rows of one table hold a key.

@@ -324,9 +324,6 @@ impl SqlHost for LookupHost<'_> {
     }
 
     fn report_notice(&mut self, level: &str, message: &str) {
-        if let Some(observer) = self.run.scans.index_usage().sql_observer() {
-            observer.record_notice(level, message);
-        }
         if self.run.session.returns_notices {
             self.messages.get_mut().notices.push(level, message);
         }

@@ -54,6 +54,9 @@ pub(crate) struct BoundQuery {
     pub(crate) views: Vec<ViewUse>,
     /// The functions that the caller must be able to execute, whether or not they run.
     pub(crate) required_calls: Vec<Arc<SqlFunction>>,
+    /// The schemas that qualify its calls. Resolving such a name needs `USAGE`, even if the call
+    /// never runs.
+    pub(crate) called_schemas: Vec<String>,
 }
 
 /// A read or write of a view, for the privilege check.

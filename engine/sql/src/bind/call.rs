@@ -222,6 +222,12 @@ impl QueryBinder<'_> {
         };
         self.note_call(call, &candidate, &types);
         if let CallTarget::Defined(function) = &candidate.target {
+            if let Some(schema) = schema
+                && self.view.depth == 0
+                && !self.called_schemas.contains(schema)
+            {
+                self.called_schemas.push(schema.clone());
+            }
             self.writing_calls += usize::from(self.catalog.can_call_write(function));
             if !function.is_stable() {
                 self.volatile_functions.push(function.clone());

@@ -190,6 +190,8 @@ struct QueryBinder<'a> {
     node_count: usize,
     view: view::ViewContext,
     views: Vec<ViewUse>,
+    /// The schemas that qualify calls of user-defined functions, except in views.
+    called_schemas: Vec<String>,
     /// Set while a definition is bound only for its names.
     recorder: Option<Box<recorder::NameRecorder>>,
     /// Set while a source is bound for [`crate::logical`], which keeps it as it is written.
@@ -228,6 +230,11 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
     Ok(BoundQuery {
         required_calls: if checks_calls {
             required_calls::list_required_calls(&plan, &outputs)
+        } else {
+            Vec::new()
+        },
+        called_schemas: if checks_calls {
+            std::mem::take(&mut binder.called_schemas)
         } else {
             Vec::new()
         },
@@ -387,6 +394,7 @@ impl<'a> QueryBinder<'a> {
             node_count: 0,
             view: view::ViewContext::default(),
             views: Vec::new(),
+            called_schemas: Vec::new(),
             recorder: None,
             logical_rules: None,
         }

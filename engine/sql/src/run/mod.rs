@@ -242,6 +242,9 @@ impl SqlSession<'_> {
             self.host.authorize_fields(&query.field_uses)?;
         }
         self.authorize_views(&query.views)?;
+        if !self.is_in_stored_expression {
+            query.called_schemas.iter().try_for_each(|schema| self.authorize_schema(schema))?;
+        }
         query.required_calls.iter().try_for_each(|function| self.require_execute(function))?;
         self.meter.spend(2 + query.slot_count / 4)?;
         let mut frame = QueryFrame {

@@ -11,6 +11,7 @@ use crate::planning::lenient::{LenientReader, ObjectKind, StatementAction, State
 use crate::rendering::{quote_key, render_policy};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::{TokenCursor, tokenize};
+use crate::system_catalog::is_supported_relation;
 
 /// A function, view, trigger, policy or check, with the names that it uses.
 struct CodeUnit {
@@ -160,6 +161,7 @@ fn list_missing_names(
         let own = overloads.filter(|function| function.source() == source);
         let calls = own.flat_map(|function| catalog.list_missing_calls(function));
         let relations = unit.relations.iter().filter_map(|it| match &it.schema {
+            _ if is_supported_relation(it) => None,
             Some(schema) if !is_app_schema(schema) => {
                 catalog.table(schema, &it.name).is_none().then(|| format!("{schema}.{}", it.name))
             }

@@ -32,6 +32,11 @@ fn find_system_relation(name: &QualifiedName) -> Option<&'static SystemRelation>
     (name.schema.as_deref().unwrap_or(PG_CATALOG) == relation.schema).then_some(relation)
 }
 
+/// Whether `name` is a system relation that queries can read.
+pub(crate) fn is_supported_relation(name: &QualifiedName) -> bool {
+    find_system_relation(name).is_some_and(|relation| relation.table.is_some())
+}
+
 /// Whether code reads or writes `storage.buckets`.
 pub fn uses_buckets(facts: &CodeFacts) -> bool {
     facts.relations().any(|it| it.schema.as_deref() == Some("storage") && it.name == "buckets")

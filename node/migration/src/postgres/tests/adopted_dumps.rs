@@ -115,6 +115,23 @@ fn a_handler_cannot_hide_a_missing_function() {
 }
 
 #[test]
+fn only_an_unsupported_system_relation_is_missing() {
+    for (relation, is_kept) in [
+        ("pg_catalog.pg_timezone_names", true),
+        ("pg_tables", true),
+        ("information_schema.role_table_grants", true),
+        ("pg_no_such_view", false),
+    ] {
+        let function = format!(
+            "CREATE FUNCTION public.has_entries() RETURNS boolean LANGUAGE plpgsql AS $$
+             begin return exists (select 1 from {relation});
+             exception when others then return false; end $$;"
+        );
+        assert_eq!(adopt(&[&function]).script.contains("has_entries"), is_kept, "{relation}");
+    }
+}
+
+#[test]
 fn later_statements_change_a_dump() {
     let adoption = adopt(&["DROP POLICY own ON public.boats;"]);
     assert!(collection(&adoption.plan, "boats").policies.is_empty());

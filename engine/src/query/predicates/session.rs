@@ -20,7 +20,7 @@ const NOTIFICATION_OVERHEAD_BYTES: usize = 64;
 pub(crate) struct PolicySession {
     /// It applies only with `aerodb.postgres_rules`.
     pub(crate) zone: SessionZone,
-    /// Whether the response has notices. They are logged in any case.
+    /// Whether the response has notices.
     pub(crate) returns_notices: bool,
     /// False outside a transaction, as for the change feed.
     pub(crate) sends_notifications: bool,

@@ -13,7 +13,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 NOTICE = """
-Compiling AeroDB; run pip with -v to see the progress. The first build takes 15 to 40 minutes on two cores
+Compiling AeroDB; run pip with -v to see the progress. The first build takes up to two hours on two cores
 and needs 5 GB of disk space. Set CARGO_TARGET_DIR to a directory to reuse build artifacts next time.
 """
 

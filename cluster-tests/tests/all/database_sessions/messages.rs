@@ -131,3 +131,13 @@ async fn a_large_copy_is_one_statement() -> Result<()> {
     // The statement trigger has fired once, on a value that started at 10.
     expect(&client, "select value from test where id = 1", "11").await
 }
+
+#[tokio::test]
+async fn parameters_of_the_type_name_are_truncated() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let client = login.connect(cluster.node(1)).await?;
+    expect(&client, "prepare declared (name) as select length($1)", OK).await?;
+    expect(&client, "execute declared (repeat('a', 70))", "63").await?;
+    expect(&client, "prepare inferred as select (repeat('a', 63)::name = $1)::int", OK).await?;
+    expect(&client, "execute inferred (repeat('a', 70))", "1").await
+}

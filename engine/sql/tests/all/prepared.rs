@@ -151,3 +151,16 @@ fn stored_routines_keep_their_long_names() {
         }
     }
 }
+
+#[test]
+fn parameters_that_are_compared_with_names_are_truncated() {
+    let mut database = MemoryDatabase::default();
+    let long = "a".repeat(70);
+    let list = format!("{{{long}}}");
+    for (test, parameter, expected) in
+        [("= $1", &long, "1"), ("= any ($1)", &list, "1"), ("= $1::text", &long, "0")]
+    {
+        let query = format!("select (repeat('a', 63)::name {test})::int");
+        assert_eq!(run_with(&mut database, &query, parameter).unwrap(), expected, "{test}");
+    }
+}

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::walk::count_copied_nodes;
 use crate::limits::{RETAINED_NODES_MAX, with_stack};
-use crate::plan::{BoundExpr, BoundQuery, ExprKind, PlanNode};
+use crate::plan::{BoundExpr, BoundQuery, ConditionPlan, ExprKind, PlanNode, ScanPlan, TestPlan};
 use crate::syntax::tree::JoinKind;
-use crate::{SqlType, SqlValue};
+use crate::{IndexKind, ScanOperator, SqlType, SqlValue, TableField};
 
 /// One step of the work for a fetched row.
 pub(crate) enum CursorStage {
@@ -42,6 +42,47 @@ pub(crate) struct CursorPlan {
     pub(crate) used_slots: Vec<bool>,
     pub(crate) buffer_count: usize,
     pub(crate) writes_while_reading: bool,
+}
+
+impl PlanNode {
+    /// The scan of a cursor's source, unless the source joins several relations.
+    pub(crate) fn find_cursor_scan(&mut self) -> Option<&mut ScanPlan> {
+        let mut node = self;
+        loop {
+            node = match node {
+                Self::Scan(scan) => return Some(&mut **scan),
+                Self::With(_, input)
+                | Self::Filter(input, _)
+                | Self::Project(input, ..)
+                | Self::Limit { input, .. } => &mut **input,
+                Self::Sort(sort) => &mut sort.input,
+                Self::Barrier(barrier) => &mut barrier.input,
+                _ => return None,
+            };
+        }
+    }
+}
+
+impl ScanPlan {
+    /// The conditions that look up `row` by its primary key, if that consists of simple types.
+    pub(crate) fn build_row_lookup(&self, row: &[SqlValue]) -> Option<Vec<ConditionPlan>> {
+        let key = self.table.definition.indexes.iter().find(|it| it.kind == IndexKind::Primary)?;
+        let mut conditions = Vec::new();
+        for field in &key.fields {
+            let TableField::Column(at) = *field else { return None };
+            let value = row.get(at)?;
+            if !matches!(value, SqlValue::Int(_) | SqlValue::Text(_) | SqlValue::Uuid(_)) {
+                return None;
+            }
+            conditions.push(ConditionPlan::Test(TestPlan {
+                field: TableField::Column(at),
+                functions: Vec::new(),
+                operator: ScanOperator::Equal,
+                value: BoundExpr::constant(value.clone(), self.table.field_types[at].clone()),
+            }));
+        }
+        Some(conditions)
+    }
 }
 
 /// Whether an expression needs the snapshot or other state of its statement. A volatile function

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::{QueryFrame, ReadResult, RowList, count_row_bytes};
 use crate::bind::cursor_plan::{CursorPlan, CursorStage};
 use crate::catalog::SearchPath;
-use crate::plan::{BoundExpr, BoundQuery};
+use crate::plan::{BoundExpr, BoundQuery, PlanNode};
 use crate::{LockPolicy, QueryResult, RowVersion, SqlResult, SqlSession, SqlValue};
 
 const EARLY_EFFECTS_WARNING: &str = "a cursor or loop has run side effects or taken locks before \
@@ -69,6 +69,8 @@ pub(super) struct CursorProgress {
     is_truncated: bool,
     /// Whether a subquery in the source has had side effects, so that it must not run again.
     has_source_effects: bool,
+    /// The role that has opened the cursor, and whose policies apply to its rows.
+    role: String,
 }
 
 impl CursorProgress {
@@ -175,32 +177,38 @@ impl SqlSession<'_> {
         if limit.is_some_and(|limit| limit <= first_fetch_rows) {
             return Ok(None);
         }
-        let mut progress =
-            CursorProgress { rows_to_skip: offset, rows_left: limit, ..CursorProgress::default() };
+        let mut progress = CursorProgress {
+            rows_to_skip: offset,
+            rows_left: limit,
+            role: self.current_role().to_owned(),
+            ..CursorProgress::default()
+        };
         if !plan.changes_row_count {
             progress.source_limit = limit.map(|limit| limit.saturating_add(offset));
         }
         let known_effects = self.count_effects(query);
-        let rows = self.read_cursor_source(frame, &plan, &mut progress)?;
+        let rows = self.read_cursor_source(frame, &plan, &plan.source, progress.source_limit)?;
+        progress.is_truncated = progress.source_limit == Some(rows.len());
         progress.has_source_effects = known_effects != self.count_effects(query);
         progress.add_rows(rows);
         Ok(Some(SuspendedQuery { plan, progress }))
     }
 
-    /// Runs the source with the variables of `outer`.
+    /// Runs `source`, which is that of `plan` or a narrowed copy, with the variables of `outer`.
     fn read_cursor_source(
         &mut self,
         outer: &QueryFrame<'_>,
         plan: &CursorPlan,
-        progress: &mut CursorProgress,
+        source: &PlanNode,
+        limit: Option<usize>,
     ) -> SqlResult<Vec<SourceRow>> {
         let mut frame = create_frame(plan, outer.variables, outer.path);
-        if let Some(limit) = progress.source_limit {
+        if let Some(limit) = limit {
             frame.slots[plan.limit_slot] = SqlValue::Int(i64::try_from(limit).unwrap_or(i64::MAX));
         }
         let mut rows = Vec::new();
         let mut occurrences: BTreeMap<Vec<String>, usize> = BTreeMap::new();
-        self.drain_plan(&mut frame, &plan.source, &mut |session, frame| {
+        self.drain_plan(&mut frame, source, &mut |session, frame| {
             let mut row = SourceRow::default();
             for value in plan.saved.values() {
                 row.values.push(session.eval(frame, value)?);
@@ -217,20 +225,30 @@ impl SqlSession<'_> {
             rows.push(row);
             Ok(true)
         })?;
-        progress.is_truncated = progress.source_limit == Some(rows.len());
         Ok(rows)
     }
 
     /// Runs the source again, on the current data.
-    fn reread_cursor_source(&mut self, run: &mut FetchRun<'_>) -> SqlResult<Vec<SourceRow>> {
+    fn reread_cursor_source(
+        &mut self,
+        run: &FetchRun<'_>,
+        source: &PlanNode,
+        limit: Option<usize>,
+    ) -> SqlResult<Vec<SourceRow>> {
         if run.progress.has_source_effects {
             refuse!(
                 "fetching a changed row from a locking cursor whose subquery has side effects",
                 "Run the subquery before the cursor opens."
             );
         }
+        if run.progress.role != self.current_role() {
+            refuse!(
+                "fetching a changed row from a locking cursor that another role has opened",
+                "Change the role after the last fetch."
+            );
+        }
         self.host.begin_statement();
-        let rows = self.read_cursor_source(&run.frame, run.plan, run.progress);
+        let rows = self.read_cursor_source(&run.frame, run.plan, source, limit);
         self.host.end_statement();
         rows
     }
@@ -296,7 +314,9 @@ impl SqlSession<'_> {
     /// Reads beyond the limit of the source, to replace the rows that were skipped.
     fn extend_cursor_source(&mut self, run: &mut FetchRun<'_>) -> SqlResult<()> {
         run.progress.source_limit = run.progress.source_limit.map(|limit| limit.saturating_mul(2));
-        let mut rows = self.reread_cursor_source(run)?;
+        let mut rows =
+            self.reread_cursor_source(run, &run.plan.source, run.progress.source_limit)?;
+        run.progress.is_truncated = run.progress.source_limit == Some(rows.len());
         let known: BTreeSet<_> = run.progress.rows.iter().map(|row| &row.identity).collect();
         rows.retain(|row| !known.contains(&row.identity));
         drop(known);
@@ -381,16 +401,46 @@ impl SqlSession<'_> {
         if !has_changed {
             return Ok(LockOutcome::Unchanged);
         }
-        if run.current_rows.is_none() {
-            let was_truncated = run.progress.is_truncated;
-            let current = self.reread_cursor_source(run)?.into_iter();
-            run.current_rows = Some(current.map(|it| (it.identity, it.values)).collect());
-            run.progress.is_truncated |= was_truncated;
-        }
-        let values = run.current_rows.as_mut().and_then(|current| current.remove(&row.identity));
+        let values = self.recheck_cursor_row(run, &row.identity)?;
         let Some(values) = values else { return Ok(LockOutcome::Skipped) };
         run.frame.restore(plan.saved.keys().copied(), values);
         Ok(LockOutcome::Replaced)
+    }
+
+    /// The current values of a changed row, if it still meets the conditions. No limit applies,
+    /// because the row keeps its position even if it now sorts later.
+    fn recheck_cursor_row(
+        &mut self,
+        run: &mut FetchRun<'_>,
+        identity: &RowIdentity,
+    ) -> SqlResult<Option<Vec<SqlValue>>> {
+        if run.current_rows.is_none() {
+            if let Some(lookup) = self.plan_row_lookup(run.plan, identity)? {
+                let rows = self.reread_cursor_source(run, &lookup, None)?;
+                return Ok(rows
+                    .into_iter()
+                    .find(|it| it.identity == *identity)
+                    .map(|it| it.values));
+            }
+            let rows = self.reread_cursor_source(run, &run.plan.source, None)?;
+            run.current_rows = Some(rows.into_iter().map(|it| (it.identity, it.values)).collect());
+        }
+        Ok(run.current_rows.as_mut().and_then(|current| current.remove(identity)))
+    }
+
+    /// Narrows a source with one table to the primary key of a row. Its filters and policies stay.
+    fn plan_row_lookup(
+        &mut self,
+        plan: &CursorPlan,
+        identity: &RowIdentity,
+    ) -> SqlResult<Option<PlanNode>> {
+        let [key] = identity.keys.as_slice() else { return Ok(None) };
+        let mut source = plan.source.clone();
+        let Some(scan) = source.find_cursor_scan() else { return Ok(None) };
+        let Some(row) = self.host.read_row(&scan.table, key)? else { return Ok(None) };
+        let Some(conditions) = scan.build_row_lookup(&row.values) else { return Ok(None) };
+        scan.conditions = conditions;
+        Ok(Some(source))
     }
 }
 

@@ -30,6 +30,8 @@ impl PlanLayout {
 
 struct SuspendedPortal {
     layout: PlanLayout,
+    /// The search path when it was opened, unless that was the default.
+    search_path: Option<Vec<String>>,
     /// The number of the latest fetch.
     fetch_number: u64,
     /// The progress before that fetch, which runs again if it has to wait for a lock.
@@ -50,6 +52,13 @@ impl SuspendedPortals {
     /// The memory of their rows.
     pub fn count_bytes(&self) -> usize {
         self.lock().values().map(|it| it.before.count_bytes().max(it.after.count_bytes())).sum()
+    }
+
+    /// If the portal `id` is open, sets `path` to the search path that has resolved its names.
+    pub fn restore_search_path(&self, id: u64, path: &mut Option<Vec<String>>) {
+        if let Some(portal) = self.lock().get(&id) {
+            path.clone_from(&portal.search_path);
+        }
     }
 
     /// Forgets the portals that are not among the sorted `open_ids`.
@@ -116,7 +125,9 @@ impl SqlSession<'_> {
             connection.is_suspended = !after.is_finished();
         }
         let layout = PlanLayout::new(&suspended.plan);
-        let portal = SuspendedPortal { layout, fetch_number: fetch.number, before, after };
+        let search_path = frame.path.map(<[String]>::to_vec);
+        let portal =
+            SuspendedPortal { layout, search_path, fetch_number: fetch.number, before, after };
         fetch.portals.lock().insert(fetch.id, portal);
         Ok(QueryResult { row_type: query.row_type.clone(), row_count: rows.len() as u64, rows })
     }

@@ -262,7 +262,10 @@ impl ConnectionStatement<'_> {
             _ => unpack_values(&self.call.parameters)?,
         };
 
-        let path = settings.search_path();
+        let mut path = settings.search_path();
+        if let (StatementMode::Step(transaction), Some(fetch)) = (&*mode, &self.call.fetch) {
+            transaction.portals.restore_search_path(fetch.id, &mut path);
+        }
         let prepared =
             self.schema.catalog().prepare_with_tables(source, &types, path.as_deref(), tables)?;
         let columns = prepared.describe()?;

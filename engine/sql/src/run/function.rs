@@ -116,9 +116,13 @@ impl SqlSession<'_> {
         let is_system_schema =
             |schema: &&String| ["pg_catalog", "pg_temp"].contains(&schema.as_str());
         let is_default = path.iter().filter(|schema| !is_system_schema(schema)).eq(["public"]);
-        let mut after_public = path.iter().skip_while(|schema| *schema != "public");
-        let hides_built_ins = after_public.any(|schema| schema == "pg_catalog");
-        (!is_default || hides_built_ins).then(|| PathOwner::Function(syntax.clone()))
+        let follows_public =
+            |name: &str| path.iter().skip_while(|it| *it != "public").any(|it| it == name);
+        let hides_built_ins = follows_public("pg_catalog");
+        // A definer lists `pg_temp` last so that its caller cannot substitute a temporary table.
+        let hides_temporary = follows_public("pg_temp") && !self.temporary.list().is_empty();
+        (!is_default || hides_built_ins || hides_temporary)
+            .then(|| PathOwner::Function(syntax.clone()))
     }
 
     /// Fails unless the current role has `EXECUTE` on `function`.

@@ -17,7 +17,7 @@ pub(crate) const ALL_FIELDS: &str = "all fields";
 pub(crate) const KEY_EXPRESSION: &str = "key expression ";
 
 /// The source of `tokens`, without comments.
-pub(super) fn write_tokens(tokens: &[TokenWithSpan]) -> String {
+pub(crate) fn write_tokens(tokens: &[TokenWithSpan]) -> String {
     let (mut source, mut end) = (String::new(), None);
     for TokenWithSpan { token, span } in tokens {
         // Keep adjacent tokens together. Generated tokens, which are on line 0, are always

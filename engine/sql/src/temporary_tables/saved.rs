@@ -11,6 +11,7 @@ use super::{RowVersion, STILL_CURRENT, TableRows, TemporaryTables, VERSIONS_PER_
 use crate::catalog::temporary_definitions::TEMPORARY_SCHEMA;
 use crate::names::quote_string;
 use crate::session_state::convert_value;
+use crate::syntax::rewrite::write_tokens;
 use crate::syntax::table_commands::TableCommand;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::wire::{pack_rows, unpack_rows};
@@ -23,6 +24,29 @@ use crate::{
 const TEMPORARY_BYTES_MAX: usize = 256 << 10;
 /// Rows that take more memory than this are assumed not to fit, without being packed first.
 const UNPACKED_BYTES_MAX: usize = 16 * TEMPORARY_BYTES_MAX;
+/// The starts of the definitions that can contain a query.
+const QUERY_DEFINITIONS: [&str; 5] = [
+    "create table",
+    "create unlogged table",
+    "create view",
+    "create or replace view",
+    "create materialized view",
+];
+/// The starts of the definitions that name their table after `ON`.
+const TABLE_ATTACHMENTS: [&str; 12] = [
+    "create index",
+    "create unique index",
+    "create policy",
+    "alter policy",
+    "drop policy",
+    "create trigger",
+    "create or replace trigger",
+    "create constraint trigger",
+    "drop trigger",
+    "comment",
+    "grant",
+    "revoke",
+];
 
 /// The `ON COMMIT` clause of a temporary table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -120,6 +144,17 @@ impl SavedTables {
         } else if cursor.is_at("do") {
             let facts = CodeFacts::of_script(source);
             names.extend(facts.reads.into_iter().chain(facts.writes));
+        } else if cursor.eat_any(&QUERY_DEFINITIONS).is_some() {
+            cursor.take_until(&["as"]);
+            if cursor.eat("as") {
+                let query = cursor.take_until(&["with no data", "with data", "with check option"]);
+                names.extend(CodeFacts::of_script(&write_tokens(query)).reads);
+            }
+        } else if cursor.eat_any(&TABLE_ATTACHMENTS).is_some() {
+            cursor.take_until(&["on"]);
+            while cursor.eat_any(&["on table", "on only", "on", ","]).is_some() {
+                names.extend(cursor.read_qualified());
+            }
         }
         if let Some(name) = names.iter().find(|name| self.contains(name)) {
             refuse!(

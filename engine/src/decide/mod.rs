@@ -186,6 +186,7 @@ impl Decider {
     /// # Errors
     /// When the storage fails.
     pub fn begin(engine: Arc<Engine>, term: u64) -> Result<Self, Error> {
+        engine.transaction_ids.lock().term = term;
         let current = engine.current();
         Ok(Self::begin_at(engine, term, &current.meta, current.catalog.clone()))
     }

@@ -199,9 +199,7 @@ impl Overlay {
 
     /// Returns a transaction ID above `floor` and above all earlier ones of this node.
     pub(super) fn allocate_transaction_id(&self, floor: u64) -> i64 {
-        let mut last = self.engine.last_transaction_id.lock();
-        *last = floor.max(*last) + 1;
-        last.cast_signed()
+        self.engine.transaction_ids.lock().allocate(floor).cast_signed()
     }
 
     pub(super) fn catalog(&self) -> &Catalog {

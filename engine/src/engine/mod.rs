@@ -5,6 +5,7 @@ mod new_cluster;
 mod state_pairs;
 #[cfg(test)]
 mod tests;
+mod transaction_ids;
 mod vacuum;
 mod verify;
 
@@ -53,8 +54,8 @@ pub struct Engine {
     /// Index usage statistics. They are shared with every state, so they survive a snapshot
     /// install.
     pub(crate) uses: Arc<IndexUsage>,
-    /// The last value of `txid_current()` that this node has assigned as the leader.
-    pub(crate) last_transaction_id: Mutex<u64>,
+    /// The source of `txid_current()` while this node is the leader.
+    pub(crate) transaction_ids: Mutex<transaction_ids::TransactionIds>,
 }
 
 /// Contents of a checkpoint, read from its files.
@@ -84,7 +85,7 @@ impl Engine {
             limits,
             uses: current.uses.clone(),
             current: ArcSwap::from_pointee(current),
-            last_transaction_id: Mutex::new(0),
+            transaction_ids: Mutex::default(),
             writing: Mutex::new(()),
             collecting: Mutex::new(()),
             voters_without_vault_key: Mutex::default(),

@@ -5,8 +5,9 @@
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlForeignKey, SqlTableSchema};
 use aerodb_sql::SqlValue;
+use aerodb_sql::names::list_row_references;
 
-use super::column_edits::{InitialValue, InitialValues, follow_column, reads_column};
+use super::column_edits::{InitialValue, InitialValues, follow_column};
 use crate::derivation::validate::evaluate_constant;
 use crate::model::column_edits::ColumnEdit;
 use crate::model::{DefinitionModel, ModelTable, describe_key};
@@ -235,8 +236,9 @@ fn holds_for_new_columns(
         InitialValue::Constant(value) => format!("{value} as {}", quote_always(&column.name)),
         _ => format!("null::{} as {}", column.sql_type, quote_always(&column.name)),
     };
-    let values: Vec<_> =
-        added.filter(|column| reads_column(&check.expression, &column.name)).map(select).collect();
+    let Ok(references) = list_row_references(&check.expression) else { return false };
+    let is_read = |column: &&SqlColumn| references.iter().any(|it| it.name == column.name);
+    let values: Vec<_> = added.filter(is_read).map(select).collect();
     // The query fails if the check also reads an old column.
     let expression = &check.expression;
     let table = quote_name(&key.1);

@@ -36,6 +36,8 @@ pub(super) struct DocumentChange {
     pub(super) origin: ChangeOrigin,
     /// Whether a foreign key action has made it.
     pub(super) is_action: bool,
+    /// Whether it was made with `session_replication_role = replica`.
+    pub(super) is_replica: bool,
     /// Its number among the writes of its statement, from 1.
     pub(super) position: usize,
 }

@@ -66,6 +66,8 @@ pub(super) enum ConstraintScope {
 pub(super) struct ConstraintQueue {
     /// Whether the statement is a native request.
     pub(super) is_native: bool,
+    /// Whether it runs with `session_replication_role = replica`.
+    pub(super) is_replica: bool,
     /// Set once the statement has written its own rows. Later writes come from foreign key actions.
     pub(super) is_cascading: bool,
     pub(super) scope: ConstraintScope,
@@ -120,7 +122,9 @@ impl ConstraintQueue {
             (true, true) => ChangeOrigin::RequestAction,
         };
         let position = self.write_count;
-        let change = DocumentChange { collection, old, new, origin, is_action, position };
+        let is_replica = self.is_replica;
+        let change =
+            DocumentChange { collection, old, new, origin, is_action, is_replica, position };
         if (change.new.is_some()
             && catalog.indexes(collection).iter().any(|it| it.definition.unique))
             || KeyDirection::ALL.into_iter().any(|it| may_affect_keys(catalog, &change, it))

@@ -21,6 +21,7 @@ use super::changes::{ChangeOrigin, DocumentChange};
 use super::constraints::ConstraintScope;
 use super::host::{HostError, OverlayHost};
 use super::unique_keys::describe_key;
+use crate::catalog::sql::errors::unsupported;
 use crate::decide::references;
 
 /// A value that a write has added to an outgoing key, or removed from an incoming one.
@@ -67,6 +68,12 @@ impl KeyTask {
         self.key.find_action(&self.change)
     }
 
+    /// Whether the value was removed in replica mode, where PostgreSQL runs no action or check.
+    /// A reference cannot be left dangling here, so it is checked when the transaction ends.
+    fn is_suspended(&self) -> bool {
+        self.change.is_replica && self.direction == KeyDirection::Incoming
+    }
+
     /// The operation that has removed the value, for an incoming key.
     fn removal(&self) -> Option<RowOperation> {
         (self.direction == KeyDirection::Incoming).then(|| self.change.operation())
@@ -90,6 +97,9 @@ impl OverlayHost<'_, '_> {
     ) -> Result<(), HostError> {
         let KeyTask { key, value, .. } = &task;
         let Some(removal) = task.removal() else { return self.check_key(&task, meter) };
+        if task.is_suspended() {
+            return self.check_key(&task, meter);
+        }
         // A later operation of a native transaction can bring the value back.
         if self.statement.constraints.scope == ConstraintScope::Transaction
             && self.has_row(&key.referenced, value, meter)?
@@ -115,7 +125,9 @@ impl OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> Result<(), HostError> {
         let KeyTask { change, key, value, .. } = task;
-        if self.is_deferred(key.referencing.collection(), &key.name, task.removal()) {
+        if (self.is_replica && task.is_suspended())
+            || self.is_deferred(key.referencing.collection(), &key.name, task.removal())
+        {
             self.writer.overlay.sql.deferred.add(change);
             return Ok(());
         }
@@ -175,6 +187,12 @@ impl OverlayHost<'_, '_> {
         let KeyTask { change, key, .. } = task;
         let referrer = self.name_table(key.referencing.collection());
         let target = self.name_table(key.referenced.collection());
+        if task.is_suspended() {
+            let message =
+                format!("replica mode cannot leave dangling references in \"{referrer}\"");
+            let hint = "Delete the referencing rows first, or in the same transaction.";
+            return Ok(unsupported(message, hint).with_constraint(&key.name));
+        }
         let violates = format!("violates foreign key constraint \"{}\"", key.name);
         let message;
         let detail;

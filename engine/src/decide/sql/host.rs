@@ -113,7 +113,7 @@ pub(super) struct OverlayHost<'h, 'w> {
     /// Replaces the caller's guard while a function of a custom role is running.
     pub(super) owner_guard: Option<Box<PolicyGuard<'w>>>,
     /// Although the command skips triggers, those that are enabled for replicas fire.
-    is_replica: bool,
+    pub(super) is_replica: bool,
     /// A trigger is running as `supabase_auth_admin`.
     pub(super) has_auth_role: bool,
     /// The table whose locked rows are about to be deleted, and not updated.
@@ -628,7 +628,8 @@ impl SqlHost for OverlayHost<'_, '_> {
 
     fn begin_statement(&mut self) {
         let outer_start = self.writer.overlay.begin_statement();
-        let statement = RunningStatement { outer_start, ..RunningStatement::default() };
+        let mut statement = RunningStatement { outer_start, ..RunningStatement::default() };
+        statement.constraints.is_replica = self.is_replica;
         self.outer_statements.push(std::mem::replace(&mut self.statement, statement));
     }
 
@@ -656,17 +657,7 @@ impl SqlHost for OverlayHost<'_, '_> {
         if let Some(orphan) = self.statement.orphans.pop() {
             return Ok(Some(orphan));
         }
-        let action = self.attempt(|host| host.enforce_keys(writes.end, meter))?;
-        // PostgreSQL would keep the row, but a native reference cannot be left dangling.
-        if self.is_replica
-            && let Some(CascadeAction { table, row: Some(_), .. }) = &action
-        {
-            let name = &table.definition.name;
-            let message = format!("replica mode cannot suspend a foreign key action on \"{name}\"");
-            let hint = "Delete the referencing rows first, or drop the key and add it again.";
-            return Err(crate::catalog::sql::errors::unsupported(message.as_str(), hint));
-        }
-        Ok(action)
+        self.attempt(|host| host.enforce_keys(writes.end, meter))
     }
 
     fn check_constraints(&mut self, _: usize, meter: &mut SqlMeter) -> SqlResult<()> {

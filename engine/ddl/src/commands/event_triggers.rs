@@ -17,12 +17,42 @@ use crate::syntax::tokens::tokenize;
 
 /// The maximum number of event triggers.
 const EVENT_TRIGGERS_MAX: usize = 16;
+const TABLE_CREATIONS: [&str; 2] = ["create table", "create unlogged table"];
 const CREATE_TABLE: &str = "CREATE TABLE";
 const CREATE_TABLE_AS: &str = "CREATE TABLE AS";
 /// The commands that a trigger can name. `SELECT INTO` itself is refused.
 const TABLE_TAGS: [&str; 3] = [CREATE_TABLE, CREATE_TABLE_AS, "SELECT INTO"];
 const SUPPORTED_EVENTS: &str = "Use ON ddl_command_end WHEN TAG IN ('CREATE TABLE', 'CREATE TABLE \
     AS'). For other commands, run the function's statements in each migration.";
+
+/// The entry of a trigger's stored tags that records `ENABLE ALWAYS`. No command has this tag.
+const ALWAYS_TAG: &str = "ENABLE ALWAYS";
+/// Replaces the first word of a `CREATE TABLE` in replica mode. The mode has to be in its text,
+/// because each step of a migration is planned again from that alone.
+const REPLICA_CREATE: &str = "create /* aerodb: replica */";
+
+/// Whether `trigger` also fires in replica mode.
+pub(crate) fn fires_always(trigger: &SqlEventTrigger) -> bool {
+    trigger.tags.iter().any(|tag| tag == ALWAYS_TAG)
+}
+
+/// The tags of `WHEN TAG IN`.
+pub(crate) fn list_command_tags(trigger: &SqlEventTrigger) -> Vec<String> {
+    trigger.tags.iter().filter(|tag| *tag != ALWAYS_TAG).cloned().collect()
+}
+
+/// If `text` creates a table, makes it fire only the triggers that are always enabled.
+pub(crate) fn mark_as_replica(text: &mut String) {
+    // This avoids tokenizing the rows of a dump.
+    if text.get(..6).is_some_and(|verb| verb.eq_ignore_ascii_case("insert")) {
+        return;
+    }
+    let tokens = tokenize(text);
+    if StatementCursor::new(text, &tokens).eat_any(&TABLE_CREATIONS).is_some() {
+        let end = tokens[0].end;
+        text.replace_range(..end, REPLICA_CREATE);
+    }
+}
 
 fn function_key(trigger: &SqlEventTrigger) -> ObjectKey {
     (trigger.function_schema.clone(), trigger.function_name.clone())
@@ -85,7 +115,12 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         let position = self.find_event_trigger(&cursor.read_name()?)?;
         if let Some(state) = cursor.eat_any(&["disable", "enable always", "enable"]) {
-            self.model.event_triggers[position].is_disabled = state == "disable";
+            let trigger = &mut self.model.event_triggers[position];
+            trigger.is_disabled = state == "disable";
+            trigger.tags.retain(|tag| tag != ALWAYS_TAG);
+            if state == "enable always" {
+                trigger.tags.push(ALWAYS_TAG.to_owned());
+            }
         } else if cursor.eat("rename to") {
             let name = cursor.read_name()?;
             self.require_new_event_trigger(&name)?;
@@ -166,8 +201,10 @@ impl DefinitionReader {
             ));
         }
         creation.add_subcommands(&self.model, &self.copied_parts);
+        let is_replica = self.is_replica || text.starts_with(REPLICA_CREATE);
         for trigger in self.model.event_triggers.clone() {
-            if !trigger.is_disabled && trigger.tags.iter().any(|tag| tag == creation.tag) {
+            let is_enabled = if is_replica { fires_always(&trigger) } else { !trigger.is_disabled };
+            if is_enabled && trigger.tags.iter().any(|tag| tag == creation.tag) {
                 self.run_event_function(&function_key(&trigger), &creation)?;
             }
         }
@@ -183,7 +220,7 @@ impl DefinitionReader {
         }
         let tokens = tokenize(text);
         let mut cursor = StatementCursor::new(text, &tokens);
-        cursor.eat_any(&["create table", "create unlogged table"])?;
+        cursor.eat_any(&TABLE_CREATIONS)?;
         cursor.eat("if not exists");
         let table = cursor.read_key().ok()?;
         let tag = if cursor.is_at("as") { CREATE_TABLE_AS } else { CREATE_TABLE };

@@ -13,7 +13,7 @@ pub(crate) mod dependencies;
 mod domains;
 mod drops;
 mod event_commands;
-mod event_triggers;
+pub(crate) mod event_triggers;
 mod foreign_tables;
 pub(crate) mod grants;
 mod index_clauses;

@@ -76,6 +76,8 @@ pub(crate) struct DefinitionReader {
     pub(crate) is_public_dropped: bool,
     /// The statements come from project files, which list every constraint inside its table.
     pub(crate) is_reading_files: bool,
+    /// The statement is being expanded with `session_replication_role = replica`.
+    pub(crate) is_replica: bool,
     /// The command whose event trigger is running.
     pub(crate) firing_command: Option<super::event_commands::TableCreation>,
     /// One entry for each `LIKE` clause of the current statement.
@@ -101,6 +103,7 @@ impl DefinitionReader {
             renamed_collections: Vec::new(),
             is_public_dropped: false,
             is_reading_files: false,
+            is_replica: false,
             firing_command: None,
             copied_parts: Vec::new(),
             search_path: None,

@@ -78,6 +78,7 @@ impl MigrationPlanner<'_, '_> {
                 continue;
             }
             reader.origin = Some(index);
+            reader.is_replica = self.replica_sections.contains(statement.position);
             let result = reader.expand_statement(statement, &mut self.inputs.blocks);
             // `effects` are the replacement statements. `None` means that no expansion is needed.
             let Some(effects) = result.map_err(|error| statement.locate_error(error))? else {

@@ -36,6 +36,7 @@ pub use check::{
 
 use crate::commands::blocks::BlockContext;
 use crate::commands::buckets::MigrationBucket;
+use crate::commands::event_triggers::mark_as_replica;
 use crate::commands::script::{
     ScriptStatement, StatementKind, classify_constraint_modes, classify_script, classify_statement,
 };
@@ -251,7 +252,12 @@ impl MigrationPlanner<'_, '_> {
         self.identity.commits = commits.map(|it| it.position).collect();
         // A failed migration is reverted as a whole, so `BEGIN` and `COMMIT` add nothing.
         statements.retain(|it| !matches!(it.kind, StatementKind::Begin | StatementKind::Commit));
-        let expanded = self.expand_statements(&statements)?;
+        let mut expanded = self.expand_statements(&statements)?;
+        for (text, position) in &mut expanded {
+            if self.replica_sections.contains(*position) {
+                mark_as_replica(text);
+            }
+        }
         let rest = expanded.iter().map(|(text, position)| {
             let (kind, command) = classify_statement(text);
             ScriptStatement { text, position: *position, kind, command: command.to_uppercase() }

@@ -114,6 +114,7 @@ fn diffs_and_project_files_keep_event_triggers() {
     let base = define_trigger(ENABLE);
     assert!(diff_change("", &base).script.contains("create event trigger"));
     diff_change(&base, "alter event trigger protect disable");
+    diff_change(&base, "alter event trigger protect enable always");
     diff_change(&base, "drop function protect cascade");
     diff_change(&base, "create table t (a int); alter table t disable row level security");
 

@@ -68,7 +68,7 @@ pub use model::{CopyOnWrite, ModelColumn, TableDeclaration};
 pub use planning::catalog_provider::install_system_catalog;
 pub use planning::exposure::CatalogExposure;
 pub use planning::lenient::find_defined_object;
-pub use planning::local_times::resolve_local_times;
+pub use planning::local_times::{adds_local_value, resolve_local_times};
 pub use planning::restrictions::{AccessSnapshot, EarlyRestrictions, list_early_restrictions};
 pub use planning::search_path::qualify_definition;
 pub use planning::stored_state::PlannerCache;

@@ -34,8 +34,7 @@ pub struct SessionState {
 impl SessionState {
     /// Sets the time zone to a connection's value of `TimeZone`.
     pub fn set_zone(&mut self, name: &str) {
-        let values = BTreeMap::from([("timezone".to_owned(), name.to_owned())]);
-        self.zone = crate::ConnectionSettings::from_map(&values).zone();
+        self.zone = SessionZone::of_connection(name);
     }
 
     /// Whether [`SqlSession::fire_postponed_triggers`] has anything to do.

@@ -13,7 +13,6 @@ use aerodb_engine::snapshots::SNAPSHOTS;
 use aerodb_engine::{StateView, prepare};
 use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{SqlNotice, SqlTransaction, SystemWrite};
-use aerodb_sql::lexer::take_lexeme;
 use aerodb_sql::{SessionZone, SqlResult, sqlstate};
 use futures::future::BoxFuture;
 
@@ -47,6 +46,7 @@ pub trait DefinitionService: Send + Sync {
         caller: &'a Caller,
         statement: &'a str,
         path: Vec<String>,
+        time_zone: String,
         mode: RewriteMode,
     ) -> BoxFuture<'a, Result<Vec<SqlNotice>, Problem>>;
 }
@@ -84,20 +84,6 @@ pub struct PlannedDefinition {
     pub notices: Vec<SqlNotice>,
     /// The definitions once the leader has run the steps.
     pub staged: Arc<dyn StagedDefinitions>,
-}
-
-/// Whether the DDL `text` converts a column to a date or time without naming a time zone.
-fn converts_to_local_time(mut text: &str) -> bool {
-    let mut words = Vec::new();
-    while let Some(lexeme) = take_lexeme(&mut text) {
-        if !lexeme.kind.is_blank() {
-            words.push(lexeme.text.to_ascii_lowercase());
-        }
-    }
-    let has_pair =
-        |first: &str, second: &str| words.windows(2).any(|it| it[0] == first && it[1] == second);
-    let types = ["timestamptz", "timestamp", "date", "timetz", "time"];
-    types.into_iter().any(|name| has_pair("type", name)) && !has_pair("at", "time")
 }
 
 impl DatabaseSession {
@@ -151,15 +137,16 @@ impl DatabaseSession {
     pub(super) async fn run_without_transaction(&mut self, text: &str) -> SqlResult<()> {
         let path = self.search_path().unwrap_or_else(|| vec!["public".to_owned()]);
         let is_batched = self.variables.settings.get("aerodb.batched_ddl") == Some("on");
-        // A migration runs in UTC, and would shift the stored values.
-        if is_batched && !self.zone().is_utc() && converts_to_local_time(text) {
-            let message = "a batched conversion in a time zone other than UTC is not supported";
-            let hint = "Add USING with AT TIME ZONE, or run SET TIME ZONE 'UTC'.";
-            return Err(build_hinted_error(sqlstate::FEATURE_NOT_SUPPORTED, message, hint));
-        }
+        let time_zone = self.variables.settings.show("timezone").unwrap_or_default();
         let mode = if is_batched { RewriteMode::Batched } else { RewriteMode::Atomic };
-        let running =
-            self.definitions.run_without_transaction(&self.state, &self.caller, text, path, mode);
+        let running = self.definitions.run_without_transaction(
+            &self.state,
+            &self.caller,
+            text,
+            path,
+            time_zone,
+            mode,
+        );
         let result = running.await;
         // The statement takes several commands, and the cluster can fail after any of them.
         if let Err(problem) = &result
@@ -213,18 +200,5 @@ impl DatabaseSession {
         self.notices.extend(notices);
         self.transaction.effects.definitions = Some(staged);
         self.accept_results(results).await.map(drop)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::converts_to_local_time;
-
-    #[test]
-    fn only_conversions_without_a_zone_depend_on_the_session() {
-        let conversion = "alter table t alter c TYPE timestamp with time zone";
-        assert!(converts_to_local_time(conversion));
-        assert!(!converts_to_local_time(&format!("{conversion} using c at time zone 'UTC'")));
-        assert!(!converts_to_local_time("alter table t add c timestamptz default now()"));
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::SqlNotice;
 use aerodb_sql::names::has_long_identifier;
-use aerodb_sql::{SqlError, SqlResult, is_tuning_setting, sqlstate};
+use aerodb_sql::{SessionZone, SqlError, SqlResult, is_tuning_setting, sqlstate};
 
 use super::database_settings::read_setting_name;
 use super::script::{clears_search_path, find_definition_block, shift_error};
@@ -78,6 +78,8 @@ pub(crate) struct DefinitionReader {
     pub(crate) is_reading_files: bool,
     /// The statement is being expanded with `session_replication_role = replica`.
     pub(crate) is_replica: bool,
+    /// The time zone of the session.
+    pub(crate) zone: SessionZone,
     /// The command whose event trigger is running.
     pub(crate) firing_command: Option<super::event_commands::TableCreation>,
     /// One entry for each `LIKE` clause of the current statement.
@@ -104,6 +106,7 @@ impl DefinitionReader {
             is_public_dropped: false,
             is_reading_files: false,
             is_replica: false,
+            zone: SessionZone::default(),
             firing_command: None,
             copied_parts: Vec::new(),
             search_path: None,

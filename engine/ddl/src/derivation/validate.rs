@@ -11,9 +11,9 @@ use aerodb_proto::{SqlColumnSource, SqlTableSchema};
 use aerodb_sql::names::list_row_references;
 use aerodb_sql::system::{SystemCatalog, SystemContext};
 use aerodb_sql::{
-    CodeFacts, CodeFeature, QueryResult, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost,
-    SqlLimits, SqlMeter, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue, TriggerState,
-    sqlstate,
+    CodeFacts, CodeFeature, QueryResult, ScanPage, ScanRequest, SessionZone, SqlCaller, SqlError,
+    SqlHost, SqlLimits, SqlMeter, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue,
+    TriggerState, sqlstate,
 };
 
 use super::foreign_keys::is_service_key;
@@ -297,7 +297,17 @@ pub(crate) fn evaluate_constant(
     query: &str,
     now_micros: i64,
 ) -> Option<SqlValue> {
-    let mut host = EmptyHost::new(now_micros);
+    evaluate_in_zone(compiled, query, now_micros, &SessionZone::default())
+}
+
+/// Like [`evaluate_constant`], for a session in `zone`.
+pub(crate) fn evaluate_in_zone(
+    compiled: &SqlSchema,
+    query: &str,
+    now_micros: i64,
+    zone: &SessionZone,
+) -> Option<SqlValue> {
+    let mut host = EmptyHost { zone: zone.clone(), ..EmptyHost::new(now_micros) };
     let result = host.run(compiled, query, PROBE_LIMITS).ok()?;
     if host.is_volatile {
         return None;
@@ -309,6 +319,7 @@ pub(crate) fn evaluate_constant(
 struct EmptyHost {
     caller: SqlCaller,
     now_micros: i64,
+    zone: SessionZone,
     /// Whether the query has read data or randomness, so that its result is not a constant.
     is_volatile: bool,
 }
@@ -316,7 +327,7 @@ struct EmptyHost {
 impl EmptyHost {
     fn new(now_micros: i64) -> Self {
         let caller = SqlCaller { role: "postgres".to_owned(), claims: None, is_owner: true };
-        Self { caller, now_micros, is_volatile: false }
+        Self { caller, now_micros, zone: SessionZone::default(), is_volatile: false }
     }
 
     fn run(
@@ -326,7 +337,10 @@ impl EmptyHost {
         limits: SqlLimits,
     ) -> SqlResult<QueryResult> {
         let statement = SqlStatement::parse(query)?;
-        SqlSession::new(compiled.catalog(), self, limits).execute(&statement, &[])
+        let zone = self.zone.clone();
+        let mut session = SqlSession::new(compiled.catalog(), self, limits);
+        session.set_zone(zone);
+        session.execute(&statement, &[])
     }
 }
 

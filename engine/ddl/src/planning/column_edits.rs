@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{ChangeColumns, ColumnChange, SqlColumn, SqlColumnSource, SqlTableSchema};
-use aerodb_sql::SqlValue;
 use aerodb_sql::names::{apply_edits, list_row_references};
+use aerodb_sql::{SessionZone, SqlValue};
 
 use super::{CollectionChange, DefinitionPlan};
-use crate::derivation::validate::evaluate_constant;
+use crate::derivation::validate::evaluate_in_zone;
 use crate::model::api_bodies::read_json;
 use crate::model::column_edits::ColumnEdit;
 use crate::model::names::name_field;
@@ -115,6 +115,7 @@ pub(crate) struct EditedTable<'t> {
     pub(crate) wanted: &'t SqlTableSchema,
     pub(crate) compiled: &'t SqlSchema,
     pub(crate) now_micros: i64,
+    pub(crate) zone: &'t SessionZone,
     pub(crate) is_below_level_10: bool,
 }
 
@@ -171,7 +172,8 @@ impl EditedTable<'_> {
         if added.source() == SqlColumnSource::Plain {
             return Some((InitialValue::Null, Vec::new()));
         }
-        let evaluate = |query: String| evaluate_constant(self.compiled, &query, self.now_micros);
+        let evaluate =
+            |query: String| evaluate_in_zone(self.compiled, &query, self.now_micros, self.zone);
         let expression = format!("({})::{sql_type}", added.expression);
         let value = evaluate(format!("select {expression}"))?;
         if value.is_null() {

@@ -4,74 +4,111 @@
 //! Only the binder knows which strings are timestamps. It gets a draft of the statement in which
 //! each candidate ends in a different number of spaces, so that equal strings can be told apart.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use aerodb_sql::names::{apply_edits, quote_string};
 use aerodb_sql::{ExpressionContext, SessionZone, SqlResult, SqlType};
 
 use super::stored_state::StoredState;
-use super::{DefinitionError, StoredCatalog, run_guarded};
+use super::{StoredCatalog, plan_statements, run_guarded};
+use crate::commands::reader::DefinitionReader;
+use crate::commands::script::classify_script;
 use crate::syntax::cursor::exceed;
 use crate::syntax::tokens::{TokenKind, tokenize};
 
 /// The maximum number of candidates in one statement.
 const LOCAL_TIMES_MAX: usize = 1_000;
 
-/// A string literal that can be read as a local time.
+/// A string literal that can be read as a local time, or as an array or range with one.
 struct Candidate {
     bytes: Range<usize>,
     /// Its content in the draft.
     padded: String,
-    /// Its content in UTC.
-    resolved: String,
 }
 
-/// Rewrites one statement so that it means in UTC what it means in `zone`.
+/// Rewrites one statement so that it means in UTC what it means in the zone of `stored`.
 ///
 /// # Errors
 /// If it has too many local times.
-pub fn resolve_local_times(
-    stored: &StoredCatalog,
-    text: &str,
-    zone: &SessionZone,
-) -> SqlResult<String> {
-    let mut candidates = Vec::new();
-    for token in tokenize(text).iter().filter(|token| token.kind == TokenKind::Literal) {
-        let Ok(resolved) = zone.resolve_literal(&token.text, &SqlType::TimestampTz) else {
-            continue;
-        };
-        if resolved == token.text {
-            continue;
-        }
-        if candidates.len() == LOCAL_TIMES_MAX {
-            return Err(exceed("local_times_max", LOCAL_TIMES_MAX));
-        }
-        let padded = format!("{} {}", token.text.trim_end(), " ".repeat(candidates.len()));
-        let resolved = resolved.into_owned();
-        candidates.push(Candidate { bytes: token.offset..token.end, padded, resolved });
-    }
-    if candidates.is_empty() {
+pub fn resolve_local_times(stored: &StoredCatalog, text: &str) -> SqlResult<String> {
+    if stored.zone.is_utc() {
         return Ok(text.to_owned());
     }
-    let edits = candidates.iter().map(|it| (it.bytes.clone(), quote_string(&it.padded)));
-    let draft = apply_edits(text, edits.collect());
-    // Planning reports the error of an invalid statement.
-    let instants = run_guarded(|| list_instants(stored, &draft, &candidates)).unwrap_or_default();
-    candidates.retain(|candidate| instants.contains(&candidate.padded));
-    let edits = candidates.into_iter().map(|it| (it.bytes, quote_string(&it.resolved)));
-    Ok(apply_edits(text, edits.collect()))
+    let resolved = run_guarded(|| {
+        let mut reader = StoredState::load(stored)?.start_reader();
+        reader.origin = Some(0);
+        Ok(reader.resolve_local_times(text)?)
+    });
+    resolved.map_err(|failure| failure.error)
 }
 
-/// Applies `draft` to a copy of the definitions, and returns its `timestamptz` literals.
+/// Whether `text` adds a column in which existing rows get another value than they would in UTC.
+pub fn adds_local_value(stored: &StoredCatalog, text: &str) -> bool {
+    if stored.zone.is_utc() {
+        return false;
+    }
+    let list_changes = |catalog: &StoredCatalog| {
+        let statements = classify_script(text).ok()?;
+        let plan = plan_statements(catalog, &statements).ok()?;
+        Some(plan.collections.into_iter().map(|change| change.columns).collect::<Vec<_>>())
+    };
+    let in_utc = StoredCatalog { zone: SessionZone::default(), ..stored.clone() };
+    list_changes(stored) != list_changes(&in_utc)
+}
+
+fn has_local_time(literal: &str, zone: &SessionZone) -> bool {
+    let is_local = |text: &str| {
+        zone.resolve_literal(text, &SqlType::TimestampTz).is_ok_and(|resolved| resolved != text)
+    };
+    if literal.trim_start().starts_with(['{', '[', '(']) {
+        literal.split(['{', '[', '(', ',', '"', '\\', ')', ']', '}']).any(is_local)
+    } else {
+        is_local(literal)
+    }
+}
+
+impl DefinitionReader {
+    /// Like [`resolve_local_times`], for the next statement of this reader.
+    pub(crate) fn resolve_local_times(&mut self, text: &str) -> SqlResult<String> {
+        if self.zone.is_utc() {
+            return Ok(text.to_owned());
+        }
+        let mut candidates = Vec::new();
+        for token in tokenize(text).iter().filter(|token| token.kind == TokenKind::Literal) {
+            if !has_local_time(&token.text, &self.zone) {
+                continue;
+            }
+            if candidates.len() == LOCAL_TIMES_MAX {
+                return Err(exceed("local_times_max", LOCAL_TIMES_MAX));
+            }
+            let padded = format!("{} {}", token.text.trim_end(), " ".repeat(candidates.len()));
+            candidates.push(Candidate { bytes: token.offset..token.end, padded });
+        }
+        if candidates.is_empty() {
+            return Ok(text.to_owned());
+        }
+        self.spend(self.measure_model())?;
+        let padding = candidates.iter().map(|it| (it.bytes.clone(), quote_string(&it.padded)));
+        let draft = apply_edits(text, padding.collect());
+        // Planning reports the error of an invalid statement.
+        let types = list_instants(self.clone(), &draft, &candidates).unwrap_or_default();
+        let mut edits = Vec::new();
+        for Candidate { bytes, padded } in candidates {
+            let Some(literal_type) = types.get(&padded) else { continue };
+            let resolved = self.zone.resolve_literal(padded.trim_end(), literal_type)?;
+            edits.push((bytes, quote_string(&resolved)));
+        }
+        Ok(apply_edits(text, edits))
+    }
+}
+
+/// Applies `draft`, and returns the types of its literals that contain a `timestamptz`.
 fn list_instants(
-    stored: &StoredCatalog,
+    mut reader: DefinitionReader,
     draft: &str,
     candidates: &[Candidate],
-) -> Result<BTreeSet<String>, DefinitionError> {
-    let state = StoredState::load(stored)?;
-    let mut reader = state.start_reader();
-    reader.origin = Some(0);
+) -> SqlResult<BTreeMap<String, SqlType>> {
     reader.apply(draft)?;
     reader.collect_routines();
     let (model, compiled) = reader.compile_model()?;

@@ -25,7 +25,7 @@ pub(crate) mod table_changes;
 pub(crate) mod upgrade;
 
 use aerodb_proto::{ChangeColumns, NativeTable, Policy, SqlDefinitions, SqlNotice, SqlTableSchema};
-use aerodb_sql::{SqlError, contain_panics};
+use aerodb_sql::{SessionZone, SqlError, contain_panics};
 
 use crate::commands::reader::DefinitionReader;
 use crate::commands::script::{ScriptStatement, StatementKind};
@@ -54,6 +54,8 @@ pub struct StoredCatalog {
     /// The time that existing rows get in an added column with the default `now()`, in microseconds
     /// since 1970.
     pub now_micros: i64,
+    /// The time zone of the session whose statements are planned.
+    pub zone: SessionZone,
     /// What earlier plans have derived.
     pub cache: PlannerCache,
 }
@@ -229,7 +231,8 @@ pub fn apply_plan(stored: &StoredCatalog, plan: &DefinitionPlan) -> StoredCatalo
         collections.push(StoredCollection { name, table, has_integer_ids }.into());
     }
     let definitions = plan.definitions.as_ref().unwrap_or(&stored.definitions).clone();
-    StoredCatalog { definitions, collections, cache: stored.cache.clone(), ..*stored }
+    let zone = stored.zone.clone();
+    StoredCatalog { definitions, collections, zone, cache: stored.cache.clone(), ..*stored }
 }
 
 fn apply_statements<'s>(

@@ -4,11 +4,11 @@
 
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlForeignKey, SqlTableSchema};
-use aerodb_sql::SqlValue;
 use aerodb_sql::names::list_row_references;
+use aerodb_sql::{SessionZone, SqlValue};
 
 use super::column_edits::{InitialValue, InitialValues, follow_column};
-use crate::derivation::validate::evaluate_constant;
+use crate::derivation::validate::evaluate_in_zone;
 use crate::model::column_edits::ColumnEdit;
 use crate::model::{DefinitionModel, ModelTable, describe_key};
 use crate::rendering::{quote_always, quote_name};
@@ -31,6 +31,7 @@ pub(crate) struct ExistingRows<'t> {
     pub(crate) initial: Option<&'t InitialValues>,
     pub(crate) compiled: &'t SqlSchema,
     pub(crate) now_micros: i64,
+    pub(crate) zone: &'t SessionZone,
 }
 
 impl<'t> ExistingRows<'t> {
@@ -246,7 +247,7 @@ fn holds_for_new_columns(
         format!("select ({expression}) is not false from (select {}) {table}", values.join(", "));
     !values.is_empty()
         && matches!(
-            evaluate_constant(rows.compiled, &query, rows.now_micros),
+            evaluate_in_zone(rows.compiled, &query, rows.now_micros, rows.zone),
             Some(SqlValue::Bool(true))
         )
 }

@@ -159,6 +159,7 @@ impl<'s> StoredState<'s> {
         let mut reader = DefinitionReader::new(self.model.clone());
         reader.earlier = Some(self.derivation.clone());
         reader.compiled = Some(self.compiled.clone());
+        reader.zone = self.stored.zone.clone();
         reader
     }
 }

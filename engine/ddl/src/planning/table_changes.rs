@@ -162,6 +162,7 @@ impl<'c> TableComparison<'c> {
     ) {
         let compiled = self.compiled;
         let now_micros = self.old.stored.now_micros;
+        let zone = &self.old.stored.zone;
         let mut followed = None;
         let mut initial = None;
         if self.maps_columns() {
@@ -172,6 +173,7 @@ impl<'c> TableComparison<'c> {
                 wanted: record,
                 compiled,
                 now_micros,
+                zone,
                 is_below_level_10: self.old.stored.is_below_level_10,
             };
             let (columns, values) = edited.plan_columns();
@@ -188,7 +190,7 @@ impl<'c> TableComparison<'c> {
         let known = followed.as_ref().unwrap_or(stored);
         let from = TableVersion { model: &self.old.model, table: stored_table, record: known };
         let to = TableVersion { model: self.model, table, record };
-        let rows = ExistingRows { initial: initial.as_ref(), compiled, now_micros };
+        let rows = ExistingRows { initial: initial.as_ref(), compiled, now_micros, zone };
         let rewrite = describe_rewrite(key, from, to, rows);
         change.requires_empty = rewrite.or_else(|| self.unverified.get(key).cloned());
     }

@@ -348,8 +348,13 @@ impl QueryBinder<'_> {
     /// another type or cannot be resolved.
     fn resolve_literal(&mut self, literal: &RecordedLiteral) -> Option<()> {
         let inferred_type = literal.inferred_type.get()?;
-        if matches!(inferred_type.base(), SqlType::TimestampTz) {
-            self.recorder.as_mut()?.names.instant_literals.push(literal.text.clone());
+        let element = inferred_type.element().unwrap_or(inferred_type);
+        if matches!(
+            element.base(),
+            SqlType::TimestampTz | SqlType::Structured(crate::StructuredType::TimestampTzRange)
+        ) {
+            let typed = (literal.text.clone(), inferred_type.base());
+            self.recorder.as_mut()?.names.instant_literals.push(typed);
         }
         if *inferred_type == SqlType::RELATION {
             let name = QualifiedName::parse(&literal.text).ok()?;
@@ -357,7 +362,6 @@ impl QueryBinder<'_> {
             self.note_object(relation, NameForm::RelationLiteral, literal.position);
             return Some(());
         }
-        let element = inferred_type.element().unwrap_or(inferred_type);
         if !matches!(element, SqlType::Enum(_)) {
             return None;
         }

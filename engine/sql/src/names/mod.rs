@@ -43,8 +43,8 @@ pub struct BoundNames {
     pub(crate) other_calls: BTreeSet<ObjectKey>,
     /// Whether it uses more of the system catalog than `regclass` and `to_regclass`.
     pub needs_system_catalog: bool,
-    /// The string literals that are read as `timestamptz`.
-    pub instant_literals: Vec<String>,
+    /// The string literals that are read as `timestamptz`, `tstzrange` or an array of these.
+    pub instant_literals: Vec<(String, crate::SqlType)>,
 }
 
 /// One resolved name or literal.

@@ -108,6 +108,18 @@ pub(crate) fn is_local_literal(text: &str, target: &SqlType) -> bool {
 }
 
 impl SessionZone {
+    /// The request setting for a zone in the form that [`Self::of_connection`] reads.
+    pub const CONNECTION_SETTING: &str = "aerodb.connection_zone";
+
+    /// The zone for a connection's value of `TimeZone`, which can be an offset. Empty means UTC.
+    pub fn of_connection(name: &str) -> Self {
+        if name.is_empty() {
+            return Self::default();
+        }
+        let values = BTreeMap::from([("timezone".to_owned(), name.to_owned())]);
+        crate::ConnectionSettings::from_map(&values).zone()
+    }
+
     /// Finds a zone by its name, in any case. The database is bundled, so all nodes agree.
     pub fn find(name: &str) -> SqlResult<Self> {
         if name.eq_ignore_ascii_case("utc") {

@@ -155,7 +155,10 @@ pub(crate) fn execute_with_state(
         statement: None,
         is_step: state.is_some(),
     };
-    let zone = SessionZone::find(run.settings.get("timezone").map_or("UTC", String::as_str));
+    let zone = match run.settings.get(SessionZone::CONNECTION_SETTING) {
+        Some(name) => Ok(SessionZone::of_connection(name)),
+        None => SessionZone::find(run.settings.get("timezone").map_or("UTC", String::as_str)),
+    };
     let result = zone.map(|zone| execution.session.set_zone(zone));
     let result = result.and_then(|()| match &run.call {
         Some(call) => {

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use aerodb_api_postgres::session::{
     DefinitionService, PlannedDefinition, RewriteMode, StagedDefinitions,
 };
-use aerodb_ddl::{StepAction, creates_temporary_object, qualify_definition, resolve_local_times};
+use aerodb_ddl::{
+    StepAction, adds_local_value, creates_temporary_object, qualify_definition, resolve_local_times,
+};
 use aerodb_engine::StateView;
 use aerodb_engine::decide::CatalogPreview;
 use aerodb_engine::prepare::SystemWrite;
@@ -102,9 +104,10 @@ impl TransactionDefinitions {
         migrations::check_idle(&self.base)?;
 
         let mut catalog = stored::read_catalog(&self.view);
+        catalog.zone = zone.clone();
         let text =
             qualify_definition(&catalog, text, search_path).map_err(|it| convert_error(&it))?;
-        let text = resolve_local_times(&catalog, &text, zone).map_err(|it| convert_error(&it))?;
+        let text = resolve_local_times(&catalog, &text).map_err(|it| convert_error(&it))?;
         let mut block = BlockScript::default();
         for statement in script::split_statements(&text)? {
             // The client sent one statement, so errors in any of its parts belong to the first.
@@ -122,8 +125,12 @@ impl TransactionDefinitions {
         // These tables may also have become empty, which only the leader can tell.
         inputs.uncertain.clone_from(&inputs.populated);
         let plan = block.plan(&self.state, &self.view, &mut catalog, inputs)?;
-        let (planned, preview) =
-            PlannedTransaction::build_after(&self.state, self.take_preview()?, &plan.steps)?;
+        let (planned, preview) = PlannedTransaction::build_after(
+            &self.state,
+            self.take_preview()?,
+            &plan.steps,
+            zone.clone(),
+        )?;
 
         let operation = planned.operation.clone();
         self.has_written |= plan.steps.iter().any(|it| matches!(it.action, StepAction::Run(_)));
@@ -197,6 +204,7 @@ impl DefinitionService for ConnectionDefinitions {
         caller: &'a Caller,
         statement: &'a str,
         search_path: Vec<String>,
+        time_zone: String,
         mode: RewriteMode,
     ) -> BoxFuture<'a, Result<Vec<SqlNotice>, Problem>> {
         // The change must not stop halfway if the client disconnects.
@@ -205,6 +213,7 @@ impl DefinitionService for ConnectionDefinitions {
             caller.clone(),
             statement.to_owned(),
             search_path,
+            time_zone,
             mode,
         ));
         Box::pin(async { task.await.map_err(Problem::from_join_error)?.map_err(ensure_sqlstate) })
@@ -216,10 +225,11 @@ async fn rewrite_rows(
     state: &ApiState,
     caller: &Caller,
     text: &str,
+    time_zone: &str,
     mode: RewriteMode,
 ) -> Result<Vec<SqlNotice>, Problem> {
     if mode == RewriteMode::Batched {
-        return migrations::run_in_steps(state, caller, text).await;
+        return migrations::run_in_steps(state, caller, text, time_zone).await;
     }
     let message = "the statement exceeds the limits of one transaction, and has changed nothing: \
                    use a migration, or SET aerodb.batched_ddl = on to run it without atomicity";
@@ -233,13 +243,24 @@ async fn run_alone(
     caller: Caller,
     text: String,
     search_path: Vec<String>,
+    time_zone: String,
     mode: RewriteMode,
 ) -> Result<Vec<SqlNotice>, Problem> {
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
-    let catalog = stored::read_catalog(&view);
-    let qualify =
-        move || qualify_definition(&catalog, &text, &search_path).map_err(|it| convert_error(&it));
-    let text = run_planner(&state, &caller, qualify).await?;
+    let mut catalog = stored::read_catalog(&view);
+    catalog.zone = SessionZone::of_connection(&time_zone);
+    let resolve = move || -> Result<(String, bool), Problem> {
+        let text =
+            qualify_definition(&catalog, &text, &search_path).map_err(|it| convert_error(&it))?;
+        let text = resolve_local_times(&catalog, &text).map_err(|it| convert_error(&it))?;
+        let needs_zone = adds_local_value(&catalog, &text);
+        Ok((text, needs_zone))
+    };
+    let (text, needs_zone) = run_planner(&state, &caller, resolve).await?;
+    // Scripts are planned in UTC.
+    if needs_zone {
+        return rewrite_rows(&state, &caller, &text, &time_zone, mode).await;
+    }
 
     let planner_state = state.clone();
     let planner_caller = caller.clone();
@@ -251,12 +272,12 @@ async fn run_alone(
         Ok((script, _)) => Arc::new(script),
         Err(problem) if problem.sql().is_none() => return Err(problem),
         // The script planner refuses DDL that rewrites rows, which a migration supports.
-        Err(_) => return rewrite_rows(&state, &caller, &text, mode).await,
+        Err(_) => return rewrite_rows(&state, &caller, &text, &time_zone, mode).await,
     };
     // `Steps` is the atomic kind of transaction, for which the statement is too large.
     let transaction = match &script.transactions[..] {
         [only] if only.kind != TransactionKind::Steps => only,
-        _ => return rewrite_rows(&state, &caller, &text, mode).await,
+        _ => return rewrite_rows(&state, &caller, &text, &time_zone, mode).await,
     };
 
     let runner = ScriptRunner {

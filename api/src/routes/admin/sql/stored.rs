@@ -47,6 +47,7 @@ pub(in crate::routes) fn read_catalog(view: &StateView) -> StoredCatalog {
         is_below_level_9: view.feature_level() < proto::FEATURE_LEVEL_9,
         is_below_level_10: view.feature_level() < proto::FEATURE_LEVEL_10,
         now_micros: view.time_ms().cast_signed() * 1_000,
+        zone: Default::default(),
         cache: PLANNER_CACHE.clone(),
     }
 }

@@ -10,7 +10,7 @@ use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
 use aerodb_engine::decide::CatalogPreview;
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::sql::interpreter::{SqlState, sqlstate};
+use aerodb_engine::sql::interpreter::{SessionZone, SqlState, sqlstate};
 use aerodb_engine::view::QueryError;
 use aerodb_proto as proto;
 use proto::SqlStatementStep;
@@ -66,6 +66,7 @@ struct TransactionBuilder<'a> {
     latest: Option<(proto::ChangeCatalog, u64)>,
     /// The temporary column that the latest DDL step has added. It lasts until the next one.
     temporary: Option<&'a TemporaryColumn>,
+    zone: SessionZone,
 }
 
 impl<'a> TransactionBuilder<'a> {
@@ -73,10 +74,11 @@ impl<'a> TransactionBuilder<'a> {
         state: &'a ApiState,
         preview: CatalogPreview,
         steps: &'a [MigrationStep],
+        zone: SessionZone,
     ) -> Result<Self, Problem> {
         let mut planned = PlannedTransaction::default();
         planned.operation.catalog_revision = preview.view().catalog_revision();
-        let mut builder = Self { state, planned, preview, latest: None, temporary: None };
+        let mut builder = Self { state, planned, preview, latest: None, temporary: None, zone };
         steps.iter().try_for_each(|step| builder.add_step(step))?;
         Ok(builder)
     }
@@ -89,6 +91,7 @@ impl<'a> TransactionBuilder<'a> {
                     is_rewrite: *is_rewrite,
                     temporary: temporary.as_ref(),
                     former_temporary: std::mem::replace(&mut self.temporary, temporary.as_ref()),
+                    zone: self.zone.clone(),
                 };
                 if definitions.is_empty() {
                     return Ok(());
@@ -207,7 +210,7 @@ impl PlannedTransaction {
         steps: &[MigrationStep],
     ) -> Result<Self, Problem> {
         let preview = state.handle().preview_catalog(view.clone());
-        Ok(TransactionBuilder::build(state, preview, steps)?.planned)
+        Ok(TransactionBuilder::build(state, preview, steps, SessionZone::default())?.planned)
     }
 
     /// Builds steps that follow the changes of `preview`, and adds their own changes to it.
@@ -215,8 +218,9 @@ impl PlannedTransaction {
         state: &ApiState,
         preview: CatalogPreview,
         steps: &[MigrationStep],
+        zone: SessionZone,
     ) -> Result<(Self, CatalogPreview), Problem> {
-        let mut builder = TransactionBuilder::build(state, preview, steps)?;
+        let mut builder = TransactionBuilder::build(state, preview, steps, zone)?;
         builder.preview_latest()?;
         Ok((builder.planned, builder.preview))
     }

@@ -185,9 +185,16 @@ impl<'h> BlockHost<'h> {
         let block = Rc::new(block);
         let full = self.load_catalog()?;
         self.blocks.push(block.clone());
-        let result = SqlSession::new(&full, self, BLOCK_LIMITS).run_delegated(&block.body);
+        let result = self.open_session(&full).run_delegated(&block.body);
         self.blocks.pop();
         result
+    }
+
+    fn open_session<'s>(&'s mut self, catalog: &'s SqlCatalog) -> SqlSession<'s> {
+        let zone = self.reader.zone.clone();
+        let mut session = SqlSession::new(catalog, self, BLOCK_LIMITS);
+        session.set_zone(zone);
+        session
     }
 
     fn load_catalog(&mut self) -> SqlResult<Rc<SqlCatalog>> {
@@ -270,7 +277,7 @@ impl<'h> BlockHost<'h> {
         query: &BlockQuery<'_>,
         source: &str,
     ) -> SqlResult<QueryResult> {
-        let mut session = SqlSession::new(catalog, self, BLOCK_LIMITS);
+        let mut session = self.open_session(catalog);
         let result = query.run(&mut session, source);
         let steps = usize::try_from(session.meter().steps() / STEPS_PER_PLANNER_STEP);
         drop(session);
@@ -439,8 +446,9 @@ impl SqlHost for BlockHost<'_> {
                 self.catalog = None;
                 self.system_catalog = None;
                 self.sampled_rows.clear();
-                self.reader.apply(text).map_err(|error| classify_failure(error, text))?;
-                self.add_effect(text.to_owned())?;
+                let resolved = self.reader.resolve_local_times(text)?;
+                self.reader.apply(&resolved).map_err(|error| classify_failure(error, text))?;
+                self.add_effect(resolved)?;
             } else {
                 self.defer(vec![text.to_owned()])?;
             }

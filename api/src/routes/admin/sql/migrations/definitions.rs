@@ -13,6 +13,7 @@ use aerodb_ddl::{
 };
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemCollection;
+use aerodb_engine::sql::interpreter::SessionZone;
 use aerodb_engine::sql::{SQL_COLLECTION, quote_always};
 use aerodb_proto as proto;
 use serde_json::Value;
@@ -54,6 +55,7 @@ fn name_view_writes(view: &proto::SqlViewSource) -> String {
 /// The definitions as the statements so far have left them.
 fn read_catalog(view: &StateView, run: &RunState) -> StoredCatalog {
     let mut catalog = stored::read_catalog(view);
+    catalog.zone = SessionZone::of_connection(&run.time_zone);
     for stored in &mut catalog.definitions.views {
         if let Some(grantees) = run.withheld.get(&name_view(stored)) {
             stored.grantees.clone_from(grantees);
@@ -186,6 +188,7 @@ pub(in crate::routes::admin::sql) struct DefinitionStep<'s> {
     pub(in crate::routes::admin::sql) temporary: Option<&'s TemporaryColumn>,
     /// The one that the previous definitions have added.
     pub(in crate::routes::admin::sql) former_temporary: Option<&'s TemporaryColumn>,
+    pub(in crate::routes::admin::sql) zone: SessionZone,
 }
 
 impl DefinitionStep<'_> {
@@ -197,7 +200,7 @@ impl DefinitionStep<'_> {
         &self,
         view: &StateView,
     ) -> Result<DefinitionPlan, Problem> {
-        let catalog = stored::read_catalog(view);
+        let catalog = StoredCatalog { zone: self.zone.clone(), ..stored::read_catalog(view) };
         let script = self.statements.join("\n;\n");
         let statements = classify_script(&script).map_err(|error| convert_error(&error))?;
         let mut plan = plan_statements(&catalog, &statements)

@@ -250,7 +250,7 @@ pub(in crate::routes::admin) async fn change(
                     .applied
                     .iter()
                     .all(|it| it.version != file.version);
-            let result = runner.start(view, file.clone(), snapshot).await;
+            let result = runner.start(view, file.clone(), snapshot, "UTC").await;
             if is_new && !file.version.starts_with(records::PART_PREFIX) {
                 history.record(MigrationEvent::Started(&[file]), result.as_ref().err()).await;
             }

@@ -10,7 +10,8 @@ use aerodb_ddl::{
 use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
 use aerodb_engine::sql::interpreter::{
-    CodeFacts, CodeFeature, QualifiedName, SqlCatalog, SqlError, SqlResult, SqlState, sqlstate,
+    CodeFacts, CodeFeature, QualifiedName, SessionZone, SqlCatalog, SqlError, SqlResult, SqlState,
+    sqlstate,
 };
 use serde_json::Value;
 
@@ -137,8 +138,10 @@ pub(super) fn plan_start(
     caller: &Caller,
     view: &Arc<StateView>,
     file: &SqlMigrationFile,
+    zone: SessionZone,
 ) -> Result<MigrationPlan, Problem> {
     let mut cluster = SimulatedCluster::read(state, caller, view)?;
+    cluster.catalog.zone = zone;
     let before = cluster.catalog.clone();
     let mut plan = cluster.plan_file(file)?;
     let is_move =

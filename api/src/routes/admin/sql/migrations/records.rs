@@ -107,6 +107,9 @@ pub(super) struct RunState {
     pub(super) dropped_sequences: BTreeMap<String, i64>,
     /// The grantees of closed functions, by the checksum of their source.
     pub(super) withheld: BTreeMap<String, Vec<String>>,
+    /// The `TimeZone` of the connection that has started the migration. Empty means UTC.
+    #[serde(default)]
+    pub(super) time_zone: String,
     chunk_count: usize,
     #[serde(skip)]
     pub(super) revision: u64,
@@ -218,6 +221,7 @@ impl RunState {
         progress: MigrationProgress,
         plan: &MigrationPlan,
         sealing_key: Option<&VaultKey>,
+        time_zone: String,
     ) -> Result<SystemWrite, Problem> {
         let mut stored = serde_json::to_value(plan).map_err(Problem::internal)?;
         if let Some(key) = sealing_key {
@@ -234,7 +238,7 @@ impl RunState {
             write = write.put(&MIGRATIONS, &format!("plan-{chunk_count}"), &document)?;
             (rest, chunk_count) = (after, chunk_count + 1);
         }
-        let run = Self { progress, chunk_count, ..Self::default() };
+        let run = Self { progress, time_zone, chunk_count, ..Self::default() };
         Ok(write.insert(&MIGRATIONS, PROGRESS_ID, &encode(&run)?)?)
     }
 

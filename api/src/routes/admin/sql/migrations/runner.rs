@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use aerodb_ddl::{DefinitionPlan, RowSelection, StepAction};
 use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::sql::interpreter::{SqlState, TriggerMode, sqlstate};
+use aerodb_engine::sql::interpreter::{SessionZone, SqlState, TriggerMode, sqlstate};
 use aerodb_engine::sql::{quote_string, require_vault_key, to_failure};
 use aerodb_engine::{StateView, VaultKey};
 use aerodb_proto as proto;
@@ -78,6 +78,7 @@ impl MigrationRunner<'_> {
         mut view: Arc<StateView>,
         file: SqlMigrationFile,
         snapshot: String,
+        time_zone: &str,
     ) -> Result<Vec<String>, Problem> {
         let (checksum, mut attempts) = (compute_checksum(&file.sql), 0);
         let progress = MigrationProgress {
@@ -95,7 +96,7 @@ impl MigrationRunner<'_> {
             {
                 return Err(problem);
             }
-            match self.try_start(view, &file, progress.clone()).await {
+            match self.try_start(view, &file, progress.clone(), time_zone).await {
                 Ok(warnings) => return Ok(warnings),
                 Err(problem) => failure = Some(problem),
             }
@@ -111,10 +112,12 @@ impl MigrationRunner<'_> {
         view: Arc<StateView>,
         file: &SqlMigrationFile,
         mut progress: MigrationProgress,
+        time_zone: &str,
     ) -> Result<Vec<String>, Problem> {
         let (state, caller) = (self.state.clone(), self.caller.clone());
         let (planned, sql, file) = (view.clone(), &file.sql, file.clone());
-        let plan = move || planning::plan_start(&state, &caller, &planned, &file);
+        let zone = SessionZone::of_connection(time_zone);
+        let plan = move || planning::plan_start(&state, &caller, &planned, &file, zone);
         let plan = Arc::new(run_planner(self.state, self.caller, plan).await?);
         let warnings = match self.apply_atomically(&view, &plan, &progress).await? {
             AtomicOutcome::Applied(warnings) => return Ok(warnings),
@@ -126,9 +129,9 @@ impl MigrationRunner<'_> {
         let key = self.find_sealing_key(&view, sql)?;
         progress.step_count = plan.script.steps.len();
         progress.affected = plan.affected.iter().cloned().collect();
+        let creation = RunState::create(progress, &plan, key, time_zone.to_owned())?;
         // The ledger's condition fails if another client has applied a file since the view.
-        self.submit(MigrationLedger::read(&view)?.save(RunState::create(progress, &plan, key)?)?)
-            .await?;
+        self.submit(MigrationLedger::read(&view)?.save(creation)?).await?;
         Ok(warnings)
     }
 
@@ -221,7 +224,7 @@ impl MigrationRunner<'_> {
                 return self.define(current, "sql_defined", Vec::new(), plan_step).await.map(drop);
             }
             StepAction::Run(statements) => {
-                let sql = proto::RunSql { statements, ..Default::default() };
+                let sql = build_request(run, statements);
                 let mut texts = sql.statements.iter();
                 let has_inserts =
                     texts.any(|it| it.get(..6).is_some_and(|it| it.eq_ignore_ascii_case("insert")));
@@ -347,8 +350,8 @@ impl MigrationRunner<'_> {
             let detail = describe_for_audit(&next.progress);
             write = with_audit_entry(write, self.caller, "sql_executed", "sql", detail)?;
         }
-        let sql =
-            proto::RunSql { statements, settings: mode.list_settings(), ..Default::default() };
+        let mut sql = build_request(&next, statements);
+        sql.settings.extend(mode.list_settings());
         let command = proto::Command {
             op: Some(Op::RunSql(sql)),
             skips_triggers: mode != TriggerMode::Origin,
@@ -429,7 +432,7 @@ impl MigrationRunner<'_> {
         let RowSelection { table, alias, key, .. } = rows;
         let key = key.as_deref().unwrap_or("'unknown'");
         let query = format!("select {key}::text from {table} {alias} where {condition} limit 1");
-        match self.query_string(query).await? {
+        match fetch_string(self.state, self.caller, build_request(run, vec![query])).await? {
             Some(found) => Err(sql_problem(sqlstate, format!("{message} (key {found})"))),
             None => self.submit(next.save()?).await,
         }
@@ -510,6 +513,23 @@ pub(in crate::routes::admin::sql) async fn query_string(
     query: String,
 ) -> Result<Option<String>, Problem> {
     let sql = proto::RunSql { statements: vec![query], ..Default::default() };
+    fetch_string(state, caller, sql).await
+}
+
+/// The request for `statements` in the time zone of `run`.
+fn build_request(run: &RunState, statements: Vec<String>) -> proto::RunSql {
+    let mut sql = proto::RunSql { statements, ..Default::default() };
+    if !SessionZone::of_connection(&run.time_zone).is_utc() {
+        sql.settings.insert(SessionZone::CONNECTION_SETTING.to_owned(), run.time_zone.clone());
+    }
+    sql
+}
+
+async fn fetch_string(
+    state: &ApiState,
+    caller: &Caller,
+    sql: proto::RunSql,
+) -> Result<Option<String>, Problem> {
     let request = SqlRequest { mode: SqlMode::ReadOnly, ..SqlRequest::new(sql) };
     let outcome = run_sql(state, caller, request).await?;
     let json = outcome.results.results.first().map_or(&b"[]"[..], |set| &set.json[..]);

@@ -93,6 +93,7 @@ impl MigrationRunner<'_> {
                 is_rewrite: false,
                 temporary: None,
                 former_temporary: None,
+                zone: Default::default(),
             };
             changes::list_changes(&state, &snapshot, &step.plan(&snapshot)?)
         };

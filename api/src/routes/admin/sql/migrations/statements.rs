@@ -22,6 +22,7 @@ pub(in crate::routes::admin::sql) async fn run_in_steps(
     state: &ApiState,
     caller: &Caller,
     statement: &str,
+    time_zone: &str,
 ) -> Result<Vec<proto::SqlNotice>, Problem> {
     let id = rand::random::<u32>();
     let version = format!("{SCRIPT_PREFIX}{id:08x}");
@@ -36,7 +37,7 @@ pub(in crate::routes::admin::sql) async fn run_in_steps(
     };
 
     let runner = MigrationRunner { state, caller };
-    let result = runner.run_to_end(file, snapshot.clone()).await;
+    let result = runner.run_to_end(file, snapshot.clone(), time_zone).await;
     if let Err(problem) = &result {
         // If the migration cannot be abandoned, keep its snapshot so that it can be reverted.
         runner.abandon(&version).await?;
@@ -59,10 +60,15 @@ fn report_unfinished(problem: &Problem) -> Problem {
 }
 
 impl MigrationRunner<'_> {
-    async fn run_to_end(&self, file: SqlMigrationFile, snapshot: String) -> Result<(), Problem> {
+    async fn run_to_end(
+        &self,
+        file: SqlMigrationFile,
+        snapshot: String,
+        time_zone: &str,
+    ) -> Result<(), Problem> {
         let version = file.version.clone();
         let (view, _) = self.state.read(self.caller, ReadConsistency::Linearizable).await?;
-        self.start(view, file, snapshot).await?;
+        self.start(view, file, snapshot, time_zone).await?;
         loop {
             self.advance(&version).await?;
             match self.read_current(&version).await?.map(|it| it.run.progress.phase) {

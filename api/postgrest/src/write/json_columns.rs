@@ -1,42 +1,56 @@
-//! Keeps the text that a request sends for a `json` column, which parsing the body loses.
+//! Keeps the text that a request sends for `json` values, which parsing the body loses.
 
 use std::collections::BTreeMap;
 
 use aerodb_engine::json::Value;
-use aerodb_proto::SqlTableSchema;
+use aerodb_engine::sql::interpreter::{SqlTable, SqlType};
 use serde_json::value::RawValue;
 
-type SentRow<'t> = BTreeMap<String, &'t RawValue>;
-
-/// Gives the `json` columns in `body` their spelling in `text`, from which it was parsed. Returns
-/// whether the table has such a column.
-pub(super) fn restore_json_text(table: &SqlTableSchema, text: &[u8], body: &mut Value) -> bool {
-    let columns = table.columns.iter().filter(|column| column.sql_type == "json");
-    let names: Vec<&str> = columns.map(|column| column.name.as_str()).collect();
-    if names.is_empty() {
+/// Gives the `json` values in `body` their spelling in `text`, from which it was parsed. Returns
+/// whether a column of the table can have such values.
+pub(super) fn restore_json_text(table: &SqlTable, text: &[u8], body: &mut Value) -> bool {
+    let columns = table.definition.columns.iter().filter(|it| it.column_type.holds(&SqlType::Json));
+    let fields: Vec<_> = columns.map(|it| (it.name.clone(), it.column_type.clone())).collect();
+    if fields.is_empty() {
         return false;
     }
     if let Value::Array(rows) = body {
         let sent: Vec<&RawValue> = serde_json::from_slice(text).unwrap_or_default();
         for (row, sent) in rows.iter_mut().zip(sent) {
-            restore_row(&names, sent.get().as_bytes(), row);
+            restore_row(&fields, sent.get().as_bytes(), row);
         }
     } else {
-        restore_row(&names, text, body);
+        restore_row(&fields, text, body);
     }
     true
 }
 
-fn restore_row(names: &[&str], text: &[u8], row: &mut Value) {
+fn restore_row(fields: &[(String, SqlType)], text: &[u8], row: &mut Value) {
     let Value::Object(members) = row else { return };
-    let sent: SentRow<'_> = serde_json::from_slice(text).unwrap_or_default();
+    let sent: BTreeMap<String, &RawValue> = serde_json::from_slice(text).unwrap_or_default();
     for (name, value) in members {
-        // PostgreSQL's `json_to_record` decodes a string and quotes it again.
-        if names.contains(&name.as_str())
-            && value.as_str().is_none()
+        if let Some((_, field_type)) = fields.iter().find(|field| field.0 == *name)
             && let Some(written) = sent.get(name.as_str())
         {
-            value.keep_spelling(written.get());
+            restore_value(field_type, written.get(), value);
         }
+    }
+}
+
+fn restore_value(value_type: &SqlType, text: &str, value: &mut Value) {
+    match value_type {
+        // PostgreSQL's `json_to_record` decodes a string and quotes it again.
+        SqlType::Json if value.as_str().is_none() => value.keep_spelling(text),
+        SqlType::Row(row) => restore_row(row.fields(), text.as_bytes(), value),
+        SqlType::Array(element) if element.holds(&SqlType::Json) => {
+            let Value::Array(items) = value else { return };
+            let sent: Vec<&RawValue> = serde_json::from_str(text).unwrap_or_default();
+            for (item, sent) in items.iter_mut().zip(sent) {
+                let is_dimension = matches!(item, Value::Array(_)) && **element != SqlType::Json;
+                let item_type = if is_dimension { value_type } else { element.as_ref() };
+                restore_value(item_type, sent.get(), item);
+            }
+        }
+        _ => {}
     }
 }

@@ -105,7 +105,11 @@ impl<'a> RowWrite<'a> {
             check_sql_columns(collection, table, query.columns.as_deref(), &body)?;
         }
         let keeps_json_text = state.feature_level() >= proto::FEATURE_LEVEL_10
-            && table.is_some_and(|table| restore_json_text(table, &text, &mut body));
+            && table.is_some()
+            && catalog
+                .get(collection)
+                .and_then(|found| catalog.sql().table(found.id))
+                .is_some_and(|mapped| restore_json_text(&mapped.table, &text, &mut body));
         let sql_key = table.map(|table| table.primary_key.clone());
         drop(catalog);
         query.items = with_own_count(std::mem::take(&mut query.items), &types);

@@ -139,3 +139,24 @@ async fn a_seed_in_replica_mode_fires_triggers_that_are_always_enabled() -> Resu
     assert_eq!(cluster.client(1).query_rows("select team from history").await?, json!([["red"]]));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_seed_in_replica_mode_empties_parents_before_children() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    // The padding puts the deletions into separate transactions.
+    let padding = " ".repeat(10_000);
+    let seed = format!(
+        "-- aerodb:no-transaction
+        create table shelves (id int primary key);
+        create table jars (shelf int references shelves on delete cascade);
+        insert into shelves values (1);
+        insert into jars values (1);
+        set session_replication_role = replica;
+        delete from shelves;
+        delete from {padding} jars;"
+    );
+    let (is_applied, messages) = apply_seed(&cluster, &seed).await?;
+    ensure!(is_applied, "{messages}");
+    assert_eq!(cluster.client(1).query_rows("select id from shelves").await?, json!([]));
+    Ok(())
+}

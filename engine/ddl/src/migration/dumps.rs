@@ -5,10 +5,10 @@
 //! - Rows of Supabase's internal tables, such as `auth.sessions`, are skipped.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_sql::names::quote_string;
-use aerodb_sql::{SourcePosition, SqlError, SqlResult, sqlstate};
+use aerodb_sql::{SourcePosition, SqlError, SqlResult, TriggerState, sqlstate};
 
 use crate::commands::script::{ScriptStatement, StatementKind};
 use crate::derivation::foreign_keys::has_reference;
@@ -265,6 +265,42 @@ fn read_switch(statement: &ScriptStatement<'_>) -> Option<(bool, bool)> {
         "replica" => Some((true, is_local)),
         "origin" | "local" | "default" => Some((false, is_local)),
         _ => None,
+    }
+}
+
+/// The table of a `DELETE` without a condition.
+fn read_emptied_table(statement: &ScriptStatement<'_>) -> Option<ObjectKey> {
+    let tokens = statement.command.starts_with("DELETE").then(|| tokenize(statement.text))?;
+    let mut cursor = StatementCursor::new(statement.text, &tokens);
+    cursor.expect("delete from").ok()?;
+    let table = cursor.read_key().ok()?;
+    cursor.is_done().then_some(table)
+}
+
+/// Reorders consecutive statements that empty tables in `replica` mode, so that referencing tables
+/// come first. No reference then dangles if a large file commits between them.
+pub(super) fn order_deletions(model: &DefinitionModel, statements: &mut [ScriptStatement<'_>]) {
+    /// The most statements that are ordered together.
+    const DELETIONS_MAX: usize = 256;
+
+    // A trigger that fires in this mode could observe the order.
+    let mut triggers = model.triggers.values().flatten().chain(&model.service_triggers);
+    if triggers.any(|source| TriggerState::read_marker(source) != TriggerState::Origin) {
+        return;
+    }
+    let mut emptied: Vec<_> = statements.iter().map(read_emptied_table).collect();
+    for start in 0..statements.len() {
+        let pending: Vec<&ObjectKey> =
+            emptied[start..].iter().take(DELETIONS_MAX).map_while(Option::as_ref).collect();
+        let mut referenced: BTreeSet<&ObjectKey> = BTreeSet::new();
+        for &key in &pending {
+            let Some(table) = model.tables.get(key) else { continue };
+            let targets = table.foreign_keys.iter().map(|foreign| &foreign.table);
+            referenced.extend(targets.filter(|target| *target != key));
+        }
+        let next = start + pending.iter().position(|key| !referenced.contains(key)).unwrap_or(0);
+        statements[start..=next].rotate_right(1);
+        emptied[start..=next].rotate_right(1);
     }
 }
 

@@ -322,8 +322,12 @@ impl MigrationPlanner<'_, '_> {
     fn plan_load(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
         let (drops, additions) = dumps::list_postponed_keys(&stored.model, group);
+        let mut ordered = group.to_vec();
+        if !self.inputs.is_transaction {
+            dumps::order_deletions(&stored.model, &mut ordered);
+        }
         self.plan_key_statements(&drops, group[0].position)?;
-        self.plan_data(group)?;
+        self.plan_data(&ordered)?;
         self.plan_key_statements(&additions, group[0].position)
     }
 

@@ -125,9 +125,7 @@ impl OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> Result<(), HostError> {
         let KeyTask { change, key, value, .. } = task;
-        if (self.is_replica && task.is_suspended())
-            || self.is_deferred(key.referencing.collection(), &key.name, task.removal())
-        {
+        if self.is_deferred(key.referencing.collection(), &key.name, task.removal()) {
             self.writer.overlay.sql.deferred.add(change);
             return Ok(());
         }
@@ -143,6 +141,10 @@ impl OverlayHost<'_, '_> {
             self.find_rows(&key.referencing, value, 1, meter)?.pop()
         };
         let Some(referrer) = referrer else { return Ok(()) };
+        if self.is_replica && task.is_suspended() {
+            self.writer.overlay.sql.deferred.add(change);
+            return Ok(());
+        }
         self.writer.overlay.await_row(key.referencing.collection(), &referrer, LockMode::RowShare);
         Err(match self.find_native_refusal(task, &referrer) {
             Some(refusal) => HostError::Request(refusal),

@@ -8,6 +8,7 @@ use aerodb_sql::{ErrorKind, SqlError, SqlResult, sqlstate};
 
 use super::event_commands::TableCreation;
 use super::reader::{DefinitionReader, read_owner};
+use crate::model::event_triggers::{ALWAYS_TAG, fires_always};
 use crate::model::names::is_app_schema;
 use crate::model::{choose_name, describe_key};
 use crate::rendering::quote_key;
@@ -25,21 +26,9 @@ const TABLE_TAGS: [&str; 3] = [CREATE_TABLE, CREATE_TABLE_AS, "SELECT INTO"];
 const SUPPORTED_EVENTS: &str = "Use ON ddl_command_end WHEN TAG IN ('CREATE TABLE', 'CREATE TABLE \
     AS'). For other commands, run the function's statements in each migration.";
 
-/// The entry of a trigger's stored tags that records `ENABLE ALWAYS`. No command has this tag.
-const ALWAYS_TAG: &str = "ENABLE ALWAYS";
 /// Replaces the first word of a `CREATE TABLE` in replica mode. The mode has to be in its text,
 /// because each step of a migration is planned again from that alone.
 const REPLICA_CREATE: &str = "create /* aerodb: replica */";
-
-/// Whether `trigger` also fires in replica mode.
-pub(crate) fn fires_always(trigger: &SqlEventTrigger) -> bool {
-    trigger.tags.iter().any(|tag| tag == ALWAYS_TAG)
-}
-
-/// The tags of `WHEN TAG IN`.
-pub(crate) fn list_command_tags(trigger: &SqlEventTrigger) -> Vec<String> {
-    trigger.tags.iter().filter(|tag| *tag != ALWAYS_TAG).cloned().collect()
-}
 
 /// If `text` creates a table, makes it fire only the triggers that are always enabled.
 pub(crate) fn mark_as_replica(text: &mut String) {

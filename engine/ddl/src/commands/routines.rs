@@ -44,7 +44,7 @@ const STEPS_PER_VIEW: usize = 4;
 
 impl DefinitionReader {
     /// Estimates the cost of one pass over all definitions, in steps of the planning budget.
-    pub(crate) fn measure_model(&self) -> usize {
+    pub(super) fn measure_model(&self) -> usize {
         let model = &self.model;
         let policies = model.tables.values().flat_map(|table| &table.policies);
         let conditions = policies.chain(&model.file_policies).flat_map(|it| [&it.using, &it.check]);

@@ -15,7 +15,7 @@ use settings::{CLIENT_HISTORY, POSTGRES_RULES_ON};
 pub(crate) use aerodb_sql::names::{quote_always, quote_key, quote_name, quote_string};
 pub(crate) use comments::{RoutineHead, render_comment, render_comment_target};
 
-use crate::commands::event_triggers::{fires_always, list_command_tags};
+use crate::model::event_triggers::{fires_always, list_command_tags};
 use crate::model::publications::PUBLICATION;
 use crate::model::table_parts::{ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
 use crate::model::view_grants::list_view_grants;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use aerodb_sql::{SqlValue, TriggerState};
 
-use crate::commands::event_triggers::{fires_always, list_command_tags};
+use crate::model::event_triggers::{fires_always, list_command_tags};
 use crate::syntax::triggers::RULE_PREFIX;
 use crate::system_catalog::objects::{RelationEntry, derive_oid};
 use crate::system_catalog::printing::TextKind;

@@ -8,7 +8,6 @@ use aerodb_sql::{ErrorKind, SqlError, SqlResult, sqlstate};
 
 use super::event_commands::TableCreation;
 use super::reader::{DefinitionReader, read_owner};
-use crate::model::event_triggers::{ALWAYS_TAG, fires_always};
 use crate::model::names::is_app_schema;
 use crate::model::{choose_name, describe_key};
 use crate::rendering::quote_key;
@@ -92,6 +91,7 @@ impl DefinitionReader {
             function_name,
             tags,
             is_disabled: false,
+            fires_always: false,
         });
         triggers.sort_by(|left, right| left.name.cmp(&right.name));
         Ok(())
@@ -106,10 +106,7 @@ impl DefinitionReader {
         if let Some(state) = cursor.eat_any(&["disable", "enable always", "enable"]) {
             let trigger = &mut self.model.event_triggers[position];
             trigger.is_disabled = state == "disable";
-            trigger.tags.retain(|tag| tag != ALWAYS_TAG);
-            if state == "enable always" {
-                trigger.tags.push(ALWAYS_TAG.to_owned());
-            }
+            trigger.fires_always = state == "enable always";
         } else if cursor.eat("rename to") {
             let name = cursor.read_name()?;
             self.require_new_event_trigger(&name)?;
@@ -192,7 +189,7 @@ impl DefinitionReader {
         creation.add_subcommands(&self.model, &self.copied_parts);
         let is_replica = self.is_replica || text.starts_with(REPLICA_CREATE);
         for trigger in self.model.event_triggers.clone() {
-            let is_enabled = if is_replica { fires_always(&trigger) } else { !trigger.is_disabled };
+            let is_enabled = if is_replica { trigger.fires_always } else { !trigger.is_disabled };
             if is_enabled && trigger.tags.iter().any(|tag| tag == creation.tag) {
                 self.run_event_function(&function_key(&trigger), &creation)?;
             }

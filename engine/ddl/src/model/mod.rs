@@ -16,7 +16,6 @@ pub(crate) mod column_grants;
 pub(crate) mod columns;
 pub(crate) mod composite_types;
 mod copy_on_write;
-pub(crate) mod event_triggers;
 pub(crate) mod extensions;
 mod identities;
 mod identity_changes;

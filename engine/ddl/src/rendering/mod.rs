@@ -15,7 +15,6 @@ use settings::{CLIENT_HISTORY, POSTGRES_RULES_ON};
 pub(crate) use aerodb_sql::names::{quote_always, quote_key, quote_name, quote_string};
 pub(crate) use comments::{RoutineHead, render_comment, render_comment_target};
 
-use crate::model::event_triggers::{fires_always, list_command_tags};
 use crate::model::publications::PUBLICATION;
 use crate::model::table_parts::{ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
 use crate::model::view_grants::list_view_grants;
@@ -86,7 +85,7 @@ pub fn render_definitions_file(definitions: &SqlDefinitions) -> String {
 
 pub(crate) fn render_event_trigger(trigger: &aerodb_proto::SqlEventTrigger) -> Vec<String> {
     let name = quote_name(&trigger.name);
-    let tags: Vec<_> = list_command_tags(trigger).iter().map(|tag| quote_string(tag)).collect();
+    let tags: Vec<_> = trigger.tags.iter().map(|tag| quote_string(tag)).collect();
     let function = quote_key(&(trigger.function_schema.clone(), trigger.function_name.clone()));
     let mut statements = vec![format!(
         "create event trigger {name} on ddl_command_end when tag in ({})\n  \
@@ -95,7 +94,7 @@ pub(crate) fn render_event_trigger(trigger: &aerodb_proto::SqlEventTrigger) -> V
     )];
     if trigger.is_disabled {
         statements.push(format!("alter event trigger {name} disable"));
-    } else if fires_always(trigger) {
+    } else if trigger.fires_always {
         statements.push(format!("alter event trigger {name} enable always"));
     }
     statements

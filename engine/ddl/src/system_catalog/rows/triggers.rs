@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use aerodb_sql::{SqlValue, TriggerState};
 
-use crate::model::event_triggers::{fires_always, list_command_tags};
 use crate::syntax::triggers::RULE_PREFIX;
 use crate::system_catalog::objects::{RelationEntry, derive_oid};
 use crate::system_catalog::printing::TextKind;
@@ -80,13 +79,13 @@ pub(super) fn add_standard_triggers(
 pub(super) fn add_event_triggers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for trigger in &catalog.model.event_triggers {
         let function = (trigger.function_schema.clone(), trigger.function_name.clone());
-        let enabled_code = if fires_always(trigger) { "A" } else { "O" };
+        let enabled_code = if trigger.fires_always { "A" } else { "O" };
         add_row!(rows, {
             oid: derive_oid(&["event trigger", &trigger.name]),
             evtname: &trigger.name,
             evtfoid: catalog.find_trigger_function(&function),
             evtenabled: if trigger.is_disabled { "D" } else { enabled_code },
-            evttags: list_command_tags(trigger),
+            evttags: trigger.tags.clone(),
         });
     }
 }

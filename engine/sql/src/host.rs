@@ -458,6 +458,21 @@ pub trait SqlHost {
         Ok(None)
     }
 
+    /// Marks the writes that are visible now.
+    fn mark_snapshot(&self) -> crate::SnapshotMark {
+        crate::SnapshotMark::default()
+    }
+
+    /// The visible writes of other transactions to `table` after `revision`.
+    fn read_concurrent_writes(
+        &mut self,
+        _table: &SqlTable,
+        _revision: u64,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<crate::ConcurrentWrites> {
+        Ok(crate::ConcurrentWrites::Nothing)
+    }
+
     /// Whether the transaction stays open after this call, concurrently with other writes.
     fn is_interactive(&self) -> bool {
         false

@@ -67,7 +67,10 @@ pub use host::{
 pub use host::{ChannelMessage, CronChange, CronJobKey, FieldUse, NewJob, SecretChange};
 pub use host::{CompiledJsonSchema, ScanCursor, ScanFunction, ScanPath, ScanTest, TableSample};
 pub use limits::{ConversionCharge, SqlLimits, SqlMeter, limit_conversion};
-pub use locks::{AdvisoryKey, LockCall, LockMode, LockPolicy, LockScope, RowVersion};
+pub use locks::{
+    AdvisoryKey, ConcurrentWrites, LockCall, LockMode, LockPolicy, LockScope, RowVersion,
+    SnapshotMark,
+};
 pub use memory_pool::{MemoryLease, with_memory_pool};
 pub use prepared::PreparedStatement;
 pub use profile::{OperatorWork, ProfileEntry, QueryProfile};

@@ -44,6 +44,70 @@ pub(crate) struct CursorPlan {
     pub(crate) writes_while_reading: bool,
 }
 
+impl CursorPlan {
+    /// Whether each row of the source depends on nothing but one row of one table.
+    pub(crate) fn reads_single_rows(&self) -> bool {
+        self.source.clone().find_cursor_scan().is_some()
+            && !can_contain(&self.source, can_read_tables)
+            && !self.saved.values().any(can_read_tables)
+    }
+
+    /// The scans of the source, including those of its subqueries.
+    pub(crate) fn list_scans(&self) -> Vec<&ScanPlan> {
+        let mut scans = Vec::new();
+        let mut nodes = vec![&self.source];
+        let mut exprs: Vec<&BoundExpr> = self.saved.values().collect();
+        let mut visited = BTreeSet::new();
+        loop {
+            while let Some(expr) = exprs.pop() {
+                exprs.extend(&expr.operands);
+                if let ExprKind::Subquery(subquery) | ExprKind::Exists(subquery) = &expr.kind
+                    && visited.insert(subquery.0.buffer)
+                {
+                    nodes.push(&subquery.0.plan);
+                    exprs.push(&subquery.0.output);
+                }
+            }
+            let Some(node) = nodes.pop() else { return scans };
+            if let PlanNode::Scan(scan) = node {
+                scans.push(&**scan);
+            }
+            nodes.extend(node.list_inputs());
+            exprs.extend(node.list_exprs());
+        }
+    }
+
+    /// Scans the table that `call` locks, with the conditions that depend only on its own row.
+    pub(crate) fn isolate_locked_table(&self, call: &BoundExpr) -> Option<PlanNode> {
+        let mut nodes = vec![&self.source];
+        while let Some(node) = nodes.pop() {
+            if let PlanNode::Filter(input, conditions) = node
+                && let PlanNode::Scan(scan) = &**input
+                && scan.is_locked_by(call)
+            {
+                let slots = scan.base..=scan.key_slot();
+                let mut conditions = conditions.clone();
+                conditions.retain(|it| {
+                    !it.is_volatile()
+                        && !can_read_tables(it)
+                        && !it.reads(|slot| !slots.contains(&slot))
+                });
+                return Some(PlanNode::Filter(input.clone(), conditions));
+            }
+            // Outside a definer view, the errors of its conditions could reveal hidden values.
+            if !matches!(node, PlanNode::Barrier(_)) {
+                nodes.extend(node.list_inputs());
+            }
+        }
+        None
+    }
+}
+
+/// Whether `expr` can read tables in the snapshot of its statement.
+fn can_read_tables(expr: &BoundExpr) -> bool {
+    expr.any(&mut |kind| needs_statement(kind) && !matches!(kind, ExprKind::Store(_)))
+}
+
 impl PlanNode {
     /// The scan of a cursor's source, unless the source joins several relations.
     pub(crate) fn find_cursor_scan(&mut self) -> Option<&mut ScanPlan> {
@@ -64,6 +128,15 @@ impl PlanNode {
 }
 
 impl ScanPlan {
+    fn key_slot(&self) -> usize {
+        self.base + self.table.width()
+    }
+
+    /// Whether `call`, one of [`CursorPlan::locks`], locks the rows of this scan.
+    pub(crate) fn is_locked_by(&self, call: &BoundExpr) -> bool {
+        call.operands.iter().any(|it| it.as_slot() == Some(self.key_slot()))
+    }
+
     /// The conditions that look up `row` by its primary key, if that consists of simple types.
     pub(crate) fn build_row_lookup(&self, row: &[SqlValue]) -> Option<Vec<ConditionPlan>> {
         let key = self.table.definition.indexes.iter().find(|it| it.kind == IndexKind::Primary)?;

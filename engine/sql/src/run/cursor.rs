@@ -2,7 +2,8 @@
 //! SQL cursors, PL/pgSQL cursors and `FOR` loops all use this.
 //!
 //! A row can change before the cursor locks it. As in PostgreSQL, it is then skipped if this
-//! transaction has changed it, and otherwise read and tested again.
+//! transaction has changed it, and otherwise read and tested again. The snapshot of the opening is
+//! gone by then, so a fetch whose result depends on it fails with `40001`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +12,10 @@ use super::{QueryFrame, ReadResult, RowList, count_row_bytes};
 use crate::bind::cursor_plan::{CursorPlan, CursorStage};
 use crate::catalog::SearchPath;
 use crate::plan::{BoundExpr, BoundQuery, PlanNode};
-use crate::{LockPolicy, QueryResult, RowVersion, SqlResult, SqlSession, SqlValue};
+use crate::{
+    ConcurrentWrites, LockMode, LockPolicy, QueryResult, RowVersion, SnapshotMark, SqlError,
+    SqlResult, SqlSession, SqlValue, sqlstate,
+};
 
 const EARLY_EFFECTS_WARNING: &str = "a cursor or loop has run side effects or taken locks before \
     their rows were fetched: move them to the outermost SELECT";
@@ -71,6 +75,9 @@ pub(super) struct CursorProgress {
     has_source_effects: bool,
     /// The role that has opened the cursor, and whose policies apply to its rows.
     role: String,
+    opened_at: SnapshotMark,
+    /// Up to this revision, no other transaction has changed a primary key of a locked table.
+    traced_revision: u64,
 }
 
 impl CursorProgress {
@@ -110,6 +117,14 @@ enum LockOutcome {
     /// The frame now has a newer version of the row.
     Replaced,
     Skipped,
+}
+
+fn report_concurrent_update() -> SqlError {
+    error!(
+        sqlstate::SERIALIZATION_FAILURE,
+        "could not serialize access due to concurrent update of a cursor's rows: retry the \
+         transaction"
+    )
 }
 
 fn create_frame<'p>(
@@ -177,7 +192,10 @@ impl SqlSession<'_> {
         if limit.is_some_and(|limit| limit <= first_fetch_rows) {
             return Ok(None);
         }
+        let opened_at = self.host.mark_snapshot();
         let mut progress = CursorProgress {
+            opened_at,
+            traced_revision: opened_at.revision,
             rows_to_skip: offset,
             rows_left: limit,
             role: self.current_role().to_owned(),
@@ -235,22 +253,27 @@ impl SqlSession<'_> {
         source: &PlanNode,
         limit: Option<usize>,
     ) -> SqlResult<Vec<SourceRow>> {
-        if run.progress.has_source_effects {
+        self.check_rereadable(run.progress)?;
+        self.host.begin_statement();
+        let rows = self.read_cursor_source(&run.frame, run.plan, source, limit);
+        self.host.end_statement();
+        rows
+    }
+
+    fn check_rereadable(&self, progress: &CursorProgress) -> SqlResult<()> {
+        if progress.has_source_effects {
             refuse!(
                 "fetching a changed row from a locking cursor whose subquery has side effects",
                 "Run the subquery before the cursor opens."
             );
         }
-        if run.progress.role != self.current_role() {
+        if progress.role != self.current_role() {
             refuse!(
                 "fetching a changed row from a locking cursor that another role has opened",
                 "Change the role after the last fetch."
             );
         }
-        self.host.begin_statement();
-        let rows = self.read_cursor_source(&run.frame, run.plan, source, limit);
-        self.host.end_statement();
-        rows
+        Ok(())
     }
 
     /// The key and the current version of the row that `call` locks.
@@ -313,6 +336,7 @@ impl SqlSession<'_> {
 
     /// Reads beyond the limit of the source, to replace the rows that were skipped.
     fn extend_cursor_source(&mut self, run: &mut FetchRun<'_>) -> SqlResult<()> {
+        self.check_extendable(run)?;
         run.progress.source_limit = run.progress.source_limit.map(|limit| limit.saturating_mul(2));
         let mut rows =
             self.reread_cursor_source(run, &run.plan.source, run.progress.source_limit)?;
@@ -320,7 +344,60 @@ impl SqlSession<'_> {
         let known: BTreeSet<_> = run.progress.rows.iter().map(|row| &row.identity).collect();
         rows.retain(|row| !known.contains(&row.identity));
         drop(known);
+        let opened_at = run.progress.opened_at;
+        rows.retain(|row| !row.versions.iter().flatten().any(|it| it.is_after(opened_at)));
         run.progress.add_rows(rows);
+        Ok(())
+    }
+
+    /// Fails if other transactions can have changed which rows follow the known ones.
+    fn check_extendable(&mut self, run: &FetchRun<'_>) -> SqlResult<()> {
+        let plan = run.plan;
+        let since = run.progress.opened_at.revision;
+        let known: BTreeSet<&String> =
+            run.progress.rows.iter().flat_map(|row| &row.identity.keys).collect();
+        let mut checked_tables = BTreeSet::new();
+        for scan in plan.list_scans() {
+            let table = &scan.table;
+            // `SKIP LOCKED` passes over changed rows, as if their writers still held the locks.
+            let skips_changes =
+                plan.locks.iter().any(|call| scan.is_locked_by(call) && run.skips_locked(call));
+            if skips_changes
+                || table.is_system
+                || table.is_temporary
+                || !checked_tables.insert(table.definition.id)
+            {
+                continue;
+            }
+            match self.host.read_concurrent_writes(table, since, &mut self.meter)? {
+                ConcurrentWrites::Nothing => {}
+                ConcurrentWrites::Updated(keys)
+                    if plan.reads_single_rows() && keys.iter().all(|key| known.contains(key)) => {}
+                _ => return Err(report_concurrent_update()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if a changed or missing row can be under another primary key now.
+    fn check_keys_unchanged(&mut self, run: &mut FetchRun<'_>) -> SqlResult<()> {
+        let since = run.progress.traced_revision;
+        let revision = self.host.mark_snapshot().revision;
+        if revision == since {
+            return Ok(());
+        }
+        for call in &run.plan.locks {
+            let names = [0, 1].map(|at: usize| run.frame.peek(&call.operands[at]));
+            let [Some(SqlValue::Text(schema)), Some(SqlValue::Text(name))] = names else {
+                continue;
+            };
+            let Some(table) = self.catalog.table(schema, name) else { continue };
+            let writes = self.host.read_concurrent_writes(table, since, &mut self.meter)?;
+            if matches!(writes, ConcurrentWrites::Untraceable) {
+                return Err(report_concurrent_update());
+            }
+        }
+        run.progress.traced_revision = revision;
         Ok(())
     }
 
@@ -375,8 +452,7 @@ impl SqlSession<'_> {
     fn lock_cursor_row(&mut self, run: &mut FetchRun<'_>) -> SqlResult<LockOutcome> {
         let plan = run.plan;
         for call in &plan.locks {
-            let policy = call.operands.last().and_then(|it| run.frame.peek(it)).map(SqlValue::int);
-            if policy == Some(LockPolicy::SkipLocked as i64) {
+            if run.skips_locked(call) {
                 // Without its policy, the call only tests whether the row is free.
                 let mut probe = call.clone();
                 probe.operands.pop();
@@ -387,24 +463,65 @@ impl SqlSession<'_> {
         }
         let rows = Arc::clone(&run.progress.rows);
         let row = &rows[run.progress.next_row - 1];
-        let mut has_changed = false;
+        let mut changed = Vec::new();
         for (call, known) in plan.locks.iter().zip(&row.versions) {
             self.eval(&mut run.frame, call)?;
             let Some(known) = known else { continue };
-            let (_, current) = self.identify_locked_row(&run.frame, call)?;
-            match current {
-                Some(current) if current == *known => {}
-                Some(RowVersion::Committed(_)) => has_changed = true,
-                Some(RowVersion::Uncommitted(_)) | None => return Ok(LockOutcome::Skipped),
+            let (key, current) = self.identify_locked_row(&run.frame, call)?;
+            if current == Some(*known) {
+                continue;
+            }
+            self.check_keys_unchanged(run)?;
+            match (*known, current) {
+                (
+                    RowVersion::Committed { created_ms: before, .. },
+                    Some(RowVersion::Committed { created_ms, .. }),
+                ) if created_ms == before => changed.push((call, key)),
+                // It was deleted, even if its key is in use again, or this transaction changed it.
+                _ => return Ok(LockOutcome::Skipped),
             }
         }
-        if !has_changed {
+        if changed.is_empty() {
             return Ok(LockOutcome::Unchanged);
+        }
+        // PostgreSQL returns the old or the new version, depending on the lock that the writer had.
+        if changed.iter().any(|(call, _)| run.is_key_share(call)) {
+            return Err(report_concurrent_update());
+        }
+        if !plan.reads_single_rows() {
+            for (call, key) in &changed {
+                if self.fails_own_conditions(run, call, key)? {
+                    return Ok(LockOutcome::Skipped);
+                }
+            }
+            return Err(report_concurrent_update());
         }
         let values = self.recheck_cursor_row(run, &row.identity)?;
         let Some(values) = values else { return Ok(LockOutcome::Skipped) };
         run.frame.restore(plan.saved.keys().copied(), values);
         Ok(LockOutcome::Replaced)
+    }
+
+    /// Whether the row `key`, which `call` locks, is now excluded whatever other rows contain.
+    fn fails_own_conditions(
+        &mut self,
+        run: &FetchRun<'_>,
+        call: &BoundExpr,
+        key: &str,
+    ) -> SqlResult<bool> {
+        self.check_rereadable(run.progress)?;
+        let Some(source) = run.plan.isolate_locked_table(call) else { return Ok(false) };
+        let Some(lookup) = self.plan_row_lookup(source, key)? else { return Ok(false) };
+        let mut frame = create_frame(run.plan, run.frame.variables, run.frame.path);
+        let mut is_found = false;
+        self.host.begin_statement();
+        let scanned = self.drain_plan(&mut frame, &lookup, &mut |session, frame| {
+            let (found, _) = session.identify_locked_row(frame, call)?;
+            is_found |= found == key;
+            Ok(true)
+        });
+        self.host.end_statement();
+        scanned.map(|_| !is_found)
     }
 
     /// The current values of a changed row, if it still meets the conditions. No limit applies,
@@ -415,7 +532,9 @@ impl SqlSession<'_> {
         identity: &RowIdentity,
     ) -> SqlResult<Option<Vec<SqlValue>>> {
         if run.current_rows.is_none() {
-            if let Some(lookup) = self.plan_row_lookup(run.plan, identity)? {
+            if let [key] = identity.keys.as_slice()
+                && let Some(lookup) = self.plan_row_lookup(run.plan.source.clone(), key)?
+            {
                 let rows = self.reread_cursor_source(run, &lookup, None)?;
                 return Ok(rows
                     .into_iter()
@@ -429,22 +548,27 @@ impl SqlSession<'_> {
     }
 
     /// Narrows a source with one table to the primary key of a row. Its filters and policies stay.
-    fn plan_row_lookup(
-        &mut self,
-        plan: &CursorPlan,
-        identity: &RowIdentity,
-    ) -> SqlResult<Option<PlanNode>> {
-        let [key] = identity.keys.as_slice() else { return Ok(None) };
-        let mut source = plan.source.clone();
+    fn plan_row_lookup(&mut self, mut source: PlanNode, key: &str) -> SqlResult<Option<PlanNode>> {
         let Some(scan) = source.find_cursor_scan() else { return Ok(None) };
         let Some(row) = self.host.read_row(&scan.table, key)? else { return Ok(None) };
         let Some(conditions) = scan.build_row_lookup(&row.values) else { return Ok(None) };
         scan.conditions = conditions;
+        scan.search = None;
         Ok(Some(source))
     }
 }
 
 impl FetchRun<'_> {
+    fn skips_locked(&self, call: &BoundExpr) -> bool {
+        let [.., policy] = &call.operands[..] else { return false };
+        self.frame.peek(policy).map(SqlValue::int) == Some(LockPolicy::SkipLocked as i64)
+    }
+
+    fn is_key_share(&self, call: &BoundExpr) -> bool {
+        let [.., mode, _policy] = &call.operands[..] else { return false };
+        self.frame.peek(mode).map(SqlValue::int) == Some(LockMode::AccessShare as i64)
+    }
+
     /// Puts the next row into the frame, and returns the first stage that it needs.
     fn load_next_row(&mut self) -> Option<usize> {
         let progress = &mut *self.progress;

@@ -165,6 +165,15 @@ impl Overlay {
         self.staged.contains_key(&DocRef(collection, id))
     }
 
+    /// How many documents the command had written before it first wrote this one.
+    pub(in crate::decide) fn find_staged_position(
+        &self,
+        collection: u32,
+        id: &str,
+    ) -> Option<usize> {
+        self.staged.get_index_of(&DocRef(collection, id))
+    }
+
     /// The documents that the command deletes from referenced collections.
     pub(in crate::decide) fn staged_deletions(&self) -> Vec<DocKey> {
         let is_deleted = |(key, staged): &(&DocKey, &StagedDocument)| {

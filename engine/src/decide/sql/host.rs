@@ -699,6 +699,21 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.attempt(|host| host.find_row_version(table, key, meter))
     }
 
+    fn mark_snapshot(&self) -> aerodb_sql::SnapshotMark {
+        let overlay = &*self.writer.overlay;
+        let revision = if overlay.locks.is_transaction() { overlay.applied().0 } else { 0 };
+        aerodb_sql::SnapshotMark { revision, written_rows: overlay.staged_count() }
+    }
+
+    fn read_concurrent_writes(
+        &mut self,
+        table: &SqlTable,
+        revision: u64,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<aerodb_sql::ConcurrentWrites> {
+        self.attempt(|host| host.find_concurrent_writes(table, revision, meter))
+    }
+
     fn is_interactive(&self) -> bool {
         self.writer.overlay.locks.is_transaction()
     }

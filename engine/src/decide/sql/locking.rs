@@ -87,19 +87,22 @@ impl OverlayHost<'_, '_> {
         let overlay = &*self.writer.overlay;
         let name = &self.schema.mapped(table)?.collection;
         let Some(collection) = overlay.catalog().get(name) else { return Ok(None) };
-        let is_own = overlay.is_staged(collection.id, key);
+        let position = overlay.find_staged_position(collection.id, key);
         // A command never sees the writes of others, so it need not read the revision.
-        if !is_own && !overlay.locks.is_transaction() {
-            return Ok(Some(RowVersion::Committed(0)));
+        if position.is_none() && !overlay.locks.is_transaction() {
+            return Ok(Some(RowVersion::Committed { revision: 0, created_ms: 0 }));
         }
         let Some(document) = overlay.document(collection.id, key)? else { return Ok(None) };
-        if !is_own {
-            return Ok(Some(RowVersion::Committed(document.revision)));
-        }
+        let Some(position) = position else {
+            return Ok(Some(RowVersion::Committed {
+                revision: document.revision,
+                created_ms: document.created_ms,
+            }));
+        };
         meter.count_read(document.body.len())?;
         let mut hasher = DefaultHasher::new();
         hasher.write(&document.body);
-        Ok(Some(RowVersion::Uncommitted(hasher.finish())))
+        Ok(Some(RowVersion::Uncommitted { hash: hasher.finish(), position }))
     }
 
     /// Runs `LOCK TABLE`. In a transaction, the caller needs the `UPDATE` privilege, or another one

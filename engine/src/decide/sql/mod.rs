@@ -14,6 +14,7 @@
 mod assumed_callers;
 mod auth_role;
 mod changes;
+mod concurrent_writes;
 mod constraints;
 mod cron;
 mod decimal_keys;

@@ -161,7 +161,8 @@ pub(crate) fn describe_table(
         .collect();
     checks.extend(table.columns.iter().flat_map(|column| list_domain_checks(model, column)));
 
-    let standalone = table.indexes.iter().filter(|it| it.is_unique && !it.is_constraint);
+    let standalone =
+        table.indexes.iter().filter(|it| model.postgres_rules && it.is_unique && !it.is_constraint);
     SqlTableSchema {
         schema,
         name,

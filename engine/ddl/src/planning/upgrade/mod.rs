@@ -127,7 +127,6 @@ fn upgrade_records(old: &StoredState<'_>) -> SqlResult<CatalogUpgrade> {
             // Earlier versions stored these only under `aerodb.postgres_rules`.
             record.implied_keys.clone_from(&current.implied_keys);
             record.domain_columns.clone_from(&current.domain_columns);
-            record.standalone_unique_indexes.clone_from(&current.standalone_unique_indexes);
         }
         let mut new = NewTranslation::new(&derived.translation, model.list_policies_on(key));
         new.row_checks = row_checks::list_row_checks(model, &model.tables[key]);

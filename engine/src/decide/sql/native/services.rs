@@ -181,7 +181,9 @@ impl OverlayWriter<'_> {
         table: &MappedTable,
         write: RowWrite,
     ) -> Result<ServiceRow, DecideError> {
-        let splits_confirmation = table.kind == TableKind::AuthUsers && write.old.is_none();
+        let splits_confirmation = table.kind == TableKind::AuthUsers
+            && write.old.is_none()
+            && self.overlay.catalog().has_postgres_rules();
         let row =
             ServiceRow { old: write.old.clone(), splits_confirmation, ..ServiceRow::default() };
         self.overlay.sql.budget.rows += 1;

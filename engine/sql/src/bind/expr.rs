@@ -35,7 +35,7 @@ pub(super) fn read_field(row: BoundExpr, name: &str) -> SqlResult<BoundExpr> {
         BoundExpr::new(ExprKind::Field(at), vec![row], row_type.fields[at].1.clone())
             .declared_as(row_type.declared[at].clone())
     };
-    match (row_type.find(name), row_type.find(UNDECLARED_FIELDS)) {
+    match (row_type.find_identifier(name), row_type.find(UNDECLARED_FIELDS)) {
         (Some(at), _) => Ok(read(at)),
         (None, Some(rest)) => super::read_undeclared(read(rest), name),
         (None, None) => bail!(sqlstate::UNDEFINED_COLUMN, "the record has no field \"{name}\""),

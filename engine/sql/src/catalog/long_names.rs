@@ -20,6 +20,14 @@ pub fn truncate_identifier(name: &str) -> &str {
     &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
 }
 
+impl RowType {
+    /// Like [`Self::find`], but falls back to the truncated `name`. A body that an earlier version
+    /// stored has long names, whereas the queries that it runs with `EXECUTE` are truncated.
+    pub(crate) fn find_identifier(&self, name: &str) -> Option<usize> {
+        self.find(name).or_else(|| self.find(truncate_identifier(name)))
+    }
+}
+
 fn list_lexemes(mut source: &str) -> impl Iterator<Item = SqlLexeme<'_>> {
     std::iter::from_fn(move || take_lexeme(&mut source))
 }

@@ -87,7 +87,7 @@ impl SqlSession<'_> {
             (Some(name), SqlType::Row(row_type), _) => {
                 let mut fields = current.items().to_vec();
                 fields.resize(row_type.fields.len(), SqlValue::Null);
-                match (row_type.find(name), row_type.find(UNDECLARED_FIELDS)) {
+                match (row_type.find_identifier(name), row_type.find(UNDECLARED_FIELDS)) {
                     (Some(at), _) => {
                         fields[at] = self.merge_part(
                             run,

@@ -9,7 +9,9 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use aerodb_sql::names::apply_edits;
-use aerodb_sql::{OutlineKind, SqlError, SqlResult, SqlType, StatementOutline, sqlstate};
+use aerodb_sql::{
+    DeclaredType, OutlineKind, SqlError, SqlResult, SqlType, StatementOutline, StringType, sqlstate,
+};
 
 use super::event_commands::CopiedParts;
 use super::materialized_views::split_creation;
@@ -175,8 +177,12 @@ impl DefinitionReader {
         }
         let probe = format!("select * from ({}) copied limit 0", spell_query(query));
         let result = run_probe(self.compile()?, &probe).map_err(|error| start.locate(error))?;
-        let describe = |(name, column_type): &(String, SqlType)| {
-            let written = spell_type(column_type);
+        let describe = |((name, column_type), declared): (&(String, SqlType), &DeclaredType)| {
+            let written = match (declared.string_type, column_type) {
+                (Some(StringType::Name), SqlType::Text) => "name".to_owned(),
+                (Some(StringType::Name), SqlType::Array(_)) => "name[]".to_owned(),
+                _ => spell_type(column_type),
+            };
             let tokens = tokenize(&written);
             let column_type = self.read_type(&mut StatementCursor::new(&written, &tokens));
             let column_type = column_type.map_err(|error| start.locate(error))?;
@@ -184,7 +190,13 @@ impl DefinitionReader {
             let source = ValueSource::Plain;
             Ok(ModelColumn { name, column_type, is_not_null: false, source, stored_form: None })
         };
-        result.row_type.fields().iter().map(describe).collect()
+        result
+            .row_type
+            .fields()
+            .iter()
+            .zip(result.row_type.declared_types())
+            .map(describe)
+            .collect()
     }
 }
 

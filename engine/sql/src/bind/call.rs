@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::QueryBinder;
 use super::expr::{build_row, compare, convert, evaluate_once, read_field, unify};
-use super::name_order::{truncate_branch, truncate_compared};
+use super::name_order::{find_nullif_type, truncate_branch, truncate_compared};
 use super::overloads::{
     CallCandidate, CallForm, CallTarget, choose_candidate, list_types, match_built_in,
     match_polymorphic, resolve_built_in,
@@ -137,11 +137,16 @@ impl QueryBinder<'_> {
                     let call = BoundExpr::new(ExprKind::Coalesce, operands, result);
                     return Ok((call.declared_as(declared), false));
                 }
-                ("greatest" | "least", 1..) => arguments = unify(arguments, name)?.0,
+                ("greatest" | "least", 1..) => {
+                    return Ok((self.bind_extreme(call, arguments)?, false));
+                }
                 ("nullif", 2) => {
                     let value = arguments.remove(0);
                     let other = arguments.remove(0);
-                    return Ok((bind_nullif(value, other)?, false));
+                    let name_type = find_nullif_type(&value, &other);
+                    let declared = name_type.map(crate::DeclaredType::from).unwrap_or_default();
+                    let value = truncate_compared(&other, value);
+                    return Ok((bind_nullif(value, other)?.declared_as(declared), false));
                 }
                 ("merge_action", 0) => return Ok((self.bind_merge_action_call()?, false)),
                 ("grouping", 1..) => return Ok((self.bind_grouping_call(arguments)?, false)),
@@ -152,7 +157,7 @@ impl QueryBinder<'_> {
     }
 
     /// Resolves a call that is not a special form. The result is that of [`Self::resolve_call`].
-    fn resolve_function_call(
+    pub(super) fn resolve_function_call(
         &mut self,
         call: &CallSyntax,
         mut arguments: Vec<BoundExpr>,

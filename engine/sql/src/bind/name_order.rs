@@ -2,16 +2,33 @@
 //! `text`, so they are converted to `bytea` wherever their order matters. Also truncates the
 //! expressions that take one of these types from their context.
 
-use super::expr::convert;
+use super::expr::{convert, unify};
 use super::query::sort_rows;
+use super::type_names::unify_declared;
 use super::{QueryBinder, QueryOutput};
 use crate::builtins::{AggregateKind, FunctionBody, find_overloads};
 use crate::plan::{BoundExpr, ExprKind, PlanNode};
+use crate::syntax::tree::CallSyntax;
 use crate::{DeclaredType, SortDirection, SqlResult, SqlType, SqlValue, StringType};
 
 fn is_name(value: &BoundExpr) -> bool {
     value.result == SqlType::Text
         && matches!(value.declared.string_type, Some(StringType::Name | StringType::Char))
+}
+
+fn is_byte(value: &BoundExpr) -> bool {
+    find_name_type(value) == Some(StringType::Char)
+}
+
+/// The type of `NULLIF(value, other)`, if that is `name` or `"char"`.
+pub(super) fn find_nullif_type(value: &BoundExpr, other: &BoundExpr) -> Option<StringType> {
+    if value.result == SqlType::Unknown {
+        find_name_type(other)
+    } else if is_byte(value) && !is_byte(other) && other.result != SqlType::Unknown {
+        None
+    } else {
+        find_name_type(value)
+    }
 }
 
 /// The type of `value`, if it is a name.
@@ -87,11 +104,11 @@ pub(super) fn add_truncated_literals(operands: &mut Vec<BoundExpr>) {
     operands.extend(truncated);
 }
 
-/// Whether `call` is `min` or `max` of a name.
+/// Whether `call` is `min` or `max` of a `name`. These functions cast `"char"` to `text`.
 pub(super) fn is_extreme_name(call: &BoundExpr) -> bool {
     let ExprKind::BuiltIn(function) = call.kind else { return false };
     matches!(function.body, FunctionBody::Aggregate(AggregateKind::Extreme(_)))
-        && call.operands.iter().all(is_name)
+        && call.operands.iter().all(|it| find_name_type(it) == Some(StringType::Name))
 }
 
 fn build_encoding() -> BoundExpr {
@@ -136,9 +153,47 @@ impl QueryBinder<'_> {
         self.call_built_in("convert_from", vec![bytes, build_encoding()])
     }
 
+    /// The bytes by which `value` is ordered as a `target`.
+    fn encode_as(&mut self, value: BoundExpr, target: StringType) -> SqlResult<BoundExpr> {
+        if target == StringType::Char {
+            self.call_built_in("aerodb_guards.byte_key", vec![value])
+        } else {
+            self.encode_name(value)
+        }
+    }
+
+    /// Binds `GREATEST` or `LEAST`.
+    pub(super) fn bind_extreme(
+        &mut self,
+        call: &CallSyntax,
+        arguments: Vec<BoundExpr>,
+    ) -> SqlResult<BoundExpr> {
+        let declared = unify_declared(&arguments);
+        let name_type = arguments.iter().find_map(find_name_type);
+        let (arguments, result) = unify(arguments, &call.name.name)?;
+        let arguments: Vec<_> =
+            arguments.into_iter().map(|it| truncate_branch(it, &declared)).collect();
+        let target = match (name_type, result) {
+            (Some(StringType::Name), SqlType::Text) => StringType::Name,
+            (Some(target), SqlType::Text) if declared.string_type == name_type => target,
+            _ => return Ok(self.resolve_function_call(call, arguments)?.0),
+        };
+        let keys = arguments.into_iter().map(|it| self.encode_as(it, target));
+        let keys = keys.collect::<SqlResult<Vec<_>>>()?;
+        let (key, _) = self.resolve_function_call(call, keys)?;
+        let extreme = if target == StringType::Char {
+            let format = BoundExpr::constant(SqlValue::text("escape"), SqlType::Text);
+            truncate_to(self.call_built_in("encode", vec![key, format])?, target)
+        } else {
+            self.decode_name(key)?
+        };
+        Ok(extreme.declared_as(declared))
+    }
+
     /// The sort key for `value`, if it is a name.
     pub(super) fn bind_name_order(&mut self, value: &BoundExpr) -> SqlResult<Option<BoundExpr>> {
-        if !is_name(value) || value.is_volatile() {
+        let Some(target) = find_name_type(value) else { return Ok(None) };
+        if value.is_volatile() {
             return Ok(None);
         }
 
@@ -149,7 +204,7 @@ impl QueryBinder<'_> {
             false
         });
         self.count_nodes(nodes)?;
-        self.encode_name(value.clone()).map(Some)
+        self.encode_as(value.clone(), target).map(Some)
     }
 
     /// Converts the operands of an inequality if one is a name.
@@ -163,8 +218,10 @@ impl QueryBinder<'_> {
             return Ok(operands);
         }
         let target = operands.iter().find_map(find_name_type).unwrap_or(StringType::Name);
+        let are_bytes = operands.iter().all(|it| is_byte(it) || it.result == SqlType::Unknown);
+        let order = if are_bytes { StringType::Char } else { StringType::Name };
         let truncated = operands.into_iter().map(|it| truncate_literal(&it, target).unwrap_or(it));
-        truncated.map(|operand| self.encode_name(operand)).collect()
+        truncated.map(|operand| self.encode_as(operand, order)).collect()
     }
 
     /// Binds a test for equality between a name and a literal that is too long for it, as `IN`.

@@ -335,6 +335,9 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     // The binder converts to and from `name` and `"char"` with these.
     r.add("aerodb_guards.to_name", "T -> T", |_, a| Ok(crate::StringType::Name.truncate(&a[0])));
     r.add("aerodb_guards.to_byte", "T -> T", |_, a| Ok(crate::StringType::Char.truncate(&a[0])));
+    r.add("aerodb_guards.byte_key", "text -> bytea", |_, a| {
+        Ok(Bytes(vec![crate::value::declared::read_char_byte(a[0].str())].into()))
+    });
     r.add("aerodb_guards.byte_code", "text -> int4", |_, a| {
         Ok(Int(crate::value::declared::read_char_byte(a[0].str()).cast_signed().into()))
     });

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use aerodb_sql::names::{apply_edits, quote_string};
-use aerodb_sql::{ExpressionContext, SessionZone, SqlResult, SqlType};
+use aerodb_sql::{ExpressionContext, SessionZone, SqlResult, SqlType, StructuredType};
 
 use super::reader::DefinitionReader;
 use crate::syntax::cursor::exceed;
@@ -17,7 +17,7 @@ use crate::syntax::tokens::{TokenKind, tokenize};
 /// The maximum number of candidates in one statement.
 const LOCAL_TIMES_MAX: usize = 1_000;
 
-/// A string literal that can be read as a local time, or as an array or range with one.
+/// A string literal that can be read as a local time, or as an array, range or row with one.
 struct Candidate {
     bytes: Range<usize>,
     /// Its content in the draft.
@@ -25,8 +25,10 @@ struct Candidate {
 }
 
 fn has_local_time(literal: &str, zone: &SessionZone) -> bool {
+    let zoned_time = SqlType::Structured(StructuredType::TimeTz);
     let is_local = |text: &str| {
         zone.resolve_literal(text, &SqlType::TimestampTz).is_ok_and(|resolved| resolved != text)
+            || !zone.resolve_literal(text, &zoned_time).is_ok_and(|resolved| resolved == text)
     };
     if literal.trim_start().starts_with(['{', '[', '(']) {
         literal.split(['{', '[', '(', ',', '"', '\\', ')', ']', '}']).any(is_local)
@@ -70,7 +72,7 @@ impl DefinitionReader {
     }
 }
 
-/// Applies `draft`, and returns the types of its literals that contain a `timestamptz`.
+/// Applies `draft`, and returns the types of its literals that can depend on the time zone.
 fn list_instants(
     mut reader: DefinitionReader,
     draft: &str,

@@ -349,10 +349,7 @@ impl QueryBinder<'_> {
     fn resolve_literal(&mut self, literal: &RecordedLiteral) -> Option<()> {
         let inferred_type = literal.inferred_type.get()?;
         let element = inferred_type.element().unwrap_or(inferred_type);
-        if matches!(
-            element.base(),
-            SqlType::TimestampTz | SqlType::Structured(crate::StructuredType::TimestampTzRange)
-        ) {
+        if inferred_type.has_time_zone() {
             let typed = (literal.text.clone(), inferred_type.base());
             self.recorder.as_mut()?.names.instant_literals.push(typed);
         }

@@ -43,7 +43,7 @@ pub struct BoundNames {
     pub(crate) other_calls: BTreeSet<ObjectKey>,
     /// Whether it uses more of the system catalog than `regclass` and `to_regclass`.
     pub needs_system_catalog: bool,
-    /// The string literals that are read as `timestamptz`, `tstzrange` or an array of these.
+    /// The string literals whose type is or contains `timestamptz`, `timetz` or `tstzrange`.
     pub instant_literals: Vec<(String, crate::SqlType)>,
 }
 

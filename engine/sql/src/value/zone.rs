@@ -263,6 +263,16 @@ impl SessionZone {
                 let strings = SqlValue::parse(text, &SqlType::Text.to_array())?;
                 self.resolve_elements(&strings, &element)?.to_string()
             }
+            SqlType::Row(row) => {
+                let fields = row.fields.iter().map(|(name, _)| (name.clone(), SqlType::Text));
+                let untyped = crate::RowType::new(fields.collect())?;
+                let strings = SqlValue::parse(text, &SqlType::Row(untyped.clone()))?;
+                let mut values = Vec::new();
+                for (string, (_, field_type)) in strings.items().iter().zip(&row.fields) {
+                    values.push(self.resolve_elements(string, field_type)?);
+                }
+                SqlValue::row(&untyped, values).to_string()
+            }
             // A range. Its parser reports malformed input.
             _ => {
                 let delimiters = ['[', '(', ',', '"', ')', ']'];

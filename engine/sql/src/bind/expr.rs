@@ -473,7 +473,7 @@ impl QueryBinder<'_> {
                 if lists_types {
                     self.normalize_type_literals(&mut operands);
                 }
-                self.bind_operator(symbol, operands)
+                self.bind_written_operator(symbol, operands)
                     .or_else(|error| self.skip_unresolved(symbol, error.at(*position)))
             }
             // A cast to a domain casts to its base type, and then checks its constraints.
@@ -567,6 +567,29 @@ impl QueryBinder<'_> {
                 Ok(self.finish_subquery(subquery, result)?.declared_as(declared))
             }
         }
+    }
+
+    /// Like [`Self::bind_operator`]. PostgreSQL's operators take integers of different widths
+    /// without a cast, so the `id` of `id + total` must not match the grouping key `id::bigint`.
+    fn bind_written_operator(
+        &mut self,
+        symbol: &'static str,
+        operands: Vec<BoundExpr>,
+    ) -> SqlResult<BoundExpr> {
+        let keeps_widths = self.pending.aggregates.is_some()
+            && matches!(symbol, "+" | "-" | "*" | "/" | "=" | "<>" | "<" | "<=" | ">" | ">=")
+            && operands.iter().all(|it| it.result.is_integer());
+        if !keeps_widths {
+            return self.bind_operator(symbol, operands);
+        }
+        let written: Vec<_> = operands.iter().map(|it| it.result.clone()).collect();
+        let mut bound = self.bind_operator(symbol, operands)?;
+        for (operand, written_type) in bound.operands.iter_mut().zip(written) {
+            if operand.result.is_integer() {
+                operand.result = written_type;
+            }
+        }
+        Ok(bound)
     }
 
     fn bind_cast(&mut self, operand: &SyntaxExpr, target: &SqlType) -> SqlResult<BoundExpr> {

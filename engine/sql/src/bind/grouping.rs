@@ -200,7 +200,11 @@ impl QueryBinder<'_> {
         if self.pending.aggregates.is_none() {
             bail!(sqlstate::GROUPING_ERROR, "GROUPING is not allowed in this clause");
         }
-        if let Some(same) = self.pending.groupings.iter().find(|it| it.arguments == arguments) {
+        let is_same = |call: &GroupingCall| {
+            call.arguments == arguments
+                && call.arguments.iter().zip(&arguments).all(|(a, b)| a.result == b.result)
+        };
+        if let Some(same) = self.pending.groupings.iter().find(|it| is_same(it)) {
             return Ok(BoundExpr::slot(same.slot, SqlType::Int4));
         }
         let slot = self.allocate_slots(1)?;
@@ -217,12 +221,20 @@ impl QueryBinder<'_> {
         let calls = std::mem::take(&mut self.pending.groupings);
         self.count_nodes(calls.len() * grouping.sets.len())?;
         let base = self.allocate_slots(grouping.keys.len())?;
-        // If two keys are the same column, only the first keeps the slot of that column.
+        // If two keys are the same column, only the first of the narrowest type keeps its slot.
         let mut taken = BTreeSet::new();
         let choose_slot = |(key, spare): (&BoundExpr, usize)| {
             let Some(slot) = key.as_slot() else { return spare };
             let is_own_column = slot >= self.pending.first_slot;
-            if is_own_column && taken.insert(slot) { slot } else { spare }
+            let is_widened = grouping.keys.iter().any(|other| {
+                other.as_slot() == Some(slot)
+                    && matches!(
+                        (&other.result, &key.result),
+                        (SqlType::Int2, SqlType::Int4)
+                            | (SqlType::Int2 | SqlType::Int4, SqlType::Int8)
+                    )
+            });
+            if is_own_column && !is_widened && taken.insert(slot) { slot } else { spare }
         };
         let key_slots: Arc<[usize]> = grouping.keys.iter().zip(base..).map(choose_slot).collect();
         let mut sets = Vec::new();

@@ -573,7 +573,7 @@ impl QueryBinder<'_> {
     /// without a cast, so the `id` of `id + total` must not match the grouping key `id::bigint`.
     fn bind_written_operator(
         &mut self,
-        symbol: &'static str,
+        symbol: &str,
         operands: Vec<BoundExpr>,
     ) -> SqlResult<BoundExpr> {
         let keeps_widths = self.pending.aggregates.is_some()

@@ -76,6 +76,10 @@ impl NamedClass {
         })
     }
 
+    pub(super) fn count_ranges(self) -> usize {
+        self.load().ranges().len()
+    }
+
     pub(super) fn contains(self, character: char) -> bool {
         has_member(self.load(), character)
     }

@@ -1,15 +1,19 @@
-//! Keeps the text that a request sends for `json` values, which parsing the body loses.
+//! Keeps the text that a request sends for `json` values, which parsing the body loses, and reads
+//! nested arrays for `json[]` and `jsonb[]` as dimensions.
 
 use std::collections::BTreeMap;
 
 use aerodb_engine::json::Value;
-use aerodb_engine::sql::interpreter::{SqlTable, SqlType};
+use aerodb_engine::sql::interpreter::{SqlTable, SqlType, SqlValue, limit_conversion};
 use serde_json::value::RawValue;
 
 /// Gives the `json` values in `body` their spelling in `text`, from which it was parsed. Returns
 /// whether a column of the table can have such values.
 pub(super) fn restore_json_text(table: &SqlTable, text: &[u8], body: &mut Value) -> bool {
-    let columns = table.definition.columns.iter().filter(|it| it.column_type.holds(&SqlType::Json));
+    let columns = table.definition.columns.iter().filter(|it| {
+        it.column_type.holds(&SqlType::Json)
+            || matches!(&it.column_type, SqlType::Array(element) if element.is_json())
+    });
     let fields: Vec<_> = columns.map(|it| (it.name.clone(), it.column_type.clone())).collect();
     if fields.is_empty() {
         return false;
@@ -22,7 +26,7 @@ pub(super) fn restore_json_text(table: &SqlTable, text: &[u8], body: &mut Value)
     } else {
         restore_row(&fields, text, body);
     }
-    true
+    fields.iter().any(|(_, field_type)| field_type.holds(&SqlType::Json))
 }
 
 fn restore_row(fields: &[(String, SqlType)], text: &[u8], row: &mut Value) {
@@ -37,7 +41,21 @@ fn restore_row(fields: &[(String, SqlType)], text: &[u8], row: &mut Value) {
     }
 }
 
+/// The array literal for nested JSON arrays. Returns `None` if they are uneven.
+fn format_dimensions(text: &str) -> Option<String> {
+    let json = SqlValue::parse(text, &SqlType::Json).ok()?;
+    let array = json.populate(&SqlType::Json.to_array(), &SqlValue::Null, &mut limit_conversion());
+    Some(array.ok()?.to_string())
+}
+
 fn restore_value(value_type: &SqlType, text: &str, value: &mut Value) {
+    if matches!(value_type, SqlType::Array(element) if element.is_json())
+        && matches!(&*value, Value::Array(items) if matches!(items.first(), Some(Value::Array(_))))
+        && let Some(literal) = format_dimensions(text)
+    {
+        *value = Value::String(literal);
+        return;
+    }
     match value_type {
         // PostgreSQL's `json_to_record` decodes a string and quotes it again.
         SqlType::Json if value.as_str().is_none() => value.keep_spelling(text),

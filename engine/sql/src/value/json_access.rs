@@ -83,7 +83,7 @@ impl SqlValue {
 
     /// Converts JSON to `target` as `json_populate_record` converts a field. The fields that an
     /// object lacks are copied from the row `base`.
-    pub(crate) fn populate(
+    pub fn populate(
         &self,
         target: &SqlType,
         base: &Self,

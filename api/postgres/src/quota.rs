@@ -23,7 +23,10 @@ impl ByteLimit {
         }
         let message = format!("the statement exceeds {} ({})", self.name, self.bytes);
         let mut error = SqlError::new(sqlstate::CONFIGURATION_LIMIT_EXCEEDED, message);
-        error.hint = Some("Close cursors and prepared statements, or read fewer rows.".to_owned());
+        error.hint = Some(
+            "Close cursors and prepared statements, release savepoints, or read fewer rows."
+                .to_owned(),
+        );
         Err(error)
     }
 }

@@ -115,6 +115,7 @@ impl<'a> ClientConnection<'a> {
             connection: Some(entry.shared.clone()),
             runtime: tokio::runtime::Handle::current(),
         };
+        let storage = service.open_storage(state, rights);
         let options = SessionOptions {
             state: state.clone(),
             caller: client.caller,
@@ -122,9 +123,9 @@ impl<'a> ClientConnection<'a> {
             activity: Arc::new(viewer),
             process_id: entry.shared.process_id,
             parameters: client.settings,
+            memory: storage.memory.clone(),
         };
         let session = DatabaseSession::open(options).await?;
-        let storage = service.open_storage(state, rights);
         transport.allow_large_messages(storage.memory.clone());
         Ok(Self {
             state,

@@ -34,6 +34,7 @@ use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{ConnectionSettings, ConnectionState, SqlError, SqlResult, sqlstate};
 use tokio::time::Instant;
 
+use crate::quota::ByteQuota;
 pub use definitions::{DefinitionService, PlannedDefinition, RewriteMode, StagedDefinitions};
 pub use errors::convert_problem;
 pub use execution::{ResultSink, StatementDescription, StatementOutcome, StatementRun};
@@ -64,6 +65,8 @@ pub struct SessionOptions {
     pub process_id: i32,
     /// The settings of the startup message.
     pub parameters: Vec<(String, String)>,
+    /// The memory quota of the connection.
+    pub(crate) memory: Arc<ByteQuota>,
 }
 
 /// One connection to the database. Dropping it rolls back its transaction and releases its locks.
@@ -73,6 +76,7 @@ pub struct DatabaseSession {
     definitions: Arc<dyn DefinitionService>,
     activity: Arc<dyn ActivitySource>,
     process_id: i32,
+    memory: Arc<ByteQuota>,
     leader: LeaderConnection,
     /// The settings and sequence values, which are sent with every statement.
     variables: ConnectionState,
@@ -100,7 +104,7 @@ pub struct DatabaseSession {
 impl DatabaseSession {
     /// Starts a session. Fails if a startup setting is invalid.
     pub async fn open(options: SessionOptions) -> SqlResult<Self> {
-        let SessionOptions { state, caller, definitions, activity, process_id, parameters } =
+        let SessionOptions { state, caller, definitions, activity, process_id, parameters, memory } =
             options;
         let mut session = Self {
             leader: state.handle().open_connection(process_id.cast_unsigned()),
@@ -109,6 +113,7 @@ impl DatabaseSession {
             definitions,
             activity,
             process_id,
+            memory,
             variables: ConnectionState::default(),
             initial_settings: ConnectionSettings::default(),
             reported_settings: None,

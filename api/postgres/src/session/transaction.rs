@@ -19,6 +19,7 @@ use super::errors::build_hinted_error;
 use super::leader::LeaderTransaction;
 use super::notifications::ListenedChannels;
 use super::{DatabaseSession, StagedDefinitions};
+use crate::quota::QuotaLease;
 
 /// The maximum number of open savepoints in one transaction.
 const SAVEPOINTS_MAX: usize = 1_000;
@@ -92,6 +93,8 @@ pub(super) struct SessionSavepoint {
     number: u64,
     pub(super) settings: ConnectionSettings,
     temporary_tables: SavedTables,
+    /// Accounts for those tables, unless the previous savepoint shares them.
+    _memory: QuotaLease,
     effects: TransactionEffects,
 }
 
@@ -321,11 +324,20 @@ impl DatabaseSession {
                 "Release savepoints.",
             ));
         }
+        let current = &self.variables.temporary_tables;
+        let (temporary_tables, memory) = match self.transaction.savepoints.last() {
+            Some(previous) if previous.temporary_tables == *current => {
+                (previous.temporary_tables.clone(), self.memory.open_lease())
+            }
+            _ if current.0.is_empty() => (SavedTables::default(), self.memory.open_lease()),
+            _ => (current.clone(), self.memory.lease(current.count_bytes())?),
+        };
         self.created_savepoints += 1;
         self.transaction.savepoints.push(SessionSavepoint {
             number: self.created_savepoints,
             name: truncate_name(name).to_owned(),
-            temporary_tables: self.variables.temporary_tables.clone(),
+            temporary_tables,
+            _memory: memory,
             settings: self.variables.settings.clone(),
             effects: self.transaction.effects.clone(),
         });

@@ -113,6 +113,26 @@ async fn definitions_and_rolled_back_reads_of_documents_are_audited() -> Result<
 }
 
 #[tokio::test]
+async fn the_temporary_tables_of_savepoints_count_as_memory() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let owner = login.connect(cluster.node(1)).await?;
+    let definition = "create function stage() returns int language plpgsql as $$ begin
+        create temp table wide as select 0 n, repeat('x', 250000) body; return 1; end $$";
+    expect(&owner, definition, OK).await?;
+    expect(&owner, "begin; select stage()", "1").await?;
+    // Savepoints share unchanged tables.
+    expect(&owner, &"savepoint s;".repeat(600), OK).await?;
+    expect(&owner, "commit; begin", OK).await?;
+    let changes = "update wide set n = n + 1 where true; savepoint s;".repeat(100);
+    for _ in 0..5 {
+        expect(&owner, &changes, OK).await?;
+    }
+    // 53400 is `configuration_limit_exceeded`.
+    expect(&owner, &changes, "53400").await?;
+    expect(&owner, "rollback; begin; savepoint s; select n from wide", "0").await
+}
+
+#[tokio::test]
 async fn an_rpc_without_writes_sees_the_advisory_lock_of_a_connection() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
     let owner = login.connect(cluster.node(1)).await?;

@@ -38,6 +38,8 @@ pub(crate) type SerialValues = BTreeMap<usize, i64>;
 #[derive(Clone)]
 pub(crate) struct TableProperties {
     pub(crate) serials: SerialValues,
+    /// Tells these counters from those of a replaced table, or from before `RESTART IDENTITY`.
+    pub(crate) serials_id: i64,
     pub(crate) on_commit: CommitAction,
     /// The role that has created it.
     pub(crate) owner: String,

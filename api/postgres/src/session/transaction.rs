@@ -352,7 +352,7 @@ impl DatabaseSession {
         let savepoint = &self.transaction.savepoints[depth];
         self.restored_savepoint = Some(savepoint.number);
         self.variables.settings = savepoint.settings.clone();
-        self.variables.temporary_tables = savepoint.temporary_tables.clone();
+        self.variables.temporary_tables.roll_back(savepoint.temporary_tables.clone());
         self.transaction.effects = savepoint.effects.clone();
         self.transaction.is_failed = false;
         Ok(())
@@ -388,7 +388,7 @@ impl DatabaseSession {
         self.roll_back_on_leader().await;
         if let Some(start) = std::mem::take(&mut self.transaction).start {
             self.variables.settings = start.settings;
-            self.variables.temporary_tables = start.temporary_tables;
+            self.variables.temporary_tables.roll_back(start.temporary_tables);
         }
         self.ended_transactions += 1;
         self.was_rolled_back = true;

@@ -107,6 +107,15 @@ impl SqlSession<'_> {
         Ok(self.catalog.find_temporary(&tables, name, path).cloned())
     }
 
+    /// Returns a new [`TableProperties::serials_id`]. Only connections compare them.
+    fn draw_serials_id(&mut self) -> i64 {
+        let mut bytes = [0; 8];
+        if self.connection.is_some() {
+            self.host.fill_random(&mut bytes);
+        }
+        i64::from_le_bytes(bytes)
+    }
+
     fn remove_temporary(&mut self, table: &SqlTable) -> SqlResult<TableProperties> {
         self.authorize_temporary(table)?;
         self.temporary.remove(table)
@@ -171,6 +180,7 @@ impl SqlSession<'_> {
         let table = self.compile_temporary(definition)?;
         let properties = TableProperties {
             serials: list_serials(&table, syntax)?,
+            serials_id: self.draw_serials_id(),
             on_commit: syntax.on_commit,
             owner: self.current_role().to_owned(),
         };
@@ -219,6 +229,7 @@ impl SqlSession<'_> {
                 let mut properties = self.remove_temporary(&table)?;
                 if syntax.restarts {
                     properties.serials.values_mut().for_each(|last| *last = 0);
+                    properties.serials_id = self.draw_serials_id();
                 }
                 let emptied = self.compile_temporary(table.definition.clone())?;
                 self.temporary.create(emptied, Vec::new(), properties, &mut self.meter)?;

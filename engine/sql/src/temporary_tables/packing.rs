@@ -1,7 +1,8 @@
 //! The definition of a temporary table as bytes, in the format of [`pack_rows`].
 //!
-//! The first row has the owner, and a record of nulls that carries the names and types of the
-//! columns. Each later row has one constraint, expression or counter, and starts with its tag.
+//! The first row has the owner, a record of nulls that carries the names and types of the columns,
+//! and the ID of the counters. Each later row has one constraint, expression or counter, and starts
+//! with its tag.
 
 use super::saved::SavedTable;
 use super::{SerialValues, TableProperties};
@@ -29,7 +30,7 @@ const INDEX_KINDS: [IndexKind; 3] = [IndexKind::Plain, IndexKind::Unique, IndexK
 pub(super) fn pack_definition(table: &SqlTable, properties: &TableProperties) -> Vec<u8> {
     let text = |text: &str| SqlValue::text(text);
     let record = SqlValue::row(&table.row_type, vec![SqlValue::Null; table.width()]);
-    let mut parts = vec![vec![text(&properties.owner), record]];
+    let mut parts = vec![vec![text(&properties.owner), record, Int(properties.serials_id)]];
     for (at, column) in (0..).zip(&table.definition.columns) {
         if column.is_not_null {
             parts.push(vec![Int(tag::NOT_NULL), Int(at)]);
@@ -72,7 +73,7 @@ pub(super) fn unpack_definition(
     saved: &SavedTable,
 ) -> SqlResult<(TableDefinition, TableProperties)> {
     let parts = unpack_rows(&saved.definition)?;
-    let Some([Text(owner), record]) = parts.first().map(Vec::as_slice) else {
+    let Some([Text(owner), record, Int(serials_id)]) = parts.first().map(Vec::as_slice) else {
         return Err(report_malformed());
     };
     let SqlType::Row(row_type) = record.natural_type() else { return Err(report_malformed()) };
@@ -94,7 +95,32 @@ pub(super) fn unpack_definition(
     for part in &parts[1..] {
         add_part(&mut table, &mut serials, part).ok_or_else(report_malformed)?;
     }
-    Ok((table, TableProperties { serials, on_commit: saved.on_commit, owner: owner.to_string() }))
+    let properties = TableProperties {
+        serials,
+        serials_id: *serials_id,
+        on_commit: saved.on_commit,
+        owner: owner.to_string(),
+    };
+    Ok((table, properties))
+}
+
+/// Returns the definition of `earlier` with the counter values of `later`, if the two have the same
+/// counters.
+pub(super) fn advance_serials(earlier: &SavedTable, later: &SavedTable) -> Option<Vec<u8>> {
+    let (_, former) = unpack_definition(earlier).ok()?;
+    let (_, current) = unpack_definition(later).ok()?;
+    if former.serials_id != current.serials_id {
+        return None;
+    }
+    let mut parts = unpack_rows(&earlier.definition).ok()?;
+    for part in &mut parts {
+        if let [Int(tag::SERIAL), Int(at), Int(last)] = part.as_mut_slice() {
+            *last = *current.serials.get(&usize::try_from(*at).ok()?)?;
+        }
+    }
+    let mut packed = Vec::new();
+    pack_rows(&parts, &mut packed);
+    Some(packed)
 }
 
 /// Returns `None` if `part` is malformed.

@@ -54,6 +54,7 @@ pub struct SqlSession<'a> {
     pub(crate) write_count: u64,
     /// Counts the calls that change a sequence, a setting or an advisory lock.
     pub(crate) effect_count: u64,
+    pub(crate) request_locks: crate::builtins::locks::RequestLocks,
     /// The last value of each sequence that this session advanced.
     pub(crate) sequence_values: crate::builtins::SequenceValues,
     /// The source of random numbers after `setseed`.
@@ -143,6 +144,7 @@ impl<'a> SqlSession<'a> {
             is_refreshing: false,
             write_count: 0,
             effect_count: 0,
+            request_locks: BTreeMap::new(),
             seeded_generator: None,
             sequence_values: crate::builtins::SequenceValues::default(),
             json_schemas: BTreeMap::new(),

@@ -20,6 +20,7 @@ pub struct SessionState {
     zone: SessionZone,
     seeded_generator: Option<SeededGenerator>,
     sequence_values: SequenceValues,
+    request_locks: crate::builtins::locks::RequestLocks,
     /// The triggers that earlier statements have deferred until the commit.
     /// They are kept in shared batches. Each entry is a changed row and the position of a trigger
     /// among those of its table.
@@ -139,6 +140,7 @@ impl SqlSession<'_> {
             zone: self.meter.zone.clone(),
             seeded_generator: self.seeded_generator,
             sequence_values: self.sequence_values.clone(),
+            request_locks: self.request_locks.clone(),
             deferred_triggers: Vec::new(),
             parameter_parts: Vec::new(),
             portals: crate::SuspendedPortals::default(),
@@ -186,6 +188,7 @@ impl SqlSession<'_> {
     pub fn restore_state(&mut self, state: &SessionState) -> SqlResult<()> {
         self.set_zone(state.zone.clone());
         self.seeded_generator = state.seeded_generator;
+        self.request_locks.clone_from(&state.request_locks);
         self.sequence_values.clone_from(&state.sequence_values);
         self.replace_settings(state.settings.clone())
     }

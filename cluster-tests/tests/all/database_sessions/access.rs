@@ -133,6 +133,23 @@ async fn the_temporary_tables_of_savepoints_count_as_memory() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_request_releases_only_the_advisory_locks_that_it_holds() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let owner = login.connect(cluster.node(1)).await?;
+    let definition = "create function unlock_twice() returns boolean[] language sql as '
+        select pg_advisory_lock(1), pg_advisory_xact_lock(2);
+        select array[pg_advisory_unlock_shared(1), pg_advisory_unlock(1), pg_advisory_unlock(1),
+            pg_advisory_unlock(2)]'";
+    expect(&owner, definition, OK).await?;
+    let service = cluster.client(1);
+    let path = "/rest/v1/rpc/unlock_twice";
+    let expected = json!([false, true, false, false]);
+    assert_eq!(service.get(path).await?.body, expected);
+    assert_eq!(service.post(path, &json!({})).await?.body, expected);
+    Ok(())
+}
+
+#[tokio::test]
 async fn an_rpc_without_writes_sees_the_advisory_lock_of_a_connection() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
     let owner = login.connect(cluster.node(1)).await?;

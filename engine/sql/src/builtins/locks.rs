@@ -3,6 +3,8 @@
 //! The internal functions receive their [`LockMode`] and [`LockPolicy`] as integer arguments. The
 //! host, which is the storage layer that runs the SQL, keeps the locks.
 
+use std::collections::BTreeMap;
+
 use super::{CallContext, FunctionBody, FunctionRegistry};
 use crate::LockMode::{Exclusive, Share};
 use crate::LockScope::{Session, Transaction};
@@ -20,6 +22,11 @@ pub(crate) const LOCK_TABLE: &str = "aerodb_guards.lock_table";
 
 /// The steps that one call of the host costs.
 const LOCK_STEPS: usize = 4;
+/// The memory that is counted for an entry of [`RequestLocks`].
+const REQUEST_LOCK_BYTES: usize = 64;
+
+/// How often an HTTP request holds each session-level advisory lock.
+pub(crate) type RequestLocks = BTreeMap<(AdvisoryKey, LockMode), u64>;
 
 /// Whether the function `name` takes or releases an advisory lock.
 pub(crate) fn is_advisory(name: &QualifiedName) -> bool {
@@ -31,7 +38,27 @@ fn call_host(context: &mut CallContext<'_, '_>, call: LockCall<'_>) -> SqlResult
     if matches!(call, LockCall::Advisory(..) | LockCall::Unlock(..)) {
         context.session.effect_count += 1;
     }
-    context.session.host.lock(call)
+    let is_granted = context.session.host.lock(call)?;
+    // The host counts only the locks of connections.
+    if !is_granted || context.session.host.is_interactive() {
+        return Ok(is_granted);
+    }
+    let held = &mut context.session.request_locks;
+    match call {
+        LockCall::Advisory(key, mode, Session, _) => {
+            if !held.contains_key(&(key, mode)) {
+                context.session.meter.hold_for_session(REQUEST_LOCK_BYTES)?;
+            }
+            *held.entry((key, mode)).or_default() += 1;
+        }
+        LockCall::Unlock(key, mode) => match held.get_mut(&(key, mode)) {
+            Some(count) if *count > 0 => *count -= 1,
+            _ => return Ok(false),
+        },
+        LockCall::UnlockAll => held.clear(),
+        _ => {}
+    }
+    Ok(true)
 }
 
 /// Decodes an enum argument, which is passed as its index in `options`.

@@ -135,11 +135,11 @@ impl SqlCall<'_> {
         }
     }
 
-    /// Whether the call must see the advisory locks of connections, which the leader keeps.
+    /// Whether the call must see the locks of connections, which the leader keeps.
     fn needs_locks(&self, catalog: &Catalog, function: &SqlFunction) -> bool {
         self.parts.method == Method::POST
             && self.state.feature_level() >= proto::FEATURE_LEVEL_10
-            && catalog.sql().catalog().can_use_advisory_locks(function)
+            && catalog.sql().catalog().can_call_lock(function)
     }
 
     fn plan(&self, catalog: &Catalog, given: &CallArguments) -> Result<PlannedCall, RestFailure> {

@@ -136,7 +136,30 @@ pub async fn run_sql(
     let budgets = state.front().budgets();
     // Set once the read has been given the locks of connections.
     let mut lock_deadline: Option<Instant> = None;
+    let mut listed_locks: Option<Vec<proto::ConnectionLock>> = None;
     while let Some(outcome) = run_on_view(state, caller, &view, &sql, &request.inspection).await? {
+        if !outcome.locked_collections.is_empty() && view.feature_level() >= proto::FEATURE_LEVEL_10
+        {
+            if listed_locks.is_none() {
+                let timeout = state.options().read_timeout;
+                listed_locks = Some(Box::pin(state.handle().list_locks(timeout)).await?);
+                // The snapshot must include what earlier holders of the locks have committed.
+                (view, _) =
+                    Box::pin(state.read(caller, aerodb_raft::ReadConsistency::Linearizable))
+                        .await?;
+                if view.revision() != at.revision {
+                    at.revision = view.revision();
+                    continue;
+                }
+            }
+            if outcome.can_conflict_with(listed_locks.as_deref().unwrap_or_default()) {
+                if request.mode == SqlMode::ReadOnly || is_read_only(caller) {
+                    return Err(refuse_lock());
+                }
+                // Only the leader knows which rows are locked.
+                break;
+            }
+        }
         let needs_locks = match outcome.lock_use {
             AdvisoryLockUse::Unused => false,
             AdvisoryLockUse::Tested => lock_deadline.is_none(),
@@ -253,6 +276,7 @@ pub async fn run_as_owner(
     if let Some(outcome) = state.blocking_of(None, run).await?
         && outcome.notifying_statement.is_none()
         && outcome.lock_use == AdvisoryLockUse::Unused
+        && outcome.locked_collections.is_empty()
         && !outcome.needs_transaction_id
     {
         return outcome.result.map_err(|refusal| refusal_problem(refusal, revision));
@@ -392,6 +416,16 @@ async fn submit_to_leader(
         }
         other => Err(Problem::internal(format!("unexpected result for SQL: {other:?}"))),
     }
+}
+
+fn refuse_lock() -> Problem {
+    let failure = proto::SqlFailure {
+        sqlstate: sqlstate::READ_ONLY_SQL_TRANSACTION.as_str().to_owned(),
+        message: "cannot execute a locking statement in a read-only transaction".to_owned(),
+        hint: "Remove FOR UPDATE or LOCK, or send a request that may write.".to_owned(),
+        ..Default::default()
+    };
+    failure.into()
 }
 
 fn refuse_write(sql: &proto::RunSql) -> Problem {

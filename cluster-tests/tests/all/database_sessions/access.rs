@@ -150,6 +150,26 @@ async fn a_request_releases_only_the_advisory_locks_that_it_holds() -> Result<()
 }
 
 #[tokio::test]
+async fn a_request_without_writes_sees_the_row_locks_of_a_connection() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let owner = login.connect(cluster.node(1)).await?;
+    let definition = "create function first_free() returns int language sql
+        as 'select id from test order by id limit 1 for update skip locked'";
+    expect(&owner, definition, OK).await?;
+    let service = cluster.client(1);
+    let path = "/rest/v1/rpc/first_free";
+    expect(&owner, "begin; select id from test where id = 1 for update", "1").await?;
+    assert_eq!(service.post(path, &json!({})).await?.body, 2);
+    assert_eq!(service.get(path).await?.body["code"], "25006");
+    let script = json!({ "sql": "select id from test for update nowait" });
+    let response = service.post("/admin/sql", &script).await?;
+    ensure!(response.body.to_string().contains("55P03"), "{response}");
+    expect(&owner, "commit", OK).await?;
+    assert_eq!(service.post(path, &json!({})).await?.body, 1);
+    Ok(())
+}
+
+#[tokio::test]
 async fn an_rpc_without_writes_sees_the_advisory_lock_of_a_connection() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
     let owner = login.connect(cluster.node(1)).await?;

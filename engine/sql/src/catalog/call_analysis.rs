@@ -49,6 +49,11 @@ impl SqlCatalog {
         !summary.calls.is_empty() && self.reaches(vec![summary], reads_sequence_state)
     }
 
+    /// Whether a call of `function` can take or release a lock other than by writing.
+    pub fn can_call_lock(&self, function: &SqlFunction) -> bool {
+        self.reaches(summarize(&function.syntax).collect(), has_locks)
+    }
+
     /// Whether a call of `function` can take or release an advisory lock.
     pub fn can_use_advisory_locks(&self, function: &SqlFunction) -> bool {
         self.reaches(summarize(&function.syntax).collect(), |summary| {

@@ -19,8 +19,6 @@ use crate::decide::error::refuse_with_sqlstate;
 const TRANSACTIONS_BYTES_MAX: usize = 512 << 20;
 /// The memory that is counted for a held lock.
 const LOCK_BYTES: usize = 320;
-/// The maximum number of granted locks that are listed for one connection.
-const LISTED_LOCKS_MAX: usize = 256;
 /// Allocated numbers start at this multiple of the revision, above those of earlier epochs.
 const NUMBERS_PER_REVISION: u64 = 100_000;
 
@@ -98,7 +96,7 @@ impl LockTable {
         let mut advisory_left = crate::query::sql::LISTED_ADVISORY_LOCKS_MAX;
         for (&owner, locks) in state.owners.range(..FIRST_COMMAND_OWNER) {
             let mut granted = BTreeSet::new();
-            let mut others_left = LISTED_LOCKS_MAX;
+            let mut others_left = crate::query::sql::LISTED_LOCKS_MAX;
             for request in locks.session.keys().chain(&locks.held) {
                 let left = match request.target {
                     LockTarget::Row(..) | LockTarget::Value(..) => continue,

@@ -10,6 +10,8 @@ use aerodb_sql::{AdvisoryKey, LockMode};
 
 /// The most advisory locks that the leader lists.
 pub(crate) const LISTED_ADVISORY_LOCKS_MAX: usize = 8_192;
+/// The most table and catalog locks that the leader lists for one connection.
+pub(crate) const LISTED_LOCKS_MAX: usize = 256;
 
 /// The advisory locks that connections hold or wait for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

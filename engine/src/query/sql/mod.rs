@@ -28,8 +28,8 @@ pub use access::{
     is_delete_unread,
 };
 pub(crate) use access::{assume_role, check_available, decide_access};
-pub(crate) use advisory_locks::LISTED_ADVISORY_LOCKS_MAX;
 pub use advisory_locks::{AdvisoryLockUse, HeldAdvisoryLocks};
+pub(crate) use advisory_locks::{LISTED_ADVISORY_LOCKS_MAX, LISTED_LOCKS_MAX};
 pub use aerodb_sql as interpreter;
 pub use aerodb_sql::names::{quote_always, quote_string};
 pub(crate) use connection::{ConnectionStatement, StatementMode};

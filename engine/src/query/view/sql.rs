@@ -2,7 +2,7 @@
 //! the state, not a SQL view.
 
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -73,6 +73,18 @@ pub struct SqlReadOutcome {
     pub lock_use: AdvisoryLockUse,
     /// Whether the SQL has failed for lack of [`RunSql::transaction_id`], and should be retried.
     pub needs_transaction_id: bool,
+    /// The collections on which `FOR UPDATE` or `LOCK` was granted without asking the leader.
+    pub locked_collections: BTreeSet<u32>,
+}
+
+impl SqlReadOutcome {
+    /// Whether those locks can conflict with the ones that the leader has `listed`. The list has no
+    /// row locks, but their holders also lock the table.
+    pub fn can_conflict_with(&self, listed: &[aerodb_proto::ConnectionLock]) -> bool {
+        let may_be_incomplete = listed.len() >= sql::LISTED_LOCKS_MAX;
+        let mut locks = listed.iter().filter_map(|it| it.lock.as_ref());
+        may_be_incomplete || locks.any(|it| self.locked_collections.contains(&it.collection_id))
+    }
 }
 
 impl StateView {
@@ -210,6 +222,7 @@ impl StateView {
             needs_transaction_id: false,
             held_locks: &inspection.held_locks,
             lock_use: AdvisoryLockUse::Unused,
+            locked_collections: BTreeSet::new(),
             failure: None,
             report: inspection.explain.map(ScanReport::new),
         };
@@ -246,6 +259,7 @@ impl StateView {
         Ok(SqlReadOutcome {
             steps: output.steps,
             lock_use: host.lock_use,
+            locked_collections: host.locked_collections,
             needs_transaction_id: host.needs_transaction_id,
             notifying_statement: host.notifications.render_statement(),
             result: output.into_result(run, host.notices),
@@ -354,6 +368,7 @@ struct ReadingHost<'a> {
     report: Option<ScanReport>,
     held_locks: &'a HeldAdvisoryLocks,
     lock_use: AdvisoryLockUse,
+    locked_collections: BTreeSet<u32>,
 }
 
 impl ReadingHost<'_> {
@@ -553,6 +568,14 @@ impl SqlHost for ReadingHost<'_> {
         if self.run.connection.is_some() && self.report.is_none() {
             let message = "a lock inside a view is not supported";
             return Err(unsupported(message, "Lock the rows in the statement itself."));
+        }
+        // `ACCESS SHARE` is the lock of any read, which a snapshot does not need.
+        if let aerodb_sql::LockCall::Row(table, ..) | aerodb_sql::LockCall::Table(table, ..) = call
+            && !matches!(call, aerodb_sql::LockCall::Table(_, aerodb_sql::LockMode::AccessShare, _))
+            && self.report.is_none()
+            && let Ok(mapped) = self.schema.mapped(table)
+        {
+            self.locked_collections.insert(mapped.id());
         }
         let aerodb_sql::LockCall::Advisory(key, mode, _, policy) = call else { return Ok(true) };
         if self.lock_use == AdvisoryLockUse::Unused {

@@ -25,7 +25,18 @@ pub fn preview_insert(
 ///
 /// # Errors
 /// When the change is invalid or cannot be applied to this document.
-pub fn preview_update(document: Value, change: &Value, limits: &Limits) -> Result<Value, String> {
-    let patch = DocumentPatch::parse(&change.to_bytes(), limits);
-    patch.and_then(|patch| patch.apply(document, limits)).map_err(|refusal| refusal.detail)
+pub fn preview_update(
+    mut document: Value,
+    change: &Value,
+    limits: &Limits,
+) -> Result<Value, String> {
+    let patch =
+        DocumentPatch::parse(&change.to_bytes(), limits).map_err(|refusal| refusal.detail)?;
+    // As in a write, the `json` columns that the change does not name keep their text.
+    let assigned = patch.list_fields();
+    let mut verbatim = document.take_verbatim_fields();
+    verbatim.retain(|(name, _)| !assigned.contains(&name.as_str()));
+    let mut updated = patch.apply(document, limits).map_err(|refusal| refusal.detail)?;
+    updated.add_verbatim_fields(verbatim);
+    Ok(updated)
 }

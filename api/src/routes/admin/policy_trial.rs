@@ -331,7 +331,7 @@ fn documents(
     wanted: &NewTrial,
     parsed: &dyn Fn(&str, &RawValue) -> Result<Value, Problem>,
 ) -> Result<Vec<(Option<String>, Value)>, Problem> {
-    let stored = |body: &[u8]| json::parse(body, &json::STORED).map_err(Problem::internal);
+    let stored = |body: &[u8]| json::parse_with_verbatim(body).map_err(Problem::internal);
     let collection = || {
         let found = view
             .collection(&wanted.collection)

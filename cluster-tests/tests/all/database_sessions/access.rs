@@ -170,6 +170,26 @@ async fn a_request_without_writes_sees_the_row_locks_of_a_connection() -> Result
 }
 
 #[tokio::test]
+async fn a_policy_test_reads_json_as_it_was_written() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let owner = login.connect(cluster.node(1)).await?;
+    let definitions = "create table payloads (id text primary key, n int, body json);
+        alter table payloads enable row level security;
+        create policy spaced on payloads using (body::text = '[1,  2]')";
+    expect(&owner, definitions, OK).await?;
+    expect(&owner, "insert into payloads values ('a', 0, '[1,  2]')", OK).await?;
+    for (change, is_allowed) in [(json!({ "n": 1 }), true), (json!({ "body": [3] }), false)] {
+        let request = json!({
+            "collection": "payloads", "caller": "anon", "operation": "update", "id": "a",
+            "change": change,
+        });
+        let response = cluster.client(1).post("/admin/policies/test", &request).await?;
+        ensure!(response.body["allowed"] == is_allowed, "{response}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn an_rpc_without_writes_sees_the_advisory_lock_of_a_connection() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
     let owner = login.connect(cluster.node(1)).await?;

@@ -64,6 +64,24 @@ pub fn parse_with_verbatim(document: &[u8]) -> Result<Value, Error> {
 }
 
 impl Value {
+    /// Removes the verbatim forms from a document, and returns them by field.
+    pub(crate) fn take_verbatim_fields(&mut self) -> Vec<(String, Self)> {
+        if let Self::Object(members) = self
+            && let Some(at) = members.iter().position(|(name, _)| name == VERBATIM_FIELDS)
+            && let Self::Object(fields) = members.remove(at).1
+        {
+            return fields;
+        }
+        Vec::new()
+    }
+
+    /// The inverse of [`Self::take_verbatim_fields`].
+    pub(crate) fn add_verbatim_fields(&mut self, fields: Vec<(String, Self)>) {
+        if let Self::Object(members) = self {
+            attach_fields(members, fields);
+        }
+    }
+
     /// The field `name` of a document, in its verbatim form if it has one that was read.
     pub(crate) fn get_verbatim(&self, name: &str) -> Option<&Self> {
         self.get(VERBATIM_FIELDS).and_then(|fields| fields.get(name)).or_else(|| self.get(name))

@@ -190,6 +190,27 @@ async fn a_policy_test_reads_json_as_it_was_written() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_native_transaction_cascades_the_change_to_an_equal_key() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let owner = login.connect(cluster.node(1)).await?;
+    let definitions = "create extension if not exists citext;
+        create table people (id text primary key, name citext unique);
+        create table mentions (id int primary key,
+            name citext references people (name) on update cascade)";
+    expect(&owner, definitions, OK).await?;
+    let rows = "insert into people values ('a', 'ann'), ('b', 'bob');
+        insert into mentions values (1, 'ann'), (2, 'bob')";
+    expect(&owner, rows, OK).await?;
+    let request = json!({ "operations": [
+        { "op": "patch", "collection": "people", "id": "a", "patch": { "name": "Ann" } },
+        { "op": "patch", "collection": "people", "id": "b", "patch": { "name": "Bob" } },
+    ] });
+    let response = cluster.client(1).post("/transactions", &request).await?;
+    ensure!(response.status == 200, "{response}");
+    expect(&owner, "select name from mentions order by id", "Ann Bob").await
+}
+
+#[tokio::test]
 async fn an_rpc_without_writes_sees_the_advisory_lock_of_a_connection() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
     let owner = login.connect(cluster.node(1)).await?;

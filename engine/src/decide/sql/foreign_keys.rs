@@ -100,8 +100,9 @@ impl OverlayHost<'_, '_> {
         if task.is_suspended() {
             return self.check_key(&task, meter);
         }
-        // A later operation of a native transaction can bring the value back.
+        // A later operation of a native transaction can bring a deleted value back.
         if self.statement.constraints.scope == ConstraintScope::Transaction
+            && removal == RowOperation::Delete
             && self.has_row(&key.referenced, value, meter)?
         {
             return Ok(());

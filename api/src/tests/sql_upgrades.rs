@@ -373,6 +373,27 @@ async fn a_repair_fires_no_trigger_and_keeps_values_that_it_cannot_reproduce() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_upgrade_repairs_a_tsvector_only_if_it_is_immutable() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "create table notes (
+           id int primary key,
+           fixed tsvector generated always as (to_tsvector('simple', (id + 1499)::text)) stored,
+           drawn tsvector generated always as (to_tsvector('simple', random()::text)) stored)",
+    )
+    .await;
+    api.run_sql("insert into notes (id) values (1)").await;
+    let drawn = api.run_sql("select drawn::text from notes").await;
+    api.edit_record("notes", correct_expression, Vec::new()).await;
+
+    api.run_upgrade().await;
+    assert_eq!(api.wait_for_warnings("generated_value_stale").await.len(), 1);
+    assert_eq!(api.run_sql("select drawn::text from notes").await, drawn);
+    assert_eq!(api.run_sql("select fixed::text from notes").await, json!([["'1501':1"]]));
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_upgrade_builds_the_indexes_that_text_searches_need() {
     let api = TestApi::start().await;
     api.run_sql(

@@ -30,10 +30,6 @@ pub fn find_repair_obstacle(
     if is_in_key(table, record, name) || is_referenced(collections, table, name) {
         return Some("the column is part of a primary or foreign key");
     }
-    // A `tsvector` only serves searches, which need it in its current form.
-    if column.sql_type == "tsvector" {
-        return None;
-    }
     let facts = CodeFacts::of_expression(&column.expression);
     if record.triggers.iter().any(|trigger| trigger.contains(FUNCTION_SCHEMA)) {
         Some("a trigger enforces a unique or exclusion constraint of the table")

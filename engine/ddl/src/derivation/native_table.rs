@@ -49,7 +49,7 @@ pub(super) fn translate_table(facts: &DatabaseFacts<'_>, table: &TableLayout) ->
     translation.notes.extend_from_slice(&table.key_notes);
     add_search_indexes(model, &table.declaration, &mut translation);
     adapt_constraints(model, &table.declaration, &mut translation);
-    add_lexeme_indexes(&mut translation.native);
+    add_lexeme_indexes(&mut translation);
     note_unused(model, facts.catalog, &table.declaration, &mut translation);
     translation
 }

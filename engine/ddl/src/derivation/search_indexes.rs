@@ -6,12 +6,12 @@
 
 use aerodb_engine::prepare::define_text_index;
 use aerodb_engine::search::text::{TextAnalysis, TextLanguage, TokenizerVersion};
-use aerodb_proto::{Index, NativeTable, TextField, VectorIndex};
+use aerodb_proto::{Index, TextField, VectorIndex};
 use aerodb_sql::CodeFacts;
 use sqlparser::ast::Expr;
 
 use super::native_table::TableTranslation;
-use crate::model::plan::NoteSubject;
+use crate::model::plan::{NoteCause, NoteKind, NoteSubject, PlanNote};
 use crate::model::{
     DefinitionModel, ElementType, ModelColumn, ModelIndex, ModelTable, ValueSource,
 };
@@ -44,15 +44,25 @@ pub(super) fn add_search_indexes(
 
 /// Adds a lexeme index for each text index that has the analysis of the document API. They come
 /// last, because a search of that API uses the first text index.
-pub(super) fn add_lexeme_indexes(table: &mut NativeTable) {
+pub(super) fn add_lexeme_indexes(translation: &mut TableTranslation) {
+    let table = &mut translation.native;
     for position in 0..table.indexes.len() {
         let index = &table.indexes[position];
         if let Some(text) = &index.text
             && let Some(version) = TokenizerVersion::from_number(text.analysis_version)
             && !version.is_postgres()
             && let Some(language) = TextLanguage::from_name(&text.language)
-            && table.indexes.len() + table.references.len() < INDEXES_MAX
         {
+            if table.indexes.len() + table.references.len() >= INDEXES_MAX {
+                let message = format!(
+                    "SQL and REST text searches need a second index, but a collection can have at \
+                     most {INDEXES_MAX} indexes and references; remove an index that no query uses"
+                );
+                let subject = NoteSubject::Index(index.name.clone());
+                let note = PlanNote::new(NoteKind::Differs, subject, message);
+                translation.notes.push(note.because(NoteCause::UnusedIndex));
+                continue;
+            }
             let name = format!("{}_lexemes", index.name);
             let text = define_text_index(language, TokenizerVersion::Postgres, text.fields.clone());
             add_index(&mut table.indexes, &name, Index { text: Some(text), ..Index::default() });

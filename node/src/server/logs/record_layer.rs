@@ -12,10 +12,11 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
 /// Fields whose texts name things that the cluster has.
-const NAMES: [&str; 15] = [
+const NAMES: [&str; 16] = [
     "backup",
     "code",
     "collection",
+    "column",
     "domains",
     "function",
     "index",
@@ -38,7 +39,7 @@ const OF_REQUESTS: &str = "aerodb_api";
 /// It logs requests, which have records of their own.
 const REQUESTS: &str = "aerodb_api::service";
 /// Events of which each one matters, with its time: they are never counted together.
-const SINGLE_EVENTS: [&str; 9] = [
+const SINGLE_EVENTS: [&str; 10] = [
     "large_write_applied",
     "leader_elected",
     "leader_left",
@@ -48,6 +49,7 @@ const SINGLE_EVENTS: [&str; 9] = [
     "node_resumed",
     "node_started",
     "node_stopped",
+    "sql_values_repaired",
 ];
 /// Equal lines in a minute; more are counted. Those of requests are found by the request's id.
 const EQUAL_PER_MINUTE: u32 = 1;

@@ -37,8 +37,20 @@ pub(super) async fn check_table(
             let collections = view.collections();
             find_repair_obstacle(view.sql_schema().catalog(), &collections, table, &column.name)
         };
-        let repair = ColumnRepair { state, caller, table, column: &column, obstacle };
-        let Some(detail) = repair.run().await? else { continue };
+        let mut repair =
+            ColumnRepair { state, caller, table, column: &column, obstacle, repaired_rows: 0 };
+        let result = repair.run().await;
+        // An interrupted repair has changed rows too, and the next attempt will not count them.
+        if repair.repaired_rows > 0 {
+            tracing::warn!(
+                event = "sql_values_repaired",
+                collection = table.name.as_str(),
+                column = column.name.as_str(),
+                rows = repair.repaired_rows,
+                "replaced the stale values of a generated column"
+            );
+        }
+        let Some(detail) = result? else { continue };
         let outcome = SqlUpgradeOutcome::ValuesStale.into();
         findings.push(SqlUpgradeFinding { outcome, policy: column.name, detail });
     }
@@ -77,12 +89,15 @@ struct ColumnRepair<'r> {
     column: &'r GeneratedColumn,
     /// Why stale values must only be reported.
     obstacle: Option<&'static str>,
+    /// The stale rows of the committed batches, counted just before each update.
+    repaired_rows: u64,
 }
 
 impl ColumnRepair<'_> {
     /// Visits all rows. Returns the detail of the column's finding, if it needs one.
-    async fn run(&self) -> Result<Option<String>, Problem> {
-        let rows = &self.column.stale_rows;
+    async fn run(&mut self) -> Result<Option<String>, Problem> {
+        let column = self.column;
+        let rows = &column.stale_rows;
         let mut after: Option<String> = None;
         let mut batch_rows = BATCH_ROWS_MAX;
         let mut failures = Vec::new();
@@ -128,7 +143,7 @@ impl ColumnRepair<'_> {
     }
 
     /// Updates the stale rows that `condition` selects. Returns the obstacle if any must stay.
-    async fn repair_batch(&self, condition: &str) -> Result<Option<&'static str>, Problem> {
+    async fn repair_batch(&mut self, condition: &str) -> Result<Option<&'static str>, Problem> {
         let is_current = self.state.handle().is_leader()
             && self.state.local().is_ok_and(|view| can_continue(&view, self.table));
         if !is_current {
@@ -136,8 +151,10 @@ impl ColumnRepair<'_> {
         }
         // Read first, so that a batch without stale rows does not occupy the write path.
         let RowSelection { table, alias, .. } = &self.column.stale_rows;
-        let query = format!("select 'found' from {table} {alias} where {condition} limit 1");
-        if query_string(self.state, self.caller, query).await?.is_none() {
+        let query = format!("select count(*)::text from {table} {alias} where {condition}");
+        let count = query_string(self.state, self.caller, query).await?.unwrap_or_default();
+        let stale_rows = count.parse::<u64>().map_err(Problem::internal)?;
+        if stale_rows == 0 {
             return Ok(None);
         }
         if self.obstacle.is_none() {
@@ -145,6 +162,7 @@ impl ColumnRepair<'_> {
             let op = Some(Op::RunSql(RunSql { statements, ..RunSql::default() }));
             let command = Command { op, skips_triggers: true, ..Command::default() };
             self.state.submit(self.caller, command).await?;
+            self.repaired_rows += stale_rows;
         }
         Ok(self.obstacle)
     }

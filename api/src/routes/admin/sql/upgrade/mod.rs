@@ -114,6 +114,10 @@ async fn upgrade_catalog(state: &ApiState) -> Result<(), Problem> {
             run_planner(state, &caller, move || steps::plan_steps(&planning, &view)).await?;
         let revision = submit_steps(state, &caller, steps, revision).await?;
         tracing::info!(event = "sql_upgraded", revision, "upgraded the stored SQL definitions");
+        let (upgraded, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
+        for table in upgraded.collections().iter().filter(|it| it.dropped().is_none()) {
+            text_indexes::log_missing_indexes(table);
+        }
     } else if list_tables_with(&view, SqlUpgradeOutcome::KeysPending).is_empty() {
         // This comes last, because storing its result would discard a table's staged indexes.
         let tables = list_tables_with(&view, SqlUpgradeOutcome::ValuesPending);

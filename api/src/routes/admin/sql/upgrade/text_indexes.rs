@@ -55,6 +55,31 @@ pub(super) fn list_extra_builds(live: &Collection, translation: &NativeTable) ->
     builds.into_iter().map(create).collect()
 }
 
+/// Logs each column of `table` that has a text index but no lexeme index. The upgrade builds none
+/// for a table that has reached the limit of indexes.
+pub(super) fn log_missing_indexes(table: &Collection) {
+    let indexes: Vec<&TextIndex> = table.indexes.iter().filter_map(|it| it.text.as_ref()).collect();
+    for index in &indexes {
+        let Some(analysis) = TextAnalysis::from_name(&name_analysis(index)) else { continue };
+        if analysis.is_postgres() {
+            continue;
+        }
+        for field in &index.fields {
+            if let Some(needed) = define_lexeme_index(table, &field.path, analysis.language())
+                && !indexes.contains(&&needed)
+            {
+                tracing::warn!(
+                    event = "sql_text_index_missing",
+                    collection = table.name.as_str(),
+                    column = field.path.as_str(),
+                    "SQL and REST text searches of this column scan the table; check whether it \
+                     has reached the limit of indexes"
+                );
+            }
+        }
+    }
+}
+
 /// The lexeme index on the field at `path`, if that is a column.
 fn define_lexeme_index(
     table: &Collection,

@@ -353,6 +353,34 @@ fn bind_in_list(mut operands: Vec<BoundExpr>, items_min: usize) -> SqlResult<Bou
     }
 }
 
+/// Gives the integers in the comparisons of an `IN` or `BETWEEN` their written types again.
+fn restore_test_widths<'t>(
+    test: &mut BoundExpr,
+    subject: &SqlType,
+    others: &mut dyn Iterator<Item = &'t SqlType>,
+) {
+    match test.kind {
+        ExprKind::And | ExprKind::Or | ExprKind::Let => {
+            for operand in test.operands.iter_mut().filter(|it| it.result == SqlType::Bool) {
+                restore_test_widths(operand, subject, others);
+            }
+        }
+        ExprKind::Compare(_) => {
+            test.operands[0].result = subject.clone();
+            if let Some(other) = others.next() {
+                test.operands[1].result = other.clone();
+            }
+        }
+        ExprKind::Quantified { .. } => {
+            test.operands[0].result = subject.clone();
+            for (item, written) in test.operands[1].operands.iter_mut().zip(others) {
+                item.result = written.clone();
+            }
+        }
+        _ => {}
+    }
+}
+
 impl QueryBinder<'_> {
     pub(super) fn bind_expr(&mut self, expr: &SyntaxExpr) -> SqlResult<BoundExpr> {
         self.count_nodes(1)?;
@@ -576,14 +604,22 @@ impl QueryBinder<'_> {
         symbol: &str,
         operands: Vec<BoundExpr>,
     ) -> SqlResult<BoundExpr> {
+        let is_binary = matches!(symbol, "+" | "-" | "*" | "/")
+            || ValueComparison::from_symbol(symbol).is_some();
         let keeps_widths = self.pending.aggregates.is_some()
-            && matches!(symbol, "+" | "-" | "*" | "/" | "=" | "<>" | "<" | "<=" | ">" | ">=")
+            && (is_binary || matches!(symbol, "in" | "between" | "between symmetric"))
             && operands.iter().all(|it| it.result.is_integer());
         if !keeps_widths {
             return self.bind_operator(symbol, operands);
         }
         let written: Vec<_> = operands.iter().map(|it| it.result.clone()).collect();
         let mut bound = self.bind_operator(symbol, operands)?;
+        if !is_binary {
+            // `BETWEEN SYMMETRIC` tests its bounds again in reverse order.
+            let mut others = written[1..].iter().chain(written[1..].iter().rev());
+            restore_test_widths(&mut bound, &written[0], &mut others);
+            return Ok(bound);
+        }
         for (operand, written_type) in bound.operands.iter_mut().zip(written) {
             if operand.result.is_integer() {
                 operand.result = written_type;

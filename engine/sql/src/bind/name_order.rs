@@ -219,6 +219,10 @@ impl QueryBinder<'_> {
         }
         let target = operands.iter().find_map(find_name_type).unwrap_or(StringType::Name);
         let are_bytes = operands.iter().all(|it| is_byte(it) || it.result == SqlType::Unknown);
+        // Beside `text`, a `"char"` is cast to `text` and compared by the collation.
+        if !are_bytes && operands.iter().all(|it| is_byte(it) || !is_name(it)) {
+            return Ok(operands);
+        }
         let order = if are_bytes { StringType::Char } else { StringType::Name };
         let truncated = operands.into_iter().map(|it| truncate_literal(&it, target).unwrap_or(it));
         truncated.map(|operand| self.encode_as(operand, order)).collect()

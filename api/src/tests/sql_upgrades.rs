@@ -416,6 +416,15 @@ async fn an_upgrade_builds_the_indexes_that_text_searches_need() {
     }
     api.edit_record("posts", remove_typed_records, changes).await;
 
+    // Until the upgrade, the native index supplies candidates, which are rechecked.
+    api.run_sql("insert into posts (id, body) values (1, 'universities'), (2, 'universités')")
+        .await;
+    let search =
+        "select id from posts where to_tsvector('english', body) @@ to_tsquery('university')";
+    assert_eq!(api.run_sql(search).await, json!([[1]]));
+    let plan = api.run_sql(&format!("explain analyze {search}")).await.to_string();
+    assert!(plan.contains("text index"), "{plan}");
+
     api.run_upgrade().await;
     let table = api.state.local().unwrap().collection("posts").unwrap();
     let mut indexed = Vec::new();

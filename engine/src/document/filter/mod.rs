@@ -11,6 +11,7 @@ mod date_times;
 mod eval;
 mod feature_level;
 mod hint;
+mod interim_search;
 mod near;
 mod parse;
 mod pattern;
@@ -26,6 +27,7 @@ mod tests;
 
 pub use hint::KeyHint;
 pub(crate) use hint::{HintKind, split_like};
+pub(crate) use interim_search::plan_interim_search;
 pub(crate) use near::add_vectors;
 pub use near::{NearTest, NearVector};
 pub use parse::{

@@ -11,7 +11,7 @@ use aerodb_proto::{Collection, Index, IndexState, TextIndex, VectorIndex};
 use aerodb_search::text::{SearchSyntax, TextAnalysis, TextLanguage, TextSearch, TokenizerVersion};
 use aerodb_search::vectors::VectorDistance;
 
-use super::{ElemMatch, FieldTest, Filter, FilterCondition, NearTest};
+use super::{ElemMatch, FieldTest, Filter, FilterCondition, NearTest, plan_interim_search};
 use crate::document::index::{analysis, name_analysis};
 use crate::document::json::{FieldPath, Value};
 use crate::document::order::list_sql_columns;
@@ -30,6 +30,8 @@ pub struct TextTest {
     language: Option<String>,
     /// Enables fuzzy matching: a word without an exact match can match with one typo.
     pub(crate) is_forgiving: bool,
+    /// Finds the candidates while an upgrade has not yet built the index for `search`.
+    pub(crate) interim_search: Option<Box<TextSearch>>,
 }
 
 /// A search in all fields of a text index.
@@ -71,7 +73,7 @@ impl TextTest {
         let language = language.map(|analysis| analysis.name());
         let search = TextSearch::new(text.ok_or(SHAPE)?, syntax, analysis);
         let search = search.map_err(|error| error.to_string())?;
-        Ok(Self { search, language, is_forgiving })
+        Ok(Self { search, language, is_forgiving, interim_search: None })
     }
 
     /// The inverse of [`TextTest::parse`].
@@ -159,7 +161,8 @@ impl Filter {
     pub(crate) fn of_words(words: &str) -> Self {
         let search = TextSearch::new(words, SearchSyntax::Web, load_english());
         let condition = |search| {
-            let test = TextTest { search, language: None, is_forgiving: false };
+            let test =
+                TextTest { search, language: None, is_forgiving: false, interim_search: None };
             FilterCondition::Text(TextCondition { test, fields: Vec::new() })
         };
         Self { conditions: search.ok().map(condition).into_iter().collect() }
@@ -168,7 +171,8 @@ impl Filter {
     /// A filter that applies `search`, with its own analyzer, to the field at `path`.
     pub(crate) fn of_search(path: FieldPath, search: TextSearch) -> Self {
         let language = Some(search.analysis().name());
-        let tests = vec![FieldTest::Text(TextTest { search, language, is_forgiving: false })];
+        let test = TextTest { search, language, is_forgiving: false, interim_search: None };
+        let tests = vec![FieldTest::Text(test)];
         Self { conditions: vec![FilterCondition::Field { path, tests }] }
     }
 
@@ -261,11 +265,32 @@ impl Filter {
                 Some((if is_hidden { "" } else { index.name.as_str() }, index.text.as_ref()?))
             });
             bind_text_searches(&mut self, &texts.collect::<Vec<_>>());
+            self.bind_interim_searches(collection);
             let vectors: Vec<&VectorIndex> =
                 list_indexes().filter_map(|index| index.vector.as_ref()).collect();
             bind_vector_searches(&mut self, &vectors);
         }
         self
+    }
+
+    fn bind_interim_searches(&mut self, collection: &Collection) {
+        let mut bind = |paths: &[FieldPath], test: &mut TextTest| -> Result<(), Infallible> {
+            if let [path] = paths
+                && !test.is_forgiving
+            {
+                let interim = plan_interim_search(collection, &path.to_string(), &test.search);
+                // The source text in a `tsvector` has the language of its index.
+                if let Some(interim) = &interim
+                    && test.search.analysis().is_for_vectors()
+                {
+                    let stored = TextAnalysis::load_for_vectors(interim.analysis().language());
+                    test.search = test.search.clone().with_analysis(&stored);
+                }
+                test.interim_search = interim.map(Box::new);
+            }
+            Ok(())
+        };
+        let Ok(()) = self.each_search(&mut bind);
     }
 
     /// The IDs of the indexes that determine how its searches compare strings and vectors. A search

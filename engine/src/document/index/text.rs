@@ -59,10 +59,11 @@ impl TextFields {
                 }
                 FilterCondition::Field { path, tests } if reads(path) => {
                     let is_whole = self.fields.len() == 1 && tests.len() == 1;
-                    found.extend(tests.iter().filter_map(|test| match test {
-                        FieldTest::Text(test) => Some((&test.search, is_whole)),
-                        _ => None,
-                    }));
+                    for test in tests {
+                        let FieldTest::Text(test) = test else { continue };
+                        found.push((&test.search, is_whole));
+                        found.extend(test.interim_search.as_deref().map(|search| (search, false)));
+                    }
                 }
                 FilterCondition::Text(TextCondition { test, fields })
                     if !fields.is_empty() && fields.iter().all(reads) =>

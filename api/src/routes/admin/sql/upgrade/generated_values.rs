@@ -99,7 +99,8 @@ impl ColumnRepair<'_> {
         let column = self.column;
         let rows = &column.stale_rows;
         let mut after: Option<String> = None;
-        let mut batch_rows = BATCH_ROWS_MAX;
+        // Starting with one row gives every batch a key bound, which `full_scans: false` requires.
+        let mut batch_rows = 1;
         let mut failures = Vec::new();
         while failures.len() < FAILED_ROWS_MAX {
             let last = match self.find_batch_end(after.as_deref(), batch_rows).await {
@@ -108,6 +109,10 @@ impl ColumnRepair<'_> {
                 }
                 result => result?,
             };
+            let is_empty = rows.key.is_some() && after.is_none() && last.is_none();
+            if is_empty {
+                break;
+            }
             let condition = rows.render_batch(after.as_deref(), last.as_deref());
             match self.repair_batch(&condition).await {
                 Ok(None) => batch_rows = BATCH_ROWS_MAX.min(batch_rows * 2),

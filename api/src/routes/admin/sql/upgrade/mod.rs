@@ -113,8 +113,12 @@ async fn upgrade_catalog(state: &ApiState) -> Result<(), Problem> {
         let steps =
             run_planner(state, &caller, move || steps::plan_steps(&planning, &view)).await?;
         let revision = submit_steps(state, &caller, steps, revision).await?;
-        tracing::info!(event = "sql_upgraded", revision, "upgraded the stored SQL definitions");
         let (upgraded, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
+        // Some tables may be waiting for their staged text indexes.
+        if has_outdated_records(state) {
+            return Ok(());
+        }
+        tracing::info!(event = "sql_upgraded", revision, "upgraded the stored SQL definitions");
         for table in upgraded.collections().iter().filter(|it| it.dropped().is_none()) {
             text_indexes::log_missing_indexes(table);
         }

@@ -102,6 +102,7 @@ pub(super) fn plan_steps(state: &ApiState, view: &StateView) -> Result<Vec<Upgra
     let catalog = stored::read_catalog(view);
     let upgrade = plan_upgrade(&catalog).map_err(|error| convert_error(&error))?;
     let mut steps: Vec<UpgradeStep> = Vec::new();
+    let mut awaits_builds = false;
     for (record, new) in &upgrade.tables {
         let mut step = plan_step(state, view, new, |mut translation| {
             translation.findings.extend_from_slice(&new.row_checks);
@@ -116,7 +117,17 @@ pub(super) fn plan_steps(state: &ApiState, view: &StateView) -> Result<Vec<Upgra
         })?;
         if record.translation.is_none() {
             let live = find_collection(view, &new.plan.name)?;
+            if text_indexes::has_staged_build(&live) {
+                awaits_builds = true;
+                continue;
+            }
+            let changes = text_indexes::list_staged_builds(&live, &step.command.changes);
             step.add_optional_changes(text_indexes::list_extra_builds(&live, &new.plan));
+            if !changes.is_empty() {
+                awaits_builds = true;
+                let staging = UpgradeCommand { changes, ..UpgradeCommand::default() };
+                step.fallbacks.insert(0, std::mem::replace(&mut step.command, staging));
+            }
         }
         match steps.last_mut() {
             Some(last) if last.can_join(&step) => {
@@ -125,6 +136,9 @@ pub(super) fn plan_steps(state: &ApiState, view: &StateView) -> Result<Vec<Upgra
             }
             _ => steps.push(step),
         }
+    }
+    if awaits_builds {
+        return Ok(steps);
     }
     if let Some(files) = &upgrade.files {
         steps.push(plan_step(state, view, files, |translation| {

@@ -8,7 +8,8 @@ use aerodb_engine::prepare::define_text_index;
 use aerodb_engine::search::text::{TextAnalysis, TextLanguage, TokenizerVersion};
 use aerodb_proto::catalog_change::Change;
 use aerodb_proto::{
-    Collection, CreateIndex, Index, IndexState, NativeTable, REPLACES_BY_NAME, TextField, TextIndex,
+    Collection, CreateIndex, Index, IndexState, NativeTable, REPLACES_BY_NAME, REPLACES_LATER,
+    TextField, TextIndex,
 };
 
 /// Changes the text indexes in `derived` into those that an earlier release has built on `live`.
@@ -27,7 +28,9 @@ pub(super) fn restore_earlier_forms(derived: &mut Vec<Index>, live: &Collection)
 /// The builds that `live` needs besides those of its new `translation`.
 pub(super) fn list_extra_builds(live: &Collection, translation: &NativeTable) -> Vec<Change> {
     let mut builds: Vec<Index> = Vec::new();
-    for index in live.indexes.iter().filter(|it| it.state() != IndexState::Failed) {
+    for index in
+        live.indexes.iter().filter(|it| it.state() != IndexState::Failed && !it.is_staged())
+    {
         let Some(text) = &index.text else { continue };
         let Some(analysis) = TextAnalysis::from_name(&name_analysis(text)) else { continue };
         if analysis.is_postgres() {
@@ -53,6 +56,28 @@ pub(super) fn list_extra_builds(live: &Collection, translation: &NativeTable) ->
         Change::CreateIndex(CreateIndex { collection: live.name.clone(), index: Some(index) })
     };
     builds.into_iter().map(create).collect()
+}
+
+/// Stages the text indexes that `changes` would drop and create again, so that the old ones serve
+/// searches during the build. Applying `changes` afterwards adopts the staged indexes.
+pub(super) fn list_staged_builds(live: &Collection, changes: &[Change]) -> Vec<Change> {
+    let mut builds = Vec::new();
+    for change in changes {
+        if let Change::CreateIndex(CreateIndex { index: Some(index), .. }) = change
+            && index.text.is_some()
+            && live.indexes.iter().any(|it| it.name == index.name)
+            && !live.indexes.iter().any(|it| it.name == index.name && it.is_staged())
+        {
+            let index = Some(Index { replaces: REPLACES_LATER, ..index.clone() });
+            builds.push(Change::CreateIndex(CreateIndex { collection: live.name.clone(), index }));
+        }
+    }
+    builds
+}
+
+/// Whether a staged index of `live` is still being built.
+pub(super) fn has_staged_build(live: &Collection) -> bool {
+    live.indexes.iter().any(|it| it.is_staged() && it.state() == IndexState::Building)
 }
 
 /// Logs each column of `table` that has a text index but no lexeme index. The upgrade builds none

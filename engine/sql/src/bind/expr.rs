@@ -354,10 +354,10 @@ fn bind_in_list(mut operands: Vec<BoundExpr>, items_min: usize) -> SqlResult<Bou
 }
 
 /// Gives the integers in the comparisons of an `IN` or `BETWEEN` their written types again.
-fn restore_test_widths<'t>(
+fn restore_test_widths(
     test: &mut BoundExpr,
     subject: &SqlType,
-    others: &mut dyn Iterator<Item = &'t SqlType>,
+    others: &mut dyn Iterator<Item = &SqlType>,
 ) {
     match test.kind {
         ExprKind::And | ExprKind::Or | ExprKind::Let => {

@@ -162,6 +162,8 @@ pub(super) async fn push(
         serde_json::from_slice(&body.bytes).map_err(|error| {
             Problem::new(Code::InvalidParameter, format!("invalid project: {error}"))
         })?;
+    // Otherwise the indexes that an upgrade is replacing would appear as the project's changes.
+    super::sql::upgrade::wait_for_definitions(&state).await;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     if !is_trial {
         // A push would reopen the tables that the migration has closed.

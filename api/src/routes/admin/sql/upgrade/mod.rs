@@ -38,6 +38,21 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest pause after repeated failures.
 const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
+/// How long a request waits for the upgrade, which is unbounded if it builds large indexes.
+const WAIT_MAX: Duration = Duration::from_secs(8);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Waits briefly until the stored definitions are upgraded, if that is in progress.
+pub(crate) async fn wait_for_definitions(state: &ApiState) {
+    let deadline = tokio::time::Instant::now() + WAIT_MAX;
+    while tokio::time::Instant::now() < deadline
+        && has_outdated_records(state)
+        && state.local().is_ok_and(|view| can_upgrade(&view))
+    {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
 /// Starts the task, which runs until the node shuts down.
 pub(crate) fn start_sql_upgrades(state: &ApiState) {
     tokio::spawn(state.shutdown().clone().run_until_cancelled_owned(watch_catalog(state.clone())));

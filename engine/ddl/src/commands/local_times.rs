@@ -18,7 +18,7 @@ use crate::syntax::tokens::{TokenKind, tokenize};
 const LOCAL_TIMES_MAX: usize = 1_000;
 
 /// A string literal that can be read as a local time, or as an array, range or row with one.
-struct Candidate {
+struct LocalTimeLiteral {
     bytes: Range<usize>,
     /// Its content in the draft.
     padded: String,
@@ -52,7 +52,7 @@ impl DefinitionReader {
                 return Err(exceed("local_times_max", LOCAL_TIMES_MAX));
             }
             let padded = format!("{} {}", token.text.trim_end(), " ".repeat(candidates.len()));
-            candidates.push(Candidate { bytes: token.offset..token.end, padded });
+            candidates.push(LocalTimeLiteral { bytes: token.offset..token.end, padded });
         }
         if candidates.is_empty() {
             return Ok(text.to_owned());
@@ -63,7 +63,7 @@ impl DefinitionReader {
         // Planning reports the error of an invalid statement.
         let types = list_instants(self.clone(), &draft, &candidates).unwrap_or_default();
         let mut edits = Vec::new();
-        for Candidate { bytes, padded } in candidates {
+        for LocalTimeLiteral { bytes, padded } in candidates {
             let Some(literal_type) = types.get(&padded) else { continue };
             let resolved = self.zone.resolve_literal(padded.trim_end(), literal_type)?;
             edits.push((bytes, quote_string(&resolved)));
@@ -76,7 +76,7 @@ impl DefinitionReader {
 fn list_instants(
     mut reader: DefinitionReader,
     draft: &str,
-    candidates: &[Candidate],
+    candidates: &[LocalTimeLiteral],
 ) -> SqlResult<BTreeMap<String, SqlType>> {
     reader.apply(draft)?;
     reader.collect_routines();

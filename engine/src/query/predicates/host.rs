@@ -14,7 +14,7 @@ use aerodb_sql::{
 };
 
 use super::session::PolicyNotification;
-use super::{Evaluation, PolicyMessages, PredicateRun, PredicateScope, fail_policy};
+use super::{PolicyEvaluation, PolicyMessages, PredicateRun, PredicateScope, fail_policy};
 use crate::base::work::{WORK_STEPS_MAX, WorkMeter};
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
@@ -75,12 +75,12 @@ impl<'a> LookupHost<'a> {
     }
 
     /// Ends the evaluation whose session has returned `result`.
-    pub(super) fn finish<T>(self, result: SqlResult<T>) -> Evaluation<T> {
+    pub(super) fn finish<T>(self, result: SqlResult<T>) -> PolicyEvaluation<T> {
         let result = match self.failure.into_inner() {
             Some(failure) => Err(failure),
             None => result.map_err(|error| fail_policy(&error)),
         };
-        Evaluation { result, messages: self.messages.into_inner() }
+        PolicyEvaluation { result, messages: self.messages.into_inner() }
     }
 
     /// Whose privileges and policies apply.

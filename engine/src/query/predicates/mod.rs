@@ -143,7 +143,7 @@ pub(crate) struct PredicateRun<'a> {
 }
 
 /// What one interpreter session has returned and sent.
-struct Evaluation<T> {
+struct PolicyEvaluation<T> {
     result: Result<T, QueryError>,
     messages: PolicyMessages,
 }
@@ -248,7 +248,7 @@ impl<'a> PredicateRun<'a> {
         &self,
         scope: &PredicateScope,
         run: impl FnOnce(&mut SqlSession<'_>) -> SqlResult<T>,
-    ) -> Evaluation<T> {
+    ) -> PolicyEvaluation<T> {
         let steps_max = self.limits.steps_max.saturating_sub(self.spent());
         // Allow one row, so that a write fails as read-only (`25006`) instead of exceeding a limit.
         let limits = SqlLimits { steps_max, written_rows_max: 1, ..self.limits };
@@ -262,7 +262,7 @@ impl<'a> PredicateRun<'a> {
     }
 
     /// Keeps the messages of `evaluation`, and returns its result.
-    fn accept<T>(&self, evaluation: Evaluation<T>) -> Result<T, QueryError> {
+    fn accept<T>(&self, evaluation: PolicyEvaluation<T>) -> Result<T, QueryError> {
         let kept = self.messages.borrow_mut().append(evaluation.messages);
         evaluation.result.and_then(|value| kept.map(|()| value))
     }

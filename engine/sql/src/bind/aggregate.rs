@@ -2,7 +2,7 @@
 //! GROUP` and `OVER`. The function itself is resolved in `call`.
 
 use super::QueryBinder;
-use super::expr::{assign, convert, unify_types};
+use super::casts::{assign, convert, unify_types};
 use crate::builtins::{BuiltInFunction, FunctionBody, TypePattern, find_function};
 use crate::plan::{AggregateCall, BoundExpr, ExprKind};
 use crate::sqlstate::{

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use super::QueryBinder;
-use super::expr::{build_row, compare, convert, evaluate_once, read_field, unify};
+use super::casts::{convert, unify};
+use super::comparisons::compare;
+use super::expr::{build_row, evaluate_once, read_field};
 use super::name_order::{find_nullif_type, truncate_branch, truncate_compared};
 use super::overloads::{
     CallCandidate, CallForm, CallTarget, choose_candidate, list_types, match_built_in,

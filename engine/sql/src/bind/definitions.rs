@@ -3,7 +3,7 @@
 //! The result, [`BoundNames`], lists the catalog objects that a definition uses. It serves to track
 //! dependencies, and to rewrite the definition when an object is renamed.
 
-use super::expr::convert;
+use super::casts::convert;
 use super::from::BoundFrom;
 use super::recorder::{NameRecorder, RecordedSource};
 use super::{NameScope, QueryBinder};

@@ -9,7 +9,9 @@
 
 use std::sync::Arc;
 
-use super::expr::{assign, compare, read_field, unify};
+use super::casts::{assign, unify};
+use super::comparisons::compare;
+use super::expr::read_field;
 use super::recorder::RecordedSource;
 use super::row_locks::lift_row_locks;
 use super::system_columns::SystemColumn;

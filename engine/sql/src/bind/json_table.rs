@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::QueryBinder;
-use super::expr::assign;
+use super::casts::assign;
 use super::from::BoundFrom;
 use super::sql_json::{PathInput, find_behavior, list_names, make_flag};
 use crate::plan::{BoundExpr, PlanNode, SetCall};

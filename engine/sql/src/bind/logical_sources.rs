@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::expr::convert;
+use super::casts::convert;
 use super::logical_form::LogicalConverter;
 use super::recorder::{NameRecorder, RecordedSource};
 use super::search::is_call_of;

@@ -3,7 +3,7 @@
 //! Each side has a *marker* slot, which is null if the outer join found no row on that side. `WHEN
 //! MATCHED` requires both markers, and `WHEN NOT MATCHED` only that of the source.
 
-use super::expr::compare;
+use super::comparisons::compare;
 use super::from::join;
 use super::write_targets::{BoundTarget, build_marker};
 use super::{NameScope, QueryBinder};

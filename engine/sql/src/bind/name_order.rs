@@ -2,7 +2,7 @@
 //! `text`, so they are converted to `bytea` wherever their order matters. Also truncates the
 //! expressions that take one of these types from their context.
 
-use super::expr::{convert, unify};
+use super::casts::{convert, unify};
 use super::query::sort_rows;
 use super::type_names::unify_declared;
 use super::{QueryBinder, QueryOutput};

@@ -3,7 +3,7 @@
 //! Some operators first convert their operands. `overloads` then chooses the function.
 
 use super::QueryBinder;
-use super::expr::convert;
+use super::casts::convert;
 use super::overloads::{CallForm, CallTarget, list_types, resolve_built_in};
 use crate::plan::*;
 use crate::value::types::TypeCategory;

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::expr::convert;
+use super::casts::convert;
 use super::type_names::find_polymorphic_result;
 use crate::builtins::{self, BuiltInFunction, TypePattern};
 use crate::plan::*;

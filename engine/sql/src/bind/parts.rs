@@ -6,7 +6,7 @@
 //! [`assign_whole`] then casts the new part, once the column's type is known.
 
 use super::QueryBinder;
-use super::expr::{assign, convert};
+use super::casts::{assign, convert};
 use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::lower_parts::{ASSIGN_PART, OMITTED_BOUNDS};
 use crate::syntax::tree::SyntaxExpr;

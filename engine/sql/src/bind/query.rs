@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::expr::{assign, convert, unify_types};
+use super::casts::{assign, convert, unify_types};
 use super::from::rename_fields;
 use super::name_order::truncate_branch;
 use super::optimize::optimize;

@@ -2,7 +2,7 @@
 //! functions of `builtins::sql_json`.
 
 use super::QueryBinder;
-use super::expr::{assign, convert};
+use super::casts::{assign, convert};
 use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::sql_json::{
     FORMATTED_JSON, JSON_BEHAVIORS, JsonBehavior, JsonClause, SQL_JSON_FUNCTIONS,

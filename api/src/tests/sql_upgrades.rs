@@ -402,6 +402,7 @@ async fn an_upgrade_builds_the_indexes_that_text_searches_need() {
          create index words on posts using gin (words)",
     )
     .await;
+    api.write(Method::PATCH, "/admin/collections/posts", r#"{"full_scans":false}"#).await;
     // Restore the indexes of feature level 9, and add one that SQL does not own.
     let mut changes = Vec::new();
     for name in ["body_lexemes", "words"] {
@@ -416,14 +417,19 @@ async fn an_upgrade_builds_the_indexes_that_text_searches_need() {
     }
     api.edit_record("posts", remove_typed_records, changes).await;
 
-    // Until the upgrade, the native index supplies candidates, which are rechecked.
-    api.run_sql("insert into posts (id, body) values (1, 'universities'), (2, 'universités')")
-        .await;
+    // Until the upgrade, searches scan, because the native index has no such term for row 3.
+    api.run_sql(
+        "insert into posts (id, body)
+         values (1, 'universities'), (2, 'universités'), (3, '1.5universities')",
+    )
+    .await;
     let search =
         "select id from posts where to_tsvector('english', body) @@ to_tsquery('university')";
-    assert_eq!(api.run_sql(search).await, json!([[1]]));
+    assert_eq!(api.run_sql(search).await, json!([[1], [3]]));
+    let rows = api.get("/rest/v1/posts?select=id&body=fts.university").await.json();
+    assert_eq!(rows, json!([{ "id": 1 }, { "id": 3 }]));
     let plan = api.run_sql(&format!("explain analyze {search}")).await.to_string();
-    assert!(plan.contains("text index"), "{plan}");
+    assert!(plan.contains("text scan"), "{plan}");
 
     api.run_upgrade().await;
     let table = api.state.local().unwrap().collection("posts").unwrap();

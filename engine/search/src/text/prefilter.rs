@@ -117,7 +117,7 @@ fn add_word_prefixes(word: &Word, language: TextLanguage, prefixes: &mut Vec<Vec
 }
 
 /// Returns the part of `stem` with which every ASCII word that has this stem must start.
-fn find_stem_prefix(language: TextLanguage, stem: &str) -> &str {
+pub(super) fn find_stem_prefix(language: TextLanguage, stem: &str) -> &str {
     let length = match language {
         TextLanguage::Simple => stem.len(),
         // After removing a suffix, the stemmer appends at most two of these letters: `dying`

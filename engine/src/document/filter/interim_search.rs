@@ -1,23 +1,25 @@
-//! Keeps PostgreSQL's text searches indexed while a table of feature level 9 is being upgraded.
+//! Serves PostgreSQL's text searches while a table of feature level 9 is being upgraded.
 //!
-//! They need a *lexeme index*, which the upgrade builds. Until it is ready, the table's native text
-//! index is their *interim index*: it supplies candidates, and the search itself rechecks them.
-
-use std::sync::Arc;
+//! They need a *lexeme index*, which the upgrade builds. The table's native text index cannot
+//! supply their candidates, because it can lack any lexeme: it reads `1.5kg` as `1` and `5kg`, and
+//! PostgreSQL as `1.5` and `kg`.
+//!
+//! Until the build ends, a search that the native index used to serve is an *interim search*. It
+//! scans the table, but keeps the limits of an indexed search: `full_scans: false` allows it, and
+//! SQL is charged only for its matches.
 
 use aerodb_proto::{Collection, Index, IndexState};
-use aerodb_search::text::{
-    SearchSyntax, TermGroup, TermRange, TextAnalysis, TextLanguage, TextSearch,
-};
+use aerodb_search::text::{TextLanguage, TextSearch};
 
+use super::{FieldTest, Filter, FilterCondition};
 use crate::document::index::analysis;
 
-/// The search for candidates in the interim index on `field`, if `search` needs and has one.
-pub(crate) fn plan_interim_search(
+/// The language of the native index on `field`, if `search` is an interim search.
+pub(crate) fn find_interim_language(
     collection: &Collection,
     field: &str,
     search: &TextSearch,
-) -> Option<TextSearch> {
+) -> Option<TextLanguage> {
     let is_outdated = collection.sql_table.as_ref()?.translation.is_none();
     let wanted = search.analysis();
     if !wanted.is_postgres() {
@@ -42,26 +44,25 @@ pub(crate) fn plan_interim_search(
         }
     }
     // This release creates both indexes together, so only an older one is ready before the build.
-    let interim = native_indexes
+    let native = native_indexes
         .into_iter()
         .filter(|index| is_outdated || index.ready_revision < build_revision)
         .filter_map(|index| analysis(index.text.as_ref()?).ok())
         .find(|found| !found.is_postgres())?;
-    convert_to_prefixes(search, interim)
+    Some(native.language())
 }
 
-/// Looks up the required lexemes as prefixes, because stemming a lexeme again can shorten it. That
-/// also finds the `tsvector` values that hold lexemes instead of source text.
-fn convert_to_prefixes(search: &TextSearch, native: TextAnalysis) -> Option<TextSearch> {
-    let groups: Vec<String> = search.groups().iter().map(render_group).collect();
-    TextSearch::new(&groups.join(" & "), SearchSyntax::Expression, Arc::new(native)).ok()
-}
-
-fn render_group(group: &TermGroup) -> String {
-    let mut prefixes = Vec::new();
-    for range in &group.ranges {
-        let (TermRange::Exact(lexeme) | TermRange::Beginning(lexeme)) = range;
-        prefixes.push(format!("'{}':*", lexeme.replace(['\'', '\\'], " ")));
+impl Filter {
+    /// Whether it has an interim search that is not negated.
+    pub(crate) fn has_interim_search(&self) -> bool {
+        self.conditions.iter().any(|condition| match condition {
+            FilterCondition::And(filters) | FilterCondition::Or(filters) => {
+                filters.iter().any(Filter::has_interim_search)
+            }
+            FilterCondition::Field { tests, .. } => {
+                tests.iter().any(|test| matches!(test, FieldTest::Text(test) if test.is_interim))
+            }
+            _ => false,
+        })
     }
-    format!("({})", prefixes.join(" | "))
 }

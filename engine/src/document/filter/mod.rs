@@ -27,7 +27,7 @@ mod tests;
 
 pub use hint::KeyHint;
 pub(crate) use hint::{HintKind, split_like};
-pub(crate) use interim_search::plan_interim_search;
+pub(crate) use interim_search::find_interim_language;
 pub(crate) use near::add_vectors;
 pub use near::{NearTest, NearVector};
 pub use parse::{

@@ -11,7 +11,7 @@ use aerodb_proto::{Collection, Index, IndexState, TextIndex, VectorIndex};
 use aerodb_search::text::{SearchSyntax, TextAnalysis, TextLanguage, TextSearch, TokenizerVersion};
 use aerodb_search::vectors::VectorDistance;
 
-use super::{ElemMatch, FieldTest, Filter, FilterCondition, NearTest, plan_interim_search};
+use super::{ElemMatch, FieldTest, Filter, FilterCondition, NearTest, find_interim_language};
 use crate::document::index::{analysis, name_analysis};
 use crate::document::json::{FieldPath, Value};
 use crate::document::order::list_sql_columns;
@@ -30,8 +30,8 @@ pub struct TextTest {
     language: Option<String>,
     /// Enables fuzzy matching: a word without an exact match can match with one typo.
     pub(crate) is_forgiving: bool,
-    /// Finds the candidates while an upgrade has not yet built the index for `search`.
-    pub(crate) interim_search: Option<Box<TextSearch>>,
+    /// Whether it must scan, because an upgrade has not yet built the index for `search`.
+    pub(super) is_interim: bool,
 }
 
 /// A search in all fields of a text index.
@@ -73,7 +73,7 @@ impl TextTest {
         let language = language.map(|analysis| analysis.name());
         let search = TextSearch::new(text.ok_or(SHAPE)?, syntax, analysis);
         let search = search.map_err(|error| error.to_string())?;
-        Ok(Self { search, language, is_forgiving, interim_search: None })
+        Ok(Self { search, language, is_forgiving, is_interim: false })
     }
 
     /// The inverse of [`TextTest::parse`].
@@ -161,8 +161,7 @@ impl Filter {
     pub(crate) fn of_words(words: &str) -> Self {
         let search = TextSearch::new(words, SearchSyntax::Web, load_english());
         let condition = |search| {
-            let test =
-                TextTest { search, language: None, is_forgiving: false, interim_search: None };
+            let test = TextTest { search, language: None, is_forgiving: false, is_interim: false };
             FilterCondition::Text(TextCondition { test, fields: Vec::new() })
         };
         Self { conditions: search.ok().map(condition).into_iter().collect() }
@@ -171,7 +170,7 @@ impl Filter {
     /// A filter that applies `search`, with its own analyzer, to the field at `path`.
     pub(crate) fn of_search(path: FieldPath, search: TextSearch) -> Self {
         let language = Some(search.analysis().name());
-        let test = TextTest { search, language, is_forgiving: false, interim_search: None };
+        let test = TextTest { search, language, is_forgiving: false, is_interim: false };
         let tests = vec![FieldTest::Text(test)];
         Self { conditions: vec![FilterCondition::Field { path, tests }] }
     }
@@ -278,15 +277,15 @@ impl Filter {
             if let [path] = paths
                 && !test.is_forgiving
             {
-                let interim = plan_interim_search(collection, &path.to_string(), &test.search);
+                let interim = find_interim_language(collection, &path.to_string(), &test.search);
                 // The source text in a `tsvector` has the language of its index.
-                if let Some(interim) = &interim
+                if let Some(language) = interim
                     && test.search.analysis().is_for_vectors()
                 {
-                    let stored = TextAnalysis::load_for_vectors(interim.analysis().language());
+                    let stored = TextAnalysis::load_for_vectors(language);
                     test.search = test.search.clone().with_analysis(&stored);
                 }
-                test.interim_search = interim.map(Box::new);
+                test.is_interim = interim.is_some();
             }
             Ok(())
         };

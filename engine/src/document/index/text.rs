@@ -62,7 +62,6 @@ impl TextFields {
                     for test in tests {
                         let FieldTest::Text(test) = test else { continue };
                         found.push((&test.search, is_whole));
-                        found.extend(test.interim_search.as_deref().map(|search| (search, false)));
                     }
                 }
                 FilterCondition::Text(TextCondition { test, fields })

@@ -15,7 +15,7 @@ use aerodb_sql::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::sql_search::add_search;
+use super::sql_search::{add_search, is_interim_search};
 use super::{ListQuery, QueryError, StateView};
 use crate::base::packed_keys::PackedKeys;
 use crate::base::vault_key::VaultKey;
@@ -464,7 +464,11 @@ impl ReadingHost<'_> {
         if let Some(search) = request.search {
             add_search(&mut query, table.field_name(search.field), search)?;
         }
+        let is_interim = request.search.is_some_and(|search| {
+            is_interim_search(collection, table.field_name(search.field), search)
+        });
         let kind = match request.search.map(|search| &search.kind) {
+            Some(SearchKind::Text(_)) if is_interim => "text scan",
             Some(SearchKind::Text(_)) => "text index search",
             Some(SearchKind::Nearest { .. }) => "vector index search",
             None => "document query",
@@ -662,7 +666,9 @@ impl SqlHost for ReadingHost<'_> {
     fn can_search(&self, table: &SqlTable, search: &ScanSearch<'_>) -> bool {
         self.schema.mapped(table).is_ok_and(|table| {
             self.view.catalog.get(&table.collection).is_some_and(|collection| {
-                self.view.has_search_index(collection, table.field_name(search.field), search)
+                let field = table.field_name(search.field);
+                self.view.has_search_index(collection, field, search)
+                    || is_interim_search(collection, field, search)
             })
         })
     }

@@ -4,7 +4,7 @@ use aerodb_proto::Collection;
 use aerodb_sql::{ScanSearch, SearchKind, SqlError, SqlResult, sqlstate};
 
 use super::{ListQuery, StateView};
-use crate::document::filter::{Filter, plan_interim_search};
+use crate::document::filter::{Filter, find_interim_language};
 use crate::document::index::SearchIndex;
 use crate::document::json::{FieldPath, Value};
 use crate::document::order::{DISTANCE, SortOrder};
@@ -30,13 +30,7 @@ impl StateView {
         let mut indexes = indexes.filter(|it| it.serves(self.revision()) && it.filter.is_none());
         indexes.any(|index| match (&index.search, &search.kind) {
             (Some(SearchIndex::Text(indexed)), SearchKind::Text(text_search)) => {
-                let is_interim_index = || {
-                    indexed.analysis.language() == text_search.analysis().language()
-                        && plan_interim_search(collection, field, text_search)
-                            .is_some_and(|interim| indexed.analysis == *interim.analysis())
-                };
-                indexed.paths().any(is_field)
-                    && (indexed.analysis == *text_search.analysis() || is_interim_index())
+                indexed.paths().any(is_field) && indexed.analysis == *text_search.analysis()
             }
             (Some(SearchIndex::Vector(indexed)), SearchKind::Nearest { distance, vector }) => {
                 is_field(&indexed.path)
@@ -47,6 +41,16 @@ impl StateView {
             _ => false,
         })
     }
+}
+
+/// Whether `search` scans `field` in place of an index that an upgrade has not yet built.
+pub(super) fn is_interim_search(
+    collection: &Collection,
+    field: &str,
+    search: &ScanSearch<'_>,
+) -> bool {
+    let SearchKind::Text(text) = &search.kind else { return false };
+    find_interim_language(collection, field, text) == Some(text.analysis().language())
 }
 
 fn build_object<const N: usize>(members: [(&str, Value); N]) -> Value {

@@ -10,7 +10,8 @@ use std::ops::Bound;
 use super::lexemes::each_lexeme;
 use super::query::{Connective, QueryLexeme, QueryNode};
 use super::vector::{ANALYZED_POSITIONS_MAX, push_position};
-use crate::text::TextAnalysis;
+use crate::text::prefilter::find_stem_prefix;
+use crate::text::{TextAnalysis, TextLanguage};
 
 /// Maps each lexeme (normalized word) that occurs in both the value and the query to its
 /// `(position, weight)` pairs. The list is empty if a `tsvector` stores no positions for the
@@ -69,6 +70,9 @@ impl QueryLexeme {
 impl QueryNode {
     /// Whether `value` matches.
     pub(in crate::text) fn matches(&self, analysis: &TextAnalysis, value: &str) -> bool {
+        if self.can_rule_out(analysis.language(), value) {
+            return false;
+        }
         let mut found = FoundLexemes::new();
         each_lexeme(analysis, value, &mut |lexeme, _, positions| {
             if !self.mentions(lexeme) {
@@ -81,6 +85,37 @@ impl QueryNode {
             }
         });
         self.evaluate(&found)
+    }
+
+    /// Whether a substring search proves that `value` does not match. That spares a scan from
+    /// tokenizing and stemming most rows.
+    fn can_rule_out(&self, language: TextLanguage, value: &str) -> bool {
+        // Other stemmers also change letters inside a word, and a literal can escape any letter.
+        if !matches!(language, TextLanguage::English | TextLanguage::Simple) || value.contains('\\')
+        {
+            return false;
+        }
+        // Only these two characters, the dotted I and the Kelvin sign, become ASCII in lowercase.
+        if !value.is_ascii() && value.contains(['\u{130}', '\u{212a}']) {
+            return false;
+        }
+        !self.may_occur_in(language, &value.to_ascii_lowercase())
+    }
+
+    /// Whether `lowercase` contains the leading ASCII characters of each required lexeme.
+    fn may_occur_in(&self, language: TextLanguage, lowercase: &str) -> bool {
+        match self {
+            Self::Lexeme(lexeme) => {
+                let prefix = find_stem_prefix(language, &lexeme.text);
+                let end = prefix.find(|it: char| !it.is_ascii_lowercase() && !it.is_ascii_digit());
+                lowercase.contains(&prefix[..end.unwrap_or(prefix.len())])
+            }
+            Self::Not(_) => true,
+            Self::Pair(Connective::Or, sides) => {
+                sides.iter().any(|side| side.may_occur_in(language, lowercase))
+            }
+            Self::Pair(_, sides) => sides.iter().all(|side| side.may_occur_in(language, lowercase)),
+        }
     }
 
     fn mentions(&self, lexeme: &str) -> bool {

@@ -93,3 +93,20 @@ fn literals_are_sorted_and_quoted() {
     assert_eq!(formatted.as_deref(), Some("'b':1A,2,3 'it''s'"));
     assert!(TextVector::parse("'open").is_none());
 }
+
+#[test]
+fn a_lexeme_is_found_in_a_value_that_spells_it_differently() {
+    for (query, value) in [
+        ("die", "DYING\n"),
+        ("sky", "skies\n"),
+        ("kg", "1.5\u{212a}g\n"),
+        ("izmir", "İzmir\n"),
+        ("café", "CAFÉS\n"),
+        ("cat or -bird", "dog\n"),
+        ("dog", r"'d\og':1"),
+    ] {
+        let analysis = TextAnalysis::load_for_vectors(English);
+        let search = TextSearch::new(query, SearchSyntax::Web, analysis).unwrap();
+        assert!(search.matches([value]), "{query}");
+    }
+}

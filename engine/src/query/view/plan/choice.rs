@@ -291,7 +291,8 @@ impl QueryPlanner<'_> {
             && matches!(self.reader, PlanReader::Documents { checks_latest: false });
         let covers = scans.iter().filter(|path| can_count_from_index && path.access.covers_filter);
         let counter = covers.min_by(|a, b| a.entries.total_cmp(&b.entries)).cloned();
-        let forbids_scan = self.collection.full_scans_forbidden;
+        let forbids_scan = self.collection.full_scans_forbidden
+            && !query.filter.as_ref().is_some_and(Filter::has_interim_search);
         let mut model =
             CostModel { query, documents, share, forbids_scan, counter: counter.as_ref() };
         let intersection = model.find_intersection(&by_id, &scans);

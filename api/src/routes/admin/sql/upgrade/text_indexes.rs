@@ -59,7 +59,7 @@ pub(super) fn list_extra_builds(live: &Collection, translation: &NativeTable) ->
 }
 
 /// Stages the text indexes that `changes` would drop and create again, so that the old ones serve
-/// searches during the build. Applying `changes` afterwards adopts the staged indexes.
+/// native searches during the build. Applying `changes` afterwards adopts the staged indexes.
 pub(super) fn list_staged_builds(live: &Collection, changes: &[Change]) -> Vec<Change> {
     let mut builds = Vec::new();
     for change in changes {

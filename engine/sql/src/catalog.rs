@@ -99,6 +99,7 @@ type ProgramKey = (usize, Option<u32>, usize);
 pub struct SqlTrigger {
     pub(crate) syntax: Arc<TriggerSyntax>,
     pub(crate) action: TriggerAction,
+    pub(crate) state: crate::TriggerState,
 }
 
 /// What a trigger runs: a user-defined function, or a built-in one.
@@ -137,6 +138,11 @@ impl SqlTrigger {
     /// The statement that defined it.
     pub fn source(&self) -> &str {
         &self.syntax.source
+    }
+
+    /// The modes in which it fires if its condition is true.
+    pub fn state(&self) -> crate::TriggerState {
+        self.state
     }
 
     /// Whether it is a constraint trigger that `SET CONSTRAINTS` affects.
@@ -352,7 +358,7 @@ impl SqlCatalog {
         self.triggers(table).iter().any(|trigger| {
             trigger.action == TriggerAction::DoNothing
                 && trigger.syntax.condition.is_none()
-                && trigger.syntax.firing.state.fires_in(mode)
+                && trigger.state.fires_in(mode)
                 && trigger.fires_on(operation)
         })
     }

@@ -32,7 +32,7 @@ impl TriggerMode {
 }
 
 /// The modes in which a trigger fires.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TriggerState {
     /// `ENABLE TRIGGER`.
     #[default]
@@ -46,21 +46,6 @@ pub enum TriggerState {
 }
 
 impl TriggerState {
-    /// The comment that records the state in a stored `CREATE TRIGGER` statement, if it needs one.
-    pub fn marker(self) -> Option<&'static str> {
-        match self {
-            Self::Replica => Some("/* aerodb: enable replica */ "),
-            Self::Always => Some("/* aerodb: enable always */ "),
-            Self::Origin | Self::Disabled => None,
-        }
-    }
-
-    /// The state whose marker `source` has, or else the default.
-    pub fn read_marker(source: &str) -> Self {
-        let is_marked = |state: &Self| state.marker().is_some_and(|it| source.contains(it));
-        [Self::Replica, Self::Always].into_iter().find(is_marked).unwrap_or_default()
-    }
-
     pub(crate) fn fires_in(self, mode: TriggerMode) -> bool {
         match mode {
             TriggerMode::Origin => matches!(self, Self::Origin | Self::Always),

@@ -119,16 +119,17 @@ impl SourceDatabase {
 
     pub(super) fn list_triggers(&self) -> Vec<SourceTrigger> {
         let mut triggers = self.list_skipped_triggers(&self.lenient);
-        for text in self.lenient.list_triggers() {
-            let subject = StatementSubject::read(&text);
+        let model = &self.lenient.reader.model;
+        for stored in model.triggers.values().flatten().chain(&model.service_triggers) {
+            let subject = StatementSubject::read(&stored.source);
             if !is_skipped(&self.lenient, &subject) {
                 let place = self.find_place(self.lenient.find_origin(&subject));
-                let is_disabled = read_plain_trigger(&text).is_ok_and(|it| {
+                let is_disabled = read_plain_trigger(stored).is_ok_and(|it| {
                     matches!(it.state, TriggerState::Disabled | TriggerState::Replica)
                 });
                 triggers.push(SourceTrigger {
                     is_disabled,
-                    ..SourceTrigger::read(&subject, &text, place)
+                    ..SourceTrigger::read(&subject, &stored.source, place)
                 });
             }
         }

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use aerodb_engine::sql::SqlSchema;
+use aerodb_engine::sql::{SqlSchema, StoredTrigger};
 use aerodb_sql::names::{CatalogObject, ObjectRename};
 use aerodb_sql::{ErrorKind, SqlError, SqlFunction, SqlResult, SqlStatement, sqlstate};
 
@@ -75,12 +75,12 @@ impl DefinitionReader {
         let Some(compiled) = &self.compiled else { return };
         let definitions = compiled.definitions();
         let model = &mut self.model;
+        model.service_triggers = StoredTrigger::decode_shared(&definitions);
         model.functions = definitions.functions;
-        model.service_triggers = definitions.service_triggers;
         let names = model.tables.iter().map(|(key, table)| table.name_collection(key));
         let names = names.chain(model.native_collections.keys().cloned());
         *model.triggers =
-            names.map(|name| (name.clone(), compiled.trigger_sources(&name))).collect();
+            names.map(|name| (name.clone(), compiled.list_stored_triggers(&name))).collect();
     }
 
     /// The interpreter's catalog for the current definitions.

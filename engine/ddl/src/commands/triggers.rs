@@ -1,5 +1,6 @@
 //! Changes to triggers, which are stored as their `CREATE TRIGGER` statements.
 
+use aerodb_engine::sql::StoredTrigger;
 use aerodb_sql::names::apply_edits;
 use aerodb_sql::{SqlError, SqlResult, SqlStatement, TriggerState, sqlstate};
 
@@ -89,27 +90,27 @@ impl DefinitionReader {
     fn edit_triggers(
         &mut self,
         key: &ObjectKey,
-        mut edit: impl FnMut(&str, &TriggerParts) -> SqlResult<Option<String>>,
+        mut edit: impl FnMut(&StoredTrigger, &TriggerParts) -> SqlResult<Option<StoredTrigger>>,
     ) -> SqlResult<()> {
         // Copy new triggers into the model first, and have the catalog recompiled after the edit.
         self.collect_routines();
         self.is_stale = true;
-        let sources = if self.has_shared_triggers(key) {
+        let triggers = if self.has_shared_triggers(key) {
             &mut self.model.service_triggers
         } else {
             let collection = self.model.name_collection(key);
             self.model.triggers.entry(collection).or_default()
         };
         let mut edited = Vec::new();
-        for source in sources.iter() {
-            let parts = TriggerParts::read(source)?;
+        for trigger in triggers.iter() {
+            let parts = TriggerParts::read(&trigger.source)?;
             edited.extend(if parts.table == *key {
-                edit(source, &parts)?
+                edit(trigger, &parts)?
             } else {
-                Some(source.clone())
+                Some(trigger.clone())
             });
         }
-        *sources = edited;
+        *triggers = edited;
         Ok(())
     }
 
@@ -150,20 +151,34 @@ impl DefinitionReader {
         state: TriggerState,
     ) -> SqlResult<()> {
         let mut is_found = false;
-        self.edit_triggers(key, |source, parts| {
+        self.edit_triggers(key, |trigger, parts| {
             let is_selected = match &name {
                 Some(name) => *name == parts.name,
                 None => !parts.name.starts_with(RULE_PREFIX),
             };
             if !is_selected {
-                return Ok(Some(source.to_owned()));
+                return Ok(Some(trigger.clone()));
             }
             is_found = true;
-            switch_trigger(source, parts, state).map(Some)
+            switch_trigger(&trigger.source, parts, state).map(Some)
         })?;
         match name {
             Some(name) if !is_found => Err(report_missing_trigger(&name, key)),
             _ => Ok(()),
+        }
+    }
+
+    /// Turns `ENABLE ALWAYS` into `ENABLE`, as nodes below feature level 10 do.
+    pub(crate) fn reset_trigger_states(&mut self) {
+        let model = &mut self.model;
+        let mut is_changed = false;
+        for trigger in model.triggers.values_mut().flatten().chain(&mut model.service_triggers) {
+            is_changed |= std::mem::take(&mut trigger.state) != TriggerState::Origin;
+        }
+        if is_changed {
+            self.is_stale = true;
+            let message = "ALWAYS is ignored below feature level 10; repeat it after the upgrade";
+            self.notify("warning", message.to_owned());
         }
     }
 
@@ -180,7 +195,7 @@ impl DefinitionReader {
         if !self.has_table(&key) && !self.has_shared_triggers(&key) {
             return Err(report_missing_relation(&key));
         }
-        self.edit_triggers(&key, |source, parts| {
+        self.edit_triggers(&key, |trigger, parts| {
             if parts.name == to {
                 let message = format!("trigger \"{to}\" for relation \"{}\" already exists", key.1);
                 return Err(SqlError::new(sqlstate::DUPLICATE_OBJECT, message));
@@ -188,7 +203,8 @@ impl DefinitionReader {
             is_found |= parts.name == from;
             let edit = (parts.name_bytes.clone(), quote_name(&to) + " ");
             let edits = if parts.name == from { vec![edit] } else { Vec::new() };
-            Ok(Some(apply_edits(source, edits)))
+            let source = apply_edits(&trigger.source, edits);
+            Ok(Some(StoredTrigger { source, state: trigger.state }))
         })?;
         if !is_found {
             return Err(report_missing_trigger(&from, &key));
@@ -198,9 +214,9 @@ impl DefinitionReader {
     }
 
     pub(super) fn remove_view_triggers(&mut self, view: &ObjectKey) -> SqlResult<()> {
-        for source in std::mem::take(&mut self.model.service_triggers) {
-            if TriggerParts::read(&source)?.table != *view {
-                self.model.service_triggers.push(source);
+        for trigger in std::mem::take(&mut self.model.service_triggers) {
+            if TriggerParts::read(&trigger.source)?.table != *view {
+                self.model.service_triggers.push(trigger);
             }
         }
         Ok(())

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_engine::sql::StoredTrigger;
 use aerodb_proto::SqlFunctionSource;
 
 use super::CatalogDerivation;
@@ -123,7 +124,10 @@ fn index_functions(model: &DefinitionModel) -> BTreeMap<&str, &SqlFunctionSource
     model.functions.iter().map(|function| (function.source.as_str(), function)).collect()
 }
 
-pub(super) fn list_triggers<'m>(model: &'m DefinitionModel, collection: &str) -> &'m [String] {
+pub(super) fn list_triggers<'m>(
+    model: &'m DefinitionModel,
+    collection: &str,
+) -> &'m [StoredTrigger] {
     model.triggers.get(collection).map_or(&[], Vec::as_slice)
 }
 

@@ -8,7 +8,7 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_engine::sql::SqlSchema;
+use aerodb_engine::sql::{SqlSchema, StoredTrigger};
 
 use crate::model::DefinitionModel;
 use crate::model::table_parts::PolicyStatement;
@@ -99,14 +99,18 @@ impl<'m> NameGraph<'m> {
     }
 
     /// The name `table`, and all that can be reached from it.
-    pub(super) fn list_inputs(&self, table: &str, triggers: &[String]) -> BTreeSet<NameHash> {
+    pub(super) fn list_inputs(
+        &self,
+        table: &str,
+        triggers: &[StoredTrigger],
+    ) -> BTreeSet<NameHash> {
         let mut inputs = BTreeSet::new();
         // All names without an ASCII word have the hash of `""`. They cannot be found in a source,
         // so every table is assumed to depend on them.
         self.follow(vec![NameHash::of(table), NameHash::of("")], &mut inputs);
         // A volatile function can read what the table's triggers write.
         if !inputs.is_disjoint(&self.volatile_functions) {
-            let words = triggers.iter().flat_map(|source| split_words(source));
+            let words = triggers.iter().flat_map(|trigger| split_words(&trigger.source));
             self.follow(words.map(NameHash::of_word).collect(), &mut inputs);
         }
         inputs

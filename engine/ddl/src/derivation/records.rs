@@ -5,12 +5,14 @@
 
 use std::collections::BTreeMap;
 
+use aerodb_engine::sql::StoredTrigger;
 use aerodb_proto::{
     SqlCheck, SqlColumn, SqlColumnSource, SqlCompositeType, SqlDeferral, SqlDefinitions, SqlDomain,
     SqlDomainColumn, SqlEnum, SqlImpliedKey, SqlSchemaUsage, SqlSequence, SqlTableSchema,
 };
 use aerodb_sql::names::{apply_edits, list_row_references};
 
+use super::differences::list_triggers;
 use super::foreign_keys::{describe_foreign_key, has_reference, list_referrers};
 use crate::model::names::{free_name, name_field};
 use crate::model::table_parts::{ConstraintTiming, IntegerForm, ROW_OPERATIONS};
@@ -25,8 +27,12 @@ const REFERENCE_FIELD_CHARS_MAX: usize = 48;
 
 /// The record of a native collection, which exists only while it has triggers.
 pub(crate) fn describe_native(model: &DefinitionModel, name: &str) -> Option<SqlTableSchema> {
-    let triggers = model.triggers.get(name).filter(|triggers| !triggers.is_empty())?.clone();
-    Some(SqlTableSchema { triggers, ..SqlTableSchema::default() })
+    let triggers = model.triggers.get(name).filter(|triggers| !triggers.is_empty())?;
+    Some(SqlTableSchema {
+        triggers: StoredTrigger::encode_sources(triggers),
+        trigger_states: StoredTrigger::encode_states(triggers),
+        ..SqlTableSchema::default()
+    })
 }
 
 /// The record of the definitions that belong to no collection, without its `source`.
@@ -68,7 +74,8 @@ pub(crate) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         sequences: sequences.collect(),
         functions: model.functions.clone(),
         views: model.views.values().cloned().collect(),
-        service_triggers: model.service_triggers.clone(),
+        service_triggers: StoredTrigger::encode_sources(&model.service_triggers),
+        service_trigger_states: StoredTrigger::encode_states(&model.service_triggers),
         api_settings: (model.api_settings != Default::default())
             .then(|| model.api_settings.clone()),
         exposed_schemas: model.exposed_schemas.iter().cloned().collect(),
@@ -163,13 +170,15 @@ pub(crate) fn describe_table(
 
     let standalone =
         table.indexes.iter().filter(|it| model.postgres_rules && it.is_unique && !it.is_constraint);
+    let triggers = list_triggers(model, &model.name_collection(key));
     SqlTableSchema {
         schema,
         name,
         columns: table.columns.iter().map(|it| describe_column(model, table, it)).collect(),
         primary_key: table.primary_key.clone(),
         checks,
-        triggers: model.triggers.get(&model.name_collection(key)).cloned().unwrap_or_default(),
+        triggers: StoredTrigger::encode_sources(triggers),
+        trigger_states: StoredTrigger::encode_states(triggers),
         source: String::new(),
         constraint_names: list_constraint_names(model, key, table).into_iter().collect(),
         primary_key_name: table

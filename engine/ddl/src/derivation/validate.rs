@@ -128,7 +128,7 @@ pub(crate) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
     } else if model
         .service_triggers
         .iter()
-        .any(|source| TriggerEvents::read(source).is_ok_and(|it| it.is_instead))
+        .any(|trigger| TriggerEvents::read(&trigger.source).is_ok_and(|it| it.is_instead))
     {
         "an INSTEAD OF trigger"
     } else {
@@ -152,7 +152,7 @@ pub(crate) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
         "adding or dropping an integer foreign key on a table with rows (aerodb.stored_as)"
     } else if !super::service_policies::list_channel_denials(model).is_empty() {
         "REVOKE on realtime.messages"
-    } else if triggers.any(|source| TriggerState::read_marker(source) == TriggerState::Replica) {
+    } else if triggers.any(|trigger| trigger.state == TriggerState::Replica) {
         "ENABLE REPLICA"
     } else if !model.file_revocations.is_empty() {
         "REVOKE on storage.objects"

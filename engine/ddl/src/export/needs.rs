@@ -13,7 +13,7 @@ use crate::commands::dependencies::{Definition, DefinitionKind};
 use crate::model::{DefinitionModel, ModelIndex, ModelTable};
 use crate::planning::run_guarded;
 use crate::syntax::names::ObjectKey;
-use crate::syntax::triggers::read_plain_trigger;
+use crate::syntax::triggers::TriggerParts;
 
 /// The dependencies of one object in a dump or a diff.
 #[derive(Clone, Debug, Default)]
@@ -147,7 +147,7 @@ fn identify_owner(
             (ObjectKind::Function, function.key, function.detail)
         }
         DefinitionKind::Trigger => {
-            let trigger = read_plain_trigger(&definition.source)?;
+            let trigger = TriggerParts::read(&definition.source)?;
             (ObjectKind::Trigger, trigger.table, trigger.name)
         }
     })

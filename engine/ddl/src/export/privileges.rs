@@ -13,7 +13,7 @@ use crate::model::{API_ROLES, DefinitionModel};
 use crate::rendering::{list_names, quote_key, quote_name, render_default_revocations};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::trigger_events::TriggerEvents;
-use crate::syntax::triggers::read_plain_trigger;
+use crate::syntax::triggers::TriggerParts;
 
 const SERVICE_ROLE: &str = "service_role";
 
@@ -89,8 +89,8 @@ fn grant_to_service(privileges: &[&'static str]) -> GrantSet {
 
 /// Whether an `INSTEAD OF` trigger replaces `operation` on a view.
 fn is_replaced(model: &DefinitionModel, view: &ObjectKey, operation: &str) -> bool {
-    model.service_triggers.iter().any(|source| {
-        read_plain_trigger(source).is_ok_and(|trigger| trigger.table == *view)
+    model.service_triggers.iter().map(|trigger| &trigger.source).any(|source| {
+        TriggerParts::read(source).is_ok_and(|trigger| trigger.table == *view)
             && TriggerEvents::read(source).is_ok_and(|it| it.has_event(operation))
     })
 }

@@ -55,8 +55,8 @@ pub(super) fn add_routines(
             needs: Default::default(),
         });
     }
-    for source in model.triggers.values().flatten().chain(&model.service_triggers) {
-        objects.push(describe_trigger(read_plain_trigger(source)?));
+    for trigger in model.triggers.values().flatten().chain(&model.service_triggers) {
+        objects.push(describe_trigger(read_plain_trigger(trigger)?));
     }
     Ok(())
 }

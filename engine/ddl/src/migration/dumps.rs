@@ -285,7 +285,7 @@ pub(super) fn order_deletions(model: &DefinitionModel, statements: &mut [ScriptS
 
     // A trigger that fires in this mode could observe the order.
     let mut triggers = model.triggers.values().flatten().chain(&model.service_triggers);
-    if triggers.any(|source| TriggerState::read_marker(source) != TriggerState::Origin) {
+    if triggers.any(|trigger| trigger.state != TriggerState::Origin) {
         return;
     }
     let mut emptied: Vec<_> = statements.iter().map(read_emptied_table).collect();

@@ -222,8 +222,8 @@ impl MigrationPlanner<'_, '_> {
         key: &ObjectKey,
     ) -> SqlResult<&'m ModelTable> {
         let collection = model.name_collection(key);
-        for source in model.triggers.get(&collection).into_iter().flatten() {
-            if TriggerEvents::read(source)?.has_event("truncate") {
+        for trigger in model.triggers.get(&collection).into_iter().flatten() {
+            if TriggerEvents::read(&trigger.source)?.has_event("truncate") {
                 let what = format!("TRUNCATE of {} with a trigger", describe_key(key));
                 return Err(refuse(&what, ALTERNATIVE));
             }

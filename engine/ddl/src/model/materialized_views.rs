@@ -16,7 +16,7 @@ impl DefinitionModel {
     pub(crate) fn find_query_view(&self, key: &ObjectKey) -> Option<ObjectKey> {
         self.tables.get(key)?;
         let mut triggers = self.triggers.get(&self.name_collection(key))?.iter();
-        let name = triggers.find_map(|source| find_argument(source, GUARD_FUNCTION))?;
+        let name = triggers.find_map(|trigger| find_argument(&trigger.source, GUARD_FUNCTION))?;
         Some((MATERIALIZED_SCHEMA.to_owned(), name))
     }
 }

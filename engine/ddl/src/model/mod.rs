@@ -35,6 +35,7 @@ pub(crate) mod view_grants;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_engine::sql::StoredTrigger;
 use aerodb_proto::{
     SqlApiSettings, SqlEventTrigger, SqlFunctionSource, SqlSequenceBounds, SqlViewSource,
 };
@@ -119,10 +120,10 @@ pub(crate) struct DefinitionModel {
     /// `storage.buckets` have an effect.
     pub(crate) service_policies: BTreeMap<ObjectKey, Vec<PolicyStatement>>,
     pub(crate) functions: Vec<SqlFunctionSource>,
-    /// `CREATE TRIGGER` statements by collection.
-    pub(crate) triggers: CopyOnWrite<BTreeMap<String, Vec<String>>>,
-    /// `CREATE TRIGGER` statements on service tables and views.
-    pub(crate) service_triggers: Vec<String>,
+    /// The triggers by collection.
+    pub(crate) triggers: CopyOnWrite<BTreeMap<String, Vec<StoredTrigger>>>,
+    /// The triggers on service tables and views.
+    pub(crate) service_triggers: Vec<StoredTrigger>,
     /// IDs and comments. New objects have no IDs here yet; see [`Self::list_identities`].
     pub(crate) identities: CopyOnWrite<CatalogIdentities>,
     /// Sorted by name, which is the firing order.

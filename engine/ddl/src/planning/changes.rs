@@ -338,6 +338,7 @@ fn adapt_to_older_nodes(
     if old.stored.is_below_level_10 {
         reader.collect_routines();
         refuse_level_10_forms(&reader.model)?;
+        reader.reset_trigger_states();
         if reader.model.identities.objects.values().any(|it| it.list_comments().next().is_some()) {
             let message =
                 "comments are not stored below feature level 10; add them after the upgrade";

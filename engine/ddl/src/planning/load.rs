@@ -6,6 +6,7 @@
 //! That SQL, like project files, has no order between files. Its statements are therefore sorted by
 //! kind, so that types come before tables, and tables before views.
 
+use aerodb_engine::sql::StoredTrigger;
 use aerodb_proto::SqlTableSchema;
 use aerodb_sql::sqlstate;
 
@@ -157,6 +158,14 @@ fn sets_automatic_rls(statement: &ScriptStatement<'_>) -> bool {
         && read_setting_name(&mut action).is_ok_and(|name| name == AUTO_ENABLE_RLS)
 }
 
+/// Whether an `ALTER TABLE` starts with `ENABLE ALWAYS` or `ENABLE REPLICA`.
+fn sets_trigger_state(statement: &ScriptStatement<'_>) -> bool {
+    let tokens = tokenize(statement.text);
+    let mut cursor = StatementCursor::new(statement.text, &tokens);
+    cursor.eat_any(&["alter table if exists", "alter table"]);
+    cursor.read_table().is_ok() && cursor.eat_any(&["enable always", "enable replica"]).is_some()
+}
+
 /// The phases in which statements are applied, in order. The sort is stable, so statements of one
 /// phase keep their order within a file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -172,6 +181,7 @@ enum LoadPhase {
     RoutinesAndViews,
     PublicationsAndSchemaGrants,
     Other,
+    TriggerStates,
     Comments,
 }
 
@@ -188,6 +198,7 @@ fn find_phase(statement: &ScriptStatement<'_>) -> LoadPhase {
         (_, "DOMAIN") => LoadPhase::Domains,
         ("CREATE" | "DROP", "TABLE") => LoadPhase::Tables,
         ("CREATE" | "DROP", "SEQUENCE") => LoadPhase::SequencesAndTypeChanges,
+        ("ALTER", "TABLE") if sets_trigger_state(statement) => LoadPhase::TriggerStates,
         (_, "TABLE" | "INDEX") => LoadPhase::TableChanges,
         (_, "SEQUENCE") => LoadPhase::SequenceChanges,
         ("CREATE" | "DROP", "FUNCTION" | "PROCEDURE" | "VIEW") => LoadPhase::RoutinesAndViews,
@@ -346,8 +357,9 @@ fn add_collection<'c>(
     // A record that has columns but does not describe this collection was copied from another
     // table. Its triggers belong to that table too, so they are ignored.
     if key.is_some() || record.columns.is_empty() {
-        let triggers = record.triggers.iter().filter(|source| !is_generated(source));
-        model.triggers.insert(collection.name.clone(), triggers.cloned().collect());
+        let mut triggers = StoredTrigger::decode_table(record);
+        triggers.retain(|trigger| !is_generated(&trigger.source));
+        model.triggers.insert(collection.name.clone(), triggers);
     }
     Some((key?, record))
 }
@@ -381,7 +393,7 @@ fn add_routines(model: &mut DefinitionModel, stored: &StoredCatalog) {
     model.views = views.map(|it| ((it.schema.clone(), it.name.clone()), it.clone())).collect();
     model.functions.clone_from(&stored.definitions.functions);
     model.functions.retain(|function| !is_generated(&function.source));
-    model.service_triggers.clone_from(&stored.definitions.service_triggers);
+    model.service_triggers = StoredTrigger::decode_shared(&stored.definitions);
     model.event_triggers.clone_from(&stored.definitions.event_triggers);
 }
 

@@ -9,7 +9,9 @@ pub(crate) mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_engine::sql::StoredTrigger;
 use aerodb_proto::{SqlDefinitions, SqlTableSchema, SqlViewSource};
+use aerodb_sql::TriggerState;
 use settings::{CLIENT_HISTORY, POSTGRES_RULES_ON};
 
 pub(crate) use aerodb_sql::names::{quote_always, quote_key, quote_name, quote_string};
@@ -24,6 +26,7 @@ use crate::model::{
 };
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::find_signature;
+use crate::syntax::triggers::{TriggerParts, render_switch};
 use comments::render_stored_comments;
 
 pub(crate) fn list_names<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
@@ -46,11 +49,28 @@ pub(crate) fn render_next_value(sequence: &ObjectKey) -> String {
     format!("nextval({})", quote_string(&quote_key(sequence)))
 }
 
+fn render_triggers(triggers: &[StoredTrigger]) -> String {
+    let mut statements = Vec::new();
+    for trigger in triggers {
+        statements.push(trigger.source.clone());
+        if trigger.state != TriggerState::Origin
+            && let Ok(parts) = TriggerParts::read(&trigger.source)
+        {
+            let table = quote_key(&parts.table);
+            let switch = render_switch(trigger.state);
+            let name = quote_name(&parts.name);
+            statements.push(format!("alter table {table} {switch} trigger {name}"));
+        }
+    }
+    join_statements(&statements)
+}
+
 /// The project file of a table, or of a native collection's triggers.
 pub fn render_table_file(table: &SqlTableSchema) -> String {
-    let triggers: Vec<_> = table.triggers.iter().filter(|it| !is_generated(it)).cloned().collect();
+    let mut triggers = StoredTrigger::decode_table(table);
+    triggers.retain(|trigger| !is_generated(&trigger.source));
     let comments = render_stored_comments(&table.identities);
-    table.source.clone() + &join_statements(&triggers) + &join_statements(&comments)
+    table.source.clone() + &render_triggers(&triggers) + &join_statements(&comments)
 }
 
 /// The project file of the definitions that belong to no collection.
@@ -74,7 +94,7 @@ pub fn render_definitions_file(definitions: &SqlDefinitions) -> String {
     let declaration = definitions.declaration.as_ref();
     let defaults = declaration.map_or(&[][..], |it| &it.default_service_revocations);
     sections.extend(definitions.views.iter().map(|view| render_view(view, defaults)));
-    sections.push(join_statements(&definitions.service_triggers));
+    sections.push(render_triggers(&StoredTrigger::decode_shared(definitions)));
     sections.extend(
         definitions.event_triggers.iter().map(|it| join_statements(&render_event_trigger(it))),
     );

@@ -2,10 +2,10 @@
 //!
 //! The stored form has no flag for `DISABLE TRIGGER`. Instead, the statement's condition is
 //! rewritten: `WHEN (c)` becomes `when (false /* disabled */ and (c))`.
-//! `ENABLE ALWAYS` and `ENABLE REPLICA` add a comment before the condition.
 
 use std::ops::Range;
 
+use aerodb_engine::sql::StoredTrigger;
 use aerodb_sql::names::apply_edits;
 use aerodb_sql::{SqlResult, TriggerState};
 
@@ -85,16 +85,10 @@ pub(crate) fn switch_trigger(
     source: &str,
     parts: &TriggerParts,
     state: TriggerState,
-) -> SqlResult<String> {
-    let mut switched = switch_condition(source, parts, state != TriggerState::Disabled)?;
-    let former = TriggerState::read_marker(source);
-    if former != state {
-        switched.insert_str(parts.condition_bytes.start, state.marker().unwrap_or_default());
-        if let Some(marker) = former.marker() {
-            switched = switched.replace(marker, "");
-        }
-    }
-    Ok(switched)
+) -> SqlResult<StoredTrigger> {
+    let is_enabled = state != TriggerState::Disabled;
+    let source = switch_condition(source, parts, is_enabled)?;
+    Ok(StoredTrigger { source, state: if is_enabled { state } else { TriggerState::Origin } })
 }
 
 /// Returns `source` with its `WHEN` clause rewritten to enable or disable the trigger.
@@ -126,14 +120,11 @@ pub(crate) struct PlainTrigger {
     pub(crate) state: TriggerState,
 }
 
-pub(crate) fn read_plain_trigger(stored: &str) -> SqlResult<PlainTrigger> {
-    let parts = TriggerParts::read(stored)?;
-    let source = switch_trigger(stored, &parts, TriggerState::Origin)?;
-    let state = if is_disabled(stored, &parts) {
-        TriggerState::Disabled
-    } else {
-        TriggerState::read_marker(stored)
-    };
+pub(crate) fn read_plain_trigger(stored: &StoredTrigger) -> SqlResult<PlainTrigger> {
+    let parts = TriggerParts::read(&stored.source)?;
+    let source = switch_trigger(&stored.source, &parts, TriggerState::Origin)?.source;
+    let state =
+        if is_disabled(&stored.source, &parts) { TriggerState::Disabled } else { stored.state };
     Ok(PlainTrigger { name: parts.name, table: parts.table, source, state })
 }
 

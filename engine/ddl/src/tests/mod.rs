@@ -16,6 +16,7 @@ mod sequences;
 mod service_triggers;
 mod settings;
 mod stored_records;
+mod trigger_states;
 mod views;
 
 use aerodb_proto::{SqlDefinitions, SqlNotice};

@@ -7,7 +7,7 @@ use super::{DEFAULT_GRANTEES, SqlCatalog, SqlFunction, SqlTrigger, TriggerAction
 use crate::builtins;
 use crate::syntax::definitions::{FunctionSelector, FunctionSyntax, TopLevelSyntax, TriggerSyntax};
 use crate::syntax::tree::TypeSyntax;
-use crate::{RowType, SqlResult, SqlStatement, SqlType, sqlstate};
+use crate::{RowType, SqlResult, SqlStatement, SqlType, TriggerState, sqlstate};
 
 impl SqlCatalog {
     /// Applies `CREATE` or `DROP` of a function or trigger, `GRANT` or `REVOKE`. The names inside
@@ -22,7 +22,7 @@ impl SqlCatalog {
                 self.create_function(function, *replaces)
             }
             TopLevelSyntax::CreateTrigger { trigger, replaces } => {
-                self.create_trigger(trigger, *replaces)
+                self.create_trigger(trigger, TriggerState::Origin, *replaces)
             }
             TopLevelSyntax::DropFunction { cascades, .. } => {
                 self.drop_functions(&self.list_dropped_functions(statement)?, *cascades)
@@ -246,7 +246,25 @@ impl SqlCatalog {
         Ok(())
     }
 
-    fn create_trigger(&mut self, syntax: &Arc<TriggerSyntax>, replaces: bool) -> SqlResult<()> {
+    /// Applies the `CREATE TRIGGER` statement of a stored trigger, which is in `state`.
+    pub fn define_trigger(
+        &mut self,
+        statement: &SqlStatement,
+        state: TriggerState,
+    ) -> SqlResult<()> {
+        let TopLevelSyntax::CreateTrigger { trigger, replaces } = &statement.0 else {
+            bail!(sqlstate::SYNTAX_ERROR, "the statement does not create a trigger");
+        };
+        self.clear_plans();
+        self.create_trigger(trigger, state, *replaces)
+    }
+
+    fn create_trigger(
+        &mut self,
+        syntax: &Arc<TriggerSyntax>,
+        state: TriggerState,
+        replaces: bool,
+    ) -> SqlResult<()> {
         let table = match (self.find_view(&syntax.table, None), syntax.is_instead) {
             (Some(view), true) => view.table.clone(),
             (Some(_), false) => refuse!("this trigger on a view", "Use INSTEAD OF."),
@@ -301,7 +319,7 @@ impl SqlCatalog {
             }
         };
         let triggers = self.triggers.entry(table.definition.id).or_default();
-        let trigger = SqlTrigger { syntax: syntax.clone(), action };
+        let trigger = SqlTrigger { syntax: syntax.clone(), action, state };
         match triggers.binary_search_by(|existing| existing.name().cmp(&syntax.name)) {
             Ok(at) if replaces => triggers[at] = trigger,
             Ok(_) => bail!(

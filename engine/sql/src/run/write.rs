@@ -199,7 +199,7 @@ impl SqlSession<'_> {
 
     /// Whether `trigger` is enabled and its `WHEN` condition, if any, is true.
     fn meets_condition(&mut self, trigger: &SqlTrigger, change: &RowChange) -> SqlResult<bool> {
-        if !trigger.syntax.firing.state.fires_in(self.host.trigger_mode()) {
+        if !trigger.state.fires_in(self.host.trigger_mode()) {
             return Ok(false);
         }
         let Some(condition) = &trigger.syntax.condition else { return Ok(true) };

@@ -619,8 +619,7 @@ fn read_trigger(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Trigger
     positions.table = cursor.position();
     let table = cursor.read_qualified()?;
     let firing = super::firing::read_firing(cursor, timing != "after")?;
-    let state = crate::TriggerState::read_marker(source);
-    let firing = super::firing::TriggerFiring { state, has_truncate, ..firing };
+    let firing = super::firing::TriggerFiring { has_truncate, ..firing };
     let condition = cursor
         .eat("when")
         .then(|| parse_standalone(cursor.take_until(&["execute"]), &["new", "old"]))

@@ -6,7 +6,6 @@ use crate::{SqlResult, sqlstate};
 /// When a trigger fires, apart from the events of rows.
 #[derive(Debug, Default)]
 pub(crate) struct TriggerFiring {
-    pub(crate) state: crate::TriggerState,
     /// Whether it fires for each row instead of once for the statement.
     pub(crate) is_per_row: bool,
     /// Whether `TRUNCATE` is among its events.

@@ -14,11 +14,12 @@ use aerodb_proto::{
 };
 use aerodb_sql::{
     DefinitionName, JsonValue, RowOperation, SqlCatalog, SqlError, SqlFunction, SqlResult,
-    SqlStatement, SqlTable, SqlType, ViewDefinition, sqlstate,
+    SqlStatement, SqlTable, SqlType, TriggerState, ViewDefinition, sqlstate,
 };
 
 use super::cache::is_same_input;
 use super::service_views::{SERVICE_VIEWS, describe_view};
+use super::stored_trigger::StoredTrigger;
 use super::tables::{MappedTable, TableDraft, TableKind};
 use crate::catalog::is_system;
 use crate::catalog::policy::OwnerRole;
@@ -41,9 +42,9 @@ enum StatementOwner {
     /// It defines a function with these privileges and this owner.
     Function(SqlFunctionSource),
     /// It defines a trigger on the collection with this ID.
-    Collection(u32),
+    Collection(u32, TriggerState),
     /// It defines a trigger on `auth.users`, `storage.objects` or a view.
-    Services,
+    Services(TriggerState),
 }
 
 /// A stored function or trigger that does not compile.
@@ -125,12 +126,14 @@ impl SqlSchema {
         schema.problems.extend(problems);
         schema.add_functions_and_views(definitions, previous);
         for collection in &collections {
-            for source in collection.sql_table.iter().flat_map(|table| &table.triggers) {
-                schema.add_statement(source, StatementOwner::Collection(collection.id), previous);
+            let Some(table) = &collection.sql_table else { continue };
+            for StoredTrigger { source, state } in StoredTrigger::decode_table(table) {
+                let owner = StatementOwner::Collection(collection.id, state);
+                schema.add_statement(&source, owner, previous);
             }
         }
-        for source in &definitions.service_triggers {
-            schema.add_statement(source, StatementOwner::Services, previous);
+        for StoredTrigger { source, state } in StoredTrigger::decode_shared(definitions) {
+            schema.add_statement(&source, StatementOwner::Services(state), previous);
         }
         schema.catalog.reset_default_grantees();
         schema.update_trigger_failures();
@@ -398,11 +401,16 @@ impl SqlSchema {
                 let message = "the statement does not define a function, or a trigger on its table";
                 return Err(SqlError::new(sqlstate::INVALID_OBJECT_DEFINITION, message));
             }
-            if let StatementOwner::Function(function) = &owner {
-                self.catalog.set_default_grantees(function.grantees.clone());
-                self.catalog.set_default_owner(function.owner.clone());
+            match &owner {
+                StatementOwner::Function(function) => {
+                    self.catalog.set_default_grantees(function.grantees.clone());
+                    self.catalog.set_default_owner(function.owner.clone());
+                    self.catalog.define(&statement)
+                }
+                StatementOwner::Collection(_, state) | StatementOwner::Services(state) => {
+                    self.catalog.define_trigger(&statement, *state)
+                }
             }
-            self.catalog.define(&statement)
         });
         let Err(error) = defined else { return };
         let object = match (&name, &owner) {
@@ -424,8 +432,8 @@ impl SqlSchema {
         let table = table.and_then(|table| self.table(table.definition.id));
         match owner {
             StatementOwner::Function(_) => name.trigger.is_none(),
-            StatementOwner::Collection(id) => table.is_some_and(|table| table.id() == *id),
-            StatementOwner::Services => {
+            StatementOwner::Collection(id, _) => table.is_some_and(|table| table.id() == *id),
+            StatementOwner::Services(_) => {
                 let view = self.catalog.view(&name.schema, &name.name);
                 table.is_some_and(|it| it.kind != TableKind::Collection)
                     || (name.trigger.is_some() && view.is_some())
@@ -439,11 +447,11 @@ impl SqlSchema {
             let definition = &table.table.definition;
             let is_on_table = |broken: &&BrokenStatement| match (&broken.owner, &broken.name) {
                 (StatementOwner::Function(_), _) => false,
-                (StatementOwner::Collection(id), _) => *id == definition.id,
-                (StatementOwner::Services, _) if table.kind == TableKind::Collection => false,
+                (StatementOwner::Collection(id, _), _) => *id == definition.id,
+                (StatementOwner::Services(_), _) if table.kind == TableKind::Collection => false,
                 // Fail closed: block every service view in the trigger's namespace, or all of them
                 // if the statement does not parse.
-                (StatementOwner::Services, name) => {
+                (StatementOwner::Services(_), name) => {
                     name.as_ref().is_none_or(|name| name.schema == definition.schema)
                 }
             };
@@ -547,6 +555,7 @@ impl SqlSchema {
             grantees: function.grantees().iter().cloned().collect(),
             owner: function.owner().map(str::to_owned),
         }));
+        let mut triggers: Vec<StoredTrigger> = Vec::new();
         for kind in [
             TableKind::AuthUsers,
             TableKind::StorageObjects,
@@ -554,34 +563,41 @@ impl SqlSchema {
             TableKind::AuthFactors,
         ] {
             let views = self.tables().filter(|table| table.kind == kind);
-            definitions.service_triggers.extend(views.flat_map(|view| self.list_triggers(view)));
+            triggers.extend(views.flat_map(|view| self.list_triggers(view)));
         }
         let view_triggers =
             self.catalog.views().flat_map(|view| self.catalog.triggers(&view.table));
-        definitions.service_triggers.extend(view_triggers.map(|it| it.source().to_owned()));
+        triggers.extend(view_triggers.map(StoredTrigger::from));
         for BrokenStatement { source, owner, .. } in self.broken.iter().cloned() {
             match owner {
                 StatementOwner::Function(function) => definitions.functions.push(function),
-                StatementOwner::Services => definitions.service_triggers.push(source),
-                StatementOwner::Collection(_) => {}
+                StatementOwner::Services(state) => triggers.push(StoredTrigger { source, state }),
+                StatementOwner::Collection(..) => {}
             }
         }
+        definitions.service_triggers = StoredTrigger::encode_sources(&triggers);
+        definitions.service_trigger_states = StoredTrigger::encode_states(&triggers);
         definitions
     }
 
-    fn list_triggers(&self, table: &MappedTable) -> Vec<String> {
-        self.catalog.triggers(&table.table).iter().map(|it| it.source().to_owned()).collect()
+    fn list_triggers(&self, table: &MappedTable) -> Vec<StoredTrigger> {
+        self.catalog.triggers(&table.table).iter().map(StoredTrigger::from).collect()
     }
 
-    /// The `CREATE TRIGGER` statements to store with a user collection.
-    pub fn trigger_sources(&self, collection: &str) -> Vec<String> {
+    /// The triggers to store with a user collection.
+    pub fn list_stored_triggers(&self, collection: &str) -> Vec<StoredTrigger> {
         let Some(table) = self.tables().find(|table| table.collection == collection) else {
             return Vec::new();
         };
-        let is_on_table = |it: &&BrokenStatement| matches!(it.owner, StatementOwner::Collection(id) if id == table.id());
-        let mut sources = self.list_triggers(table);
-        sources.extend(self.broken.iter().filter(is_on_table).map(|it| it.source.clone()));
-        sources
+        let mut triggers = self.list_triggers(table);
+        for broken in &self.broken {
+            if let StatementOwner::Collection(id, state) = broken.owner
+                && id == table.id()
+            {
+                triggers.push(StoredTrigger { source: broken.source.clone(), state });
+            }
+        }
+        triggers
     }
 
     /// The interpreter's catalog.

@@ -112,7 +112,11 @@ impl SqlAdoption {
             && wanted.functions.iter().all(|it| present.functions.contains(it))
             && wanted.views.iter().all(|it| present.views.contains(it))
             && wanted.exposed_schemas.iter().all(|it| present.exposed_schemas.contains(it))
-            && wanted.service_triggers.iter().all(|it| present.service_triggers.contains(it)))
+            && wanted.service_triggers.iter().all(|it| {
+                present.service_triggers.contains(it)
+                    && present.service_trigger_states.get(it)
+                        == wanted.service_trigger_states.get(it)
+            }))
     }
 
     /// Checks the request, and returns whether its definitions are installed already.

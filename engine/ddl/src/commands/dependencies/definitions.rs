@@ -8,7 +8,7 @@ use crate::model::table_parts::PolicyStatement;
 use crate::model::{DefinitionModel, ModelCheck, ValueSource, describe_key, is_key};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::find_signature;
-use crate::syntax::triggers::read_plain_trigger;
+use crate::syntax::triggers::TriggerParts;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DefinitionKind {
@@ -52,7 +52,7 @@ impl Definition {
             DefinitionKind::DomainCheck => format!("constraint {name} of domain {parent}"),
             DefinitionKind::View => format!("view {parent}"),
             DefinitionKind::Function => format!("function {}", find_signature(&self.source)),
-            DefinitionKind::Trigger => match read_plain_trigger(&self.source) {
+            DefinitionKind::Trigger => match TriggerParts::read(&self.source) {
                 Ok(trigger) => format!("trigger {}", trigger.name),
                 Err(_) => "a trigger".to_owned(),
             },
@@ -79,7 +79,7 @@ impl Definition {
     pub(super) fn belongs_to(&self, object: &CatalogObject) -> bool {
         match object {
             CatalogObject::Relation(key) if self.kind == DefinitionKind::Trigger => {
-                read_plain_trigger(&self.source).is_ok_and(|trigger| trigger.table == *key)
+                TriggerParts::read(&self.source).is_ok_and(|trigger| trigger.table == *key)
             }
             CatalogObject::Relation(key) | CatalogObject::Type(key) => self.parent == *key,
             _ => self.find_column().as_ref() == Some(object),
@@ -145,8 +145,8 @@ impl DefinitionModel {
         for function in &self.functions {
             visit(DefinitionKind::Function, &no_parent, "", &function.source);
         }
-        for source in self.triggers.values().flatten().chain(&self.service_triggers) {
-            visit(DefinitionKind::Trigger, &no_parent, "", source);
+        for trigger in self.triggers.values().flatten().chain(&self.service_triggers) {
+            visit(DefinitionKind::Trigger, &no_parent, "", &trigger.source);
         }
     }
 
@@ -184,7 +184,8 @@ impl DefinitionModel {
                 self.functions.iter_mut().map(|it| &mut it.source).collect()
             }
             DefinitionKind::Trigger => {
-                self.triggers.values_mut().flatten().chain(&mut self.service_triggers).collect()
+                let all = self.triggers.values_mut().flatten().chain(&mut self.service_triggers);
+                all.map(|trigger| &mut trigger.source).collect()
             }
         })
     }
@@ -237,7 +238,7 @@ impl DefinitionModel {
             DefinitionKind::Function => self.functions.retain(|it| it.source != *source),
             DefinitionKind::Trigger => {
                 for triggers in self.triggers.values_mut().chain([&mut self.service_triggers]) {
-                    triggers.retain(|trigger| trigger != source);
+                    triggers.retain(|trigger| trigger.source != *source);
                 }
             }
             // These go only together with their column, table, domain or view.

@@ -151,7 +151,7 @@ impl LenientReader {
         let model = &mut self.reader.model;
         model.functions.retain(|function| function.source != source);
         for triggers in model.triggers.values_mut().chain([&mut model.service_triggers]) {
-            triggers.retain(|trigger| trigger != source);
+            triggers.retain(|trigger| trigger.source != source);
         }
         self.reader.is_stale = true;
     }
@@ -159,7 +159,8 @@ impl LenientReader {
     /// The `CREATE TRIGGER` statements of the model, after `collect_routines`.
     pub(crate) fn list_triggers(&self) -> Vec<String> {
         let model = &self.reader.model;
-        model.triggers.values().flatten().chain(&model.service_triggers).cloned().collect()
+        let triggers = model.triggers.values().flatten().chain(&model.service_triggers);
+        triggers.map(|trigger| trigger.source.clone()).collect()
     }
 
     /// Removes the views, functions and triggers that do not compile.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use aerodb_engine::sql::StoredTrigger;
 use aerodb_sql::{SqlResult, TriggerState};
 
 use super::derive_oid;
@@ -51,7 +52,7 @@ pub(crate) struct TriggerEntry {
 }
 
 impl TriggerEntry {
-    fn parse(stored: &str) -> SqlResult<Self> {
+    fn parse(stored: &StoredTrigger) -> SqlResult<Self> {
         let plain = read_plain_trigger(stored)?;
         let tokens = tokenize(&plain.source);
         let mut cursor = StatementCursor::new(&plain.source, &tokens);
@@ -164,7 +165,7 @@ impl CatalogSnapshot {
         let entries =
             triggers.filter(|it| !is_generated(it.source())).map(|trigger| TriggerEntry {
                 oid: self.find_part_oid(&relation.key, PartKind::Trigger, trigger.name()),
-                ..TriggerEntry::parse(trigger.source()).expect("a trigger that has compiled")
+                ..TriggerEntry::parse(&trigger.into()).expect("a trigger that has compiled")
             });
         entries.collect()
     }

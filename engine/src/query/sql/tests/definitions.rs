@@ -112,14 +112,15 @@ fn table_that_returns_without_its_trigger_function_takes_no_writes_until_repaire
 
     let broken = SqlSchema::clone(leader.node.view().sql_schema());
     assert_eq!(broken.problems()[0].object, "trigger t on public.c");
-    assert_eq!(broken.trigger_sources("c"), [TRIGGER]);
+    let triggers = crate::catalog::sql::StoredTrigger::decode_table(&guarded());
+    assert_eq!(broken.list_stored_triggers("c"), triggers);
     let mut dropped = broken.clone();
     dropped.define("drop trigger t on c").unwrap();
-    assert!(dropped.problems().is_empty() && dropped.trigger_sources("c").is_empty());
+    assert!(dropped.problems().is_empty() && dropped.list_stored_triggers("c").is_empty());
     let mut repaired = broken;
     repaired.define(GUARD).unwrap();
     assert!(repaired.problems().is_empty());
-    assert_eq!(repaired.trigger_sources("c"), [TRIGGER]);
+    assert_eq!(repaired.list_stored_triggers("c"), triggers);
     define(&mut leader, Some(repaired.definitions()), &[]);
     accept(&mut leader, &write);
 }

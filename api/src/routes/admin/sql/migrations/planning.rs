@@ -328,6 +328,10 @@ fn loses_guard(before: &StoredCatalog, change: &CollectionChange) -> bool {
     let tables = found.and_then(|it| it.table.as_ref()).zip(change.table.as_ref());
     tables.is_some_and(|(old, new)| {
         old.triggers.iter().any(|it| !new.triggers.contains(it))
+            || old
+                .triggers
+                .iter()
+                .any(|it| old.trigger_states.get(it) != new.trigger_states.get(it))
             || old.checks.iter().any(|it| !new.checks.contains(it))
     })
 }

@@ -160,3 +160,28 @@ async fn a_seed_in_replica_mode_empties_parents_before_children() -> Result<()> 
     assert_eq!(cluster.client(1).query_rows("select id from shelves").await?, json!([]));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_seed_in_replica_mode_reloads_a_referenced_table_in_steps() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    // The padding exceeds the size of an ordinary step.
+    let padding = " ".repeat(10_000);
+    let seed = format!(
+        "-- aerodb:no-transaction
+        create table shelves (id int primary key);
+        create table jars (shelf int references shelves on delete cascade);
+        insert into shelves values (1), (2);
+        insert into jars values (1), (2);
+        set session_replication_role = replica;
+        delete from shelves;
+        insert into {padding} shelves values (1), (3);
+        delete from jars where shelf = 2;
+        insert into jars values (3);
+        reset session_replication_role;"
+    );
+    let (is_applied, messages) = apply_seed(&cluster, &seed).await?;
+    ensure!(is_applied, "{messages}");
+    let rows = cluster.client(1).query_rows("select shelf from jars order by 1").await?;
+    assert_eq!(rows, json!([[1], [3]]));
+    Ok(())
+}

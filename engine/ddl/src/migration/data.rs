@@ -7,10 +7,12 @@
 //! A *batched* step repeats one statement for successive ranges of the primary key. [`CodeFacts`]
 //! list the tables and functions that a statement uses.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use aerodb_sql::{CodeFacts, CodeFeature, SqlResult};
 
+use super::reloads::ReloadFinder;
 use super::{MigrationPlanner, RowSelection, StepAction};
 use crate::commands::data_statements::check_statement;
 use crate::commands::script::ScriptStatement;
@@ -25,6 +27,8 @@ use crate::syntax::tokens::tokenize;
 
 /// The size up to which consecutive statements share a transaction.
 const TRANSACTION_BYTES_MAX: usize = 8 << 10;
+/// The same for the statements of a reload; see [`super::reloads`].
+const RELOAD_BYTES_MAX: usize = 1 << 20;
 /// The maximum size of an `INSERT` that is checked as a whole. The parser would refuse a longer
 /// one, so only its first part is checked.
 const CHECKED_BYTES_MAX: usize = 512 << 10;
@@ -37,7 +41,9 @@ impl MigrationPlanner<'_, '_> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
         let derivation = stored.derivation;
         let CatalogDerivation { model, compiled, .. } = &*derivation;
-        for statement in group {
+        let reloads = LazyCell::new(|| ReloadFinder::new(group));
+        let mut reload_end: Option<usize> = None;
+        for (index, statement) in group.iter().enumerate() {
             let text = statement.text;
             // `TRUNCATE` and the `RESTART` of a sequence become deletions and `setval` calls.
             if statement.is_planned_write() {
@@ -53,6 +59,11 @@ impl MigrationPlanner<'_, '_> {
             // Under `session_replication_role = replica`, triggers do not fire. Such statements
             // become `Load` steps instead of `Run` steps.
             let is_replica = self.replica_sections.contains(statement.position);
+            let is_in_reload = reload_end.is_some_and(|end| index <= end);
+            let bytes_max = if is_in_reload { RELOAD_BYTES_MAX } else { TRANSACTION_BYTES_MAX };
+            if is_replica {
+                reload_end = reload_end.max(reloads.find_end(index, model, &self.inputs.populated));
+            }
             let parts = split_insert(model, text, is_replica);
             let checked = match &parts {
                 Some(parts) if text.len() > CHECKED_BYTES_MAX => parts[0].as_str(),
@@ -82,8 +93,7 @@ impl MigrationPlanner<'_, '_> {
                     _ => None,
                 };
                 if let Some(earlier) = previous
-                    && earlier.iter().map(String::len).sum::<usize>() + text.len()
-                        <= TRANSACTION_BYTES_MAX
+                    && earlier.iter().map(String::len).sum::<usize>() + text.len() <= bytes_max
                 {
                     earlier.push(text);
                 } else {

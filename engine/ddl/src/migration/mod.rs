@@ -16,6 +16,7 @@ mod identity;
 mod integer_keys;
 mod key_changes;
 mod pending;
+mod reloads;
 mod rewrite;
 pub(crate) mod row_selections;
 pub(crate) mod script_parts;

@@ -35,6 +35,8 @@ const ADVANCE_TIME_MAX: Duration = Duration::from_secs(2);
 const BUILD_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The rows of a batch that writes. A batch that exceeds a limit is halved.
 const WRITE_BATCH_ROWS_MAX: u64 = 256;
+/// The size of statements above which a timeout is attributed to them, and not to other load.
+const SLOW_BATCH_BYTES_MIN: usize = 16 << 10;
 /// The rows of a batch that only reads.
 const VERIFY_BATCH_ROWS_MAX: u64 = 8_192;
 
@@ -236,6 +238,9 @@ impl MigrationRunner<'_> {
                 run_sql(self.state, self.caller, request).await?;
                 return self.submit(run.clone().finish_step().save()?).await;
             }
+            StepAction::Load(statements) if step.is_replica => {
+                return self.run_replica_statements(run, &statements).await;
+            }
             StepAction::Load(statements) => {
                 return self.run_statements(run, statements, step.trigger_mode()).await;
             }
@@ -334,6 +339,30 @@ impl MigrationRunner<'_> {
         self.write(all.into_iter().skip(done).take(1).collect(), mode, next).await
     }
 
+    /// Like [`Self::run_statements`], but halves a batch that exceeds a limit, because a deletion
+    /// in replica mode may have to commit with the statements after it.
+    async fn run_replica_statements(&self, run: &RunState, all: &[String]) -> Result<(), Problem> {
+        let done = usize::try_from(run.progress.batches).map_err(Problem::internal)?;
+        let count_max = (all.len() >> run.halvings).max(1);
+        let batch: Vec<String> = all.iter().skip(done).take(count_max).cloned().collect();
+        let count = batch.len();
+        let is_large = batch.iter().map(String::len).sum::<usize>() > SLOW_BATCH_BYTES_MIN;
+        let mut next = run.clone();
+        next.progress.batches += u64::try_from(count).map_err(Problem::internal)?;
+        let next = if done + count < all.len() { next } else { next.finish_step() };
+        match self.write(batch, TriggerMode::Replica, next).await {
+            Err(problem)
+                if count > 1
+                    && (exceeds_limit(&problem) || (is_large && is_too_slow(&problem))) =>
+            {
+                let mut smaller = run.clone();
+                smaller.halvings += 1;
+                self.submit(smaller.save()?).await
+            }
+            result => result,
+        }
+    }
+
     /// Runs data statements, and stores `next` in the same transaction.
     async fn write(
         &self,
@@ -346,7 +375,8 @@ impl MigrationRunner<'_> {
         (next.progress.has_changes, next.progress.has_writes) = (true, true);
         next.only_drops_columns = false;
         let mut write = next.save()?;
-        if next.progress.batches <= 1 {
+        // In replica mode, `batches` counts statements, so it does not identify the first batch.
+        if next.progress.batches <= 1 || mode == TriggerMode::Replica {
             let detail = describe_for_audit(&next.progress);
             write = with_audit_entry(write, self.caller, "sql_executed", "sql", detail)?;
         }

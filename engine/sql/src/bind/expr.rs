@@ -444,6 +444,7 @@ impl QueryBinder<'_> {
         if matches!(symbol, "in" | "between" | "@>" | "<@" | "&&")
             || ValueComparison::from_symbol(symbol).is_some()
         {
+            self.check_system_comparison(&operands)?;
             operands = self.share_name_type(operands)?;
         }
         if matches!(symbol, "<" | "<=" | ">" | ">=" | "between") {

@@ -3,7 +3,8 @@
 //! upsert inserted its row.
 
 use super::QueryBinder;
-use crate::plan::BoundExpr;
+use crate::builtins::find_overloads;
+use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::program::TRANSITION_TABLES;
 use crate::system::RELATION_OID_FUNCTION;
 use crate::{DOCUMENT_ID_COLUMN, IndexKind, SqlResult, SqlType, SqlValue, TableField};
@@ -13,11 +14,43 @@ use crate::{DOCUMENT_ID_COLUMN, IndexKind, SqlResult, SqlType, SqlValue, TableFi
 pub(super) enum SystemColumn {
     /// The ID of the document, in a scan.
     RowKey,
-    /// In `RETURNING`, 1 if `ON CONFLICT` updated the row, and otherwise 0.
+    /// In `RETURNING`, 0 unless the row was deleted, or updated by `ON CONFLICT`.
     WasUpdated,
 }
 
+/// Whether `expression` contains a call of the built-in function `name`.
+fn calls_built_in(expression: &BoundExpr, name: &str) -> bool {
+    expression.any(&mut |kind| match kind {
+        ExprKind::BuiltIn(function) => find_overloads(name).contains(*function),
+        _ => false,
+    })
+}
+
+/// Whether `expression` is a literal of PostgreSQL's type `tid`, such as `'(0,1)'`.
+fn is_row_location(expression: &BoundExpr) -> bool {
+    let ExprKind::Constant(value @ SqlValue::Text(_)) = &expression.kind else { return false };
+    let pair = value.str().strip_prefix('(').and_then(|rest| rest.strip_suffix(')'));
+    let Some((block, offset)) = pair.and_then(|it| it.split_once(',')) else { return false };
+    block.trim().parse::<u32>().is_ok() && offset.trim().parse::<u16>().is_ok()
+}
+
 impl QueryBinder<'_> {
+    /// Refuses a comparison that takes `ctid` for a physical location, or `xmin` for a transaction
+    /// ID. They are a document ID and a revision, so the result would be meaningless.
+    pub(super) fn check_system_comparison(&self, operands: &[BoundExpr]) -> SqlResult<()> {
+        let mut slots = operands.iter().filter_map(BoundExpr::as_slot);
+        if operands.iter().any(is_row_location)
+            && slots.any(|slot| self.system_columns.contains(&(slot, SystemColumn::RowKey)))
+        {
+            refuse!("comparing ctid with a physical location", "Use the primary key.");
+        }
+        let calls = |name: &str| operands.iter().any(|it| calls_built_in(it, name));
+        if calls("pg_catalog.xmin") && (calls("txid_current") || calls("pg_current_xact_id")) {
+            refuse!("comparing xmin with a transaction ID", "Store txid_current() in a column.");
+        }
+        Ok(())
+    }
+
     /// Binds `path` if it is `TG_RELID` in a trigger function. That is not a variable, so that only
     /// the triggers that use it need the system catalog.
     pub(super) fn bind_trigger_relation(

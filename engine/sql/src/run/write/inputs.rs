@@ -13,10 +13,12 @@ use crate::plan::ModifyPlan;
 use crate::run::{QueryFrame, RowSink};
 use crate::{RowOperation, SqlResult, SqlSession, SqlValue, StoredRow, sqlstate};
 
-/// The `xmax` of a row that `ON CONFLICT DO UPDATE` has updated, and of any other row. Clients test
-/// it to tell whether an upsert has inserted.
+/// The `xmax` of a row that `ON CONFLICT DO UPDATE` has updated, and of any other live row. Clients
+/// test it to tell whether an upsert has inserted.
 const XMAX_AFTER_CONFLICT: i64 = 1;
 const XMAX_WITHOUT_CONFLICT: i64 = 0;
+/// The `xmax` of a deleted row, which is never zero in PostgreSQL.
+const XMAX_AFTER_DELETE: i64 = 2;
 /// The number of slots that can be copied for one step of the work budget.
 const COPIED_SLOTS_PER_STEP: usize = 4;
 /// A session's write count before its first write.
@@ -243,7 +245,9 @@ impl<'a> SqlSession<'a> {
         write: PendingWrite<'_>,
         queue: &mut WriteQueue<'_>,
     ) -> SqlResult<Option<Vec<SqlValue>>> {
-        frame.slots[plan.xmax_slot()] = SqlValue::Int(XMAX_WITHOUT_CONFLICT);
+        let is_delete = plan.operation == RowOperation::Delete;
+        let xmax = if is_delete { XMAX_AFTER_DELETE } else { XMAX_WITHOUT_CONFLICT };
+        frame.slots[plan.xmax_slot()] = SqlValue::Int(xmax);
         match &plan.conflict {
             None => self.perform_write(write, &mut queue.expected_writes, &mut frame.events),
             Some(conflict) => self.upsert_row(frame, plan.base, conflict, write),

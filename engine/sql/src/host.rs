@@ -124,6 +124,11 @@ pub trait SqlHost {
         None
     }
 
+    /// Whether the unique or exclusion constraint `name` of `table` is currently deferred.
+    fn is_constraint_deferred(&self, _table: &SqlTable, _name: &str) -> bool {
+        false
+    }
+
     /// Whether `SET CONSTRAINTS` has deferred the constraint `name`, if it has named it.
     fn find_constraint_mode(&self, _name: &str) -> Option<bool> {
         None

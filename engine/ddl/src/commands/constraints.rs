@@ -55,14 +55,10 @@ impl DefinitionReader {
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         let table = &mut **table;
         match (kind, table.indexes.last_mut(), table.foreign_keys.last_mut()) {
-            (Some("unique" | "exclude"), Some(index), _) => index.timing = timing,
-            (Some("references" | "foreign key"), _, Some(added)) => added.timing = timing,
             _ if timing == ConstraintTiming::Immediate => {}
-            _ => {
-                let message =
-                    format!("the primary key of table {} cannot be deferred", describe_key(key));
-                self.notify("warning", message);
-            }
+            (Some("primary key" | "unique" | "exclude"), Some(index), _) => index.timing = timing,
+            (Some("references" | "foreign key"), _, Some(added)) => added.timing = timing,
+            _ => self.notify("warning", "a check constraint cannot be deferred".to_owned()),
         }
         // `NOT VALID` on a foreign key is only recorded. Existing rows are checked anyway.
         if cursor.eat("not valid")
@@ -239,10 +235,12 @@ impl DefinitionReader {
             name.get_or_insert_with(|| self.choose_relation_name(key, "", "pkey"));
             self.prepare_primary_key(key, &columns)?;
         }
-        // A primary key normally becomes the document ID. If it ignores case or has an unsuitable
-        // name, a unique index enforces it instead.
+        // A primary key normally becomes the document ID. If it ignores case, has an unsuitable
+        // name or can hold duplicates until the commit, a unique index enforces it instead.
+        let mut ahead = *cursor;
+        let is_deferrable = read_timing(&mut ahead)? != ConstraintTiming::Immediate;
         let lacks_id_name = matches!(&columns[..], [only] if !is_id_name(only));
-        if !is_primary || ignores_case || lacks_id_name {
+        if !is_primary || ignores_case || lacks_id_name || is_deferrable {
             let keys = columns.into_iter().map(|source| IndexKey { source, ..Default::default() });
             let index = ModelIndex {
                 keys: keys.collect(),

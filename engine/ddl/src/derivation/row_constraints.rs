@@ -55,10 +55,7 @@ pub(super) fn adapt_constraints(
         add_lookup_index(model, table, index, &mut translation.native);
         if needs_trigger {
             translation.row_constraints.push(index.name.clone());
-            let mut text = "a trigger enforces it by searching the table".to_owned();
-            text.extend(
-                (index.timing != ConstraintTiming::Immediate).then_some("; it is never deferred"),
-            );
+            let text = "a trigger enforces it by searching the table";
             let subject = NoteSubject::RowConstraint(index.name.clone());
             translation.notes.push(PlanNote::new(NoteKind::Differs, subject, text));
         }
@@ -159,7 +156,7 @@ impl RowConstraint<'_> {
 
     /// The condition that `row` conflicts with another row. The search also finds `row` itself, so
     /// a conflict means more than one match.
-    fn render_search(&self, row: &str) -> String {
+    fn render_search(&self, row: &str, timing: ConstraintTiming) -> String {
         let equals = if self.index.has_equal_nulls { "is not distinct from" } else { "=" };
         let pairs = self.list_keys(OTHER_ROW).zip(self.list_keys(row)).enumerate();
         let conditions = pairs.map(|(at, (other, own))| {
@@ -171,17 +168,29 @@ impl RowConstraint<'_> {
         // A key is not evaluated for a row that the predicate excludes.
         let conditions: Vec<_> =
             [self.render_predicate(OTHER_ROW)].into_iter().chain(conditions).collect();
-        format!(
-            "(select count(*) from {} {OTHER_ROW} where {}) > 1",
-            quote_key(self.key),
-            conditions.join(" and ")
-        )
+        let table = quote_key(self.key);
+        let source = format!("{table} {OTHER_ROW} where {}", conditions.join(" and "));
+        if timing == ConstraintTiming::Immediate {
+            return format!("(select count(*) from {source}) > 1");
+        }
+        // By the time of a deferred search, `row` may have been changed or deleted. Two rows that
+        // overlap its former keys need not overlap each other, so one match must have those keys.
+        let has_keys = self.render_equal_keys(OTHER_ROW, row);
+        format!("(select count(*) > 1 and bool_or({has_keys}) from {source})")
+    }
+
+    /// The condition that two rows have the same keys.
+    fn render_equal_keys(&self, first: &str, second: &str) -> String {
+        let pairs = self.list_keys(first).zip(self.list_keys(second));
+        let tests: Vec<_> = pairs.map(|(a, b)| format!("({a} is not distinct from {b})")).collect();
+        tests.join(" and ")
     }
 
     /// The condition for the rows that violate the constraint, which names them by their table.
     pub(crate) fn render_violation(&self) -> String {
         let row = quote_always(&self.key.1);
-        format!("{} and {}", self.render_predicate(&row), self.render_search(&row))
+        let search = self.render_search(&row, ConstraintTiming::Immediate);
+        format!("{} and {search}", self.render_predicate(&row))
     }
 
     /// The SQLSTATE and the message of a violation.
@@ -195,13 +204,10 @@ impl RowConstraint<'_> {
     }
 
     /// The function and the trigger that enforce the constraint.
-    pub(crate) fn render_trigger(&self) -> (SqlFunctionSource, String) {
+    pub(crate) fn render_trigger(&self, timing: ConstraintTiming) -> (SqlFunctionSource, String) {
         let name = &self.index.name;
         let function =
             format!("{FUNCTION_SCHEMA}.{}", quote_always(&format!("{name}_{}", self.key.0)));
-        let unchanged = self.list_keys("new").zip(self.list_keys("old"));
-        let unchanged: Vec<_> =
-            unchanged.map(|(new, old)| format!("({new} is not distinct from {old})")).collect();
         let (code, message) = self.describe_violation();
         let body = format!(
             "begin
@@ -218,8 +224,8 @@ impl RowConstraint<'_> {
 end",
             self.render_predicate("new"),
             self.render_predicate("old"),
-            unchanged.join(" and "),
-            self.render_search("new"),
+            self.render_equal_keys("new", "old"),
+            self.render_search("new", timing),
             quote_string(&message),
             quote_string(name),
         );

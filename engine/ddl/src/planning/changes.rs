@@ -217,9 +217,17 @@ fn add_row_constraints(
     {
         let table = &derivation.model.tables[key];
         for constraint in list_triggered(key, table, &derived.translation) {
-            let (function, trigger) = constraint.render_trigger();
+            // Older nodes derive the immediate form whatever the timing, and may have stored it.
+            let (immediate, _) = constraint.render_trigger(ConstraintTiming::Immediate);
+            let timing = if old.stored.is_below_level_10 {
+                ConstraintTiming::Immediate
+            } else {
+                constraint.index.timing
+            };
+            let (function, trigger) = constraint.render_trigger(timing);
             let name = &constraint.index.name;
-            if old.stored.definitions.functions.iter().all(|it| it.source != function.source) {
+            let mut stored = old.stored.definitions.functions.iter();
+            if stored.all(|it| it.source != function.source && it.source != immediate.source) {
                 let violation = constraint.render_violation();
                 let query = format!("select 1 from {} where {violation}", quote_key(key));
                 run_probe(&derivation.compiled, &query).map_err(|mut error| {

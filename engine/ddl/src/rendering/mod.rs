@@ -280,7 +280,10 @@ pub(crate) fn render_constraints(table: &ModelTable) -> Vec<String> {
     }
     for index in table.indexes.iter().filter(|index| index.is_constraint) {
         if index.is_primary {
-            add(&index.name, format!("primary key ({})", render_keys(&index.keys)));
+            add(
+                &index.name,
+                format!("primary key ({})", render_keys(&index.keys)) + index.timing.clause(),
+            );
         } else if index.is_unique {
             let nulls = if index.has_equal_nulls { " nulls not distinct" } else { "" };
             add(

@@ -469,7 +469,7 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
     for (script, expected) in [
         ("grant select on boards to editor", "no effect without row-level security"),
         ("create policy p on storage.buckets using (true)", "open nothing"),
-        ("create table t (a int primary key initially deferred)", "cannot be deferred"),
+        ("create table t (a int, check (a > 0) initially deferred)", "cannot be deferred"),
         ("create table t (a date); create policy p on t using (a > current_date)", "uses UTC"),
         ("revoke select (id) on boards from service_role", "service_role is not enforced"),
         ("create extension pgsodium", "pgsodium is not installed"),

@@ -318,6 +318,10 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.writer.overlay.index_usage().sql_observer().map(|observer| observer.read_clock())
     }
 
+    fn is_constraint_deferred(&self, table: &SqlTable, name: &str) -> bool {
+        self.is_deferred(table.definition.id, name, None)
+    }
+
     fn find_constraint_mode(&self, name: &str) -> Option<bool> {
         self.writer.overlay.sql.deferred.modes.find(name)
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::{PendingWrite, RowChange, WriteCause, matches_trigger_event};
 use crate::{
     CascadeAction, RowOperation, RowType, SqlResult, SqlSession, SqlTable, SqlType, SqlValue,
-    TableField,
+    TableField, sqlstate,
 };
 
 /// Starts the name of a generated trigger that enforces an exclusion or unique constraint.
@@ -280,6 +280,14 @@ impl SqlSession<'_> {
         self.host.set_searched_constraint(constraint);
         let fired = self.fire_trigger(trigger, change, SqlValue::Null);
         self.host.set_searched_constraint(None);
+        // As in PostgreSQL, a deferred constraint queues a second check only after a conflict.
+        if let Err(error) = &fired
+            && matches!(error.code, sqlstate::UNIQUE_VIOLATION | sqlstate::EXCLUSION_VIOLATION)
+            && constraint.is_some_and(|name| self.host.is_constraint_deferred(&change.table, name))
+        {
+            self.deferred_triggers.push((change.clone(), at));
+            return Ok(());
+        }
         fired.map(drop)
     }
 

@@ -144,9 +144,11 @@ fn statements_without_their_effect_are_reported() {
             ADD CONSTRAINT one_each EXCLUDE (skipper WITH =) DEFERRABLE INITIALLY DEFERRED;
         CREATE POLICY hear ON realtime.messages FOR SELECT TO authenticated USING (true);
         CREATE POLICY speak ON realtime.messages FOR INSERT TO authenticated WITH CHECK (true);"]);
-    for subject in ["deferred constraints of public.boats", "policies of realtime.messages"] {
+    for (subject, expected) in
+        [("deferred constraints of public.boats", 0), ("policies of realtime.messages", 1)]
+    {
         let count = list_subjects(&adoption).into_iter().filter(|it| *it == subject).count();
-        assert_eq!(count, 1, "{:?}", adoption.plan.notes);
+        assert_eq!(count, expected, "{:?}", adoption.plan.notes);
     }
 }
 

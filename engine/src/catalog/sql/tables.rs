@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use aerodb_proto::sql_column_declaration::Source;
 use aerodb_proto::{
     Collection, Index, IndexState, SqlColumn, SqlColumnSource, SqlDeferral, SqlForeignKey,
     SqlIndexKey, SqlTableDeclaration, SqlTableSchema,
@@ -423,7 +424,7 @@ impl TableDraft {
             let is_key = table.primary_key.contains(&column.name);
             if uses_id_counter {
                 let usual = || format!("{}_{}_seq", draft.definition.name, column.name);
-                let name = find_owned_sequence(table, &column.name).unwrap_or_else(usual);
+                let name = find_column_sequence(table, &column.name).unwrap_or_else(usual);
                 draft.definition.id_sequence = Some(name);
             }
             let is_exact = column.is_exact;
@@ -533,12 +534,15 @@ fn read_source(column: &SqlColumn) -> SqlResult<ColumnSource> {
     })
 }
 
-/// The declared name of the only sequence that `column` owns. Renaming the table keeps that name.
-fn find_owned_sequence(table: &SqlTableSchema, column: &str) -> Option<String> {
-    let sequences = &table.declaration.as_ref()?.sequences;
-    let owned: Vec<_> = sequences.iter().filter(|it| it.owner_column == column).collect();
-    let [only] = owned[..] else { return None };
-    Some(only.name.as_ref()?.name.clone())
+/// The declared name of the sequence that fills `column`. Renaming the table keeps that name.
+fn find_column_sequence(table: &SqlTableSchema, column: &str) -> Option<String> {
+    let declared = table.declaration.as_ref()?.columns.iter().find(|it| it.name == column)?;
+    match declared.source.as_ref()? {
+        Source::NextValue(key) | Source::IdentityByDefault(key) | Source::IdentityAlways(key) => {
+            Some(key.name.clone())
+        }
+        Source::DefaultExpression(_) | Source::GeneratedExpression(_) => None,
+    }
 }
 
 /// The field of each reference, and whether its target has integer IDs.

@@ -180,7 +180,12 @@ impl DefinitionReader {
     ) -> SqlResult<ObjectKey> {
         let owner = Some((table.clone(), column.to_owned()));
         let key = self.name_sequence(table, column);
-        self.add_sequence(key, ModelSequence { owner, ..DEFAULT_SEQUENCE })
+        let key = self.add_sequence(key, ModelSequence { owner, ..DEFAULT_SEQUENCE })?;
+        if self.is_strict() {
+            // Without a value, the annotation says that the sequence has the type of its column.
+            self.annotate(&key, ObjectPart::WHOLE, AnnotationKind::SequenceType, Vec::new());
+        }
+        Ok(key)
     }
 
     /// Creates the sequence of an identity column, with the options of the sequence `original`.

@@ -33,6 +33,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config = config.boxed("aerodb.v1.Refusal.reason");
     for record in [
         "RunSql.connection",
+        "SqlFailure.connection_state",
         "SqlResultSet.connection",
         "SqlTableSchema.declaration",
         "SqlTableSchema.translation",

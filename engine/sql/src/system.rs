@@ -10,6 +10,7 @@ use std::sync::{Arc, OnceLock};
 use crate::builtins::{BuiltInFunction, FunctionRegistry};
 use crate::catalog::{SearchPath, expand_search_path};
 use crate::syntax::tree::QualifiedName;
+pub use crate::temporary_tables::serials::SerialKind;
 use crate::wire::{WireColumn, WireType};
 use crate::{
     DeclaredType, ScanPage, ScanRequest, SqlError, SqlMeter, SqlResult, SqlSession, SqlTable,

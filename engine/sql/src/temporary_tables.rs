@@ -6,12 +6,14 @@
 
 mod packing;
 pub(crate) mod saved;
+pub(crate) mod serials;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
 use self::saved::{CommitAction, SavedTable};
+use self::serials::{SerialColumn, SerialCounters};
 use crate::plan::{BoundQuery, ScanPlan};
 use crate::syntax::program::QueryId;
 use crate::{
@@ -31,15 +33,13 @@ const COLUMNS_PER_STEP: usize = 4;
 /// The end of the lifetime of a version that has not been deleted.
 const STILL_CURRENT: usize = usize::MAX;
 
-/// The last value of each `serial` column, by its position.
-pub(crate) type SerialValues = BTreeMap<usize, i64>;
+/// The `serial` and identity columns of a table, by position.
+pub(crate) type SerialColumns = BTreeMap<usize, SerialColumn>;
 
 /// What a table keeps when it is truncated or its definition changes.
 #[derive(Clone)]
 pub(crate) struct TableProperties {
-    pub(crate) serials: SerialValues,
-    /// Tells these counters from those of a replaced table, or from before `RESTART IDENTITY`.
-    pub(crate) serials_id: i64,
+    pub(crate) serials: SerialColumns,
     pub(crate) on_commit: CommitAction,
     /// The role that has created it.
     pub(crate) owner: String,
@@ -79,6 +79,7 @@ enum TableChange {
 pub(crate) struct TemporaryTables {
     tables: Vec<TableRows>,
     log: Vec<TableChange>,
+    pub(crate) counters: SerialCounters,
     /// The log position at which the running statement began.
     pub(crate) snapshot: Option<usize>,
     /// The plans that were bound with these tables, by the memory address of their program's cache.
@@ -315,23 +316,6 @@ impl TemporaryTables {
             page.rows.push(row);
         }
         Ok(page)
-    }
-
-    /// Numbers the `serial` columns of a new row that have no value.
-    pub(crate) fn fill_serials(
-        &mut self,
-        table: &SqlTable,
-        values: &mut [SqlValue],
-    ) -> SqlResult<()> {
-        let position = self.locate(table)?;
-        for (column, last) in &mut self.tables[position].properties.serials {
-            if values[*column].is_null() {
-                *last += 1;
-                values[*column] =
-                    crate::value::cast::check_integer(Some(*last), &table.field_types[*column])?;
-            }
-        }
-        Ok(())
     }
 
     pub(crate) fn find_conflict(

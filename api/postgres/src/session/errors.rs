@@ -1,7 +1,7 @@
 //! Converts the errors of the API and the cluster to SQL errors, and decides which are fatal.
 
 use aerodb_api_http::error::{Code, Problem};
-use aerodb_engine::sql::from_refusal;
+use aerodb_engine::sql::{from_refusal, update_connection_state};
 use aerodb_proto::{Refusal, SqlFailure};
 use aerodb_raft::TransactionError;
 use aerodb_sql::{SqlError, SqlState, sqlstate};
@@ -65,14 +65,16 @@ impl DatabaseSession {
     /// Converts `problem`, and ends the session if the login is no longer valid.
     pub(super) fn report_problem(&mut self, problem: &Problem) -> SqlError {
         self.is_closed |= problem.sql().is_none() && problem.status() == 401;
-        self.keep_notices(problem.sql());
+        self.accept_failure(problem.sql());
         convert_problem(problem)
     }
 
-    /// Queues the notices that a statement raised before it failed.
-    pub(super) fn keep_notices(&mut self, failure: Option<&SqlFailure>) {
-        if let Some(failure) = failure {
-            self.notices.extend_from_slice(&failure.notices);
+    /// Keeps the notices and the sequence values of a statement that has failed.
+    pub(super) fn accept_failure(&mut self, failure: Option<&SqlFailure>) {
+        let Some(failure) = failure else { return };
+        self.notices.extend_from_slice(&failure.notices);
+        if let Some(changes) = &failure.connection_state {
+            update_connection_state(&mut self.variables, changes);
         }
     }
 

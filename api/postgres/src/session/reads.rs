@@ -154,7 +154,7 @@ impl DatabaseSession {
 
         // The query ran, but may have raised a SQL error.
         let results = outcome.result.map_err(|refusal| {
-            self.keep_notices(refusal.sql.as_deref());
+            self.accept_failure(refusal.sql.as_deref());
             from_refusal(&refusal)
         })?;
         let result = self.accept_results(results).await?;

@@ -72,6 +72,8 @@ pub(super) struct TransactionStart {
     /// The settings that a rollback restores.
     settings: ConnectionSettings,
     temporary_tables: SavedTables,
+    /// The highest ID that the counters of those tables can have.
+    last_counter_id: i64,
 }
 
 /// What the session knows of a transaction's changes. A rollback to a savepoint restores it.
@@ -93,6 +95,8 @@ pub(super) struct SessionSavepoint {
     number: u64,
     pub(super) settings: ConnectionSettings,
     temporary_tables: SavedTables,
+    /// The highest ID that the counters of those tables can have.
+    last_counter_id: i64,
     /// Accounts for those tables, unless the previous savepoint shares them.
     _memory: QuotaLease,
     effects: TransactionEffects,
@@ -205,10 +209,14 @@ impl DatabaseSession {
         transaction.is_first_statement = transaction.start.is_none();
         transaction.is_last_statement = is_last;
         transaction.is_autocommit = transaction.is_first_statement && is_last;
+        let at_start = transaction.start.as_ref().map_or(0, |start| start.last_counter_id);
+        let restorable = transaction.savepoints.last().map_or(at_start, |it| it.last_counter_id);
+        self.variables.remove_unused_counters(restorable);
         transaction.start.get_or_insert_with(|| TransactionStart {
             instant: Instant::now(),
             time_ms: self.state.now_ms(),
             temporary_tables: self.variables.temporary_tables.clone(),
+            last_counter_id: self.variables.last_counter_id(),
             settings: self.variables.settings.clone(),
         });
     }
@@ -337,6 +345,7 @@ impl DatabaseSession {
             number: self.created_savepoints,
             name: truncate_name(name).to_owned(),
             temporary_tables,
+            last_counter_id: self.variables.last_counter_id(),
             _memory: memory,
             settings: self.variables.settings.clone(),
             effects: self.transaction.effects.clone(),
@@ -352,7 +361,7 @@ impl DatabaseSession {
         let savepoint = &self.transaction.savepoints[depth];
         self.restored_savepoint = Some(savepoint.number);
         self.variables.settings = savepoint.settings.clone();
-        self.variables.temporary_tables.roll_back(savepoint.temporary_tables.clone());
+        self.variables.temporary_tables = savepoint.temporary_tables.clone();
         self.transaction.effects = savepoint.effects.clone();
         self.transaction.is_failed = false;
         Ok(())
@@ -388,7 +397,7 @@ impl DatabaseSession {
         self.roll_back_on_leader().await;
         if let Some(start) = std::mem::take(&mut self.transaction).start {
             self.variables.settings = start.settings;
-            self.variables.temporary_tables.roll_back(start.temporary_tables);
+            self.variables.temporary_tables = start.temporary_tables;
         }
         self.ended_transactions += 1;
         self.was_rolled_back = true;

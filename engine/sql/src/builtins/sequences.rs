@@ -21,7 +21,7 @@ pub(crate) struct SequenceValues {
 }
 
 impl SequenceValues {
-    fn record(&mut self, name: String, value: i64) {
+    pub(crate) fn record(&mut self, name: String, value: i64) {
         if self.latest.as_ref() != Some(&name) {
             self.latest = Some(name.clone());
         }

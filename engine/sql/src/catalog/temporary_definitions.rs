@@ -159,7 +159,7 @@ impl SqlCatalog {
             TableElement::Column(column) => Ok(vec![ColumnDefinition {
                 name: column.name.clone(),
                 column_type: self.resolve_type(&column.declared, path)?,
-                is_not_null: column.is_not_null || column.is_serial,
+                is_not_null: column.is_not_null || column.serial.is_some(),
                 source: column.source.clone(),
             }]),
             TableElement::Like { model: name, has_defaults } => {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use crate::builtins::{SeededGenerator, SequenceValues};
 use crate::run::PathOwner;
+use crate::temporary_tables::serials::SerialCounters;
 use crate::{SavedTables, SqlResult, SqlSession, SqlType, SqlValue, contain_panics};
 pub use settings::{ConnectionSettings, SettingLifetime};
 
@@ -24,6 +25,8 @@ pub struct ConnectionState {
     pub random_state: Option<[u64; 2]>,
     /// The temporary tables that functions have created.
     pub temporary_tables: SavedTables,
+    /// The last values of those tables' counters, by ID.
+    pub serial_values: BTreeMap<i64, i64>,
 }
 
 /// The connection of the running statement.
@@ -52,12 +55,13 @@ impl SqlSession<'_> {
         context: ConnectionContext,
     ) -> SqlResult<()> {
         self.connection = Some(context);
-        self.restore_temporary(&state.temporary_tables)?;
         self.set_zone(state.settings.zone());
         self.path_owner = state.settings.search_path().map(|path| self.catalog.intern_path(path));
         self.seeded_generator = state.random_state.map(SeededGenerator);
         self.sequence_values =
             SequenceValues { values: state.sequence_values, latest: state.latest_sequence };
+        self.temporary.counters = SerialCounters::inherit(state.serial_values);
+        self.restore_temporary(&state.temporary_tables)?;
         self.replace_settings(state.settings.0)
     }
 
@@ -78,15 +82,23 @@ impl SqlSession<'_> {
         Ok(())
     }
 
+    /// The part of the state that a failed statement changes too. It has no settings and no tables.
+    pub fn save_lasting_state(&self) -> ConnectionState {
+        ConnectionState {
+            sequence_values: self.sequence_values.values.clone(),
+            latest_sequence: self.sequence_values.latest.clone(),
+            random_state: self.seeded_generator.map(|generator| generator.0),
+            serial_values: self.temporary.save_counters(),
+            ..ConnectionState::default()
+        }
+    }
+
     /// The state after a statement.
-    pub fn suspend_connection(&mut self) -> SqlResult<(ConnectionState, ConnectionContext)> {
-        let sequences = std::mem::take(&mut self.sequence_values);
+    pub fn suspend_connection(&self) -> SqlResult<(ConnectionState, ConnectionContext)> {
         let state = ConnectionState {
             settings: ConnectionSettings(self.settings.clone()),
-            sequence_values: sequences.values,
-            latest_sequence: sequences.latest,
-            random_state: self.seeded_generator.map(|generator| generator.0),
             temporary_tables: self.temporary.save()?,
+            ..self.save_lasting_state()
         };
         Ok((state, self.connection.unwrap_or_default()))
     }

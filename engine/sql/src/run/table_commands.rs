@@ -12,7 +12,8 @@ use crate::catalog::{SearchPath, TriggerAction};
 use crate::names::{quote_ident, quote_key};
 use crate::syntax::table_commands::*;
 use crate::syntax::tree::QualifiedName;
-use crate::temporary_tables::{SerialValues, TableProperties};
+use crate::temporary_tables::serials::{SerialColumn, SerialCounters};
+use crate::temporary_tables::{SerialColumns, TableProperties};
 use crate::{
     ColumnSource, CommitAction, ObjectClass, SqlResult, SqlSession, SqlTable, SqlValue,
     TableDefinition, sqlstate,
@@ -30,13 +31,18 @@ fn quote_table(table: &SqlTable) -> String {
 }
 
 /// Creates a counter, starting at 0, for each `serial` column that `syntax` declares.
-fn list_serials(table: &SqlTable, syntax: &TemporaryTableSyntax) -> SqlResult<SerialValues> {
-    let mut serials = SerialValues::new();
+fn create_serials(
+    table: &SqlTable,
+    syntax: &TemporaryTableSyntax,
+    counters: &mut SerialCounters,
+) -> SqlResult<SerialColumns> {
+    let mut serials = SerialColumns::new();
     for element in &syntax.elements {
         if let TableElement::Column(column) = element
-            && column.is_serial
+            && let Some(kind) = column.serial
+            && let Some(at) = table.row_type.find(&column.name)
         {
-            serials.extend(table.row_type.find(&column.name).map(|at| (at, 0)));
+            serials.insert(at, SerialColumn { kind, counter_id: counters.create() });
         }
     }
     if serials.keys().any(|at| !table.field_types[*at].is_integer()) {
@@ -107,15 +113,6 @@ impl SqlSession<'_> {
         Ok(self.catalog.find_temporary(&tables, name, path).cloned())
     }
 
-    /// Returns a new [`TableProperties::serials_id`]. Only connections compare them.
-    fn draw_serials_id(&mut self) -> i64 {
-        let mut bytes = [0; 8];
-        if self.connection.is_some() {
-            self.host.fill_random(&mut bytes);
-        }
-        i64::from_le_bytes(bytes)
-    }
-
     fn remove_temporary(&mut self, table: &SqlTable) -> SqlResult<TableProperties> {
         self.authorize_temporary(table)?;
         self.temporary.remove(table)
@@ -179,8 +176,7 @@ impl SqlSession<'_> {
         )?;
         let table = self.compile_temporary(definition)?;
         let properties = TableProperties {
-            serials: list_serials(&table, syntax)?,
-            serials_id: self.draw_serials_id(),
+            serials: create_serials(&table, syntax, &mut self.temporary.counters)?,
             on_commit: syntax.on_commit,
             owner: self.current_role().to_owned(),
         };
@@ -206,9 +202,8 @@ impl SqlSession<'_> {
         let mut properties = self.remove_temporary(table)?;
         // Existing columns keep their counters, so add only those of the new columns.
         for clause in added {
-            properties
-                .serials
-                .append(&mut list_serials(&extended, clause)?.split_off(&table.width()));
+            let mut serials = create_serials(&extended, clause, &mut self.temporary.counters)?;
+            properties.serials.append(&mut serials.split_off(&table.width()));
         }
         self.temporary.create(extended.clone(), Vec::new(), properties, &mut self.meter)?;
         rows.into_iter().try_for_each(|row| self.insert_temporary(&extended, row))
@@ -228,8 +223,9 @@ impl SqlSession<'_> {
             if let Some(table) = self.find_temporary(name, context.path)? {
                 let mut properties = self.remove_temporary(&table)?;
                 if syntax.restarts {
-                    properties.serials.values_mut().for_each(|last| *last = 0);
-                    properties.serials_id = self.draw_serials_id();
+                    for serial in properties.serials.values_mut() {
+                        serial.counter_id = self.temporary.counters.create();
+                    }
                 }
                 let emptied = self.compile_temporary(table.definition.clone())?;
                 self.temporary.create(emptied, Vec::new(), properties, &mut self.meter)?;

@@ -301,7 +301,7 @@ impl SqlSession<'_> {
         let table = write.table;
         if let (None, Some(row)) = (&write.old, &mut write.new) {
             if table.is_temporary {
-                self.temporary.fill_serials(table, row)?;
+                self.fill_serials(table, row)?;
             } else {
                 self.prepare_insert(table, row)?;
             }

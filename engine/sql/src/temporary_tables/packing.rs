@@ -1,11 +1,11 @@
 //! The definition of a temporary table as bytes, in the format of [`pack_rows`].
 //!
-//! The first row has the owner, a record of nulls that carries the names and types of the columns,
-//! and the ID of the counters. Each later row has one constraint, expression or counter, and starts
-//! with its tag.
+//! The first row has the owner, and a record of nulls that carries the names and types of the
+//! columns. Each later row has one constraint, expression or counter ID, and starts with its tag.
 
 use super::saved::SavedTable;
-use super::{SerialValues, TableProperties};
+use super::serials::{SerialColumn, SerialKind};
+use super::{SerialColumns, TableProperties};
 use crate::SqlValue::{self, Int, Text};
 use crate::catalog::temporary_definitions::{TEMPORARY_SCHEMA, TEMPORARY_TABLE_ID};
 use crate::wire::{pack_rows, unpack_rows};
@@ -26,11 +26,14 @@ mod tag {
 
 /// Each is written as its position.
 const INDEX_KINDS: [IndexKind; 3] = [IndexKind::Plain, IndexKind::Unique, IndexKind::Primary];
+/// Each is written as its position.
+const SERIAL_KINDS: [SerialKind; 3] =
+    [SerialKind::Serial, SerialKind::IdentityByDefault, SerialKind::IdentityAlways];
 
 pub(super) fn pack_definition(table: &SqlTable, properties: &TableProperties) -> Vec<u8> {
     let text = |text: &str| SqlValue::text(text);
     let record = SqlValue::row(&table.row_type, vec![SqlValue::Null; table.width()]);
-    let mut parts = vec![vec![text(&properties.owner), record, Int(properties.serials_id)]];
+    let mut parts = vec![vec![text(&properties.owner), record]];
     for (at, column) in (0..).zip(&table.definition.columns) {
         if column.is_not_null {
             parts.push(vec![Int(tag::NOT_NULL), Int(at)]);
@@ -44,8 +47,14 @@ pub(super) fn pack_definition(table: &SqlTable, properties: &TableProperties) ->
             ColumnSource::Plain | ColumnSource::Identity(_) => {}
         }
     }
-    for (at, last) in &properties.serials {
-        parts.push(vec![Int(tag::SERIAL), Int(*at as i64), Int(*last)]);
+    for (at, serial) in &properties.serials {
+        let kind = SERIAL_KINDS.iter().position(|kind| *kind == serial.kind).unwrap_or(0);
+        parts.push(vec![
+            Int(tag::SERIAL),
+            Int(*at as i64),
+            Int(kind as i64),
+            Int(serial.counter_id),
+        ]);
     }
     for (name, sql) in &table.definition.checks {
         parts.push(vec![Int(tag::CHECK), text(name), text(sql)]);
@@ -73,7 +82,7 @@ pub(super) fn unpack_definition(
     saved: &SavedTable,
 ) -> SqlResult<(TableDefinition, TableProperties)> {
     let parts = unpack_rows(&saved.definition)?;
-    let Some([Text(owner), record, Int(serials_id)]) = parts.first().map(Vec::as_slice) else {
+    let Some([Text(owner), record]) = parts.first().map(Vec::as_slice) else {
         return Err(report_malformed());
     };
     let SqlType::Row(row_type) = record.natural_type() else { return Err(report_malformed()) };
@@ -91,42 +100,21 @@ pub(super) fn unpack_definition(
         declared_types: row_type.declared.clone(),
         ..TableDefinition::default()
     };
-    let mut serials = SerialValues::new();
-    for part in &parts[1..] {
-        add_part(&mut table, &mut serials, part).ok_or_else(report_malformed)?;
-    }
-    let properties = TableProperties {
-        serials,
-        serials_id: *serials_id,
+    let mut properties = TableProperties {
+        serials: SerialColumns::new(),
         on_commit: saved.on_commit,
         owner: owner.to_string(),
     };
+    for part in &parts[1..] {
+        add_part(&mut table, &mut properties, part).ok_or_else(report_malformed)?;
+    }
     Ok((table, properties))
-}
-
-/// Returns the definition of `earlier` with the counter values of `later`, if the two have the same
-/// counters.
-pub(super) fn advance_serials(earlier: &SavedTable, later: &SavedTable) -> Option<Vec<u8>> {
-    let (_, former) = unpack_definition(earlier).ok()?;
-    let (_, current) = unpack_definition(later).ok()?;
-    if former.serials_id != current.serials_id {
-        return None;
-    }
-    let mut parts = unpack_rows(&earlier.definition).ok()?;
-    for part in &mut parts {
-        if let [Int(tag::SERIAL), Int(at), Int(last)] = part.as_mut_slice() {
-            *last = *current.serials.get(&usize::try_from(*at).ok()?)?;
-        }
-    }
-    let mut packed = Vec::new();
-    pack_rows(&parts, &mut packed);
-    Some(packed)
 }
 
 /// Returns `None` if `part` is malformed.
 fn add_part(
     table: &mut TableDefinition,
-    serials: &mut SerialValues,
+    properties: &mut TableProperties,
     part: &[SqlValue],
 ) -> Option<()> {
     let width = table.columns.len();
@@ -142,8 +130,9 @@ fn add_part(
         [Int(tag::GENERATED), at, Text(sql)] => {
             table.columns[locate(at)?].source = ColumnSource::Generated(sql.to_string());
         }
-        [Int(tag::SERIAL), at, Int(last)] => {
-            serials.insert(locate(at)?, *last);
+        [Int(tag::SERIAL), at, Int(kind), Int(counter_id)] => {
+            let kind = *SERIAL_KINDS.get(*kind as usize)?;
+            properties.serials.insert(locate(at)?, SerialColumn { kind, counter_id: *counter_id });
         }
         [Int(tag::CHECK), Text(name), Text(sql)] => {
             table.checks.push((name.to_string(), sql.to_string()));

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::packing::{advance_serials, pack_definition, unpack_definition};
+use super::packing::{pack_definition, unpack_definition};
 use super::{RowVersion, STILL_CURRENT, TableRows, TemporaryTables, VERSIONS_PER_STEP};
 use crate::catalog::temporary_definitions::TEMPORARY_SCHEMA;
 use crate::names::quote_string;
@@ -67,7 +67,7 @@ pub struct SavedTable {
     pub name: String,
     /// What a commit does to it.
     pub on_commit: CommitAction,
-    /// Its packed owner, columns, constraints and counters.
+    /// Its packed owner, columns, constraints and counter IDs.
     pub definition: Arc<[u8]>,
     /// Its packed rows.
     pub rows: Arc<[u8]>,
@@ -104,19 +104,6 @@ impl SavedTables {
             table.rows = Arc::default();
             table.lost_rows = 0;
         }
-    }
-
-    /// Returns to the state `earlier`. Like sequences, `serial` counters keep their values.
-    pub fn roll_back(&mut self, mut earlier: Self) {
-        for table in &mut earlier.0 {
-            if let Some(later) = self.0.iter().find(|it| it.name == table.name)
-                && later.definition != table.definition
-                && let Some(definition) = advance_serials(table, later)
-            {
-                table.definition = definition.into();
-            }
-        }
-        *self = earlier;
     }
 
     /// The size of the definitions and rows.

@@ -59,7 +59,9 @@ use super::{OperationDecision, system};
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::sql::SqlSchema;
 use crate::query::predicates::{PolicyMessages, PolicySession, read_zone};
-use crate::query::sql::{NoticeLog, SqlOutput, SqlRandom, execute_with_state};
+use crate::query::sql::{
+    NoticeLog, SqlOutput, SqlRandom, attach_lasting_changes, execute_with_state,
+};
 use crate::query::sql::{SqlTrace, run_traced, trace_session};
 use assumed_callers::{ASSUMED_CALLERS_MAX, AssumedCallers};
 pub(super) use deferred::{DeferredChecks, DeferredSavepoint};
@@ -311,6 +313,7 @@ fn run_request(
     state: Option<&mut SessionState>,
 ) -> Result<Vec<proto::SqlResultSet>, DecideError> {
     let mut index = None;
+    let mut changes = None;
     writer.overlay.sql.policy_session = PolicySession::begin(Some(request));
     let is_script = is_script(request, principal);
     // Only scripts can `SET ROLE`. Allocate the storage for the callers that they switch to.
@@ -322,15 +325,17 @@ fn run_request(
     let mut results = with_host(&mut inner, Some(request), |schema, host, limits| {
         host.assumed = is_script.then_some(assumed);
         host.notices = std::mem::take(notices);
-        let SqlOutput { result, steps, failed_statement } =
+        let SqlOutput { result, steps, failed_statement, lasting_changes } =
             execute_with_state(schema, host, request, principal, limits, result_bytes_max, state);
         let result = if is_script { host.switch_caller(None).and(result) } else { result };
         *notices = std::mem::take(&mut host.notices);
         index = failed_statement;
+        changes = lasting_changes;
         (result, steps)
     });
     if let Err(DecideError::Refused(refusal)) = &mut results {
         notices.attach_to(refusal, request);
+        attach_lasting_changes(refusal, changes);
     }
     results.map_err(|error| match index {
         Some(index) => error.with_index(index as usize),
@@ -381,12 +386,18 @@ pub(super) fn run(
     if let Some(entry) = command.audit.as_ref().filter(|_| writer.overlay.staged_count() > 0) {
         effects.extend(stage_system_write(writer, entry)?);
     }
+    // A deferred constraint can still fail the statement, which has then used up its serial values.
+    let state = results.last().and_then(|result| result.connection.as_ref()?.state.as_ref());
+    let changes = state.filter(|it| !it.serial_values.is_empty()).cloned().map(Box::new);
     // `finish` skips references, which were checked after each statement. Its refusals can be about
     // a row that the caller may not see, so their document ID is removed.
     let results =
         proto::SqlResults { results, notices: notices.into_notices(), ..Default::default() };
     let results = writer.overlay.seal_results(results)?;
-    let decision = writer.finish(outcome::Result::Sql(results));
+    let mut decision = writer.finish(outcome::Result::Sql(results));
+    if let Err(DecideError::Refused(refusal)) = &mut decision {
+        attach_lasting_changes(refusal, changes);
+    }
     Ok(match decision.map_err(|error| error.with_document_id(""))? {
         OperationDecision::Change { effects: documents, result } => {
             effects.extend(documents);

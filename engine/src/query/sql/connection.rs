@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use aerodb_proto::sql_temporary_table::OnCommit;
 use aerodb_proto::{
-    RunSql, SqlConnectionCall, SqlConnectionResult, SqlConnectionSettings, SqlConnectionState,
-    SqlResultSet, SqlTemporaryTable, SqlTemporaryTables,
+    Refusal, RunSql, SqlConnectionCall, SqlConnectionResult, SqlConnectionSettings,
+    SqlConnectionState, SqlResultSet, SqlTemporaryTable, SqlTemporaryTables,
 };
 use aerodb_sql::wire::{pack_rows, pack_types, unpack_types, unpack_values};
 use aerodb_sql::{
@@ -81,6 +81,7 @@ pub fn encode_connection_state(state: &ConnectionState) -> SqlConnectionState {
         latest_sequence: state.latest_sequence.clone(),
         random_state: state.random_state.map(Vec::from).unwrap_or_default(),
         temporary_tables: encode_tables(&state.temporary_tables),
+        serial_values: state.serial_values.clone(),
     }
 }
 
@@ -93,8 +94,25 @@ pub fn update_connection_state(state: &mut ConnectionState, changes: &SqlConnect
         state.temporary_tables = SavedTables(changed.tables.iter().map(decode_table).collect());
     }
     state.sequence_values.extend(changes.sequence_values.clone());
+    state.serial_values.extend(&changes.serial_values);
     state.latest_sequence.clone_from(&changes.latest_sequence);
     state.random_state = changes.random_state.as_slice().try_into().ok();
+}
+
+/// Adds those `changes` of a failed statement to `refusal` that do not roll back, unless the
+/// connection will run the statement again as a transaction.
+pub(crate) fn attach_lasting_changes(
+    refusal: &mut Refusal,
+    changes: Option<Box<SqlConnectionState>>,
+) {
+    if let Some(mut changes) = changes
+        && let Some(failure) = &mut refusal.sql
+        && failure.sqlstate != sqlstate::NO_ACTIVE_SQL_TRANSACTION
+    {
+        changes.settings = None;
+        changes.temporary_tables = None;
+        failure.connection_state = Some(changes);
+    }
 }
 
 /// The form of a statement's columns in a request or a result.
@@ -160,8 +178,16 @@ impl ConnectionStatement<'_> {
         let source_bytes = self.run.statements.first().map_or(0, String::len) as u64;
         let steps = session.meter().steps() + source_bytes * PARSE_STEPS_PER_BYTE;
         super::trace_session(session.meter());
+        let has_failed = result.is_err() && self.who.is_developer();
+        let lasting_changes =
+            has_failed.then(|| Box::new(self.list_changes(&session.save_lasting_state())));
         host.close_savepoint(result.is_ok());
-        SqlOutput { result: result.map(|set| vec![set]), steps, failed_statement: None }
+        SqlOutput {
+            result: result.map(|set| vec![set]),
+            steps,
+            failed_statement: None,
+            lasting_changes,
+        }
     }
 
     /// Restores the connection's state, runs the statement, and returns its result with the changes
@@ -317,6 +343,7 @@ impl ConnectionStatement<'_> {
                 // An empty list reports that the last table is gone.
                 changes.temporary_tables.get_or_insert_default();
             }
+            changes.serial_values.retain(|id, value| sent.serial_values.get(id) != Some(&*value));
             let known = &sent.sequence_values;
             changes.sequence_values.retain(|name, value| known.get(name) != Some(&*value));
         }

@@ -94,6 +94,8 @@ pub struct SqlOutput {
     pub steps: u64,
     /// The position of the statement that failed.
     pub failed_statement: Option<u32>,
+    /// What a failed statement has changed in its connection, such as the values of `currval`.
+    pub lasting_changes: Option<Box<aerodb_proto::SqlConnectionState>>,
 }
 
 impl SqlOutput {
@@ -109,6 +111,7 @@ impl SqlOutput {
             Err(error) => {
                 let mut refusal = Refusal { index: self.failed_statement, ..to_refusal(&error) };
                 notices.attach_to(&mut refusal, run);
+                super::attach_lasting_changes(&mut refusal, self.lasting_changes);
                 Err(refusal)
             }
         }
@@ -203,7 +206,7 @@ pub(crate) fn execute_with_state(
     super::trace_session(execution.session.meter());
     let failed_statement = execution.statement.filter(|_| result.is_err());
     host.close_savepoint(result.is_ok());
-    SqlOutput { result, steps, failed_statement }
+    SqlOutput { result, steps, failed_statement, lasting_changes: None }
 }
 
 /// Wraps each scalar result in a one-column row, if [`SqlFunction::rpc_result_type`] is a row type.

@@ -103,7 +103,7 @@ pub use temporary_tables::saved::{CommitAction, SavedTable, SavedTables};
 pub use trigger_modes::{TriggerMode, TriggerState};
 pub use value::collation::{JsonOrder, build_prefix_sort_key, build_sort_key, collate_text};
 pub use value::decimal::ExactDecimal;
-pub use value::declared::{DeclaredType, StringType};
+pub use value::declared::{DeclaredType, StringType, TextOrder};
 pub use value::decoder::ValueDecoder;
 pub use value::interval::TimeInterval;
 pub use value::json::JsonValue;

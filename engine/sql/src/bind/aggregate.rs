@@ -187,16 +187,7 @@ impl QueryBinder<'_> {
         }
 
         for (at, direction) in &mut aggregate.directions {
-            *direction = direction.for_type(&aggregate.order[*at].result);
-        }
-
-        // Sort keys of the type `name` are compared by their bytes.
-        if !call.has_within_group {
-            for key in &mut aggregate.order {
-                if let Some(bytes) = self.bind_name_order(key)? {
-                    *key = bytes;
-                }
-            }
+            *direction = direction.for_key(&aggregate.order[*at]);
         }
         Ok(aggregate)
     }

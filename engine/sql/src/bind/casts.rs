@@ -44,7 +44,7 @@ pub(super) fn convert(mut expr: BoundExpr, target: &SqlType) -> SqlResult<BoundE
             if expr.operands.is_empty() && is_local_literal(text, target) {
                 BoundExpr::new(ExprKind::Cast(source, target.clone()), vec![expr], target.clone())
             } else {
-                BoundExpr::constant(value, target.clone())
+                BoundExpr::constant(value, target.clone()).collated_as(expr.declared.collation)
             }
         }
         _ => BoundExpr::new(ExprKind::Cast(source, target.clone()), vec![expr], target.clone()),

@@ -11,10 +11,10 @@ use crate::limits::with_stack;
 use crate::names::{NameForm, NameTarget};
 use crate::plan::*;
 use crate::syntax::rewrite::ALL_FIELDS;
-use crate::syntax::tree::{QuerySyntax, SubqueryKind, SyntaxExpr, TypeSyntax};
+use crate::syntax::tree::{COLLATE_OPERATOR, QuerySyntax, SubqueryKind, SyntaxExpr, TypeSyntax};
 use crate::value::relative_times::has_relative_word;
 use crate::value::types::TypeCategory;
-use crate::{RowType, SqlResult, SqlType, SqlValue, UNDECLARED_FIELDS, sqlstate};
+use crate::{RowType, SqlResult, SqlType, SqlValue, TextOrder, UNDECLARED_FIELDS, sqlstate};
 
 /// Binds `(row).name`. A schemaless row falls back to its undeclared fields.
 pub(super) fn read_field(row: BoundExpr, name: &str) -> SqlResult<BoundExpr> {
@@ -455,6 +455,7 @@ impl QueryBinder<'_> {
             return Ok(test);
         }
         match symbol {
+            COLLATE_OPERATOR => Ok(operands.remove(0).collated_as(TextOrder::Explicit)),
             "and" => Ok(combine(ExprKind::And, to_conditions(operands)?)),
             "or" => Ok(combine(ExprKind::Or, to_conditions(operands)?)),
             "not" => Ok(combine(ExprKind::Not, to_conditions(operands)?)),

@@ -1,15 +1,16 @@
 //! Orders `name` and `"char"` by their bytes, as their collation `C` does. They share the values of
-//! `text`, so they are converted to `bytea` wherever their order matters. Also truncates the
-//! expressions that take one of these types from their context.
+//! `text`, so inequalities and extremes convert them to `bytea`; a sort key has a [`TextOrder`].
+//! Also truncates the expressions that take one of these types from their context.
 
+use super::QueryBinder;
 use super::casts::{convert, unify};
-use super::query::sort_rows;
+use super::expr::build_row;
 use super::type_names::unify_declared;
-use super::{QueryBinder, QueryOutput};
 use crate::builtins::{AggregateKind, FunctionBody, find_overloads};
-use crate::plan::{BoundExpr, ExprKind, PlanNode};
+use crate::limits::with_stack;
+use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::tree::CallSyntax;
-use crate::{DeclaredType, SortDirection, SqlResult, SqlType, SqlValue, StringType};
+use crate::{DeclaredType, SqlResult, SqlType, SqlValue, StringType, TextOrder};
 
 fn is_name(value: &BoundExpr) -> bool {
     value.result == SqlType::Text
@@ -108,7 +109,21 @@ pub(super) fn add_truncated_literals(operands: &mut Vec<BoundExpr>) {
 pub(super) fn is_extreme_name(call: &BoundExpr) -> bool {
     let ExprKind::BuiltIn(function) = call.kind else { return false };
     matches!(function.body, FunctionBody::Aggregate(AggregateKind::Extreme(_)))
-        && call.operands.iter().all(|it| find_name_type(it) == Some(StringType::Name))
+        && call.operands.iter().all(|it| it.result.base() == SqlType::Text)
+        && find_common_order(&call.operands) == TextOrder::Bytes
+}
+
+fn find_common_order(values: &[BoundExpr]) -> TextOrder {
+    values.iter().map(BoundExpr::text_order).max().unwrap_or_default()
+}
+
+/// Whether `operands` are row constructors of one width, with a field that is ordered by bytes.
+fn are_rows_with_names(operands: &[BoundExpr]) -> bool {
+    let is_row = |it: &BoundExpr| {
+        matches!(it.kind, ExprKind::Row(_)) && it.operands.len() == operands[0].operands.len()
+    };
+    let mut fields = operands.iter().flat_map(|row| &row.operands);
+    operands.iter().all(is_row) && fields.any(|field| !field.text_order().is_linguistic())
 }
 
 fn build_encoding() -> BoundExpr {
@@ -169,13 +184,15 @@ impl QueryBinder<'_> {
         arguments: Vec<BoundExpr>,
     ) -> SqlResult<BoundExpr> {
         let declared = unify_declared(&arguments);
-        let name_type = arguments.iter().find_map(find_name_type);
+        let order = find_common_order(&arguments);
         let (arguments, result) = unify(arguments, &call.name.name)?;
         let arguments: Vec<_> =
             arguments.into_iter().map(|it| truncate_branch(it, &declared)).collect();
-        let target = match (name_type, result) {
-            (Some(StringType::Name), SqlType::Text) => StringType::Name,
-            (Some(target), SqlType::Text) if declared.string_type == name_type => target,
+        let target = match (order, result.base()) {
+            (TextOrder::Bytes, SqlType::Text) => StringType::Name,
+            (TextOrder::Char, SqlType::Text) if declared.string_type == Some(StringType::Char) => {
+                StringType::Char
+            }
             _ => return Ok(self.resolve_function_call(call, arguments)?.0),
         };
         let keys = arguments.into_iter().map(|it| self.encode_as(it, target));
@@ -190,41 +207,40 @@ impl QueryBinder<'_> {
         Ok(extreme.declared_as(declared))
     }
 
-    /// The sort key for `value`, if it is a name.
-    pub(super) fn bind_name_order(&mut self, value: &BoundExpr) -> SqlResult<Option<BoundExpr>> {
-        let Some(target) = find_name_type(value) else { return Ok(None) };
-        if value.is_volatile() {
-            return Ok(None);
+    /// Converts the fields of row constructors in an inequality, position by position.
+    fn encode_compared_fields(&mut self, rows: &[BoundExpr]) -> SqlResult<Vec<BoundExpr>> {
+        let mut encoded: Vec<Vec<BoundExpr>> = vec![Vec::new(); rows.len()];
+        for at in 0..rows[0].operands.len() {
+            let fields = rows.iter().map(|row| row.operands[at].clone()).collect();
+            let fields = with_stack(|| self.encode_compared_names(fields))?;
+            for (row, field) in encoded.iter_mut().zip(fields) {
+                row.push(field);
+            }
         }
-
-        // The key is a copy of `value`, so its nodes count toward the size limit of the query.
-        let mut nodes = 0;
-        value.any(&mut |_| {
-            nodes += 1;
-            false
-        });
-        self.count_nodes(nodes)?;
-        self.encode_as(value.clone(), target).map(Some)
+        encoded.into_iter().map(build_row).collect()
     }
 
-    /// Converts the operands of an inequality if one is a name.
+    /// Converts the operands of an inequality if they are ordered by bytes.
     pub(super) fn encode_compared_names(
         &mut self,
         operands: Vec<BoundExpr>,
     ) -> SqlResult<Vec<BoundExpr>> {
+        if are_rows_with_names(&operands) {
+            return self.encode_compared_fields(&operands);
+        }
         let is_string =
             |it: &BoundExpr| matches!(it.result.base(), SqlType::Text | SqlType::Unknown);
-        if !operands.iter().any(is_name) || !operands.iter().all(is_string) {
-            return Ok(operands);
-        }
-        let target = operands.iter().find_map(find_name_type).unwrap_or(StringType::Name);
         let are_bytes = operands.iter().all(|it| is_byte(it) || it.result == SqlType::Unknown);
-        // Beside `text`, a `"char"` is cast to `text` and compared by the collation.
-        if !are_bytes && operands.iter().all(|it| is_byte(it) || !is_name(it)) {
-            return Ok(operands);
-        }
-        let order = if are_bytes { StringType::Char } else { StringType::Name };
-        let truncated = operands.into_iter().map(|it| truncate_literal(&it, target).unwrap_or(it));
+        let order = match find_common_order(&operands) {
+            TextOrder::Bytes if operands.iter().all(is_string) => StringType::Name,
+            // Beside `text`, a `"char"` is cast to `text` and compared by the collation.
+            TextOrder::Char if are_bytes => StringType::Char,
+            _ => return Ok(operands),
+        };
+        let target = operands.iter().find_map(find_name_type);
+        let truncated = operands
+            .into_iter()
+            .map(|it| target.and_then(|target| truncate_literal(&it, target)).unwrap_or(it));
         truncated.map(|operand| self.encode_as(operand, order)).collect()
     }
 
@@ -255,36 +271,5 @@ impl QueryBinder<'_> {
             Some(operator) => self.bind_operator(operator, vec![test]).map(Some),
             None => Ok(Some(test)),
         }
-    }
-
-    /// Sorts a query other than a `SELECT` by the output columns at the positions in `keys`.
-    pub(super) fn sort_output(
-        &mut self,
-        mut output: QueryOutput,
-        mut keys: Vec<(usize, SortDirection)>,
-    ) -> SqlResult<QueryOutput> {
-        let mut encoded = Vec::new();
-        for (at, direction) in &mut keys {
-            *direction = direction.for_type(&output.columns[*at].1.result);
-            if let Some(bytes) = self.bind_name_order(&output.columns[*at].1)? {
-                *at = output.columns.len() + encoded.len();
-                encoded.push(bytes);
-            }
-        }
-        let width = output.columns.len() + encoded.len();
-
-        // The encoded keys become hidden columns after the output columns.
-        let mut base = output.columns.first().and_then(|(_, column)| column.as_slot()).unwrap_or(0);
-        if !encoded.is_empty() {
-            base = self.allocate_slots(width)?;
-            let columns = output.columns.iter().map(|(_, column)| column.clone());
-            let values = columns.chain(encoded).collect();
-            output.plan = PlanNode::Project(Box::new(output.plan), values, base);
-            for ((_, column), slot) in output.columns.iter_mut().zip(base..) {
-                column.kind = ExprKind::Slot(slot);
-            }
-        }
-        output.plan = sort_rows(output.plan, base..base + width, keys);
-        Ok(output)
     }
 }

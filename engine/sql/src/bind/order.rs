@@ -10,9 +10,17 @@ use crate::builtins::{AggregateKind, FunctionBody};
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::tree::JoinKind;
-use crate::{JsonOrder, ScanOrder, SortDirection, SqlType, SqlValue, TableField};
+use crate::{JsonOrder, ScanOrder, SortDirection, SqlType, SqlValue, TableField, TextOrder};
 
 type SortKeys = [(BoundExpr, SortDirection)];
+
+impl SortDirection {
+    /// Adapts the direction to the type and the collation of `key`.
+    pub(crate) fn for_key(self, key: &BoundExpr) -> Self {
+        let text_order = self.text_order.max(key.text_order());
+        Self { json_order: JsonOrder::of(&key.result), text_order, ..self }
+    }
+}
 
 impl ScanPlan {
     /// Translates the leading `keys` into a scan order, up to the first key that is not a column of
@@ -25,10 +33,13 @@ impl ScanPlan {
             let Some(TableField::Column(at)) = self.find_field(encoded.unwrap_or(key)) else {
                 break;
             };
-            if order.keys.iter().any(|key| key.0 == at) {
+            // No index has the order of `"char"`.
+            if direction.text_order == TextOrder::Char || order.keys.iter().any(|key| key.0 == at) {
                 break;
             }
-            order.encoded_columns.extend(encoded.map(|_| at));
+            if encoded.is_some() || direction.text_order == TextOrder::Bytes {
+                order.encoded_columns.push(at);
+            }
             order.keys.push((at, *direction));
         }
         order
@@ -157,6 +168,7 @@ pub(super) fn rewrite_min_max(input: PlanNode, calls: &[AggregateCall]) -> PlanN
         is_descending: winning_order == Ordering::Greater,
         nulls_first: false,
         json_order: JsonOrder::of(&call.result),
+        text_order: TextOrder::Database,
     };
     let mut sort = SortPlan::new(input, slot..slot + 1, vec![(0, direction)]);
     sort.request_order(true);

@@ -21,6 +21,7 @@ impl QueryBinder<'_> {
         } else {
             self.resolve_call(call)?
         };
+        bound.declared.collation = bound.derive_collation();
         let declared = bound.declared.clone();
         if let ExprKind::BuiltIn(function) = bound.kind
             && function.combines_rows()
@@ -34,11 +35,8 @@ impl QueryBinder<'_> {
             let aggregate = self.describe_aggregate(call, function, bound)?;
             self.check_aggregate_inputs(call, &aggregate, windows_before, first_read)?;
             let output = self.add_pending_aggregate(call, aggregate)?;
-            return if is_encoded {
-                self.decode_name(output)
-            } else {
-                Ok(output.declared_as(declared))
-            };
+            let output = if is_encoded { self.decode_name(output)? } else { output };
+            return Ok(output.declared_as(declared));
         }
         if call.is_star
             || call.is_distinct

@@ -164,14 +164,15 @@ impl QueryBinder<'_> {
         // `bind_select` sorts its own rows. Other queries can be sorted only by output columns.
         if !matches!(query.body, QueryBody::Select(_)) {
             let find = |(key, direction): &OrderSyntax| match find_output(key, &output.columns)? {
-                Some(at) => Ok((at, *direction)),
+                Some(at) => Ok((at, direction.for_key(&output.columns[at].1))),
                 None => refuse!(
                     "ordering this query by anything but its columns",
                     "Order in an outer SELECT."
                 ),
             };
             let keys = query.order.iter().map(find).collect::<SqlResult<_>>()?;
-            output = self.sort_output(output, keys)?;
+            let base = output.columns.first().and_then(|(_, column)| column.as_slot()).unwrap_or(0);
+            output.plan = sort_rows(output.plan, base..base + output.columns.len(), keys);
         }
         if query.limit.is_some() || query.offset.is_some() {
             let mut bind = |count: &SyntaxExpr| {

@@ -130,11 +130,7 @@ impl QueryBinder<'_> {
         let mut sort_keys = sort_keys.collect::<SqlResult<Vec<_>>>()?;
         let distinct = self.bind_distinct(select, &mut outputs, visible, &sort_keys)?;
         for (at, direction) in &mut sort_keys {
-            *direction = direction.for_type(&outputs[*at].1.result);
-            if let Some(bytes) = self.bind_name_order(&outputs[*at].1)? {
-                *at = outputs.len();
-                outputs.push((String::new(), bytes));
-            }
+            *direction = direction.for_key(&outputs[*at].1);
         }
         let aggregates = self.pending.aggregates.take().unwrap_or_default();
         let windows = self.pending.windows.take().unwrap_or_default();

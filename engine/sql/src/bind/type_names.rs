@@ -32,10 +32,14 @@ fn unify_inputs(inputs: &[(&SqlType, DeclaredType)]) -> DeclaredType {
     let Some((_, first)) = inputs.iter().find(|(resolved, _)| !resolved.is_untyped()) else {
         return DeclaredType::default();
     };
-    if inputs.iter().all(|(_, declared)| declared == first) {
-        first.clone()
+    let collations = inputs.iter().map(|(_, declared)| declared.effective_collation());
+    let collation = collations.max().unwrap_or_default();
+    let collate = |declared: &DeclaredType| DeclaredType { collation, ..declared.clone() };
+    let common = collate(first);
+    if inputs.iter().all(|(_, declared)| collate(declared) == common) {
+        common
     } else {
-        first.without_domain()
+        common.without_domain()
     }
 }
 
@@ -170,18 +174,19 @@ impl QueryBinder<'_> {
         call.declared_as(declared)
     }
 
-    /// If `expr` is a cast, gives `bound` its target as the declared type.
+    /// Derives the collation of `bound`. If `expr` is a cast, its target becomes the declared type.
     pub(super) fn complete_type(
         &mut self,
         expr: &SyntaxExpr,
         mut bound: BoundExpr,
     ) -> SqlResult<BoundExpr> {
-        let SyntaxExpr::Cast(_, target) = expr else { return Ok(bound) };
+        let collation = bound.derive_collation();
+        let SyntaxExpr::Cast(_, target) = expr else { return Ok(bound.collated_as(collation)) };
         let declared = self.catalog.resolve_declared(target, self.path);
         if let Some(string_type) = declared.truncating_type() {
             bound = self.truncate_string(bound, string_type)?;
         }
-        Ok(bound.declared_as(declared))
+        Ok(bound.declared_as(declared).collated_as(collation))
     }
 
     /// Finishes a cast to `target`, whose operand is already converted to `text`.

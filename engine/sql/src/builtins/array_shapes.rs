@@ -114,8 +114,12 @@ fn sort_array(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlR
     }
     let is_descending = arguments[1].is_true();
     let nulls_first = arguments.get(2).map_or(is_descending, SqlValue::is_true);
-    let direction =
-        SortDirection { is_descending, nulls_first, json_order: JsonOrder::of(context.result) };
+    let direction = SortDirection {
+        is_descending,
+        nulls_first,
+        json_order: JsonOrder::of(context.result),
+        ..SortDirection::default()
+    };
     Ok(arguments[0].with_items(context.session.sort_values(arguments[0].items(), direction)?))
 }
 

@@ -9,7 +9,7 @@ use super::PlanNode;
 use crate::builtins::BuiltInFunction;
 use crate::limits::with_stack;
 use crate::syntax::tree::SubqueryKind;
-use crate::{JsonOrder, RowType, SqlFunction, SqlType, SqlValue};
+use crate::{JsonOrder, RowType, SqlFunction, SqlType, SqlValue, StringType, TextOrder};
 
 /// A shared value that is equal only to itself.
 #[derive(Debug)]
@@ -214,6 +214,52 @@ impl BoundExpr {
 
     pub(crate) fn declared_as(self, declared: crate::DeclaredType) -> Self {
         Self { declared: declared.fit(&self.result), ..self }
+    }
+
+    /// Whether it is a string or an array of strings.
+    fn has_strings(&self) -> bool {
+        let element = self.result.element().unwrap_or(&self.result);
+        matches!(element, SqlType::Text | SqlType::Varchar(_) | SqlType::Unknown)
+    }
+
+    fn is_collatable(&self) -> bool {
+        self.has_strings() && self.declared.string_type != Some(StringType::Char)
+    }
+
+    /// Sets the collation, if the type can have one.
+    pub(crate) fn collated_as(mut self, collation: TextOrder) -> Self {
+        if self.is_collatable() {
+            self.declared.collation = collation;
+        }
+        self
+    }
+
+    /// How its strings are ordered.
+    pub(crate) fn text_order(&self) -> TextOrder {
+        if self.is_collatable() {
+            self.declared.effective_collation()
+        } else if self.has_strings() {
+            TextOrder::Char
+        } else {
+            TextOrder::Database
+        }
+    }
+
+    /// The strongest among its own collation and those that it inherits from its operands.
+    pub(crate) fn derive_collation(&self) -> TextOrder {
+        if !self.is_collatable() {
+            return TextOrder::Database;
+        }
+        let operands = self.operands.iter().filter(|it| it.is_collatable());
+        let inherited = match self.kind {
+            // A cast can wrap a call that the binder added, whose collation is not derived yet.
+            ExprKind::Cast(..) => with_stack(|| operands.map(Self::derive_collation).max()),
+            ExprKind::BuiltIn(_) | ExprKind::Spread(_) | ExprKind::Call(..) | ExprKind::Array => {
+                operands.map(Self::text_order).max()
+            }
+            _ => None,
+        };
+        self.text_order().max(inherited.unwrap_or_default())
     }
 
     pub(crate) fn constant(value: SqlValue, result: SqlType) -> Self {

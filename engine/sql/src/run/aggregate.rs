@@ -274,8 +274,7 @@ impl<'a> SqlSession<'a> {
         if call.is_distinct {
             // PostgreSQL removes duplicates by sorting, so the inputs are ordered by their
             // arguments. The stable sort below then applies `ORDER BY`.
-            let directions =
-                call.arguments.iter().map(|it| SortDirection::default().for_type(&it.result));
+            let directions = call.arguments.iter().map(|it| SortDirection::default().for_key(it));
             let keys: Vec<_> = (call.order.len() + 1..).zip(directions).collect();
             let collator = self.prepare_collator(&keys, &inputs)?;
             self.sort_collated(&collator, &mut inputs, &|a, b| collator.compare(a, b))?;

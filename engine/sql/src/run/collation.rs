@@ -106,7 +106,7 @@ impl SqlSession<'_> {
     ) -> SqlResult<RowCollator<'k>> {
         let mut steps = 0;
         let mut has_long_values = false;
-        for (at, direction) in keys {
+        for (at, direction) in keys.iter().filter(|key| key.1.text_order.is_linguistic()) {
             for value in rows.iter().filter_map(|row| row.as_ref().get(*at)) {
                 steps += count_prepaid_steps(value, direction.json_order);
                 has_long_values |= is_long(value);

@@ -25,10 +25,11 @@ pub(crate) fn compare_rows(
         } else {
             direction.is_descending
         };
-        if is_reversed {
-            b[at].collate_with(&a[at], direction.json_order)
+        let (left, right) = if is_reversed { (&b[at], &a[at]) } else { (&a[at], &b[at]) };
+        if direction.text_order.is_linguistic() {
+            left.collate_with(right, direction.json_order)
         } else {
-            a[at].collate_with(&b[at], direction.json_order)
+            direction.text_order.compare_bytes(left, right)
         }
     };
     keys.iter().map(compare).find(|ordering| ordering.is_ne()).unwrap_or(Ordering::Equal)

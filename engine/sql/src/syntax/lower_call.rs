@@ -9,7 +9,7 @@ use super::lower_expr::{
 use super::rewrite::VARIADIC_ARGUMENT;
 use super::tree::*;
 use crate::limits::{COLUMNS_MAX, too_complex};
-use crate::{SqlResult, sqlstate};
+use crate::{SqlResult, TextOrder, sqlstate};
 
 impl TreeLowering<'_> {
     pub(super) fn lower_call(
@@ -150,11 +150,16 @@ call.argument_names.clear();
             options: ast::OrderByOptions { sort, nulls_first },
             with_fill,
         } = order;
+        let mut text_order = TextOrder::Database;
         let expr = match expr {
             Expr::Collate { expr, collation } if self.is_binary_collation(collation)? => {
                 // Sorting by the UTF-8 bytes gives the order of `COLLATE "C"`.
                 let arguments = vec![self.lower_expr(expr)?, make_literal("UTF8")];
                 self.call_built_in("convert_to", arguments)
+            }
+            Expr::Collate { expr, .. } => {
+                text_order = TextOrder::Explicit;
+                self.lower_expr(expr)?
             }
             other => self.lower_expr(other)?,
         };
@@ -175,6 +180,7 @@ call.argument_names.clear();
             SortDirection {
                 is_descending,
                 nulls_first: nulls_first.unwrap_or(is_descending),
+                text_order,
                 ..SortDirection::default()
             },
         ))

@@ -511,7 +511,8 @@ impl<'a> TreeLowering<'a> {
                 if self.is_binary_collation(collation)? {
                     refuse!("this collation outside ORDER BY", "Compare convert_to(text, 'UTF8').");
                 }
-                self.lower_expr(expr)?
+                let operand = self.lower_expr(expr)?;
+                self.make_operator(COLLATE_OPERATOR, vec![operand])
             }
             Expr::AnyOp { left, compare_op, right, is_some: _ } => {
                 self.lower_quantified(left, self.lower_symbol(compare_op)?, false, right)?

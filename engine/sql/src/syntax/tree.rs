@@ -4,7 +4,11 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::window_frame::WindowFrame;
-use crate::{JsonOrder, RowOperation, SourcePosition, SqlError, SqlType, SqlValue};
+use crate::{JsonOrder, RowOperation, SourcePosition, SqlError, SqlType, SqlValue, TextOrder};
+
+/// The operator for a linguistic `COLLATE` clause. Like all operators in brackets, it keeps the
+/// column name of its operand.
+pub(crate) const COLLATE_OPERATOR: &str = "[collate]";
 
 /// The name of a table, function, type or sequence.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -164,13 +168,8 @@ pub struct SortDirection {
     pub nulls_first: bool,
     /// How strings in JSON values sort. The binder chooses it from the key's type.
     pub json_order: JsonOrder,
-}
-
-impl SortDirection {
-    /// Adapts the direction to a key of this type.
-    pub(crate) fn for_type(self, key_type: &SqlType) -> Self {
-        Self { json_order: JsonOrder::of(key_type), ..self }
-    }
+    /// How a key that is a string, or an array of strings, sorts.
+    pub text_order: TextOrder,
 }
 
 pub(crate) type OrderSyntax = (SyntaxExpr, SortDirection);

@@ -1,5 +1,6 @@
 //! The parts of a declared type that do not affect how its values are represented.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use crate::{RowType, SqlType, SqlValue};
@@ -16,6 +17,36 @@ pub enum StringType {
     Name,
     /// `"char"`.
     Char,
+}
+
+/// How strings are ordered. Where several meet in an expression, the last variant among them wins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TextOrder {
+    /// By the database's collation, which is linguistic.
+    #[default]
+    Database,
+    /// By the byte that a `"char"` stands for. That type has no collation to pass on.
+    Char,
+    /// By bytes. This is the collation `C` of a `name`, and of the strings computed from one.
+    Bytes,
+    /// By a linguistic collation that a `COLLATE` clause names.
+    Explicit,
+}
+
+impl TextOrder {
+    pub(crate) fn is_linguistic(self) -> bool {
+        matches!(self, Self::Database | Self::Explicit)
+    }
+
+    /// Compares strings, or arrays of them, in an order that is not linguistic.
+    pub(crate) fn compare_bytes(self, a: &SqlValue, b: &SqlValue) -> Ordering {
+        match (self, a, b) {
+            (Self::Char, SqlValue::Text(a), SqlValue::Text(b)) => {
+                read_char_byte(a).cmp(&read_char_byte(b))
+            }
+            _ => a.cmp(b),
+        }
+    }
 }
 
 /// The byte that `text` stands for as a `"char"`: that of an octal escape, or else its first.
@@ -89,6 +120,8 @@ pub struct DeclaredType {
     pub is_domain_array: bool,
     /// Whether the array type is `int2vector` or `oidvector`.
     pub is_catalog_vector: bool,
+    /// The collation that a string has from its operands or from a `COLLATE` clause.
+    pub collation: TextOrder,
 }
 
 impl From<StringType> for DeclaredType {
@@ -139,7 +172,16 @@ impl DeclaredType {
     }
 
     pub(crate) fn without_domain(&self) -> Self {
-        Self { string_type: self.string_type, ..Self::default() }
+        Self { string_type: self.string_type, collation: self.collation, ..Self::default() }
+    }
+
+    /// The collation that a string passes on to the strings that are computed from it.
+    pub(crate) fn effective_collation(&self) -> TextOrder {
+        if self.string_type == Some(StringType::Name) {
+            self.collation.max(TextOrder::Bytes)
+        } else {
+            self.collation
+        }
     }
 
     pub(crate) fn to_array(&self) -> Self {

@@ -284,13 +284,18 @@ impl<'a> SqlSession<'a> {
                 }
                 let read = |(name, input, _): (&str, &SqlType, bool)| {
                     let Some(text) = arguments.find_member(name) else { return Ok(None) };
-                    let has_dimensions = input.element().is_some_and(SqlType::is_json);
-                    let value = if has_dimensions {
+                    let has_dimensions = input.holds_json_array();
+                    let value = if !zone.is_utc() && input.has_time_zone() {
+                        let json =
+                            zone.resolve_json(&JsonValue::parse_within(text, charge)?, input)?;
+                        if has_dimensions {
+                            SqlValue::Json(json).populate(input, &SqlValue::Null, charge)
+                        } else {
+                            SqlValue::from_json_within(&json, input, charge)
+                        }
+                    } else if has_dimensions {
                         let json = SqlValue::parse_within(text, &SqlType::Json, charge)?;
                         json.populate(input, &SqlValue::Null, charge)
-                    } else if !zone.is_utc() && input.has_time_zone() {
-                        let json = JsonValue::parse_within(text, charge)?;
-                        SqlValue::from_json_within(&zone.resolve_json(&json, input)?, input, charge)
                     } else {
                         SqlValue::parse_rendered(text, input, charge)
                     };

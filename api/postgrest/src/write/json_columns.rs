@@ -10,10 +10,11 @@ use serde_json::value::RawValue;
 /// Gives the `json` values in `body` their spelling in `text`, from which it was parsed. Returns
 /// whether a column of the table can have such values.
 pub(super) fn restore_json_text(table: &SqlTable, text: &[u8], body: &mut Value) -> bool {
-    let columns = table.definition.columns.iter().filter(|it| {
-        it.column_type.holds(&SqlType::Json)
-            || matches!(&it.column_type, SqlType::Array(element) if element.is_json())
-    });
+    let columns = table
+        .definition
+        .columns
+        .iter()
+        .filter(|it| it.column_type.holds(&SqlType::Json) || it.column_type.holds_json_array());
     let fields: Vec<_> = columns.map(|it| (it.name.clone(), it.column_type.clone())).collect();
     if fields.is_empty() {
         return false;
@@ -60,7 +61,7 @@ fn restore_value(value_type: &SqlType, text: &str, value: &mut Value) {
         // PostgreSQL's `json_to_record` decodes a string and quotes it again.
         SqlType::Json if value.as_str().is_none() => value.keep_spelling(text),
         SqlType::Row(row) => restore_row(row.fields(), text.as_bytes(), value),
-        SqlType::Array(element) if element.holds(&SqlType::Json) => {
+        SqlType::Array(element) if element.holds(&SqlType::Json) || element.holds_json_array() => {
             let Value::Array(items) = value else { return };
             let sent: Vec<&RawValue> = serde_json::from_str(text).unwrap_or_default();
             for (item, sent) in items.iter_mut().zip(sent) {

@@ -15,6 +15,15 @@ impl SqlType {
         matches!(self, Self::Json | Self::Jsonb)
     }
 
+    /// Whether it is `json[]` or `jsonb[]`, or has fields of those types at any depth.
+    pub fn holds_json_array(&self) -> bool {
+        match self {
+            Self::Array(element) => element.is_json() || element.holds_json_array(),
+            Self::Row(row) => row.fields.iter().any(|(_, field)| field.holds_json_array()),
+            _ => false,
+        }
+    }
+
     /// Whether it is `wanted`, or has elements or fields of that type.
     pub fn holds(&self, wanted: &Self) -> bool {
         match self {

@@ -4,11 +4,15 @@
 //! `ObjectPart::WHOLE` for the object itself. `model.identities` holds the OID and the comment of
 //! each part.
 
+use aerodb_sql::names::list_row_references;
 use aerodb_sql::{SqlError, SqlResult, SqlValue, sqlstate};
 
 use super::reader::DefinitionReader;
 use crate::derivation::validate::evaluate_constant;
-use crate::model::{ObjectName, ObjectPart, PartKind, report_missing_relation};
+use crate::model::partitions::BOUNDS_CHECK;
+use crate::model::{
+    ModelIndex, ModelTable, ObjectName, ObjectPart, PartKind, report_missing_relation,
+};
 use crate::syntax::cursor::{StatementCursor, exceed};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::read_signature;
@@ -18,6 +22,29 @@ use crate::syntax::tokens::{SqlToken, TokenKind};
 const COMMENT_BYTES_MAX: usize = 64 << 10;
 
 type CommentTarget = (ObjectName, ObjectPart);
+
+fn reads_column(expression: &str, column: &str) -> bool {
+    list_row_references(expression).is_ok_and(|used| used.iter().any(|it| it.name == column))
+}
+
+fn is_built_on(index: &ModelIndex, column: &str) -> bool {
+    let expressions = index.keys.iter().filter(|key| key.is_expression).map(|key| &key.source);
+    index.list_columns().any(|name| name == column)
+        || index.included.iter().any(|name| name == column)
+        || expressions.chain(&index.condition).any(|it| reads_column(it, column))
+}
+
+/// The names of the indexes and constraints of `partition` that use a column of its `table`.
+fn list_column_users(table: &ModelTable, partition: &str, column: &str) -> Vec<String> {
+    let indexes = table.list_inherited_indexes(partition);
+    let indexes = indexes.iter().filter(|index| is_built_on(index, column)).map(|it| &it.name);
+    let checks = table
+        .checks
+        .iter()
+        .filter(|check| check.name != BOUNDS_CHECK && reads_column(&check.expression, column));
+    let keys = table.foreign_keys.iter().filter(|key| key.columns.iter().any(|it| it == column));
+    indexes.chain(checks.map(|it| &it.name)).chain(keys.map(|it| &it.name)).cloned().collect()
+}
 
 impl DefinitionReader {
     /// Reads what follows `COMMENT ON`. Migrations also comment on objects that AeroDB skips or
@@ -111,7 +138,8 @@ impl DefinitionReader {
         let object = if cursor.eat("column") {
             return self.read_commented_column(cursor).map(Some);
         } else if cursor.eat("index") {
-            return Ok(self.identify_index(&cursor.read_key()?));
+            let key = cursor.read_key()?;
+            return Ok(self.identify_index(&key).or_else(|| self.identify_inherited_index(&key)));
         } else if cursor.eat("table") {
             let key = cursor.read_key()?;
             let is_partition_or_built_in = self.model.has_implied_parts(&key);
@@ -170,6 +198,13 @@ impl DefinitionReader {
         Some((ObjectName::Relation(key.clone()), ObjectPart::new(PartKind::Index, name)))
     }
 
+    fn identify_inherited_index(&self, (schema, name): &ObjectKey) -> Option<CommentTarget> {
+        let mut partitions = self.model.tables.values().flat_map(ModelTable::list_partitions);
+        let key =
+            partitions.find(|key| key.0 == *schema && self.model.has_inherited_index(key, name))?;
+        Some((ObjectName::Relation(key.clone()), ObjectPart::new(PartKind::Index, name)))
+    }
+
     /// Whether the target exists, and has a catalog record that can hold its comment.
     fn can_store_comment(&mut self, object: &ObjectName, part: &ObjectPart) -> SqlResult<bool> {
         if let ObjectName::Relation(key) = object {
@@ -178,9 +213,9 @@ impl DefinitionReader {
                 return Ok(false);
             }
             // The model does not list the columns and constraints of partitions and built-in
-            // tables, so any name is accepted.
+            // tables, so any name is accepted. An index has already been looked up.
             if self.model.has_implied_parts(key)
-                && matches!(part.kind, PartKind::Column | PartKind::Constraint)
+                && matches!(part.kind, PartKind::Column | PartKind::Constraint | PartKind::Index)
             {
                 return Ok(true);
             }
@@ -196,6 +231,39 @@ impl DefinitionReader {
         // Triggers and the columns of views are known only to the compiled catalog.
         let (model, compiled) = self.compile_model()?;
         Ok(model.list_parts(object, Some(compiled.catalog())).contains(part))
+    }
+
+    /// Changing the type of a column recreates the indexes and constraints that use it. PostgreSQL
+    /// restores their comments, but not those of their copies in partitions.
+    pub(super) fn forget_partition_comments(&mut self, retyped: &ObjectKey, column: &str) {
+        let indexes = self.model.tables.get(retyped).map(ModelTable::list_declared_indexes);
+        let is_in_primary_key =
+            indexes.iter().flatten().any(|index| index.is_primary && is_built_on(index, column));
+        let mut recreated = Vec::new();
+        for (key, table) in &self.model.tables {
+            for partition in table.list_partitions() {
+                let referring = table.foreign_keys.iter().filter(|it| {
+                    let is_implied = it.referred.is_empty() && is_in_primary_key;
+                    it.table == *retyped
+                        && (is_implied || it.referred.iter().any(|name| name == column))
+                });
+                let mut names: Vec<String> = referring.map(|it| it.name.clone()).collect();
+                if key == retyped {
+                    names.extend(list_column_users(table, &partition.1, column));
+                }
+                let object = ObjectName::Relation(partition.clone());
+                recreated.extend(names.into_iter().map(|name| (object.clone(), name)));
+            }
+        }
+        for (object, name) in recreated {
+            for kind in [PartKind::Index, PartKind::Constraint] {
+                let part = ObjectPart::new(kind, &name);
+                if self.model.identities.find_comment(&object, &part).is_some() {
+                    self.model.identities.edit(&object).parts.remove(&part);
+                    self.touch_record(&object);
+                }
+            }
+        }
     }
 
     /// Removes the comments of what a `DROP` statement has removed.

@@ -54,6 +54,19 @@ pub(super) fn dump_comments(
     Ok(statements)
 }
 
+/// Whether `key` is a partition and a column of any table changes its type, which can remove the
+/// comments of the partition's indexes and constraints.
+fn may_lose_comments(old: &DefinitionModel, new: &DefinitionModel, key: &ObjectKey) -> bool {
+    let is_partition = new.tables.values().any(|table| table.has_partition(key));
+    is_partition
+        && new.tables.iter().any(|(name, table)| {
+            table.columns.iter().any(|column| {
+                let before = old.tables.get(name).and_then(|it| it.find_column(&column.name));
+                before.is_some_and(|it| it.column_type != column.column_type)
+            })
+        })
+}
+
 /// Returns the statements that change the comments of `old` to those of `new`, whose compiled form
 /// is `catalog`. Comments on `replaced` objects are always set, because a drop removes them.
 pub(super) fn diff_comments(
@@ -71,6 +84,7 @@ pub(super) fn diff_comments(
             | ObjectName::Function { key, .. } => {
                 replaced.contains(&(key.clone(), None))
                     || replaced.contains(&(key.clone(), Some(part.name.clone())))
+                    || may_lose_comments(old, new, key)
             }
             _ => false,
         };

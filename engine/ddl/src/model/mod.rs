@@ -19,6 +19,7 @@ mod copy_on_write;
 pub(crate) mod extensions;
 mod identities;
 mod identity_changes;
+pub(crate) mod implied_indexes;
 mod index_names;
 mod key_order;
 pub(crate) mod materialized_views;

@@ -168,9 +168,10 @@ impl DefinitionModel {
         let commented =
             identity.into_iter().flat_map(|it| it.list_comments()).map(|(part, _)| part);
         commented
-            .filter(|part| {
-                matches!(part.kind, PartKind::Column | PartKind::Constraint)
-                    && self.has_implied_parts(key)
+            .filter(|part| match part.kind {
+                PartKind::Column | PartKind::Constraint => self.has_implied_parts(key),
+                PartKind::Index => self.has_inherited_index(key, &part.name),
+                _ => false,
             })
             .cloned()
             .collect()

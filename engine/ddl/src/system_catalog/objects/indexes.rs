@@ -5,10 +5,9 @@ use aerodb_sql::{IndexKind, TableField};
 
 use super::derive_oid;
 use super::relations::RelationEntry;
+use crate::model::implied_indexes::describe_index;
 use crate::model::names::EXTENSIONS_SCHEMA;
-use crate::model::{
-    AnnotationKind, IndexKey, ModelIndex, ModelTable, ObjectPart, PartKind, choose_name,
-};
+use crate::model::{AnnotationKind, IndexKey, ModelIndex, ObjectPart, PartKind};
 use crate::system_catalog::declarations::{Oid, PG_CATALOG};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
@@ -53,42 +52,6 @@ impl OperatorClass {
     }
 }
 
-/// Builds the definition of a B-tree index on `columns`.
-fn describe_index(name: &str, columns: &[String], kind: IndexKind) -> ModelIndex {
-    let keys = columns.iter().map(|it| IndexKey { source: it.clone(), ..IndexKey::default() });
-    ModelIndex {
-        name: name.to_owned(),
-        keys: keys.collect(),
-        is_unique: kind != IndexKind::Plain,
-        is_constraint: kind == IndexKind::Primary,
-        is_primary: kind == IndexKind::Primary,
-        method: "btree".to_owned(),
-        ..ModelIndex::default()
-    }
-}
-
-/// Returns the index of the table's primary key, followed by its other indexes.
-fn list_declared(table: &ModelTable) -> Vec<ModelIndex> {
-    let mut indexes = table.indexes.clone();
-    if !table.primary_key.is_empty() {
-        indexes.insert(
-            0,
-            describe_index(&table.primary_key_name, &table.primary_key, IndexKind::Primary),
-        );
-    }
-    indexes
-}
-
-/// The name that PostgreSQL generates for the copy of `index` in a partition.
-fn name_inherited(partition: &str, index: &ModelIndex, earlier: &[ModelIndex]) -> String {
-    let is_taken = |name: &str| earlier.iter().any(|other| other.name == name);
-    if index.is_primary {
-        return choose_name(partition, "", "pkey", is_taken);
-    }
-    let (columns, label) = index.list_name_parts();
-    choose_name(partition, &columns, label, is_taken)
-}
-
 impl CatalogSnapshot {
     /// The indexes of a table, including its primary key.
     pub(super) fn collect_indexes(&self, relation: &RelationEntry) -> Vec<ModelIndex> {
@@ -96,7 +59,7 @@ impl CatalogSnapshot {
         let (schema, name) = &relation.key;
         if let Some(table) = self.find_table(relation) {
             // A table that SQL created. The `INCLUDE` columns of its constraints are annotations.
-            indexes = list_declared(table);
+            indexes = table.list_declared_indexes();
             for index in indexes.iter_mut().filter(|index| index.is_constraint) {
                 let part = ObjectPart::new(PartKind::Index, &index.name);
                 let included =
@@ -107,11 +70,7 @@ impl CatalogSnapshot {
             && let Some(table) =
                 self.model.tables.values().find(|it| it.has_partition(&relation.key))
         {
-            // A partition has a renamed copy of each index of its parent.
-            for index in list_declared(table) {
-                let name = name_inherited(name, &index, &indexes);
-                indexes.push(ModelIndex { name, ..index });
-            }
+            indexes = table.list_inherited_indexes(name);
         } else if relation.kind.is_table()
             && let Some(table) = self.compiled.table(schema, name)
         {

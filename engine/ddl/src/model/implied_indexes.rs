@@ -1,0 +1,69 @@
+//! The indexes that PostgreSQL has but the model does not list: that of a primary key, and the
+//! copies of a table's indexes in its partitions.
+
+use aerodb_sql::IndexKind;
+
+use super::{DefinitionModel, IndexKey, ModelIndex, ModelTable, choose_name};
+use crate::syntax::names::ObjectKey;
+
+/// Builds the definition of a B-tree index on `columns`.
+pub(crate) fn describe_index(name: &str, columns: &[String], kind: IndexKind) -> ModelIndex {
+    let keys = columns.iter().map(|it| IndexKey { source: it.clone(), ..IndexKey::default() });
+    ModelIndex {
+        name: name.to_owned(),
+        keys: keys.collect(),
+        is_unique: kind != IndexKind::Plain,
+        is_constraint: kind == IndexKind::Primary,
+        is_primary: kind == IndexKind::Primary,
+        method: "btree".to_owned(),
+        ..ModelIndex::default()
+    }
+}
+
+/// The name that PostgreSQL generates for the copy of `index` in a partition.
+fn name_inherited(partition: &str, index: &ModelIndex, earlier: &[ModelIndex]) -> String {
+    let is_taken = |name: &str| earlier.iter().any(|other| other.name == name);
+    if index.is_primary {
+        return choose_name(partition, "", "pkey", is_taken);
+    }
+    let (columns, label) = index.list_name_parts();
+    choose_name(partition, &columns, label, is_taken)
+}
+
+impl ModelTable {
+    /// Returns the index of the primary key, followed by the other indexes.
+    pub(crate) fn list_declared_indexes(&self) -> Vec<ModelIndex> {
+        let mut indexes = self.indexes.clone();
+        if !self.primary_key.is_empty() {
+            indexes.insert(
+                0,
+                describe_index(&self.primary_key_name, &self.primary_key, IndexKind::Primary),
+            );
+        }
+        indexes
+    }
+
+    /// Returns the renamed copy that `partition` has of each index.
+    pub(crate) fn list_inherited_indexes(&self, partition: &str) -> Vec<ModelIndex> {
+        let mut indexes = Vec::new();
+        for index in self.list_declared_indexes() {
+            let name = name_inherited(partition, &index, &indexes);
+            indexes.push(ModelIndex { name, ..index });
+        }
+        indexes
+    }
+
+    pub(crate) fn list_partitions(&self) -> impl Iterator<Item = &ObjectKey> {
+        self.partitioning.iter().flat_map(|it| it.bounds.keys())
+    }
+}
+
+impl DefinitionModel {
+    /// Whether `partition` is a partition that has the index `name`.
+    pub(crate) fn has_inherited_index(&self, partition: &ObjectKey, name: &str) -> bool {
+        let parent = self.tables.values().find(|table| table.has_partition(partition));
+        parent.is_some_and(|table| {
+            table.list_inherited_indexes(&partition.1).iter().any(|index| index.name == name)
+        })
+    }
+}

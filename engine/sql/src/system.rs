@@ -10,6 +10,9 @@ use std::sync::{Arc, OnceLock};
 use crate::builtins::{BuiltInFunction, FunctionRegistry};
 use crate::catalog::{SearchPath, expand_search_path};
 use crate::syntax::tree::QualifiedName;
+pub use crate::temporary_tables::listing::{
+    CatalogVersion, LISTED_TEMPORARY_SCHEMA, TemporaryRelation,
+};
 pub use crate::temporary_tables::serials::SerialKind;
 use crate::wire::{WireColumn, WireType};
 use crate::{
@@ -155,6 +158,16 @@ impl SystemContext<'_, '_> {
     pub fn charge_build(&mut self, key: (u32, u32), steps: usize) -> SqlResult<()> {
         let meter = &mut self.session.meter;
         if meter.catalog_builds.insert(key) { meter.spend(steps) } else { Ok(()) }
+    }
+
+    /// If the session has temporary tables, returns the catalog that `extend` builds by adding them
+    /// to `base`. The session keeps it until either changes.
+    pub fn load_extended_catalog(
+        &mut self,
+        base: &CatalogVersion,
+        extend: impl FnOnce(&[TemporaryRelation]) -> Arc<dyn SystemCatalog>,
+    ) -> SqlResult<Option<Arc<dyn SystemCatalog>>> {
+        self.session.load_extended_catalog(base, extend)
     }
 
     /// Warns that a definition is not printed as in PostgreSQL, or fails if the host needs that.

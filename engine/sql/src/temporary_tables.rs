@@ -4,6 +4,7 @@
 //! Rows are versioned: an update deletes one version and appends another. The length of the undo
 //! log is the clock for savepoints and for the snapshots of statements.
 
+pub(crate) mod listing;
 mod packing;
 pub(crate) mod saved;
 pub(crate) mod serials;
@@ -12,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use self::listing::ExtendedCatalog;
 use self::saved::{CommitAction, SavedTable};
 use self::serials::{SerialColumn, SerialCounters};
 use crate::plan::{BoundQuery, ScanPlan};
@@ -40,6 +42,8 @@ pub(crate) type SerialColumns = BTreeMap<usize, SerialColumn>;
 #[derive(Clone)]
 pub(crate) struct TableProperties {
     pub(crate) serials: SerialColumns,
+    /// The names of the indexes that belong to no constraint.
+    pub(crate) standalone_indexes: BTreeSet<String>,
     pub(crate) on_commit: CommitAction,
     /// The role that has created it.
     pub(crate) owner: String,
@@ -80,6 +84,8 @@ pub(crate) struct TemporaryTables {
     tables: Vec<TableRows>,
     log: Vec<TableChange>,
     pub(crate) counters: SerialCounters,
+    /// The system catalog that was last built for these tables.
+    extended_catalog: Option<ExtendedCatalog>,
     /// The log position at which the running statement began.
     pub(crate) snapshot: Option<usize>,
     /// The plans that were bound with these tables, by the memory address of their program's cache.

@@ -13,6 +13,7 @@ mod privileges;
 mod relations;
 mod routine_headers;
 mod routines;
+mod temporary_tables;
 mod triggers;
 mod type_names;
 mod types;

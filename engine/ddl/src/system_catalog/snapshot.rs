@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use aerodb_engine::sql::{SqlSchema, TableKind};
-use aerodb_sql::system::{SystemCatalog, SystemContext};
+use aerodb_sql::system::{CatalogVersion, RELATION_OID_FUNCTION, SystemCatalog, SystemContext};
 use aerodb_sql::wire::{WireColumn, WireType};
 use aerodb_sql::{
     DeclaredType, ScanPage, ScanRequest, SqlCatalog, SqlResult, SqlTable, SqlType, SqlValue,
@@ -37,6 +37,10 @@ pub(crate) struct CatalogSnapshot {
     pub(super) identities: CatalogIdentities,
     /// The tables that present system collections, such as `auth.users`.
     pub(super) service_tables: Vec<ObjectKey>,
+    /// Tells a session whether its copy with temporary tables is still current.
+    pub(super) version: CatalogVersion,
+    /// In such a copy, the owner of each temporary table and sequence.
+    pub(super) temporary_owners: BTreeMap<ObjectKey, String>,
     pub(super) schemas: OnceLock<BTreeMap<String, Oid>>,
     pub(super) roles: OnceLock<BTreeMap<String, Oid>>,
     pub(super) relations: OnceLock<ObjectDirectory<RelationEntry>>,
@@ -84,6 +88,9 @@ impl SystemCatalog for CatalogSnapshot {
         request: &ScanRequest<'_>,
         context: &mut SystemContext<'_, '_>,
     ) -> SqlResult<ScanPage> {
+        if let Some(catalog) = self.find_session_catalog(context)? {
+            return catalog.scan(request, context);
+        }
         super::scan::read_page(self, request, context)
     }
 
@@ -112,6 +119,12 @@ impl SystemCatalog for CatalogSnapshot {
         result: &SqlType,
         context: &mut SystemContext<'_, '_>,
     ) -> SqlResult<SqlValue> {
+        // Temporary tables have no triggers, so `TG_RELID` need not pay for listing them.
+        if name != RELATION_OID_FUNCTION
+            && let Some(catalog) = self.find_session_catalog(context)?
+        {
+            return catalog.call(name, arguments, result, context);
+        }
         super::functions::call_function(self, name, arguments, result, context)
     }
 }

@@ -6,6 +6,7 @@ use super::{SearchPath, SqlCatalog};
 use crate::limits::{COLUMNS_MAX, too_complex};
 use crate::syntax::table_commands::{KeySyntax, TableElement, TemporaryTableSyntax};
 use crate::syntax::tree::QualifiedName;
+use crate::system::LISTED_TEMPORARY_SCHEMA;
 use crate::{
     ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, RowType, SqlResult, SqlTable,
     SqlType, TableDefinition, TableField, sqlstate,
@@ -14,6 +15,10 @@ use crate::{
 pub(crate) const TEMPORARY_SCHEMA: &str = "pg_temp";
 /// The ID of every temporary table, which is just below those of views.
 pub(crate) const TEMPORARY_TABLE_ID: u32 = (3 << 30) - 1;
+
+pub(crate) fn is_temporary_schema(name: &str) -> bool {
+    name == TEMPORARY_SCHEMA || name == LISTED_TEMPORARY_SCHEMA
+}
 
 /// Adds a key or an index to a temporary table.
 pub(crate) fn add_key(table: &mut TableDefinition, key: &KeySyntax) -> SqlResult<()> {
@@ -52,7 +57,7 @@ impl SqlCatalog {
         let table = tables.iter().find(|table| table.definition.name == name.name)?;
         let path = path.unwrap_or_default();
         let is_visible = match (&name.schema, path.iter().position(|it| it == TEMPORARY_SCHEMA)) {
-            (Some(schema), _) => schema == TEMPORARY_SCHEMA,
+            (Some(schema), _) => is_temporary_schema(schema),
             (None, Some(end)) => !self.has_relation(name, Some(&path[..end])),
             (None, None) => true,
         };
@@ -97,12 +102,6 @@ impl SqlCatalog {
                 source: ColumnSource::Plain,
             });
         }
-        for element in &syntax.elements {
-            columns.extend(self.define_columns(element, existing, path)?);
-            if columns.len() > COLUMNS_MAX {
-                return Err(too_complex("columns_max", COLUMNS_MAX));
-            }
-        }
         let mut table = TableDefinition {
             id: TEMPORARY_TABLE_ID,
             schema: TEMPORARY_SCHEMA.to_owned(),
@@ -112,6 +111,9 @@ impl SqlCatalog {
             checks: syntax.checks.clone(),
             ..TableDefinition::default()
         };
+        for element in &syntax.elements {
+            self.add_temporary_columns(&mut table, element, existing, path)?;
+        }
         syntax.keys.iter().try_for_each(|key| add_key(&mut table, key))?;
         Ok(table)
     }
@@ -135,10 +137,7 @@ impl SqlCatalog {
                 bail!(sqlstate::DUPLICATE_COLUMN, "column \"{}\" already exists", column.name);
             }
             for element in &clause.elements {
-                table.columns.extend(self.define_columns(element, &[], path)?);
-            }
-            if table.columns.len() > COLUMNS_MAX {
-                return Err(too_complex("columns_max", COLUMNS_MAX));
+                self.add_temporary_columns(table, element, &[], path)?;
             }
             table.checks.extend_from_slice(&clause.checks);
             keys.extend(&clause.keys);
@@ -147,21 +146,25 @@ impl SqlCatalog {
         keys.into_iter().try_for_each(|key| add_key(table, key))
     }
 
-    /// Returns the column that `element` declares, or the columns that `LIKE model` copies. The
+    /// Adds the column that `element` declares, or the columns that `LIKE model` copies. The
     /// model can be one of the `existing` temporary tables.
-    fn define_columns(
+    fn add_temporary_columns(
         &self,
+        table: &mut TableDefinition,
         element: &TableElement,
         existing: &[Arc<SqlTable>],
         path: SearchPath<'_>,
-    ) -> SqlResult<Vec<ColumnDefinition>> {
+    ) -> SqlResult<()> {
         match element {
-            TableElement::Column(column) => Ok(vec![ColumnDefinition {
-                name: column.name.clone(),
-                column_type: self.resolve_type(&column.declared, path)?,
-                is_not_null: column.is_not_null || column.serial.is_some(),
-                source: column.source.clone(),
-            }]),
+            TableElement::Column(column) => {
+                table.declared_types.push(self.resolve_declared(&column.declared, path));
+                table.columns.push(ColumnDefinition {
+                    name: column.name.clone(),
+                    column_type: self.resolve_type(&column.declared, path)?,
+                    is_not_null: column.is_not_null || column.serial.is_some(),
+                    source: column.source.clone(),
+                });
+            }
             TableElement::Like { model: name, has_defaults } => {
                 let view = self.find_view(name, path).map(|view| &view.table);
                 let model = match self.find_temporary(existing, name, path).or(view) {
@@ -181,8 +184,13 @@ impl SqlCatalog {
                         column.source = ColumnSource::Plain;
                     }
                 }
-                Ok(columns)
+                table.declared_types.extend_from_slice(&model.row_type.declared[..columns.len()]);
+                table.columns.append(&mut columns);
             }
         }
+        if table.columns.len() > COLUMNS_MAX {
+            return Err(too_complex("columns_max", COLUMNS_MAX));
+        }
+        Ok(())
     }
 }

@@ -3,6 +3,7 @@
 //! These statements run inside functions, which cannot change the catalog. A temporary table is
 //! changed by removing it from the session and creating it again with a new definition.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::QueryContext;
@@ -12,6 +13,7 @@ use crate::catalog::{SearchPath, TriggerAction};
 use crate::names::{quote_ident, quote_key};
 use crate::syntax::table_commands::*;
 use crate::syntax::tree::QualifiedName;
+use crate::temporary_tables::listing::derive_temporary_oid;
 use crate::temporary_tables::serials::{SerialColumn, SerialCounters};
 use crate::temporary_tables::{SerialColumns, TableProperties};
 use crate::{
@@ -23,8 +25,6 @@ use crate::{
 const DEFINITION_PART_BYTES: usize = 128;
 /// The fixed cost of resolving the name of a temporary table.
 const TABLE_LOOKUP_STEPS: usize = 16;
-/// The size of the range of OIDs for temporary tables.
-const TEMPORARY_OID_COUNT: u32 = 1 << 28;
 
 fn quote_table(table: &SqlTable) -> String {
     quote_key(&(table.definition.schema.clone(), table.definition.name.clone()))
@@ -85,7 +85,8 @@ impl SqlSession<'_> {
                 }
                 let indexed = self.compile_temporary(definition)?;
                 let rows = self.temporary.copy_rows(&table, &mut self.meter)?;
-                let properties = self.remove_temporary(&table)?;
+                let mut properties = self.remove_temporary(&table)?;
+                properties.standalone_indexes.extend(key.name.clone());
                 self.temporary.create(indexed, rows, properties, &mut self.meter)?;
             }
             TableCommand::Drop { tables, is_optional } => {
@@ -118,7 +119,7 @@ impl SqlSession<'_> {
         self.temporary.remove(table)
     }
 
-    /// The `regclass` of the temporary table that `name` refers to. No system relation has its OID.
+    /// The `regclass` of the temporary table that `name` refers to. This builds no system catalog.
     pub(crate) fn identify_temporary(&self, name: &str, path: SearchPath<'_>) -> Option<SqlValue> {
         let tables = self.temporary.list();
         if tables.is_empty() {
@@ -127,8 +128,7 @@ impl SqlSession<'_> {
         let table =
             self.catalog.find_temporary(&tables, &QualifiedName::parse(name).ok()?, path)?;
         let name = &table.definition.name;
-        // Derive the OID from the name, so that it is the same in every statement.
-        let oid = table.definition.id - crc32c::crc32c(name.as_bytes()) % TEMPORARY_OID_COUNT;
+        let oid = derive_temporary_oid(table);
         Some(SqlValue::object_name(ObjectClass::Relation, oid, quote_ident(name)))
     }
 
@@ -177,6 +177,7 @@ impl SqlSession<'_> {
         let table = self.compile_temporary(definition)?;
         let properties = TableProperties {
             serials: create_serials(&table, syntax, &mut self.temporary.counters)?,
+            standalone_indexes: BTreeSet::new(),
             on_commit: syntax.on_commit,
             owner: self.current_role().to_owned(),
         };

@@ -164,6 +164,7 @@ fn read_index(cursor: &mut TokenCursor<'_>) -> SqlResult<TableCommand> {
         cursor.eat_any(&["asc", "desc"]);
         column
     })?;
+    let name = name.or_else(|| Some(format!("{}_{}_idx", table.name, columns.join("_"))));
     Ok(TableCommand::Index { table, key: KeySyntax { name, columns, kind } })
 }
 

@@ -3,6 +3,8 @@
 //! The first row has the owner, and a record of nulls that carries the names and types of the
 //! columns. Each later row has one constraint, expression or counter ID, and starts with its tag.
 
+use std::collections::BTreeSet;
+
 use super::saved::SavedTable;
 use super::serials::{SerialColumn, SerialKind};
 use super::{SerialColumns, TableProperties};
@@ -22,6 +24,7 @@ mod tag {
     pub(super) const SERIAL: i64 = 3;
     pub(super) const CHECK: i64 = 4;
     pub(super) const INDEX: i64 = 5;
+    pub(super) const STANDALONE_INDEX: i64 = 6;
 }
 
 /// Each is written as its position.
@@ -69,6 +72,9 @@ pub(super) fn pack_definition(table: &SqlTable, properties: &TableProperties) ->
         }
         parts.push(part);
     }
+    for name in &properties.standalone_indexes {
+        parts.push(vec![Int(tag::STANDALONE_INDEX), text(name)]);
+    }
     let mut packed = Vec::new();
     pack_rows(&parts, &mut packed);
     packed
@@ -102,6 +108,7 @@ pub(super) fn unpack_definition(
     };
     let mut properties = TableProperties {
         serials: SerialColumns::new(),
+        standalone_indexes: BTreeSet::new(),
         on_commit: saved.on_commit,
         owner: owner.to_string(),
     };
@@ -145,6 +152,9 @@ fn add_part(
                 kind: *INDEX_KINDS.get(*kind as usize)?,
                 is_partial: false,
             });
+        }
+        [Int(tag::STANDALONE_INDEX), Text(name)] => {
+            properties.standalone_indexes.insert(name.to_string());
         }
         _ => return None,
     }

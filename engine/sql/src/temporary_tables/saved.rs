@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::packing::{pack_definition, unpack_definition};
 use super::{RowVersion, STILL_CURRENT, TableRows, TemporaryTables, VERSIONS_PER_STEP};
-use crate::catalog::temporary_definitions::TEMPORARY_SCHEMA;
+use crate::catalog::temporary_definitions::is_temporary_schema;
 use crate::names::quote_string;
 use crate::session_state::convert_value;
 use crate::syntax::rewrite::write_tokens;
@@ -112,7 +112,7 @@ impl SavedTables {
     }
 
     fn contains(&self, name: &QualifiedName) -> bool {
-        name.schema.as_ref().is_none_or(|schema| schema == TEMPORARY_SCHEMA)
+        name.schema.as_deref().is_none_or(is_temporary_schema)
             && self.0.iter().any(|table| table.name == name.name)
     }
 

@@ -1,10 +1,11 @@
 //! Converts between names and OIDs: casts to types such as `regclass`, and `to_regclass`.
 
-use aerodb_sql::system::RELATION_OID_FUNCTION;
+use aerodb_sql::system::{LISTED_TEMPORARY_SCHEMA, RELATION_OID_FUNCTION};
 use aerodb_sql::{ObjectClass, SqlError, SqlResult, SqlType, SqlValue, StructuredType, sqlstate};
 
 use super::{FunctionCall, FunctionTable};
 use crate::syntax::cursor::{StatementCursor, refuse};
+use crate::syntax::signatures::TEMPORARY_SCHEMA;
 use crate::syntax::tokens::tokenize;
 use crate::system_catalog::declarations::Oid;
 use crate::system_catalog::objects::{TypeUse, print_name};
@@ -65,10 +66,12 @@ impl FunctionCall<'_> {
                 return Ok(overloads.iter().map(|routine| routine.oid).collect());
             }
             (ObjectClass::Relation, Some(schema)) => {
+                let schema =
+                    if schema == TEMPORARY_SCHEMA { LISTED_TEMPORARY_SCHEMA } else { schema };
                 catalog.relations().find(schema, &name).map(|it| it.oid)
             }
             (ObjectClass::Relation, None) => {
-                catalog.relations().search(&name, self.path).map(|it| it.oid)
+                catalog.search_relation(&name, self.path).map(|it| it.oid)
             }
             (ObjectClass::Schema, None) => catalog.schemas().get(&name).copied(),
             (ObjectClass::Role, None) => catalog.roles().get(&name).copied(),

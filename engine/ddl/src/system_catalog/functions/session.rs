@@ -1,22 +1,25 @@
 //! The functions that describe the server and the session, and helpers for the catalog's arrays.
 
+use aerodb_sql::system::LISTED_TEMPORARY_SCHEMA;
 use aerodb_sql::{SqlResult, SqlValue};
 
 use super::{FunctionBody, FunctionCall, FunctionTable};
 use crate::syntax::cursor::refuse;
 use crate::system_catalog::declarations::{PG_CATALOG, SERVER_VERSION};
-use crate::system_catalog::objects::list_search_schemas;
 use crate::system_catalog::row_set::CatalogCell;
 
 const UTF8_ENCODING: i32 = 6;
 
 /// Implements `current_schemas(include_implicit)`: the existing schemas of the search path.
 fn list_current_schemas(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
-    let mut schemas = list_search_schemas(call.path);
+    let mut schemas = call.catalog.list_relation_schemas(call.path);
     let includes_implicit = matches!(call.arguments[0], SqlValue::Bool(true));
-    // The list starts with an implicit `pg_catalog`, which the path may also name explicitly.
-    if !includes_implicit || schemas[1..].contains(&PG_CATALOG) {
-        schemas.remove(0);
+    // The implicit schemas come first and end with `pg_catalog`, which the path may also name.
+    let last_implicit = schemas.iter().position(|schema| *schema == PG_CATALOG).unwrap_or(0);
+    if !includes_implicit {
+        schemas.drain(..=last_implicit);
+    } else if schemas[last_implicit + 1..].contains(&PG_CATALOG) {
+        schemas.remove(last_implicit);
     }
     schemas.retain(|schema| call.catalog.schemas().contains_key(*schema));
     Ok(SqlValue::array(schemas.into_iter().map(SqlValue::text).collect()).into())
@@ -46,7 +49,10 @@ pub(super) fn register(table: &mut FunctionTable) {
     add("version", "-> text", |_| Ok(format!("PostgreSQL {SERVER_VERSION} (AeroDB)").into()));
     add("current_schemas", "bool -> text[]", list_current_schemas);
     add("pg_is_in_recovery", "-> bool", |_| Ok(false.into()));
-    add("pg_my_temp_schema", "-> oid", |_| Ok(SqlValue::oid(0).into()));
+    add("pg_my_temp_schema", "-> oid", |call| {
+        let oid = call.catalog.schemas().get(LISTED_TEMPORARY_SCHEMA).copied();
+        Ok(SqlValue::oid(oid.unwrap_or(0)).into())
+    });
     add("pg_is_other_temp_schema", "oid -> bool", |_| Ok(false.into()));
     add("pg_encoding_to_char", "int4 -> text", |call| match call.integer(0) {
         Some(UTF8_ENCODING) => Ok("UTF8".into()),

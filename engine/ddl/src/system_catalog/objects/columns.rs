@@ -153,7 +153,7 @@ impl CatalogSnapshot {
 
     /// Converts the fields of a compiled row type to columns, numbered from 1. Each reports its
     /// declared type, such as a domain, instead of the type that the interpreter resolved it to.
-    fn number_fields(&self, row_type: &RowType) -> Vec<ColumnEntry> {
+    pub(super) fn number_fields(&self, row_type: &RowType) -> Vec<ColumnEntry> {
         let fields = row_type.fields().iter().zip(row_type.declared_types());
         number_columns(fields.map(|((name, resolved), declared)| {
             let domain = declared.domain.as_ref().and_then(|key| self.types().find(&key.0, &key.1));

@@ -1,7 +1,7 @@
 //! Lists the indexes that the system catalog reports for a table, and determines the collation,
 //! operator class and null ordering of each index key.
 
-use aerodb_sql::{IndexKind, TableField};
+use aerodb_sql::{IndexDefinition, IndexKind, TableDefinition, TableField};
 
 use super::derive_oid;
 use super::relations::RelationEntry;
@@ -52,6 +52,18 @@ impl OperatorClass {
     }
 }
 
+/// Converts an index of the interpreter's `table`.
+pub(super) fn describe_compiled_index(
+    table: &TableDefinition,
+    index: &IndexDefinition,
+) -> ModelIndex {
+    let fields = index.fields.iter().map(|field| match field {
+        TableField::Column(position) => table.columns[*position].name.clone(),
+        TableField::Undeclared(name) => name.clone(),
+    });
+    describe_index(&index.name, &fields.collect::<Vec<_>>(), index.kind)
+}
+
 impl CatalogSnapshot {
     /// The indexes of a table, including its primary key.
     pub(super) fn collect_indexes(&self, relation: &RelationEntry) -> Vec<ModelIndex> {
@@ -74,7 +86,6 @@ impl CatalogSnapshot {
         } else if relation.kind.is_table()
             && let Some(table) = self.compiled.table(schema, name)
         {
-            let columns = &table.definition.columns;
             if !self.model.is_native(&relation.key) {
                 // A built-in table such as `auth.users` or `cron.job` reports only a primary key,
                 // on the first of these columns that it has.
@@ -89,11 +100,7 @@ impl CatalogSnapshot {
             }
             // A collection that was created without SQL reports its native indexes.
             for index in &table.definition.indexes {
-                let fields = index.fields.iter().map(|field| match field {
-                    TableField::Column(position) => columns[*position].name.clone(),
-                    TableField::Undeclared(name) => name.clone(),
-                });
-                indexes.push(describe_index(&index.name, &fields.collect::<Vec<_>>(), index.kind));
+                indexes.push(describe_compiled_index(&table.definition, index));
             }
         }
         indexes

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_sql::MATERIALIZED_SCHEMA;
+use aerodb_sql::system::LISTED_TEMPORARY_SCHEMA;
 
 use super::derive_oid;
 use crate::model::ObjectName;
@@ -75,6 +76,10 @@ impl CatalogSnapshot {
                 .filter(|(extension, _)| self.model.extensions.contains(*extension));
             for name in created.map(|(_, schema)| schema).chain(OPEN_SCHEMAS).chain(CLOSED_SCHEMAS)
             {
+                schemas.insert(name.to_owned(), derive_oid(&["schema", name]));
+            }
+            if self.has_temporary_tables() {
+                let name = LISTED_TEMPORARY_SCHEMA;
                 schemas.insert(name.to_owned(), derive_oid(&["schema", name]));
             }
             schemas.extend(FIXED_SCHEMAS.map(|(name, oid)| (name.to_owned(), oid)));

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_sql::system::LISTED_TEMPORARY_SCHEMA;
+
 use super::namespaces::{CLOSED_SCHEMAS, OPEN_SCHEMAS, OWNER};
 use super::relations::{RelationEntry, RelationKind};
 use super::routines::RoutineEntry;
@@ -31,6 +33,7 @@ pub(crate) const PRIVILEGE_LETTERS: [(&str, char); 10] = [
 ];
 const TABLE_PRIVILEGES: [&str; 7] =
     ["insert", "select", "update", "delete", "truncate", "references", "trigger"];
+const SEQUENCE_PRIVILEGES: [&str; 3] = ["select", "update", "usage"];
 const SERVICE_ROLE: &str = "service_role";
 const CLIENT_ROLES: [&str; 2] = ["anon", "authenticated"];
 
@@ -77,8 +80,13 @@ impl CatalogSnapshot {
         if relation.is_system {
             return grant_all(&["public"], &["select"]);
         }
+        if let Some(owner) = self.temporary_owners.get(key) {
+            let privileges: &[&str] =
+                if relation.kind.is_table() { &TABLE_PRIVILEGES } else { &SEQUENCE_PRIVILEGES };
+            return grant_all(&[owner.as_str()], privileges);
+        }
         if let Some(sequence) = self.model.sequences.get(key) {
-            let mut grants = grant_all(&[OWNER, SERVICE_ROLE], &["select", "update", "usage"]);
+            let mut grants = grant_all(&[OWNER, SERVICE_ROLE], &SEQUENCE_PRIVILEGES);
             grants.extend(sequence.grants.clone().unwrap_or_else(list_default_grants));
             return grants;
         }
@@ -145,7 +153,7 @@ impl CatalogSnapshot {
     pub(crate) fn list_schema_grants(&self, schema: &str) -> BTreeSet<Grant> {
         let granted = self.model.schema_usage.iter().filter(|(own, _)| own == schema);
         let mut roles: Vec<_> = granted.map(|(_, role)| role.as_str()).collect();
-        if OPEN_SCHEMAS.contains(&schema) {
+        if OPEN_SCHEMAS.contains(&schema) || schema == LISTED_TEMPORARY_SCHEMA {
             roles.extend(CLIENT_ROLES);
         }
         if !self.model.schemas.contains(schema) || self.model.can_service_use(schema) {

@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 
 use aerodb_proto::SqlViewSource;
 use aerodb_sql::MATERIALIZED_SCHEMA;
+use aerodb_sql::system::LISTED_TEMPORARY_SCHEMA;
 
 use super::columns::ColumnEntry;
 use super::namespaces::{CLOSED_SCHEMAS, SearchPath, print_name};
@@ -81,6 +82,10 @@ impl RelationEntry {
 
     pub(crate) fn name(&self) -> &str {
         &self.key.1
+    }
+
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.schema() == LISTED_TEMPORARY_SCHEMA
     }
 
     pub(crate) fn is_partition(&self) -> bool {
@@ -205,7 +210,7 @@ impl CatalogSnapshot {
         relation: &RelationEntry,
         path: SearchPath<'_>,
     ) -> bool {
-        self.relations().search(&relation.key.1, path).is_some_and(|it| it.oid == relation.oid)
+        self.search_relation(&relation.key.1, path).is_some_and(|it| it.oid == relation.oid)
     }
 
     pub(crate) fn print_relation(&self, key: &ObjectKey, path: SearchPath<'_>) -> String {

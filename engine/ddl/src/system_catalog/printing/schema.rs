@@ -101,7 +101,7 @@ impl DefinitionSchema for VisibleSchema<'_> {
         let (schema, name) = key;
         let visible_keys: Vec<&ObjectKey> = match class {
             ObjectClass::Relation => {
-                Vec::from_iter(catalog.relations().search(name, self.path).map(|it| &it.key))
+                Vec::from_iter(catalog.search_relation(name, self.path).map(|it| &it.key))
             }
             ObjectClass::Type => {
                 Vec::from_iter(catalog.types().search(name, self.path).map(|it| &it.key))

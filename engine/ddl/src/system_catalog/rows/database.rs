@@ -157,7 +157,10 @@ pub(super) fn add_published_table(
     relation: &RelationEntry,
     rows: &mut RowSet,
 ) {
-    if relation.kind.is_table() && !relation.is_system && catalog.model.is_published(&relation.key)
+    if relation.kind.is_table()
+        && !relation.is_system
+        && !relation.is_temporary()
+        && catalog.model.is_published(&relation.key)
     {
         let names: Vec<_> = catalog.list_columns(relation).iter().map(|it| &it.name).collect();
         add_row!(rows, {

@@ -74,13 +74,23 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
         && catalog.find_root(relation).kind == RelationKind::PartitionedTable;
     let constraints = catalog.list_constraints(relation);
     let checks = constraints.iter().filter(|it| matches!(it.kind, ConstraintKind::Check(_)));
+    let acl =
+        (!relation.is_temporary()).then(|| print_acl(&catalog.list_relation_grants(relation)));
     let partitioning = table.and_then(|table| table.partitioning.as_ref());
     let is_view = catalog.find_view(relation).is_some();
+    let persistence = if relation.is_temporary() {
+        "t"
+    } else if catalog.is_unlogged(relation) {
+        "u"
+    } else {
+        "p"
+    };
     add_row!(rows, {
         oid: relation.oid,
         relname: relation.name(),
         relnamespace: catalog.find_schema_oid(relation.schema()),
         reltype: relation.row_type,
+        relowner: catalog.find_role_oid(catalog.find_relation_owner(relation)),
         relam: method,
         relhasindex: !relation.index_oids.is_empty(),
         relkind: if is_partitioned_index { "I" } else { relation.kind.letter() },
@@ -92,9 +102,9 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
         relrowsecurity: relation.has_row_security,
         relreplident: encode_replica_identity(catalog, relation),
         relispartition: relation.is_partition() || catalog.find_root(relation).is_partition(),
-        relacl: print_acl(&catalog.list_relation_grants(relation)),
+        relacl: acl,
         reloptions: catalog.list_options(relation),
-        relpersistence: if catalog.is_unlogged(relation) { "u" } else { "p" },
+        relpersistence: persistence,
         relforcerowsecurity: is_forced,
         relpartbound: relation.is_partition().then(|| TextKind::PartitionBound.of(relation.oid)),
     });
@@ -126,6 +136,7 @@ pub(super) fn add_table(catalog: &CatalogSnapshot, relation: &RelationEntry, row
         add_row!(rows, {
             schemaname: relation.schema(),
             tablename: relation.name(),
+            tableowner: catalog.find_relation_owner(relation),
             hasindexes: !relation.index_oids.is_empty(),
             hasrules: !catalog.list_rules(relation).is_empty(),
             hastriggers: has_triggers(catalog, relation),
@@ -168,10 +179,11 @@ pub(super) fn add_standard_table(
     rows: &mut RowSet,
 ) {
     if relation.kind.is_table_or_view() {
+        let table_type = if relation.is_temporary() { "LOCAL TEMPORARY" } else { "BASE TABLE" };
         add_row!(rows, {
             table_schema: relation.schema(),
             table_name: relation.name(),
-            table_type: if relation.kind.is_table() { "BASE TABLE" } else { "VIEW" },
+            table_type: if relation.kind.is_table() { table_type } else { "VIEW" },
             is_insertable_into: is_updatable(catalog, relation),
         });
     }

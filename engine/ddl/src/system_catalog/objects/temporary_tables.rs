@@ -1,0 +1,153 @@
+//! Lists the temporary tables of a session. They are added to a private copy of the definitions, so
+//! every system relation and function describes them like other tables.
+
+use std::sync::Arc;
+
+use aerodb_sql::system::{
+    LISTED_TEMPORARY_SCHEMA, SerialKind, SystemCatalog, SystemContext, TemporaryRelation,
+};
+use aerodb_sql::{ColumnSource, IndexKind, SqlResult};
+
+use super::indexes::describe_compiled_index;
+use super::namespaces::{OWNER, SearchPath, list_search_schemas};
+use super::relations::RelationEntry;
+use crate::model::{
+    ColumnType, ElementType, ModelCheck, ModelColumn, ModelSequence, ObjectName, ObjectPart,
+    PartKind, TableDeclaration, ValueSource, choose_name,
+};
+use crate::syntax::names::ObjectKey;
+use crate::syntax::signatures::TEMPORARY_SCHEMA;
+use crate::system_catalog::snapshot::CatalogSnapshot;
+
+fn qualify(name: &str) -> ObjectKey {
+    (LISTED_TEMPORARY_SCHEMA.to_owned(), name.to_owned())
+}
+
+/// Converts a table to the form of the model, without its sequences. `base` names the types.
+fn declare_table(base: &CatalogSnapshot, relation: &TemporaryRelation) -> TableDeclaration {
+    let definition = &relation.table.definition;
+    let mut table = TableDeclaration::default();
+    let fields = base.number_fields(&relation.table.row_type);
+    for (column, field) in definition.columns.iter().zip(fields) {
+        // The catalog only resolves this name again, so it can stand for any type.
+        let element = ElementType::BuiltIn(base.format_type(field.column_type, None));
+        table.columns.push(ModelColumn {
+            name: field.name,
+            column_type: ColumnType { element, is_array: false },
+            is_not_null: column.is_not_null,
+            source: match &column.source {
+                ColumnSource::Default(sql) => ValueSource::Default(sql.clone()),
+                ColumnSource::Generated(sql) => ValueSource::Generated(sql.clone()),
+                ColumnSource::Plain | ColumnSource::Identity(_) => ValueSource::Plain,
+            },
+            stored_form: None,
+        });
+    }
+    for compiled in &definition.indexes {
+        let mut index = describe_compiled_index(definition, compiled);
+        if compiled.kind == IndexKind::Primary {
+            table.primary_key = index.list_columns().map(str::to_owned).collect();
+            table.primary_key_name = index.name;
+        } else {
+            index.is_constraint = !relation.standalone_indexes.contains(&index.name);
+            table.indexes.push(index);
+        }
+    }
+    for (name, expression) in &definition.checks {
+        table.checks.push(ModelCheck {
+            name: name.clone(),
+            expression: expression.clone(),
+            is_unvalidated: false,
+        });
+    }
+    table
+}
+
+impl CatalogSnapshot {
+    /// Returns the catalog to use instead of this one, if this lacks the session's tables.
+    pub(crate) fn find_session_catalog(
+        &self,
+        context: &mut SystemContext<'_, '_>,
+    ) -> SqlResult<Option<Arc<dyn SystemCatalog>>> {
+        if self.has_temporary_tables() {
+            return Ok(None);
+        }
+        context.load_extended_catalog(&self.version, |relations| self.copy_with_tables(relations))
+    }
+
+    fn copy_with_tables(&self, relations: &[TemporaryRelation]) -> Arc<dyn SystemCatalog> {
+        let mut copy = Self {
+            model: self.model.clone(),
+            compiled: self.compiled.clone(),
+            identities: self.identities.clone(),
+            service_tables: self.service_tables.clone(),
+            is_in_planner: self.is_in_planner,
+            ..Self::default()
+        };
+        for relation in relations {
+            copy.add_temporary_table(relation, declare_table(self, relation));
+        }
+        Arc::new(copy)
+    }
+
+    fn add_temporary_table(&mut self, relation: &TemporaryRelation, mut table: TableDeclaration) {
+        let name = &relation.table.definition.name;
+        let key = qualify(name);
+        for (position, kind) in &relation.serials {
+            let column = &mut table.columns[*position];
+            let is_taken = |chosen: &str| self.model.sequences.contains_key(&qualify(chosen));
+            let sequence = qualify(&choose_name(name, &column.name, "seq", is_taken));
+            let owner = Some((key.clone(), column.name.clone()));
+            let options =
+                ModelSequence { start: 1, increment: 1, bounds: None, owner, grants: None };
+            self.model.sequences.insert(sequence.clone(), options);
+            self.temporary_owners.insert(sequence.clone(), relation.owner.clone());
+            column.source = match kind {
+                SerialKind::Serial => ValueSource::Sequence(sequence),
+                SerialKind::IdentityByDefault => {
+                    ValueSource::Identity { sequence, is_always: false }
+                }
+                SerialKind::IdentityAlways => ValueSource::Identity { sequence, is_always: true },
+            };
+        }
+        let object = ObjectName::Relation(key.clone());
+        let parts = &mut self.identities.edit(&object).parts;
+        parts.entry(ObjectPart::WHOLE).or_default().id = relation.oid;
+        for (column, number) in table.columns.iter().zip(1..) {
+            parts.entry(ObjectPart::new(PartKind::Column, &column.name)).or_default().id = number;
+        }
+        self.temporary_owners.insert(key.clone(), relation.owner.clone());
+        self.model.tables.insert(key, table.into());
+    }
+
+    pub(crate) fn has_temporary_tables(&self) -> bool {
+        !self.temporary_owners.is_empty()
+    }
+
+    /// The role that owns `relation`. Only a temporary one can belong to a role other than `OWNER`.
+    pub(crate) fn find_relation_owner(&self, relation: &RelationEntry) -> &str {
+        self.temporary_owners.get(&self.find_root(relation).key).map_or(OWNER, String::as_str)
+    }
+
+    /// The schemas in which a relation is looked up. `pg_temp` is first unless `path` names it.
+    pub(crate) fn list_relation_schemas<'p>(&self, path: SearchPath<'p>) -> Vec<&'p str> {
+        let mut schemas = list_search_schemas(path);
+        if self.has_temporary_tables() {
+            match schemas.iter().position(|schema| *schema == TEMPORARY_SCHEMA) {
+                Some(position) => schemas[position] = LISTED_TEMPORARY_SCHEMA,
+                None => schemas.insert(0, LISTED_TEMPORARY_SCHEMA),
+            }
+        }
+        schemas
+    }
+
+    /// The relation that an unqualified `name` means in the session.
+    pub(crate) fn search_relation(
+        &self,
+        name: &str,
+        path: SearchPath<'_>,
+    ) -> Option<&RelationEntry> {
+        let mut schemas = self.list_relation_schemas(path).into_iter();
+        schemas.find_map(|schema| self.relations().find(schema, name))
+    }
+}

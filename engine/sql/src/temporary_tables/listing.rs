@@ -1,0 +1,96 @@
+//! Describes the temporary tables of a session to the system catalog, and caches the catalog that
+//! lists them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::TableRows;
+use super::serials::SerialKind;
+use crate::system::SystemCatalog;
+use crate::{SqlResult, SqlSession, SqlTable};
+
+/// The name of `pg_temp` in the system catalog. No session sees the tables of another one.
+pub const LISTED_TEMPORARY_SCHEMA: &str = "pg_temp_1";
+/// The size of the range of OIDs for temporary tables.
+const TEMPORARY_OID_COUNT: u32 = 1 << 28;
+/// A table's row type and array type have the OIDs that follow its own.
+const OIDS_PER_TABLE: u32 = 4;
+
+/// A temporary table as the system catalog sees it.
+pub struct TemporaryRelation {
+    /// Its OID, which no permanent relation has.
+    pub oid: u32,
+    /// Its columns, indexes and checks.
+    pub table: Arc<SqlTable>,
+    /// The role that has created it.
+    pub owner: String,
+    /// The columns that a counter fills, by position.
+    pub serials: BTreeMap<usize, SerialKind>,
+    /// The names of the indexes that belong to no constraint.
+    pub standalone_indexes: BTreeSet<String>,
+}
+
+/// Identifies a system catalog. Only its clones are the same version.
+#[derive(Clone, Default)]
+pub struct CatalogVersion(Arc<()>);
+
+/// The catalog `base`, with `relations` added.
+pub(super) struct ExtendedCatalog {
+    base: CatalogVersion,
+    relations: Vec<TemporaryRelation>,
+    catalog: Arc<dyn SystemCatalog>,
+}
+
+/// Derives the OID from the name, so that it is the same in every statement.
+pub(crate) fn derive_temporary_oid(table: &SqlTable) -> u32 {
+    let hash = crc32c::crc32c(table.definition.name.as_bytes());
+    let oid = table.definition.id - hash % TEMPORARY_OID_COUNT;
+    oid - oid % OIDS_PER_TABLE
+}
+
+impl PartialEq for TemporaryRelation {
+    fn eq(&self, other: &Self) -> bool {
+        self.table.definition == other.table.definition
+            && self.owner == other.owner
+            && self.serials == other.serials
+            && self.standalone_indexes == other.standalone_indexes
+    }
+}
+
+fn describe_relation(rows: &TableRows) -> TemporaryRelation {
+    let properties = &rows.properties;
+    TemporaryRelation {
+        oid: derive_temporary_oid(&rows.table),
+        table: rows.table.clone(),
+        owner: properties.owner.clone(),
+        serials: properties.serials.iter().map(|(at, serial)| (*at, serial.kind)).collect(),
+        standalone_indexes: properties.standalone_indexes.clone(),
+    }
+}
+
+impl SqlSession<'_> {
+    /// Implements [`crate::system::SystemContext::load_extended_catalog`].
+    pub(crate) fn load_extended_catalog(
+        &mut self,
+        base: &CatalogVersion,
+        extend: impl FnOnce(&[TemporaryRelation]) -> Arc<dyn SystemCatalog>,
+    ) -> SqlResult<Option<Arc<dyn SystemCatalog>>> {
+        if self.temporary.tables.is_empty() {
+            return Ok(None);
+        }
+        let relations: Vec<_> = self.temporary.tables.iter().map(describe_relation).collect();
+        self.meter.spend(relations.iter().map(|it| it.table.width()).sum())?;
+        if let Some(cached) = &self.temporary.extended_catalog
+            && Arc::ptr_eq(&cached.base.0, &base.0)
+            && cached.relations == relations
+        {
+            return Ok(Some(cached.catalog.clone()));
+        }
+        // The new catalog has nothing cached, so everything that it builds is charged again.
+        self.meter.catalog_builds.clear();
+        let catalog = extend(&relations);
+        self.temporary.extended_catalog =
+            Some(ExtendedCatalog { base: base.clone(), relations, catalog: catalog.clone() });
+        Ok(Some(catalog))
+    }
+}

@@ -51,6 +51,7 @@ pub fn to_failure(error: &SqlError) -> SqlFailure {
         audited_collections: Vec::new(),
         may_quote_secret: false,
         notices: Vec::new(),
+        connection_state: None,
         object_names: names.collect(),
         message_template: shorten(&error.message_template),
     }

@@ -57,7 +57,9 @@ pub use builtins::STORAGE_OPERATION_SETTING;
 pub use builtins::{BuiltInSignature, list_built_in_signatures};
 pub use builtins::{HIDDEN_PASSWORD_HASH, is_identity_setting};
 pub use catalog::{ConditionInputs, SqlCatalog, SqlFunction, SqlTrigger};
-pub use connection::{ConnectionContext, ConnectionSettings, ConnectionState, SettingLifetime};
+pub use connection::{
+    ConnectionContext, ConnectionSettings, ConnectionState, LateRead, SettingLifetime,
+};
 pub use error::{ErrorCause, ErrorKind, ErrorReport, SourcePosition, SqlError, SqlResult};
 pub use expression_keys::ExpressionKey;
 pub use host::{

@@ -74,6 +74,8 @@ pub struct SqlSession<'a> {
     pub(crate) portal_fetch: Option<crate::PortalFetch>,
     /// Set if the statement comes from a PostgreSQL connection.
     pub(crate) connection: Option<crate::ConnectionContext>,
+    /// What the statement has read after a `pg_sleep`.
+    pub(crate) late_reads: crate::connection::LateReadLog,
     /// The triggers to fire when the call ends: a row change, and an index into its table's
     /// triggers.
     pub(crate) deferred_triggers: Vec<(RowChange, usize)>,
@@ -154,6 +156,7 @@ impl<'a> SqlSession<'a> {
             path_owner: None,
             portal_fetch: None,
             connection: None,
+            late_reads: Default::default(),
             deferred_triggers: Vec::new(),
             replaced_triggers: Vec::new(),
             has_next_statement: false,

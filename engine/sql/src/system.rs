@@ -249,6 +249,7 @@ impl SqlSession<'_> {
         request: &ScanRequest<'_>,
     ) -> SqlResult<ScanPage> {
         let catalog = self.host.open_system_catalog()?;
+        self.late_reads.record_catalog();
         catalog.scan(request, &mut SystemContext { session: self, path: None })
     }
 
@@ -265,6 +266,9 @@ impl SqlSession<'_> {
             return Ok(temporary);
         }
         let catalog = self.host.open_system_catalog()?;
+        if name.starts_with("to_reg") {
+            self.late_reads.record_catalog();
+        }
         catalog.call(name, arguments, result, &mut SystemContext { session: self, path })
     }
 

@@ -19,6 +19,7 @@ mod point_lookups;
 mod queries;
 mod reads;
 mod settings;
+mod sleep;
 mod statement;
 mod transaction;
 mod transaction_id;

@@ -10,7 +10,6 @@
 //! an implicit transaction that has not started on the leader.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use aerodb_api_core::sql::read_sql_outcome;
 use aerodb_engine::StateView;
@@ -22,15 +21,12 @@ use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{
     IsolationLevel, RunSql, SqlConnectionCall, SqlPortalFetch, SqlResultSet, SqlResults,
 };
-use aerodb_raft::TransactionError;
 use aerodb_sql::wire::{pack_types, pack_values, unpack_rows};
 use aerodb_sql::{PreparedStatement, RowType, SqlError, SqlResult, SqlType, SqlValue, sqlstate};
-use tokio::time::{Instant, sleep_until};
 
 use super::errors::is_transient;
 use super::execution::send_rows;
 use super::interrupt::FailoverRetries;
-use super::leader::KEEPALIVE_INTERVAL;
 use super::statement::INLINE_SOURCE_BYTES_MAX;
 use super::{DatabaseSession, ResultSink, StatementDescription, StatementOutcome, StatementRun};
 
@@ -405,25 +401,9 @@ impl DatabaseSession {
             }
             self.transaction.effects.has_deferred_triggers |= wire_result.has_deferred_triggers;
             if wire_result.sleep_micros > 0 {
-                Box::pin(self.sleep(Duration::from_micros(wire_result.sleep_micros))).await?;
+                Box::pin(self.sleep(wire_result)).await?;
             }
         }
         Ok(result)
-    }
-
-    /// Waits for `duration`, while keeping the transaction alive and enforcing its timeouts.
-    async fn sleep(&mut self, duration: Duration) -> SqlResult<()> {
-        let end = Instant::now() + duration;
-        while Instant::now() < end {
-            let wakeup = end.min(Instant::now() + KEEPALIVE_INTERVAL);
-            self.interrupt.guard(sleep_until(wakeup)).await?;
-            self.keep_transaction_alive().await;
-            self.check_usable()?;
-            self.check_transaction_time()?;
-            if self.transaction.leader.is_some() && !self.leader.is_in_transaction() {
-                return Err(self.report_leader_error(&TransactionError::Lost));
-            }
-        }
-        Ok(())
     }
 }

@@ -149,14 +149,18 @@ impl DatabaseSession {
             self.transaction.id = Some(Box::pin(self.fetch_transaction_id()).await?);
             (sink, outcome) = self.attempt_read(view.clone(), query, explain, sink).await?;
         }
+        let revision = view.revision();
         // `pg_sleep` waits below, and must not pin the snapshot.
         drop(view);
 
         // The query ran, but may have raised a SQL error.
-        let results = outcome.result.map_err(|refusal| {
+        let mut results = outcome.result.map_err(|refusal| {
             self.accept_failure(refusal.sql.as_deref());
             from_refusal(&refusal)
         })?;
+        for wire_result in results.results.iter_mut().filter_map(|set| set.connection.as_mut()) {
+            wire_result.late_read_revision = revision;
+        }
         let result = self.accept_results(results).await?;
         // The query has called `pg_notify`, and only the leader can store notifications.
         if let Some(statement) = &outcome.notifying_statement {

@@ -5,6 +5,7 @@ mod failover;
 mod messages;
 mod point_lookups;
 mod scenarios;
+mod sleeps;
 
 use std::time::Duration;
 

@@ -11,6 +11,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         let Some(table) = session.catalog.table(a[0].str(), a[1].str()) else {
             return Ok(SqlValue::Null);
         };
+        session.late_reads.record_row(table, a[2].str());
         let revision = session.host.read_revision(table, a[2].str(), &mut session.meter)?;
         Ok(revision.map_or(SqlValue::Null, |it| SqlValue::Int(it as i64)))
     });

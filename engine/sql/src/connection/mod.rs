@@ -1,6 +1,7 @@
 //! The state of a PostgreSQL connection, such as its settings and role. Each statement runs in a
 //! new [`SqlSession`], possibly on another node, so the connection passes its state in and out.
 
+mod late_reads;
 mod parameters;
 mod settings;
 
@@ -10,6 +11,8 @@ use crate::builtins::{SeededGenerator, SequenceValues};
 use crate::run::PathOwner;
 use crate::temporary_tables::serials::SerialCounters;
 use crate::{SavedTables, SqlResult, SqlSession, SqlType, SqlValue, contain_panics};
+pub use late_reads::LateRead;
+pub(crate) use late_reads::LateReadLog;
 pub use settings::{ConnectionSettings, SettingLifetime};
 
 /// The state that outlasts a statement.

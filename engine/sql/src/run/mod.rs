@@ -269,12 +269,19 @@ impl SqlSession<'_> {
             self.host.begin_statement();
             self.temporary.snapshot = Some(self.temporary.now());
         }
+        let outer_slept_micros = self.late_reads.slept_micros;
+        if !context.is_stable
+            && let Some(connection) = &self.connection
+        {
+            self.late_reads.slept_micros = connection.sleep_micros;
+        }
         let result = run(self, query, &mut frame).and_then(|result| {
             first_write
                 .map(|first_write| self.finish_statement(first_write, frame.events))
                 .transpose()?;
             Ok(result)
         });
+        self.late_reads.slept_micros = outer_slept_micros;
         if has_snapshot {
             self.host.end_statement();
             self.temporary.snapshot = outer_snapshot;

@@ -193,6 +193,7 @@ impl<'a> SqlSession<'a> {
         } else if scan.table.is_temporary {
             self.scan_temporary(scan, request)
         } else {
+            self.record_late_scan(request);
             self.host.scan(request, &mut self.meter)
         };
         self.set_definer(was_definer);

@@ -56,6 +56,20 @@ impl PredicateInputs {
         inputs
     }
 
+    /// The inputs of all policies that select the rows of the collection `id`.
+    pub(crate) fn of_policies(catalog: &Catalog, id: u32) -> Self {
+        let mut inputs = Self::default();
+        for policy in catalog.policies(id).into_iter().flat_map(|policies| &policies.all) {
+            inputs.add_filter(catalog, &policy.using);
+            for predicate in list_predicates(&policy.using) {
+                let found = Self::of(catalog, predicate);
+                inputs.reads_time |= found.reads_time;
+                inputs.collections.extend(found.collections);
+            }
+        }
+        inputs
+    }
+
     /// Adds the variables and `$from` lookups of a policy filter. Lookups bypass policies.
     fn add_filter(&mut self, catalog: &Catalog, template: &Value) {
         let uses = PolicyValidation::default();

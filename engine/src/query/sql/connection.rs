@@ -9,7 +9,7 @@ use std::sync::Arc;
 use aerodb_proto::sql_temporary_table::OnCommit;
 use aerodb_proto::{
     Refusal, RunSql, SqlConnectionCall, SqlConnectionResult, SqlConnectionSettings,
-    SqlConnectionState, SqlResultSet, SqlTemporaryTable, SqlTemporaryTables,
+    SqlConnectionState, SqlLateRead, SqlResultSet, SqlTemporaryTable, SqlTemporaryTables,
 };
 use aerodb_sql::wire::{pack_rows, pack_types, unpack_types, unpack_values};
 use aerodb_sql::{
@@ -71,6 +71,18 @@ fn decode_table(table: &SqlTemporaryTable) -> SavedTable {
         rows: Arc::from(&table.rows[..]),
         lost_rows: table.lost_rows as usize,
     }
+}
+
+fn encode_late_reads(session: &mut SqlSession<'_>) -> Vec<SqlLateRead> {
+    let reads = session.take_late_reads().into_iter().map(|(read, slept_micros)| SqlLateRead {
+        slept_micros: slept_micros.unsigned_abs(),
+        table: read.table,
+        key: read.key,
+        tests: read.tests.into(),
+        columns: read.columns,
+        has_policies: read.has_policies,
+    });
+    reads.collect()
 }
 
 /// The form of `state` that a request carries.
@@ -237,6 +249,10 @@ impl ConnectionStatement<'_> {
             StatementMode::Autocommit | StatementMode::Read(_) => {}
         }
         result.sleep_micros = context.sleep_micros.unsigned_abs();
+        if context.sleep_micros > 0 {
+            result.late_reads = encode_late_reads(session);
+            result.late_read_revision = session.find_snapshot_revision();
+        }
         result.is_suspended = context.is_suspended;
         result.last_writing_row = context.last_writing_row as u64;
         result.state = Some(self.list_changes(&state));

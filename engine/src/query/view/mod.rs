@@ -13,6 +13,7 @@ mod field_checks;
 mod first_group_rows;
 mod history;
 pub(crate) mod index_advice;
+mod late_reads;
 mod list;
 mod maintenance;
 mod memory_reads;

@@ -132,7 +132,7 @@ pub(crate) fn routes(state: &ApiState) -> Router<ApiState> {
     .merge(named(offline_module::routes().into()))
     .merge(storage::with_layers(guarded(
         Router::from(storage::routes()).merge(storage::aliases()).route_layer(
-            axum::middleware::map_request_with_state(state.clone(), storage::attach_sql_settings),
+            middleware::from_fn_with_state(state.clone(), storage::run_in_sql_session),
         ),
     )))
     .merge(named(storage::open_routes().into()))

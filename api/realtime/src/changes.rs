@@ -1,6 +1,6 @@
 //! Subscribes channels to database changes and serializes the events.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_engine::json::{self, Value};
@@ -10,7 +10,9 @@ use tokio::sync::Notify;
 
 use super::config::ChangeBinding;
 use super::frame::quoted;
-use aerodb_api_core::access::{FollowedChanges, SettledCollections, follow, retain_readable};
+use aerodb_api_core::access::{
+    FollowedChanges, SettledCollections, follow, notify_for_rows, retain_readable,
+};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::feed::{EventBatch, GroupEvent, GroupFollower};
 use aerodb_api_core::postgrest_query::TableSchema;
@@ -190,6 +192,14 @@ impl ChangeSubscription {
         match taken {
             Ok(None) => Ok(None),
             Ok(Some(taken)) => {
+                if self.may_change && state.catalog().sql().can_reads_notify() {
+                    let rows = self.list_checked_rows(&taken);
+                    // The subscriber receives its changes even if the listeners cannot be notified.
+                    if let Err(problem) = Box::pin(notify_for_rows(state, caller, rows)).await {
+                        let code = problem.code().name();
+                        tracing::warn!(code, "cannot send the notifications of a policy");
+                    }
+                }
                 (self.since, self.resume_at) = (taken.revision, taken.resume_at);
                 Ok(Some((self.render_events(&taken, state.now_ms()), taken)))
             }
@@ -198,6 +208,18 @@ impl ChangeSubscription {
                 Err(problem)
             }
         }
+    }
+
+    /// The keys of the subscribed rows that policies apply to, by collection ID.
+    fn list_checked_rows(&self, taken: &EventBatch) -> BTreeMap<u32, BTreeSet<String>> {
+        let mut rows = BTreeMap::<u32, BTreeSet<String>>::new();
+        for (position, event) in &taken.events {
+            let is_wanted = self.bindings.get(*position).is_some_and(|it| it.wants(event.kind));
+            if is_wanted && event.kind != ChangeKind::Delete {
+                rows.entry(event.collection.id).or_default().insert(event.change.id.clone());
+            }
+        }
+        rows
     }
 
     /// Serializes the subscribed events in `taken`. An event that is identical for several bindings

@@ -1,12 +1,28 @@
-//! Describes a request to the SQL policies of files, including `storage.operation()`.
+//! Describes a request to the SQL policies of files, including `storage.operation()`, and sends
+//! their notifications.
 
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::sql_settings::describe_request;
+use aerodb_api_core::sql::send_read_notifications;
 use aerodb_api_core::state::ApiState;
 use aerodb_engine::sql::interpreter::STORAGE_OPERATION_SETTING;
+use aerodb_engine::view::ReadNotifications;
 use axum::extract::{MatchedPath, Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
 
 const PREFIX: &str = "/storage/v1";
+/// The operations whose reads Supabase commits. The leader sends the notifications of writes.
+const READ_OPERATIONS: [&str; 8] = [
+    "object.get_authenticated",
+    "object.get_authenticated_info",
+    "object.head_authenticated_info",
+    "object.list",
+    "object.list_v2",
+    "object.sign",
+    "object.sign_many",
+    "render.image_authenticated",
+];
 
 /// Supabase's name for the operation of a route.
 fn name_operation(method: &str, route: &str) -> Option<&'static str> {
@@ -41,7 +57,7 @@ fn name_operation(method: &str, route: &str) -> Option<&'static str> {
 }
 
 /// Adds the settings to the authenticated caller of `request`, if any SQL reads them.
-pub async fn attach_sql_settings(State(state): State<ApiState>, request: Request) -> Request {
+fn attach_sql_settings(state: &ApiState, request: Request) -> Request {
     let (catalog, (mut parts, body)) = (state.catalog(), request.into_parts());
     if catalog.sql().reads_request()
         && let Some(caller) = parts.extensions.remove::<Caller>()
@@ -55,4 +71,38 @@ pub async fn attach_sql_settings(State(state): State<ApiState>, request: Request
         parts.extensions.insert(caller.with_request_settings(settings.into_iter().collect()));
     }
     Request::from_parts(parts, body)
+}
+
+/// Whether `request` reads files, and a connection may be listening to their policies.
+fn can_notify(state: &ApiState, request: &Request) -> bool {
+    let route = request.extensions().get::<MatchedPath>().map_or("", MatchedPath::as_str);
+    state.catalog().sql().catalog().has_listeners
+        && name_operation(request.method().as_str(), route)
+            .is_some_and(|name| READ_OPERATIONS.contains(&name))
+}
+
+/// Runs `request` with its SQL settings, and then sends what its policies passed to `pg_notify`.
+pub async fn run_in_sql_session(
+    State(state): State<ApiState>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let mut request = attach_sql_settings(&state, request);
+    if !can_notify(&state, &request) {
+        return next.run(request).await;
+    }
+    let Some(mut caller) = request.extensions_mut().remove::<Caller>() else {
+        return next.run(request).await;
+    };
+    let notifications = ReadNotifications::default();
+    caller.notifications = Some(notifications.clone());
+    request.extensions_mut().insert(caller.clone());
+    let response = next.run(request).await;
+    // A read that finds no visible file commits too.
+    if !response.status().is_server_error()
+        && let Err(problem) = send_read_notifications(&state, &caller, &notifications).await
+    {
+        return problem.into_response();
+    }
+    response
 }

@@ -11,6 +11,7 @@ use aerodb_engine::sql::{
     AdvisoryLockUse, ConnectionRead, HeldAdvisoryLocks, SqlInspection, SqlReadContext,
     SqlReadOutcome, SqlSchema,
 };
+use aerodb_engine::view::ReadNotifications;
 use aerodb_engine::{StateView, levels};
 use aerodb_proto as proto;
 use serde_json::Value;
@@ -205,6 +206,23 @@ pub async fn run_sql(
         return Err(refuse_write(&sql));
     }
     submit_to_leader(state, caller, SqlRequest { sql: Arc::unwrap_or_clone(sql), ..request }).await
+}
+
+/// Sends what policies have passed to `pg_notify` during a read of files or changes.
+///
+/// # Errors
+/// If the notifications are too large, or the leader does not store them.
+pub async fn send_read_notifications(
+    state: &ApiState,
+    caller: &Caller,
+    notifications: &ReadNotifications,
+) -> Result<(), Problem> {
+    let taken = notifications.take_statement();
+    let taken = taken.map_err(|error| Problem::new(Code::TooLarge, error.message.clone()))?;
+    let Some(statement) = taken else { return Ok(()) };
+    let statements = vec![statement];
+    let sql = proto::RunSql { statements, is_generated: true, ..Default::default() };
+    Box::pin(submit_to_leader(state, caller, SqlRequest::new(sql))).await.map(drop)
 }
 
 /// Lists the advisory locks of connections, once the one that has blocked a read is free.

@@ -141,3 +141,26 @@ async fn parameters_of_the_type_name_are_truncated() -> Result<()> {
     expect(&client, "prepare inferred as select (repeat('a', 63)::name = $1)::int", OK).await?;
     expect(&client, "execute inferred (repeat('a', 70))", "1").await
 }
+
+#[tokio::test]
+async fn file_policies_notify_in_storage_reads() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let (_listener, mut messages) = listen(&login.url(cluster.node(1))).await?;
+    let service = cluster.client(1);
+    service.post("/storage/v1/bucket", &serde_json::json!({ "name": "files" })).await?.ok()?;
+    let definitions = "create function report(note text) returns bool language plpgsql as $$ begin
+          perform pg_notify('jobs', note);
+          if note = 'failing' then raise insufficient_privilege; end if;
+          return note = 'shown'; end $$;
+        create policy watch on storage.objects for select using (report(name))";
+    login.connect(cluster.node(1)).await?.batch_execute(definitions).await?;
+    let anonymous = cluster.client(1).with_token(None);
+    for name in ["failing", "hidden", "shown"] {
+        let path = format!("/storage/v1/object/files/{name}");
+        service.post(&path, &serde_json::json!(1)).await?.ok()?;
+        let response = anonymous.get(&path).await?;
+        ensure!(response.status.is_success() == (name == "shown"), "{name}: {response}");
+    }
+    expect_message(&mut messages, "hidden").await?;
+    expect_message(&mut messages, "shown").await
+}

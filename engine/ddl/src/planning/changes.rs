@@ -71,7 +71,7 @@ pub(crate) fn plan_changes(
     let mut wanted = describe_wanted(old, &mut reader)?;
     let derivation = wanted.derivation.clone();
     review_notes(old, &derivation, &mut reader)?;
-    let mut warnings = list_notification_warnings(&derivation);
+    let mut warnings = list_notification_warnings(old, &derivation);
     warnings.extend(list_time_zone_warnings(old, &derivation));
     for warning in warnings {
         reader.notify("warning", warning);

@@ -17,6 +17,7 @@ mod late_reads;
 mod list;
 mod maintenance;
 mod memory_reads;
+mod notifications;
 pub(crate) mod plan;
 mod policies;
 mod predicates;
@@ -49,6 +50,7 @@ pub use maintenance::{
     EngineDigest, ExpirySearch, IndexBuildProgress, IndexInfo, TRIGGER_POSITIONS, UnreadChanges,
     VacuumRetention,
 };
+pub use notifications::ReadNotifications;
 pub use plan::{AccessPath, PlanCandidate};
 #[cfg(test)]
 pub(crate) use plan::{CHEAP, TestCosts};

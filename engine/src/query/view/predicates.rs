@@ -70,9 +70,14 @@ impl StateView {
     ) -> Result<T, QueryError> {
         let messages = run.take_messages();
         if let Some(pending) = &self.policy_messages
-            && !messages.is_empty()
+            && (!messages.is_empty() || result.is_err())
         {
-            let kept = pending.lock().append(messages);
+            let mut pending = pending.lock();
+            let kept = pending.append(messages);
+            // A read that fails is rolled back.
+            if result.is_err() || kept.is_err() {
+                pending.notifications.clear();
+            }
             return result.and_then(|value| kept.map(|()| value));
         }
         result

@@ -10,7 +10,7 @@ use aerodb_engine::credential::{
 };
 use aerodb_engine::filter::Filter;
 use aerodb_engine::policy::{DocumentAccess, PolicySide};
-use aerodb_engine::view::{ChangeKind, StateView};
+use aerodb_engine::view::{ChangeKind, ReadNotifications, StateView};
 use aerodb_engine::work::WorkMeter;
 use aerodb_proto::{Collection, SqlClientRules};
 use aerodb_raft::ReadConsistency;
@@ -131,6 +131,33 @@ pub async fn retain_readable(
         });
     }
     Ok(())
+}
+
+/// Evaluates the read policies for changed `rows`, and sends their `pg_notify` calls. `rows` has
+/// the keys by collection ID. A group's filter cannot send them, because subscribers share it.
+pub async fn notify_for_rows(
+    state: &ApiState,
+    caller: &Caller,
+    rows: BTreeMap<u32, BTreeSet<String>>,
+) -> Result<(), Problem> {
+    let notifications = ReadNotifications::default();
+    let view = Arc::new(state.local()?.with_notifications(&notifications));
+    let who = caller.who(&view)?;
+    let now_ms = state.now_ms();
+    let evaluate = move || {
+        for (id, keys) in rows {
+            let Some(collection) = view.collection_by_id(id) else { continue };
+            let select = AccessOperation::Select;
+            let access = view.access(&collection, &who, select, PolicySide::Before, now_ms)?;
+            for key in keys {
+                view.admits_latest(&access, &collection, &key)?;
+            }
+        }
+        Ok(())
+    };
+    let runs_sql = true;
+    state.run_policies(Some(caller), runs_sql, evaluate).await?;
+    crate::sql::send_read_notifications(state, caller, &notifications).await
 }
 
 fn find_rules(

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_engine::credential::{ADMIN, AccessOperation, Principal};
-use aerodb_engine::view::StateView;
+use aerodb_engine::view::{ReadNotifications, StateView};
 use aerodb_proto as proto;
 use aerodb_raft::{Clock, SystemClock};
 use arc_swap::ArcSwapOption;
@@ -65,6 +65,8 @@ pub struct Caller {
     pub(crate) skips_triggers: bool,
     /// The request settings that are visible to SQL policies and triggers.
     pub request_settings: Option<Arc<BTreeMap<String, String>>>,
+    /// Receives the `pg_notify` calls of policies, if the request sends them.
+    pub notifications: Option<ReadNotifications>,
     meter: RequestMeter,
 }
 
@@ -228,6 +230,7 @@ impl Caller {
             network: None,
             skips_triggers: false,
             request_settings: None,
+            notifications: None,
             meter,
         })
     }
@@ -393,10 +396,14 @@ impl Caller {
         Self { request_settings: Some(Arc::new(settings)), ..self }
     }
 
-    /// `view` with the settings of this caller's request, if policies can read them.
+    /// `view` with the settings and notifications of this caller's request, for its policies.
     pub fn attach_settings(&self, view: &Arc<StateView>) -> Arc<StateView> {
         let attached = self.request_settings.as_ref().and_then(|it| view.with_request_settings(it));
-        attached.map_or_else(|| view.clone(), Arc::new)
+        let view = attached.map_or_else(|| view.clone(), Arc::new);
+        match &self.notifications {
+            Some(notifications) => Arc::new(view.with_notifications(notifications)),
+            None => view,
+        }
     }
 
     /// Admins and admin routes are never limited, so no rule can lock them out.
@@ -487,6 +494,7 @@ impl Caller {
             network: None,
             skips_triggers: false,
             request_settings: None,
+            notifications: None,
             meter: RequestMeter::default(),
         }
     }
@@ -535,6 +543,7 @@ impl Caller {
             network: self.network,
             skips_triggers: self.skips_triggers,
             request_settings: self.request_settings.clone(),
+            notifications: self.notifications.clone(),
             meter: self.meter.clone(),
         }))
     }

@@ -9,7 +9,7 @@ use crate::derivation::CatalogDerivation;
 use crate::model::ModelTable;
 use crate::model::table_parts::PolicyStatement;
 use crate::rendering::render_type;
-use crate::syntax::tokens::tokenize;
+use crate::syntax::tokens::{TokenKind, tokenize};
 
 /// The functions that read the local time.
 const LOCAL_CLOCKS: &str = "current_date current_time localtime localtimestamp";
@@ -17,7 +17,7 @@ const LOCAL_CLOCKS: &str = "current_date current_time localtime localtimestamp";
 const INSTANTS: &str =
     "clock_timestamp current_timestamp now statement_timestamp timestamptz transaction_timestamp";
 /// The functions and types that need a time zone to convert a point in time.
-const CONVERSIONS: &str = "age date date_part date_trunc extract timestamp to_char";
+const CONVERSIONS: &str = "age date date_part date_trunc extract time timestamp timetz to_char";
 
 /// The name of a type as one word, without its precision.
 fn shorten_type(name: &str) -> &str {
@@ -28,7 +28,21 @@ fn shorten_type(name: &str) -> &str {
 }
 
 fn depends_on_zone(condition: &str, table: Option<&ModelTable>, new: &CatalogDerivation) -> bool {
-    let tokens = tokenize(condition);
+    let mut tokens = tokenize(condition);
+    let catalog = new.compiled.catalog();
+    let words: BTreeSet<String> =
+        tokens.iter().filter_map(|token| token.name()).map(str::to_owned).collect();
+    let mut facts = CodeFacts::default();
+    if catalog.functions().any(|function| words.contains(function.name().1)) {
+        facts = CodeFacts::of_expression(condition);
+        catalog.add_called_code(&mut facts);
+        for function in catalog.list_called_functions(&facts) {
+            // The body is a string literal.
+            let definition = tokenize(function.source());
+            let literals = definition.iter().filter(|token| token.kind == TokenKind::Literal);
+            tokens.extend(literals.flat_map(|literal| tokenize(&literal.text)));
+        }
+    }
     let mut names = BTreeSet::new();
     for name in tokens.iter().filter_map(|token| token.name()) {
         // A column stands for its type.
@@ -39,12 +53,7 @@ fn depends_on_zone(condition: &str, table: Option<&ModelTable>, new: &CatalogDer
             None => name.to_owned(),
         });
     }
-    let catalog = new.compiled.catalog();
-    if catalog.functions().any(|function| names.contains(function.name().1)) {
-        let mut facts = CodeFacts::of_expression(condition);
-        catalog.add_called_code(&mut facts);
-        names.extend(facts.calls.iter().map(|call| call.name.clone()));
-    }
+    names.extend(facts.calls.iter().map(|call| call.name.clone()));
     let has_any = |list: &str| list.split(' ').any(|name| names.contains(name));
     let names_zone = tokens.windows(2).any(|pair| pair[0].is("at") && pair[1].is("time"));
     has_any(LOCAL_CLOCKS) || (has_any(INSTANTS) && has_any(CONVERSIONS) && !names_zone)
@@ -78,5 +87,9 @@ pub(super) fn list_time_zone_warnings(
         review(&table.policies, known.unwrap_or_default(), Some(table));
     }
     review(&new.model.file_policies, &old.model.file_policies, None);
+    for (key, policies) in &new.model.service_policies {
+        let known = old.model.service_policies.get(key).map(Vec::as_slice);
+        review(policies, known.unwrap_or_default(), None);
+    }
     warnings
 }

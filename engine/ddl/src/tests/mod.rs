@@ -478,6 +478,13 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
              create table t (a int); create policy p on t using (tell())",
             "sends nothing in native reads",
         ),
+        ("create table t (a time); create policy p on t using (a > now()::time)", "uses UTC"),
+        (
+            "create function is_due() returns bool language sql
+             as $$ select now()::date > '2026-01-01' $$;
+             create table t (a int); create policy p on t using (is_due())",
+            "uses UTC",
+        ),
         ("create extension pgsodium", "pgsodium is not installed"),
         (
             "create function peek() returns text language plpgsql as $$

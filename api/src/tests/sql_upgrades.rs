@@ -449,3 +449,27 @@ async fn an_upgrade_builds_the_indexes_that_text_searches_need() {
     assert_eq!(indexed, expected);
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_project_diff_waits_for_the_upgrade_or_reports_it() {
+    let api = TestApi::start().await;
+    api.run_sql("create table older (id text primary key)").await;
+    let files = api.get("/admin/project").await.json()["files"].clone();
+    let body = json!({ "files": files, "secrets": {}, "sql": true }).to_string();
+    let headers = [("content-type", "application/json")];
+    let path = "/admin/project?dry_run=true&delete=true";
+    api.create("extra").await;
+    api.edit_record("older", remove_typed_records, Vec::new()).await;
+
+    // No task upgrades the record yet, so the wait runs out.
+    let response = api.send(Method::PUT, path, &headers, body.clone()).await;
+    let problem = response.refused(503, "upgrade_unfinished");
+    assert!(problem.to_string().contains("still running"), "{problem}");
+
+    // The task pauses before its first check, so this request has to wait for it.
+    crate::routes::admin::start_sql_upgrades(&api.state);
+    let diff = api.send(Method::PUT, path, &headers, body).await.json();
+    assert_eq!(diff["changes"].as_array().map(Vec::len), Some(1), "{diff}");
+    assert!(diff["changes"][0].to_string().contains("extra"), "{diff}");
+    api.end().await;
+}

@@ -42,13 +42,15 @@ const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(60);
 const WAIT_MAX: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Whether the upgrade of the stored definitions is in progress.
+pub(crate) fn is_upgrading(state: &ApiState) -> bool {
+    has_outdated_records(state) && state.local().is_ok_and(|view| can_upgrade(&view))
+}
+
 /// Waits briefly until the stored definitions are upgraded, if that is in progress.
 pub(crate) async fn wait_for_definitions(state: &ApiState) {
     let deadline = tokio::time::Instant::now() + WAIT_MAX;
-    while tokio::time::Instant::now() < deadline
-        && has_outdated_records(state)
-        && state.local().is_ok_and(|view| can_upgrade(&view))
-    {
+    while tokio::time::Instant::now() < deadline && is_upgrading(state) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,6 +1,7 @@
 //! The sessions of PostgreSQL connections: transactions, isolation, access and failover.
 
 mod access;
+mod batched_ddl;
 mod failover;
 mod messages;
 mod point_lookups;

@@ -1,0 +1,25 @@
+//! DDL that is too large for one transaction, and runs under `aerodb.batched_ddl`.
+
+use anyhow::Result;
+
+use super::{OK, expect, start_cluster};
+
+#[tokio::test]
+async fn batched_ddl_converts_times_in_the_zone_of_its_connection() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let client = login.connect(cluster.node(1)).await?;
+    expect(&client, "create table wide (id serial primary key, due timestamp, pad text)", OK)
+        .await?;
+    // Together, the rows exceed `large_bytes_max`.
+    let insert = "insert into wide (due, pad)
+        select timestamp '2026-01-02', repeat('x', 8000) from generate_series(1, 500)";
+    for _ in 0..14 {
+        expect(&client, insert, OK).await?;
+    }
+    let convert = "alter table wide alter due type timestamptz";
+    expect(&client, "set timezone = 'Asia/Tokyo'", OK).await?;
+    expect(&client, convert, "54000").await?;
+    expect(&client, "set aerodb.batched_ddl = on", OK).await?;
+    client.batch_execute(convert).await?;
+    expect(&client, "select count(*) from wide where due = '2026-01-01 15:00Z'", "7000").await
+}

@@ -4,11 +4,14 @@
 //! The host that executes writes on the leader implements the write methods. A read-only host keeps
 //! their default implementations, so a write fails with SQLSTATE `25006`.
 
+mod cursors;
 mod scans;
 mod services;
 
 use std::sync::Arc;
 
+pub(crate) use self::cursors::EarlyAccesses;
+pub use self::cursors::{AccessCounts, AccessedObject, RetainedSnapshot, RowVisibility};
 pub use self::scans::{
     ScanCondition, ScanCursor, ScanFunction, ScanOperator, ScanOrder, ScanPage, ScanPath,
     ScanRequest, ScanSearch, ScanTest, SearchKind, TableSample,
@@ -453,29 +456,44 @@ pub trait SqlHost {
         Ok(true)
     }
 
-    /// The latest version of the row `key`. `None` if it does not exist, or cannot change.
+    /// The version of the row `key`. `None` if it does not exist, or cannot change.
     fn read_row_version(
         &mut self,
         _table: &SqlTable,
         _key: &str,
+        _visibility: RowVisibility,
         _meter: &mut SqlMeter,
     ) -> SqlResult<Option<crate::RowVersion>> {
         Ok(None)
     }
 
-    /// Marks the writes that are visible now.
-    fn mark_snapshot(&self) -> crate::SnapshotMark {
-        crate::SnapshotMark::default()
+    /// The latest visible commit, or 0 if the transaction never sees later ones.
+    fn snapshot_revision(&self) -> u64 {
+        0
     }
 
-    /// The visible writes of other transactions to `table` after `revision`.
-    fn read_concurrent_writes(
+    /// Keeps the snapshot of the running statement for a cursor.
+    fn retain_snapshot(&self) -> RetainedSnapshot {
+        RetainedSnapshot::default()
+    }
+
+    /// Makes the statement that has just begun read `snapshot`. It must not write.
+    fn rewind_statement(
         &mut self,
-        _table: &SqlTable,
-        _revision: u64,
-        _meter: &mut SqlMeter,
-    ) -> SqlResult<crate::ConcurrentWrites> {
-        Ok(crate::ConcurrentWrites::Nothing)
+        _snapshot: &RetainedSnapshot,
+        _visibility: RowVisibility,
+    ) -> SqlResult<()> {
+        Ok(())
+    }
+
+    /// Whether another transaction has changed a primary key of `table` after a snapshot.
+    fn has_key_changes(&self, _table: &SqlTable, _since: &RetainedSnapshot) -> SqlResult<bool> {
+        Ok(false)
+    }
+
+    /// The transaction's accesses since the first call, except the scans of rewound statements.
+    fn count_accesses(&mut self) -> AccessCounts {
+        AccessCounts::default()
     }
 
     /// Whether the transaction stays open after this call, concurrently with other writes.

@@ -62,6 +62,7 @@ pub use connection::{
 };
 pub use error::{ErrorCause, ErrorKind, ErrorReport, SourcePosition, SqlError, SqlResult};
 pub use expression_keys::ExpressionKey;
+pub use host::{AccessCounts, AccessedObject, RetainedSnapshot, RowVisibility};
 pub use host::{
     CascadeAction, HttpRequest, RowOperation, ScanCondition, ScanOperator, ScanOrder, ScanPage,
     ScanRequest, ScanSearch, SearchKind, SequenceRow, SqlCaller, SqlHost, StoredRow, TableField,
@@ -69,10 +70,7 @@ pub use host::{
 pub use host::{ChannelMessage, CronChange, CronJobKey, FieldUse, NewJob, SecretChange};
 pub use host::{CompiledJsonSchema, ScanCursor, ScanFunction, ScanPath, ScanTest, TableSample};
 pub use limits::{ConversionCharge, SqlLimits, SqlMeter, limit_conversion};
-pub use locks::{
-    AdvisoryKey, ConcurrentWrites, LockCall, LockMode, LockPolicy, LockScope, RowVersion,
-    SnapshotMark,
-};
+pub use locks::{AdvisoryKey, LockCall, LockMode, LockPolicy, LockScope, RowVersion};
 pub use memory_pool::{MemoryLease, with_memory_pool};
 pub use prepared::PreparedStatement;
 pub use profile::{OperatorWork, ProfileEntry, QueryProfile};

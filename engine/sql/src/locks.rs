@@ -1,7 +1,5 @@
 //! The locks that SQL requests from its host. The host decides how long they last and how to wait.
 
-use std::collections::BTreeSet;
-
 use crate::SqlTable;
 
 /// PostgreSQL's lock modes, from the weakest to the strongest. Row locks use four of them.
@@ -111,40 +109,9 @@ pub enum RowVersion {
         /// Distinguishes the row from a later one with the same key.
         created_ms: u64,
     },
-    /// This transaction has written it.
+    /// This transaction has written or deleted it.
     Uncommitted {
-        /// A hash of its content.
-        hash: u64,
-        /// How many rows the transaction had written before it first wrote this one.
-        position: usize,
+        /// How often it has done so.
+        write_count: usize,
     },
-}
-
-impl RowVersion {
-    pub(crate) fn is_after(self, mark: SnapshotMark) -> bool {
-        match self {
-            Self::Committed { revision, .. } => revision > mark.revision,
-            Self::Uncommitted { position, .. } => position >= mark.written_rows,
-        }
-    }
-}
-
-/// The writes that a statement sees.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct SnapshotMark {
-    /// The latest commit, or 0 if the transaction never sees later ones.
-    pub revision: u64,
-    /// How many rows its own transaction has written.
-    pub written_rows: usize,
-}
-
-/// What other transactions have committed to a table since a revision.
-#[derive(Debug)]
-pub enum ConcurrentWrites {
-    /// The table is unchanged.
-    Nothing,
-    /// They have updated the rows with these keys, and may have inserted and deleted others.
-    Updated(BTreeSet<String>),
-    /// Keys no longer identify rows: a primary key has changed, or the history is unavailable.
-    Untraceable,
 }

@@ -89,8 +89,6 @@ pub struct SqlSession<'a> {
     has_next_statement: bool,
     /// Whether `has_next_statement` has ever been set.
     pub(crate) has_several_statements: bool,
-    /// Whether this session has warned that a cursor has run ahead of its fetches.
-    pub(crate) has_cursor_warning: bool,
     open_savepoints: usize,
     /// The step count at which the host is next asked for an interrupt.
     next_interrupt_check: u64,
@@ -161,7 +159,6 @@ impl<'a> SqlSession<'a> {
             replaced_triggers: Vec::new(),
             has_next_statement: false,
             has_several_statements: false,
-            has_cursor_warning: false,
             open_savepoints: 0,
             next_interrupt_check: INTERRUPT_INTERVAL_STEPS,
         }

@@ -141,6 +141,9 @@ impl<'w> PolicyGuard<'w> {
     /// Updates the cached lookups to reflect all writes before the current statement. Clears
     /// `resolved` if a result may have changed.
     fn follow_statement(&self, overlay: &Overlay) -> Result<(), DecideError> {
+        if self.lookups.follow_snapshot(overlay) {
+            self.forget_access();
+        }
         let has_changed = if self.principal.function_owner().is_some() {
             Ok(self.lookups.move_to_statement(overlay))
         } else {

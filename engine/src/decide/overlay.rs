@@ -7,6 +7,7 @@
 
 mod changed_keys;
 mod checkpoint;
+mod cursor_snapshots;
 mod definitions;
 mod documents;
 pub(super) mod earlier_keys;
@@ -45,6 +46,7 @@ use crate::storage::state::record::{self, DocumentRecord};
 use crate::storage::state::{INDEX, META, keys};
 use changed_keys::ChangedKeys;
 pub(super) use checkpoint::{CatalogSavepoint, OverlayCheckpoint};
+pub(super) use cursor_snapshots::CursorSnapshot;
 pub(super) use transfer::StagedWrites;
 pub(super) use write_log::OverlaySavepoint;
 use write_log::WriteLog;
@@ -131,6 +133,10 @@ struct StagedDocument {
     now: Option<DocumentRecord>,
     /// The position of its last write in the command's undo log ([`WriteLog`]), if that is in use.
     last_write: Option<usize>,
+    /// How often the command has written it.
+    write_count: usize,
+    /// Whether an update of the primary key has moved `base` to another ID.
+    is_moved: bool,
 }
 
 impl StagedDocument {
@@ -333,6 +339,9 @@ impl Overlay {
         self.referrers.commit(seq);
         self.sizes.commit(self.staged.iter().map(StagedDocument::versions));
         for (key, staged) in self.staged.drain(..) {
+            if staged.is_moved {
+                self.locks.table.record_key_change(key.0, revision);
+            }
             self.prune_queue.push_back((seq, OverlayKey::Document(key.clone())));
             self.documents.insert(key, PendingDocument { seq, revision, document: staged.now });
         }

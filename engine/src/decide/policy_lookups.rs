@@ -50,6 +50,8 @@ pub(super) struct LookupCache {
     lookups: RefCell<Vec<CachedLookup>>,
     /// The position in the command's write log up to which the results reflect its writes.
     position: Cell<usize>,
+    /// The revision of the results, if they come from the earlier snapshot of a cursor.
+    earlier_revision: Cell<Option<u64>>,
     /// Whether a policy's SQL predicate was prepared at `position`. Its reads are not tracked, so
     /// any write may invalidate it.
     has_predicates: Cell<bool>,
@@ -63,6 +65,18 @@ struct CachedLookup {
 }
 
 impl LookupCache {
+    /// Discards the results, and returns true, if the current statement enters or leaves the
+    /// snapshot of a cursor. The write log does not have the commits in between.
+    pub(super) fn follow_snapshot(&self, overlay: &Overlay) -> bool {
+        let revision = overlay.earlier_revision();
+        let has_changed = self.earlier_revision.replace(revision) != revision
+            || (revision.is_some() && self.position.get() != overlay.statement_start());
+        if has_changed {
+            self.lookups.borrow_mut().clear();
+        }
+        has_changed
+    }
+
     /// Updates the results to the start of the current statement, by replaying the command's write
     /// log forwards or backwards. Returns true if a result may have changed.
     pub(super) fn follow_statement(
@@ -287,7 +301,7 @@ pub(super) fn scan_ids(
     overlay: &Overlay,
     target: &TargetCollection,
 ) -> Result<Option<Vec<String>>, DecideError> {
-    let snapshot = overlay.snapshot();
+    let (_, snapshot) = overlay.applied_for_statement();
     let mut documents = snapshot.scan(
         DOC,
         &keys::collection_prefix(target.id),

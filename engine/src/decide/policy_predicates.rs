@@ -48,8 +48,10 @@ impl StatementLookup<'_> {
         let limits = SqlLimits { steps_max, ..SqlLimits::WRITING };
         let session = self.overlay.sql.policy_session.clone();
         let mut run = PredicateRun::new(&earlier, &members, limits, session);
-        // As in PostgreSQL, volatile functions also see the current statement's own writes.
-        if self.is_for_write && self.overlay.catalog().has_postgres_rules() {
+        // As in PostgreSQL, volatile functions also see the current statement's own writes, and
+        // the commits after the opening of a cursor.
+        let has_later_writes = self.is_for_write || self.overlay.earlier_revision().is_some();
+        if has_later_writes && self.overlay.catalog().has_postgres_rules() {
             run.current = Some(CurrentState { scans: &scans, is_written: &is_written });
         }
         let result = work(&run);

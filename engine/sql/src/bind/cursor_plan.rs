@@ -1,14 +1,16 @@
 //! Divides the plan of a cursor's query in two, because the executor cannot pause.
 //!
-//! The *source* reads the tables when the cursor opens, and so sees the right snapshot. The
-//! *stages* hold the row locks and volatile calls, and run for a row when it is fetched.
+//! The *source* reads the tables in the snapshot of the cursor's opening. The *stages* hold the row
+//! locks and volatile calls, and run for a row when it is fetched. If a query cannot be divided,
+//! all of it is the source, which then waits for the first fetch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::cursor_streaming::{inline_streamed_ctes, list_streamed_exprs};
 use super::walk::count_copied_nodes;
 use crate::limits::{RETAINED_NODES_MAX, with_stack};
 use crate::plan::{BoundExpr, BoundQuery, ConditionPlan, ExprKind, PlanNode, ScanPlan, TestPlan};
-use crate::syntax::tree::JoinKind;
+use crate::syntax::tree::{JoinKind, SetOperator};
 use crate::{IndexKind, ScanOperator, SqlType, SqlValue, TableField};
 
 /// One step of the work for a fetched row.
@@ -20,11 +22,33 @@ pub(crate) enum CursorStage {
     Expand(PlanNode, Vec<usize>),
     /// Takes [`CursorPlan::locks`].
     Lock,
+    /// Fails if a row that the source has locked has changed since.
+    CheckLocked,
+    /// Skips the next stages, unless `slot` says that the row is from this side of a `UNION ALL`.
+    Branch {
+        slot: usize,
+        side: i64,
+        stage_count: usize,
+    },
+}
+
+/// What the source of a cursor does besides reading.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum SourceKind {
+    /// Nothing, so it runs when the cursor opens.
+    Pure,
+    /// It has locks or side effects that PostgreSQL can also complete at the first fetch.
+    Deferred,
+    /// Like `Deferred`, but it is the whole query.
+    Whole,
+    /// It is the whole query, and runs ahead of PostgreSQL, so later fetches are checked.
+    RunsAhead,
 }
 
 /// A query that can run in parts.
 pub(crate) struct CursorPlan {
     pub(crate) source: PlanNode,
+    pub(crate) source_kind: SourceKind,
     /// What is kept of each row of the source, by the slot from which the stages read it.
     pub(crate) saved: BTreeMap<usize, BoundExpr>,
     pub(crate) stages: Vec<CursorStage>,
@@ -42,6 +66,9 @@ pub(crate) struct CursorPlan {
     pub(crate) used_slots: Vec<bool>,
     pub(crate) buffer_count: usize,
     pub(crate) writes_while_reading: bool,
+    pub(crate) has_effects: bool,
+    /// The size of the plan that was copied.
+    pub(crate) node_count: usize,
 }
 
 impl CursorPlan {
@@ -52,9 +79,9 @@ impl CursorPlan {
             && !self.saved.values().any(can_read_tables)
     }
 
-    /// The scans of the source, including those of its subqueries.
-    pub(crate) fn list_scans(&self) -> Vec<&ScanPlan> {
-        let mut scans = Vec::new();
+    /// The nodes of the source, including those of its subqueries.
+    pub(crate) fn list_nodes(&self) -> Vec<&PlanNode> {
+        let mut listed = Vec::new();
         let mut nodes = vec![&self.source];
         let mut exprs: Vec<&BoundExpr> = self.saved.values().collect();
         let mut visited = BTreeSet::new();
@@ -68,13 +95,19 @@ impl CursorPlan {
                     exprs.push(&subquery.0.output);
                 }
             }
-            let Some(node) = nodes.pop() else { return scans };
-            if let PlanNode::Scan(scan) = node {
-                scans.push(&**scan);
-            }
+            let Some(node) = nodes.pop() else { return listed };
+            listed.push(node);
             nodes.extend(node.list_inputs());
             exprs.extend(node.list_exprs());
         }
+    }
+
+    fn can_have_effects(&self, expr: &BoundExpr) -> bool {
+        self.has_effects
+            && expr.any(&mut |kind| match kind {
+                ExprKind::BuiltIn(function) => function.has_effects(),
+                other => other.is_volatile(),
+            })
     }
 
     /// Scans the table that `call` locks, with the conditions that depend only on its own row.
@@ -168,10 +201,10 @@ fn needs_statement(kind: &ExprKind) -> bool {
     }
 }
 
-/// Whether `plan` is too large to inspect, or one of its expressions passes `test`.
+/// Whether one of the expressions of `plan` passes `test`.
 fn can_contain(plan: &PlanNode, test: impl Fn(&BoundExpr) -> bool) -> bool {
     let is_free = |node: &PlanNode| !node.list_exprs().into_iter().any(&test);
-    count_copied_nodes(vec![plan], Vec::new(), RETAINED_NODES_MAX, is_free).is_none()
+    count_copied_nodes(vec![plan], Vec::new(), usize::MAX, is_free).is_none()
 }
 
 /// Whether `plan` only calls functions, and filters or projects their rows.
@@ -183,6 +216,17 @@ fn only_calls_functions(mut plan: &PlanNode) -> bool {
         plan = &**input;
     }
     matches!(plan, PlanNode::Unit)
+}
+
+/// Whether `plan` only projects the rows of a `LIMIT` that has no `OFFSET`.
+fn projects_limit(mut plan: &PlanNode) -> bool {
+    loop {
+        plan = match plan {
+            PlanNode::Project(input, ..) => &**input,
+            PlanNode::Filter(input, conditions) if conditions.is_empty() => &**input,
+            other => return matches!(other, PlanNode::Limit { offset: None, .. }),
+        };
+    }
 }
 
 /// Removes the probes of `SKIP LOCKED`, because a row can be released before it is fetched.
@@ -218,11 +262,7 @@ enum Evaluation {
 
 impl PlanSplitter<'_> {
     fn has_effects(&self, expr: &BoundExpr) -> bool {
-        self.query.has_effects
-            && expr.any(&mut |kind| match kind {
-                ExprKind::BuiltIn(function) => function.has_effects(),
-                other => other.is_volatile(),
-            })
+        self.plan.can_have_effects(expr)
     }
 
     fn reads_late_slot(&self, expr: &BoundExpr) -> bool {
@@ -341,6 +381,22 @@ impl PlanSplitter<'_> {
                 return self.plan.stages.is_empty().then_some(());
             }
             PlanNode::Expand { .. } => self.split_calls(node)?,
+            PlanNode::SetOperation {
+                operator: SetOperator::Union,
+                is_all: true,
+                sides,
+                slots,
+                work_buffer: None,
+            } if sides.iter().any(|side| can_contain(side, |it| self.has_effects(it))) => {
+                let side_slot = self.allocate_slot();
+                // A column can come from the source on one side, and from a stage on the other.
+                for slot in slots.clone().chain([side_slot]) {
+                    self.plan.saved.insert(slot, BoundExpr::slot(slot, SqlType::Dynamic));
+                }
+                for (side, input) in (0..).zip(sides.iter_mut()) {
+                    with_stack(|| self.split_union_side(input, side_slot, side))?;
+                }
+            }
             PlanNode::Join(join)
                 if join.kind == JoinKind::Inner
                     && join.is_lateral
@@ -356,6 +412,25 @@ impl PlanSplitter<'_> {
             }
             _ => {}
         }
+        Some(())
+    }
+
+    /// Splits one side of a `UNION ALL`, and makes it write its number into `slot`.
+    fn split_union_side(&mut self, node: &mut PlanNode, slot: usize, side: i64) -> Option<()> {
+        let earlier_stages = std::mem::take(&mut self.plan.stages);
+        let changes_row_count = std::mem::take(&mut self.plan.changes_row_count);
+        self.split_node(node)?;
+        // A saved subquery would also run for the rows of the other side.
+        if self.plan.saved.values().any(|it| it.as_slot().is_none()) {
+            return None;
+        }
+        self.plan.changes_row_count |= changes_row_count;
+        let stages = std::mem::replace(&mut self.plan.stages, earlier_stages);
+        self.plan.stages.push(CursorStage::Branch { slot, side, stage_count: stages.len() });
+        self.plan.stages.extend(stages);
+        let input = Box::new(std::mem::replace(node, PlanNode::Unit));
+        let number = BoundExpr::constant(SqlValue::Int(side), SqlType::Int4);
+        *node = PlanNode::Project(input, vec![number], slot);
         Some(())
     }
 
@@ -380,7 +455,15 @@ impl PlanSplitter<'_> {
 
     /// Splits a whole plan, including its `LIMIT` and `OFFSET`.
     fn split_root(&mut self, root: &mut PlanNode) -> Option<()> {
+        let is_limited = projects_limit(root);
         match root {
+            PlanNode::Filter(input, _) if is_limited => with_stack(|| self.split_root(input)),
+            PlanNode::Project(input, outputs, base) if is_limited => {
+                with_stack(|| self.split_root(input))?;
+                (*base..)
+                    .zip(outputs)
+                    .try_for_each(|(slot, output)| self.split_output(slot, output))
+            }
             PlanNode::With(_, input) => with_stack(|| self.split_root(input)),
             PlanNode::Limit { input, limit, offset, ties }
                 if ties.is_empty()
@@ -396,31 +479,43 @@ impl PlanSplitter<'_> {
     }
 
     /// Adds the stage that locks a row, after the conditions that can discard it.
-    fn add_lock_stage(&mut self, source: &mut PlanNode) -> Option<()> {
+    fn add_lock_stage(&mut self, source: &PlanNode) -> Option<()> {
         let stages = &mut self.plan.stages;
-        let expands = stages.iter().any(|it| matches!(it, CursorStage::Expand(..)));
-        if expands || can_contain(source, BoundExpr::locks_row) {
+        let forks = stages
+            .iter()
+            .any(|it| matches!(it, CursorStage::Expand(..) | CursorStage::Branch { .. }));
+        if forks || can_contain(source, BoundExpr::locks_row) {
             return None;
         }
         let last_filter = stages.iter().rposition(|it| matches!(it, CursorStage::Filter(_)));
         stages.insert(last_filter.map_or(0, |at| at + 1), CursorStage::Lock);
-        if self.plan.limit.is_none() {
-            remove_probes(source);
-        }
         Some(())
     }
 }
 
 impl BoundQuery {
-    /// Returns `None` if nothing has to wait for its fetch, or if some side effects cannot, because
-    /// postponing only the others would change their order.
+    /// Returns `None` for a write, and if nothing has to wait for a fetch.
     pub(crate) fn plan_cursor(&self) -> Option<CursorPlan> {
         if self.is_write || !(self.is_volatile || self.locks_rows) {
             return None;
         }
-        count_copied_nodes(vec![&self.plan], Vec::new(), RETAINED_NODES_MAX, |_| true)?;
-        let plan = CursorPlan {
-            source: PlanNode::Unit,
+        let must_wait = self.has_effects || self.locks_rows;
+        let nodes_max = if must_wait { usize::MAX } else { RETAINED_NODES_MAX };
+        let node_count = count_copied_nodes(vec![&self.plan], Vec::new(), nodes_max, |_| true)?;
+        let divided = self.divide_cursor_plan(self.create_cursor_plan(node_count));
+        if divided.is_none() && must_wait {
+            return Some(self.defer_cursor_plan(self.create_cursor_plan(node_count)));
+        }
+        divided
+    }
+
+    /// Copies the query into the source of a plan without stages and outputs.
+    fn create_cursor_plan(&self, node_count: usize) -> CursorPlan {
+        let mut source = self.plan.clone();
+        inline_streamed_ctes(&mut source);
+        CursorPlan {
+            source,
+            source_kind: SourceKind::Pure,
             saved: BTreeMap::new(),
             stages: Vec::new(),
             locks: Vec::new(),
@@ -433,21 +528,58 @@ impl BoundQuery {
             used_slots: self.used_slots.clone(),
             buffer_count: self.buffer_count,
             writes_while_reading: self.writes_while_reading,
-        };
+            has_effects: self.has_effects,
+            node_count,
+        }
+    }
+
+    /// Completes `plan` so that the whole query runs at the first fetch.
+    fn defer_cursor_plan(&self, mut plan: CursorPlan) -> CursorPlan {
+        let mut streamed = list_streamed_exprs(&plan.source);
+        streamed.extend(&self.outputs);
+        let runs_ahead = streamed.iter().any(|it| it.locks_row() || plan.can_have_effects(it));
+        plan.source_kind = if runs_ahead { SourceKind::RunsAhead } else { SourceKind::Whole };
+        plan.locks = streamed.into_iter().filter(|it| it.locks_row()).cloned().collect();
+        plan.stages.push(CursorStage::CheckLocked);
+        for operand in plan.locks.iter().flat_map(|call| &call.operands) {
+            plan.saved.extend(operand.as_slot().map(|slot| (slot, operand.clone())));
+        }
+        for output in &self.outputs {
+            plan.saved.insert(plan.slot_count, output.clone());
+            plan.outputs.push(BoundExpr::slot(plan.slot_count, output.result.clone()));
+            plan.slot_count += 1;
+        }
+        plan
+    }
+
+    /// Returns `None` if nothing has to wait for its fetch, or if some side effects cannot, because
+    /// postponing only the others would change their order.
+    fn divide_cursor_plan(&self, mut plan: CursorPlan) -> Option<CursorPlan> {
+        let mut source = std::mem::replace(&mut plan.source, PlanNode::Unit);
         let mut splitter = PlanSplitter { query: self, plan, late_slots: BTreeSet::new() };
-        let mut source = self.plan.clone();
         splitter.split_root(&mut source)?;
         let mut outputs = self.outputs.clone();
         for output in &mut outputs {
             splitter.save_inputs(output, Evaluation::Always)?;
         }
         if !splitter.plan.locks.is_empty() {
-            splitter.add_lock_stage(&mut source)?;
+            splitter.add_lock_stage(&source)?;
         }
-        if can_contain(&source, |it| splitter.has_effects(it)) {
+        if can_contain(&source, |it| splitter.has_effects(it))
+            || list_streamed_exprs(&source).into_iter().any(BoundExpr::locks_row)
+        {
             return None;
         }
-        let plan = CursorPlan { source, outputs, ..splitter.plan };
+        let mut plan = CursorPlan { source, outputs, ..splitter.plan };
+        let exprs: Vec<_> = plan.list_nodes().into_iter().flat_map(PlanNode::list_exprs).collect();
+        let is_pure = !exprs.into_iter().any(|it| it.locks_row() || plan.can_have_effects(it));
+        if !is_pure {
+            plan.source_kind = SourceKind::Deferred;
+        }
+        // Only a pure source can run again, to replace the skipped rows of a limit.
+        if !plan.locks.is_empty() && (is_pure || plan.limit.is_none()) {
+            remove_probes(&mut plan.source);
+        }
         // Keep a limit from becoming a full scan. A query that writes reads whole tables anyway.
         if plan.limit.is_some() && plan.changes_row_count && !self.writes_while_reading {
             return None;

@@ -17,6 +17,7 @@ mod column_names;
 mod comparisons;
 mod conflict_target;
 pub(crate) mod cursor_plan;
+mod cursor_streaming;
 mod decorrelation;
 mod definitions;
 mod disjunctions;

@@ -155,6 +155,6 @@ impl SqlSession<'_> {
 
     /// The revision that the transaction reads, or 0 for a host that only reads.
     pub fn find_snapshot_revision(&self) -> u64 {
-        self.host.mark_snapshot().revision
+        self.host.snapshot_revision()
     }
 }

@@ -1,24 +1,25 @@
-//! Runs a [`CursorPlan`]: its source when the cursor opens, and its stages at each fetch. Portals,
+//! Runs a [`CursorPlan`]: its source by the first fetch, and its stages at each fetch. Portals,
 //! SQL cursors, PL/pgSQL cursors and `FOR` loops all use this.
 //!
 //! A row can change before the cursor locks it. As in PostgreSQL, it is then skipped if this
-//! transaction has changed it, and otherwise read and tested again. The snapshot of the opening is
-//! gone by then, so a fetch whose result depends on it fails with `40001`.
+//! transaction has changed it, and otherwise read and tested again. Everything else is read in the
+//! snapshot of the opening, which the host retains.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{QueryFrame, ReadResult, RowList, count_row_bytes};
-use crate::bind::cursor_plan::{CursorPlan, CursorStage};
+use crate::bind::cursor_plan::{CursorPlan, CursorStage, SourceKind};
 use crate::catalog::SearchPath;
+use crate::host::EarlyAccesses;
 use crate::plan::{BoundExpr, BoundQuery, PlanNode};
 use crate::{
-    ConcurrentWrites, LockMode, LockPolicy, QueryResult, RowVersion, SnapshotMark, SqlError,
-    SqlResult, SqlSession, SqlValue, sqlstate,
+    LockMode, LockPolicy, QueryResult, RetainedSnapshot, RowVersion, RowVisibility, SqlError,
+    SqlResult, SqlSession, SqlValue,
 };
 
-const EARLY_EFFECTS_WARNING: &str = "a cursor or loop has run side effects or taken locks before \
-    their rows were fetched: move them to the outermost SELECT";
+/// The factor by which the limit of a source grows when too many of its rows were skipped.
+const SOURCE_LIMIT_GROWTH: usize = 4;
 
 /// Finds a row again in a later run of the source.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +37,8 @@ struct SourceRow {
     identity: RowIdentity,
     /// Its version in each locked table.
     versions: Vec<Option<RowVersion>>,
+    /// The session's count of side effects once the row was computed.
+    effect_count: u64,
 }
 
 impl SourceRow {
@@ -75,9 +78,17 @@ pub(super) struct CursorProgress {
     has_source_effects: bool,
     /// The role that has opened the cursor, and whose policies apply to its rows.
     role: String,
-    opened_at: SnapshotMark,
-    /// Up to this revision, no other transaction has changed a primary key of a locked table.
-    traced_revision: u64,
+    snapshot: RetainedSnapshot,
+    /// The snapshot of the temporary tables. `None` if their rows of that time are gone.
+    pub(super) temporary_snapshot: Option<usize>,
+    /// Whether the source has run.
+    is_loaded: bool,
+    /// The last row that must be fetched because the source has written or locked for it, or 0. The
+    /// owner of the cursor takes it after a fetch.
+    pub(super) last_writing_row: usize,
+    /// The accesses of a source that runs ahead, until the last row that has caused side effects.
+    early_accesses: Option<Arc<EarlyAccesses>>,
+    last_early_row: usize,
 }
 
 impl CursorProgress {
@@ -88,7 +99,7 @@ impl CursorProgress {
 
     pub(super) fn is_finished(&self) -> bool {
         let has_rows = self.next_row < self.rows.len() || !self.expansions.is_empty();
-        self.rows_left == Some(0) || !(has_rows || self.is_truncated)
+        self.rows_left == Some(0) || (self.is_loaded && !has_rows && !self.is_truncated)
     }
 
     fn add_rows(&mut self, rows: Vec<SourceRow>) {
@@ -119,14 +130,6 @@ enum LockOutcome {
     Skipped,
 }
 
-fn report_concurrent_update() -> SqlError {
-    error!(
-        sqlstate::SERIALIZATION_FAILURE,
-        "could not serialize access due to concurrent update of a cursor's rows: retry the \
-         transaction"
-    )
-}
-
 fn create_frame<'p>(
     plan: &'p CursorPlan,
     variables: &'p [SqlValue],
@@ -154,32 +157,24 @@ impl SqlSession<'_> {
     ) -> SqlResult<(ReadResult, Option<SuspendedQuery>)> {
         let suspended = self.suspend_query(frame, query, first_fetch_rows)?;
         let mut read = match &suspended {
-            Some(suspended) => ReadResult {
+            Some(_) => ReadResult {
                 result: QueryResult {
                     row_type: query.row_type.clone(),
                     rows: Vec::new(),
                     row_count: 0,
                 },
-                last_writing_row: usize::from(suspended.progress.has_source_effects),
+                last_writing_row: 0,
             },
             None => self.read_result(frame, query, &query.plan, &query.outputs, usize::MAX)?,
         };
-        let mut last_locked_row = 0;
         if query.is_write {
             // PostgreSQL runs a whole `INSERT`, `UPDATE` or `DELETE` at the first fetch.
             read.last_writing_row = 1;
-        } else if query.locks_rows && self.host.is_interactive() {
-            last_locked_row = read.result.rows.len();
-        }
-        if read.last_writing_row.max(last_locked_row) > first_fetch_rows && !self.has_cursor_warning
-        {
-            self.has_cursor_warning = true;
-            self.host.report_notice("warning", EARLY_EFFECTS_WARNING);
         }
         Ok((read, suspended))
     }
 
-    /// Runs only the source of `query`. Returns `None` if the query has to run as a whole instead.
+    /// Runs at most the source of `query`. Returns `None` if all of it can run now instead.
     fn suspend_query(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -187,15 +182,18 @@ impl SqlSession<'_> {
         first_fetch_rows: usize,
     ) -> SqlResult<Option<SuspendedQuery>> {
         let Some(plan) = query.plan_cursor() else { return Ok(None) };
+        self.meter.spend(plan.node_count / 4)?;
+        if plan.source_kind == SourceKind::Whole && first_fetch_rows > 0 {
+            return Ok(None);
+        }
         let (offset, limit) =
             self.eval_offset_and_limit(frame, plan.offset.as_deref(), plan.limit.as_deref())?;
         if limit.is_some_and(|limit| limit <= first_fetch_rows) {
             return Ok(None);
         }
-        let opened_at = self.host.mark_snapshot();
         let mut progress = CursorProgress {
-            opened_at,
-            traced_revision: opened_at.revision,
+            snapshot: self.host.retain_snapshot(),
+            temporary_snapshot: Some(self.temporary.snapshot.unwrap_or(self.temporary.now())),
             rows_to_skip: offset,
             rows_left: limit,
             role: self.current_role().to_owned(),
@@ -204,12 +202,44 @@ impl SqlSession<'_> {
         if !plan.changes_row_count {
             progress.source_limit = limit.map(|limit| limit.saturating_add(offset));
         }
-        let known_effects = self.count_effects(query);
-        let rows = self.read_cursor_source(frame, &plan, &plan.source, progress.source_limit)?;
-        progress.is_truncated = progress.source_limit == Some(rows.len());
-        progress.has_source_effects = known_effects != self.count_effects(query);
-        progress.add_rows(rows);
+        if plan.source_kind == SourceKind::Pure {
+            self.load_cursor_source(frame, &plan, &mut progress)?;
+        }
         Ok(Some(SuspendedQuery { plan, progress }))
+    }
+
+    /// Runs the source for the first time.
+    fn load_cursor_source(
+        &mut self,
+        frame: &QueryFrame<'_>,
+        plan: &CursorPlan,
+        progress: &mut CursorProgress,
+    ) -> SqlResult<()> {
+        let runs_ahead = plan.source_kind == SourceKind::RunsAhead;
+        let before = runs_ahead.then(|| self.host.count_accesses());
+        let known_effects = self.count_effects(plan.has_effects);
+        let limit = progress.source_limit;
+        let rows = self.with_cursor_snapshot(progress, RowVisibility::Snapshot, |session| {
+            session.read_cursor_source(frame, plan, &plan.source, limit)
+        })?;
+        let effect_count = self.count_effects(plan.has_effects);
+        progress.is_loaded = true;
+        progress.is_truncated = limit == Some(rows.len());
+        progress.has_source_effects = known_effects != effect_count;
+        if progress.has_source_effects && (runs_ahead || plan.source_kind == SourceKind::Whole) {
+            progress.last_writing_row =
+                1 + rows.partition_point(|row| row.effect_count < effect_count);
+        }
+        if let Some(before) = before {
+            let after = self.host.count_accesses();
+            progress.early_accesses = Some(Arc::new(EarlyAccesses { before, after }));
+            progress.last_early_row = progress.last_writing_row.min(rows.len());
+            if !plan.locks.is_empty() && self.host.is_interactive() {
+                progress.last_writing_row = progress.last_writing_row.max(rows.len());
+            }
+        }
+        progress.add_rows(rows);
+        Ok(())
     }
 
     /// Runs `source`, which is that of `plan` or a narrowed copy, with the variables of `outer`.
@@ -225,6 +255,12 @@ impl SqlSession<'_> {
             frame.slots[plan.limit_slot] = SqlValue::Int(i64::try_from(limit).unwrap_or(i64::MAX));
         }
         let mut rows = Vec::new();
+        // A source that locks a row can also change it.
+        let visibility = if plan.source_kind == SourceKind::RunsAhead {
+            RowVisibility::Latest
+        } else {
+            RowVisibility::Snapshot
+        };
         let mut occurrences: BTreeMap<Vec<String>, usize> = BTreeMap::new();
         self.drain_plan(&mut frame, source, &mut |session, frame| {
             let mut row = SourceRow::default();
@@ -232,10 +268,11 @@ impl SqlSession<'_> {
                 row.values.push(session.eval(frame, value)?);
             }
             for call in &plan.locks {
-                let (key, version) = session.identify_locked_row(frame, call)?;
+                let (key, version) = session.identify_locked_row(frame, call, visibility)?;
                 row.identity.keys.push(key);
                 row.versions.push(version);
             }
+            row.effect_count = session.count_effects(plan.has_effects);
             let count = occurrences.entry(row.identity.keys.clone()).or_default();
             row.identity.occurrence = *count;
             *count += 1;
@@ -246,21 +283,42 @@ impl SqlSession<'_> {
         Ok(rows)
     }
 
-    /// Runs the source again, on the current data.
-    fn reread_cursor_source(
+    /// Runs `source` on the latest rows of its only table, without a limit.
+    fn read_latest_rows(
         &mut self,
         run: &FetchRun<'_>,
         source: &PlanNode,
-        limit: Option<usize>,
     ) -> SqlResult<Vec<SourceRow>> {
-        self.check_rereadable(run.progress)?;
-        self.host.begin_statement();
-        let rows = self.read_cursor_source(&run.frame, run.plan, source, limit);
-        self.host.end_statement();
-        rows
+        self.with_cursor_snapshot(run.progress, RowVisibility::Latest, |session| {
+            session.read_cursor_source(&run.frame, run.plan, source, None)
+        })
     }
 
-    fn check_rereadable(&self, progress: &CursorProgress) -> SqlResult<()> {
+    /// Calls `read` as a statement in the snapshot of the cursor's opening.
+    fn with_cursor_snapshot<T>(
+        &mut self,
+        progress: &CursorProgress,
+        visibility: RowVisibility,
+        read: impl FnOnce(&mut Self) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        self.check_readable(progress)?;
+        let outer_snapshot =
+            std::mem::replace(&mut self.temporary.snapshot, progress.temporary_snapshot);
+        self.host.begin_statement();
+        let rewound = self.host.rewind_statement(&progress.snapshot, visibility);
+        let result = rewound.and_then(|()| read(self));
+        self.host.end_statement();
+        self.temporary.snapshot = outer_snapshot;
+        result
+    }
+
+    fn check_readable(&self, progress: &CursorProgress) -> SqlResult<()> {
+        if progress.temporary_snapshot.is_none() {
+            refuse!(
+                "reading further rows of a cursor whose temporary table has changed",
+                "Change the table after the last fetch."
+            );
+        }
         if progress.has_source_effects {
             refuse!(
                 "fetching a changed row from a locking cursor whose subquery has side effects",
@@ -269,18 +327,19 @@ impl SqlSession<'_> {
         }
         if progress.role != self.current_role() {
             refuse!(
-                "fetching a changed row from a locking cursor that another role has opened",
+                "reading further rows of a cursor that another role has opened",
                 "Change the role after the last fetch."
             );
         }
         Ok(())
     }
 
-    /// The key and the current version of the row that `call` locks.
+    /// The key and the version of the row that `call` locks.
     fn identify_locked_row(
         &mut self,
         frame: &QueryFrame<'_>,
         call: &BoundExpr,
+        visibility: RowVisibility,
     ) -> SqlResult<(String, Option<RowVersion>)> {
         let arguments = [0, 1, 2].map(|at: usize| frame.peek(&call.operands[at]));
         // The key is null if an outer join has found no row.
@@ -290,7 +349,7 @@ impl SqlSession<'_> {
             return Ok((String::new(), None));
         };
         let version = match self.catalog.table(schema, name) {
-            Some(table) => self.host.read_row_version(table, key, &mut self.meter)?,
+            Some(table) => self.host.read_row_version(table, key, visibility, &mut self.meter)?,
             None => None,
         };
         Ok((key.to_string(), version))
@@ -308,6 +367,24 @@ impl SqlSession<'_> {
         self.meter.spend(1 + plan.slot_count / 4)?;
         let mut frame = create_frame(plan, variables, path);
         frame.restore(0..plan.slot_count, query.progress.slots.iter().cloned());
+        if count > 0 && !query.progress.is_loaded {
+            let settings = Arc::clone(&self.settings);
+            let temporary_time = self.temporary.now();
+            self.load_cursor_source(&frame, plan, &mut query.progress)?;
+            // The host cannot tell whether these are read between the fetches.
+            if query.progress.last_early_row > count
+                && (settings != self.settings || temporary_time != self.temporary.now())
+            {
+                refuse!(
+                    "changing settings or temporary tables in a nested part of a cursor's query",
+                    "Move the function call to the outermost SELECT, or into the loop."
+                );
+            }
+        } else if let Some(early) = &query.progress.early_accesses
+            && query.progress.next_row < query.progress.last_early_row
+        {
+            early.check_unobserved(&self.host.count_accesses())?;
+        }
         let mut run = FetchRun { plan, progress: &mut query.progress, frame, current_rows: None };
         let mut rows = Vec::new();
         let computed_bytes = self.meter.computed_bytes;
@@ -336,68 +413,46 @@ impl SqlSession<'_> {
 
     /// Reads beyond the limit of the source, to replace the rows that were skipped.
     fn extend_cursor_source(&mut self, run: &mut FetchRun<'_>) -> SqlResult<()> {
-        self.check_extendable(run)?;
-        run.progress.source_limit = run.progress.source_limit.map(|limit| limit.saturating_mul(2));
+        let limit = run.progress.source_limit.map(|it| it.saturating_mul(SOURCE_LIMIT_GROWTH));
         let mut rows =
-            self.reread_cursor_source(run, &run.plan.source, run.progress.source_limit)?;
+            self.with_cursor_snapshot(run.progress, RowVisibility::Snapshot, |session| {
+                session.read_cursor_source(&run.frame, run.plan, &run.plan.source, limit)
+            })?;
+        run.progress.source_limit = limit;
         run.progress.is_truncated = run.progress.source_limit == Some(rows.len());
         let known: BTreeSet<_> = run.progress.rows.iter().map(|row| &row.identity).collect();
         rows.retain(|row| !known.contains(&row.identity));
         drop(known);
-        let opened_at = run.progress.opened_at;
-        rows.retain(|row| !row.versions.iter().flatten().any(|it| it.is_after(opened_at)));
         run.progress.add_rows(rows);
         Ok(())
     }
 
-    /// Fails if other transactions can have changed which rows follow the known ones.
-    fn check_extendable(&mut self, run: &FetchRun<'_>) -> SqlResult<()> {
-        let plan = run.plan;
-        let since = run.progress.opened_at.revision;
-        let known: BTreeSet<&String> =
-            run.progress.rows.iter().flat_map(|row| &row.identity.keys).collect();
-        let mut checked_tables = BTreeSet::new();
-        for scan in plan.list_scans() {
-            let table = &scan.table;
-            // `SKIP LOCKED` passes over changed rows, as if their writers still held the locks.
-            let skips_changes =
-                plan.locks.iter().any(|call| scan.is_locked_by(call) && run.skips_locked(call));
-            if skips_changes
-                || table.is_system
-                || table.is_temporary
-                || !checked_tables.insert(table.definition.id)
-            {
-                continue;
-            }
-            match self.host.read_concurrent_writes(table, since, &mut self.meter)? {
-                ConcurrentWrites::Nothing => {}
-                ConcurrentWrites::Updated(keys)
-                    if plan.reads_single_rows() && keys.iter().all(|key| known.contains(key)) => {}
-                _ => return Err(report_concurrent_update()),
-            }
+    /// Fails if the changed or missing row that `call` locks can be under another primary key now.
+    fn check_keys_unchanged(&self, run: &FetchRun<'_>, call: &BoundExpr) -> SqlResult<()> {
+        let names = [0, 1].map(|at: usize| run.frame.peek(&call.operands[at]));
+        if let [Some(SqlValue::Text(schema)), Some(SqlValue::Text(name))] = names
+            && let Some(table) = self.catalog.table(schema, name)
+            && self.host.has_key_changes(table, &run.progress.snapshot)?
+        {
+            return Err(SqlError::concurrent_cursor_update());
         }
         Ok(())
     }
 
-    /// Fails if a changed or missing row can be under another primary key now.
-    fn check_keys_unchanged(&mut self, run: &mut FetchRun<'_>) -> SqlResult<()> {
-        let since = run.progress.traced_revision;
-        let revision = self.host.mark_snapshot().revision;
-        if revision == since {
+    /// Fails if the transaction has changed a row that was locked early. PostgreSQL would skip it.
+    fn check_locked_row(&mut self, run: &FetchRun<'_>) -> SqlResult<()> {
+        let [earlier @ .., row] = &run.progress.rows[..run.progress.next_row] else {
             return Ok(());
-        }
-        for call in &run.plan.locks {
-            let names = [0, 1].map(|at: usize| run.frame.peek(&call.operands[at]));
-            let [Some(SqlValue::Text(schema)), Some(SqlValue::Text(name))] = names else {
-                continue;
-            };
-            let Some(table) = self.catalog.table(schema, name) else { continue };
-            let writes = self.host.read_concurrent_writes(table, since, &mut self.meter)?;
-            if matches!(writes, ConcurrentWrites::Untraceable) {
-                return Err(report_concurrent_update());
+        };
+        for (at, call) in run.plan.locks.iter().enumerate() {
+            let (key, current) =
+                self.identify_locked_row(&run.frame, call, RowVisibility::Latest)?;
+            // One locked row can produce several result rows.
+            let is_repeated = earlier.last().is_some_and(|it| it.identity.keys[at] == key);
+            if !is_repeated && current != row.versions[at] {
+                return Err(SqlError::early_cursor_effects());
             }
         }
-        run.progress.traced_revision = revision;
         Ok(())
     }
 
@@ -435,6 +490,12 @@ impl SqlSession<'_> {
                     }
                     return Ok(false);
                 }
+                CursorStage::Branch { slot, side, stage_count } => {
+                    if run.frame.slots[*slot].int() != *side {
+                        next_stage += *stage_count;
+                    }
+                }
+                CursorStage::CheckLocked => self.check_locked_row(run)?,
                 CursorStage::Lock if is_locked => {}
                 CursorStage::Lock => match self.lock_cursor_row(run)? {
                     LockOutcome::Unchanged => {}
@@ -467,11 +528,12 @@ impl SqlSession<'_> {
         for (call, known) in plan.locks.iter().zip(&row.versions) {
             self.eval(&mut run.frame, call)?;
             let Some(known) = known else { continue };
-            let (key, current) = self.identify_locked_row(&run.frame, call)?;
+            let (key, current) =
+                self.identify_locked_row(&run.frame, call, RowVisibility::Latest)?;
             if current == Some(*known) {
                 continue;
             }
-            self.check_keys_unchanged(run)?;
+            self.check_keys_unchanged(run, call)?;
             match (*known, current) {
                 (
                     RowVersion::Committed { created_ms: before, .. },
@@ -486,7 +548,7 @@ impl SqlSession<'_> {
         }
         // PostgreSQL returns the old or the new version, depending on the lock that the writer had.
         if changed.iter().any(|(call, _)| run.is_key_share(call)) {
-            return Err(report_concurrent_update());
+            return Err(SqlError::concurrent_cursor_update());
         }
         if !plan.reads_single_rows() {
             for (call, key) in &changed {
@@ -494,7 +556,7 @@ impl SqlSession<'_> {
                     return Ok(LockOutcome::Skipped);
                 }
             }
-            return Err(report_concurrent_update());
+            return Err(SqlError::concurrent_cursor_update());
         }
         let values = self.recheck_cursor_row(run, &row.identity)?;
         let Some(values) = values else { return Ok(LockOutcome::Skipped) };
@@ -509,19 +571,18 @@ impl SqlSession<'_> {
         call: &BoundExpr,
         key: &str,
     ) -> SqlResult<bool> {
-        self.check_rereadable(run.progress)?;
         let Some(source) = run.plan.isolate_locked_table(call) else { return Ok(false) };
         let Some(lookup) = self.plan_row_lookup(source, key)? else { return Ok(false) };
         let mut frame = create_frame(run.plan, run.frame.variables, run.frame.path);
         let mut is_found = false;
-        self.host.begin_statement();
-        let scanned = self.drain_plan(&mut frame, &lookup, &mut |session, frame| {
-            let (found, _) = session.identify_locked_row(frame, call)?;
-            is_found |= found == key;
-            Ok(true)
-        });
-        self.host.end_statement();
-        scanned.map(|_| !is_found)
+        self.with_cursor_snapshot(run.progress, RowVisibility::Latest, |session| {
+            session.drain_plan(&mut frame, &lookup, &mut |session, frame| {
+                let (found, _) = session.identify_locked_row(frame, call, RowVisibility::Latest)?;
+                is_found |= found == key;
+                Ok(true)
+            })
+        })?;
+        Ok(!is_found)
     }
 
     /// The current values of a changed row, if it still meets the conditions. No limit applies,
@@ -535,13 +596,13 @@ impl SqlSession<'_> {
             if let [key] = identity.keys.as_slice()
                 && let Some(lookup) = self.plan_row_lookup(run.plan.source.clone(), key)?
             {
-                let rows = self.reread_cursor_source(run, &lookup, None)?;
+                let rows = self.read_latest_rows(run, &lookup)?;
                 return Ok(rows
                     .into_iter()
                     .find(|it| it.identity == *identity)
                     .map(|it| it.values));
             }
-            let rows = self.reread_cursor_source(run, &run.plan.source, None)?;
+            let rows = self.read_latest_rows(run, &run.plan.source)?;
             run.current_rows = Some(rows.into_iter().map(|it| (it.identity, it.values)).collect());
         }
         Ok(run.current_rows.as_mut().and_then(|current| current.remove(identity)))

@@ -321,7 +321,7 @@ impl SqlSession<'_> {
         let mut result =
             QueryResult { row_type: query.row_type.clone(), rows: Vec::new(), row_count: 0 };
         let mut last_writing_row = 0;
-        let mut known_writes = self.count_effects(query);
+        let mut known_writes = self.count_effects(query.has_effects);
         frame.rows_wanted = (1..usize::MAX).contains(&rows_max).then_some(rows_max);
         let reads_all = frame.rows_wanted.is_none();
         self.feed_sink(frame, plan, reads_all, &mut |session, frame| {
@@ -330,22 +330,22 @@ impl SqlSession<'_> {
             if query.returns_rows && result.rows.len() < rows_max {
                 result.rows.push(session.retain_row(row)?);
             }
-            if known_writes != session.count_effects(query) {
-                known_writes = session.count_effects(query);
+            if known_writes != session.count_effects(query.has_effects) {
+                known_writes = session.count_effects(query.has_effects);
                 last_writing_row = result.rows.len();
             }
             Ok(query.is_write || rows_max == 0 || result.rows.len() < rows_max)
         })?;
-        if known_writes != self.count_effects(query) {
+        if known_writes != self.count_effects(query.has_effects) {
             last_writing_row = result.rows.len() + 1;
         }
         Ok(ReadResult { result, last_writing_row })
     }
 
     /// Counts the written rows, including temporary ones, and the queued requests and messages.
-    /// If `query` has side effects, also counts changes of sequences, settings and advisory locks.
-    fn count_effects(&self, query: &BoundQuery) -> u64 {
-        let other_effects = if query.has_effects { self.effect_count } else { 0 };
+    /// If the query `has_effects`, also counts changes of sequences, settings and advisory locks.
+    fn count_effects(&self, has_effects: bool) -> u64 {
+        let other_effects = if has_effects { self.effect_count } else { 0 };
         other_effects + self.meter.written_rows() + self.temporary.now() as u64
     }
 

@@ -4,12 +4,13 @@
 //! catalog.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::QueryFrame;
 use super::cursor::{CursorProgress, SuspendedQuery};
 use crate::bind::cursor_plan::CursorPlan;
-use crate::plan::BoundQuery;
+use crate::plan::{BoundQuery, PlanNode};
 use crate::{QueryResult, SqlResult, SqlSession, sqlstate};
 
 /// What a plan must have in common with an earlier one to continue its progress.
@@ -32,6 +33,8 @@ struct SuspendedPortal {
     layout: PlanLayout,
     /// The search path when it was opened, unless that was the default.
     search_path: Option<Vec<String>>,
+    /// Identifies the rows that its temporary tables had when it was opened.
+    temporary_hash: u64,
     /// The number of the latest fetch.
     fetch_number: u64,
     /// The progress before that fetch, which runs again if it has to wait for a lock.
@@ -101,6 +104,18 @@ impl SqlSession<'_> {
         self.portal_fetch = Some(fetch);
     }
 
+    /// Hashes the temporary tables that `plan` reads. They keep no versions between statements.
+    fn hash_temporary_rows(&self, plan: &CursorPlan) -> SqlResult<u64> {
+        let mut hasher = DefaultHasher::new();
+        for table in &self.temporary.save()?.0 {
+            let mut scans = plan.list_nodes().into_iter().filter_map(PlanNode::as_scan);
+            if scans.any(|it| it.table.is_temporary && it.table.definition.name == table.name) {
+                table.rows.hash(&mut hasher);
+            }
+        }
+        Ok(hasher.finish())
+    }
+
     pub(super) fn fetch_from_portal(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -117,17 +132,29 @@ impl SqlSession<'_> {
         } else {
             fetch.resume(query)?
         };
+        let current_hash = self.hash_temporary_rows(&suspended.plan)?;
+        let temporary_hash =
+            fetch.portals.lock().get(&fetch.id).map_or(current_hash, |it| it.temporary_hash);
+        suspended.progress.temporary_snapshot =
+            (current_hash == temporary_hash).then_some(self.temporary.now());
         let before = suspended.progress.clone();
         let rows =
             self.fetch_suspended(&mut suspended, frame.variables, frame.path, fetch.row_count)?;
-        let after = suspended.progress;
+        let mut after = suspended.progress;
         if let Some(connection) = &mut self.connection {
+            connection.last_writing_row = std::mem::take(&mut after.last_writing_row);
             connection.is_suspended = !after.is_finished();
         }
         let layout = PlanLayout::new(&suspended.plan);
         let search_path = frame.path.map(<[String]>::to_vec);
-        let portal =
-            SuspendedPortal { layout, search_path, fetch_number: fetch.number, before, after };
+        let portal = SuspendedPortal {
+            layout,
+            search_path,
+            temporary_hash,
+            fetch_number: fetch.number,
+            before,
+            after,
+        };
         fetch.portals.lock().insert(fetch.id, portal);
         Ok(QueryResult { row_type: query.row_type.clone(), row_count: rows.len() as u64, rows })
     }

@@ -189,7 +189,7 @@ fn scan_index(
     (filter, coverage): (&Filter, FilterCoverage),
     documents_max: usize,
 ) -> Result<Option<BTreeSet<String>>, DecideError> {
-    let (revision, snapshot) = overlay.applied();
+    let (revision, snapshot) = overlay.applied_for_statement();
     let counts =
         state::index_counts(&|key| snapshot.get(META, key), target.id, index.definition.id)?;
     let Ok(scan) =

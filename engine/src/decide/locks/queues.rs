@@ -130,6 +130,8 @@ pub(super) struct LockState {
     pub(super) sequences: HashMap<LockTarget, Option<i64>>,
     /// The sequences that transactions have drawn from, until their documents are seen to match.
     pub(super) unstored_sequences: BTreeSet<DocKey>,
+    /// The last revision that has changed a primary key, by collection.
+    pub(super) key_changes: BTreeMap<u32, u64>,
     /// The counter behind the IDs of transactions, outbox requests and waiting commands.
     pub(super) last_number: u64,
 }

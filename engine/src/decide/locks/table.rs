@@ -56,6 +56,16 @@ impl LockTable {
         state.wake_connections();
     }
 
+    /// Records an update of a primary key. Stored versions do not show that rows have swapped keys.
+    pub(in crate::decide) fn record_key_change(&self, collection: u32, revision: u64) {
+        self.state().key_changes.insert(collection, revision);
+    }
+
+    /// The last revision of this epoch that has changed a primary key in `collection`, or 0.
+    pub(in crate::decide) fn find_key_change(&self, collection: u32) -> u64 {
+        self.state().key_changes.get(&collection).copied().unwrap_or(0)
+    }
+
     /// Returns a number that is unique in this epoch.
     pub(in crate::decide) fn allocate_number(&self) -> u64 {
         let mut state = self.state();

@@ -18,6 +18,7 @@ const RECORD_BYTES: usize = 256;
 pub(in crate::decide) struct OverlayCheckpoint {
     staged: IndexMap<DocKey, StagedDocument>,
     writes: Vec<LoggedWrite>,
+    log_generation: u64,
     loaded: HashMap<DocKey, PendingDocument>,
     loaded_tables: BTreeSet<u32>,
     loaded_bytes: usize,
@@ -50,6 +51,7 @@ impl Overlay {
         OverlayCheckpoint {
             staged: self.staged.clone(),
             writes: self.log.writes.clone(),
+            log_generation: self.log.generation,
             loaded: self.documents.clone(),
             loaded_tables: state.map(|it| it.loaded_tables.clone()).unwrap_or_default(),
             loaded_bytes: state.map_or(0, |it| it.loaded_bytes),
@@ -62,6 +64,7 @@ impl Overlay {
         self.log = WriteLog::default();
         self.log.is_started = true;
         self.log.writes = checkpoint.writes;
+        self.log.generation = checkpoint.log_generation;
         self.documents = checkpoint.loaded;
         if let Some(state) = &mut self.detached {
             state.loaded_tables = checkpoint.loaded_tables;

@@ -112,7 +112,9 @@ impl Overlay {
         for staged in self.staged.values_mut() {
             staged.last_write = None;
         }
+        let generation = self.log.generation + 1;
         self.log = WriteLog::default();
+        self.log.generation = generation;
         self.upgraded_bodies.clear();
         self.forget_changed_keys();
     }

@@ -165,13 +165,11 @@ impl Overlay {
         self.staged.contains_key(&DocRef(collection, id))
     }
 
-    /// How many documents the command had written before it first wrote this one.
-    pub(in crate::decide) fn find_staged_position(
-        &self,
-        collection: u32,
-        id: &str,
-    ) -> Option<usize> {
-        self.staged.get_index_of(&DocRef(collection, id))
+    /// Notes that the staged deletion of `id` is part of an update of its primary key.
+    pub(in crate::decide) fn mark_moved(&mut self, collection: u32, id: &str) {
+        if let Some(staged) = self.staged.get_mut(&DocRef(collection, id)) {
+            staged.is_moved = staged.base.is_some();
+        }
     }
 
     /// The documents that the command deletes from referenced collections.
@@ -232,6 +230,7 @@ impl Overlay {
         let (before, previous) = match entry {
             indexmap::map::Entry::Occupied(staged) => {
                 let staged = staged.into_mut();
+                staged.write_count += 1;
                 let previous = std::mem::replace(&mut staged.last_write, last_write);
                 (std::mem::replace(&mut staged.now, now), previous)
             }
@@ -241,7 +240,13 @@ impl Overlay {
                     self.staged_collections.push(collection);
                 }
                 let before = after.as_ref().and_then(|_| found.clone());
-                vacant.insert(StagedDocument { base: found, now, last_write });
+                vacant.insert(StagedDocument {
+                    base: found,
+                    now,
+                    last_write,
+                    write_count: 1,
+                    is_moved: false,
+                });
                 (before, None)
             }
         };

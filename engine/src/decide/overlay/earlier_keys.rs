@@ -27,6 +27,7 @@ const LISTING_GROWTH: usize = 4;
 pub(super) struct KeySpace {
     /// The position in the undo log at which the statement began.
     pub(super) statement_start: usize,
+    earlier_revision: Option<u64>,
     collection: u32,
     index: Option<u32>,
 }
@@ -80,8 +81,12 @@ impl Overlay {
             return list_latest(limit);
         }
         let statement_start = self.statement_start();
-        let space =
-            KeySpace { statement_start, collection, index: index.map(|it| it.definition.id) };
+        let space = KeySpace {
+            statement_start,
+            earlier_revision: self.earlier_revision(),
+            collection,
+            index: index.map(|it| it.definition.id),
+        };
         let mut cache = self.log.earlier_keys.borrow_mut();
         let earlier = cache.entry(space).or_default();
         self.add_earlier_keys(earlier, listing, meter)?;

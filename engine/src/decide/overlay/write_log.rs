@@ -5,11 +5,16 @@
 //! The log starts with the first statement or savepoint, so other commands do not pay for it.
 
 use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+
+use aerodb_sql::{AccessedObject, RowVisibility};
 
 use super::Overlay;
 use super::earlier_keys::EarlierKeyCache;
 use crate::base::hash_maps::DocRef;
+use crate::query::view::StateView;
 use crate::storage::error::Error;
+use crate::storage::state::keys;
 use crate::storage::state::record::DocumentRecord;
 
 /// The log of one command.
@@ -19,6 +24,10 @@ pub(super) struct WriteLog {
     pub(super) writes: Vec<LoggedWrite>,
     /// The position at which the current statement began.
     statement_start: usize,
+    /// The committed state that the current statement reads, if a cursor has kept an earlier one.
+    pub(super) earlier_view: Option<Arc<StateView>>,
+    /// How often DDL has discarded the log, which invalidates its positions.
+    pub(super) generation: u64,
     /// The lowest position that a rollback has returned to since the last call of
     /// [`Overlay::take_rollback_position`].
     rolled_back_to: Cell<Option<usize>>,
@@ -97,15 +106,42 @@ impl Overlay {
         collection: u32,
         id: &str,
     ) -> Result<Option<DocumentRecord>, Error> {
-        let Some(staged) = self.staged.get(&DocRef(collection, id)) else {
-            return self.read_decided(collection, id);
-        };
-        let mut writes =
-            std::iter::successors(staged.last_write, |at| self.log.writes[*at].previous);
-        Ok(match writes.find(|at| *at < self.log.statement_start) {
-            Some(at) => self.log.writes[at].after.clone(),
-            None => staged.base.clone(),
-        })
+        let staged = self.staged.get(&DocRef(collection, id));
+        if let Some(write) = staged.and_then(|it| self.find_visible_write(it.last_write)) {
+            return Ok(write.after.clone());
+        }
+        match (&self.log.earlier_view, staged) {
+            (Some(view), _) => {
+                let stored = view.read_stored_document(&keys::doc(collection, id.as_bytes()))?;
+                self.catalog().upgrade_record(collection, stored)
+            }
+            (None, Some(staged)) => Ok(staged.base.clone()),
+            (None, None) => self.read_decided(collection, id),
+        }
+    }
+
+    /// How many of the command's writes of the document are visible.
+    pub(in crate::decide) fn count_own_writes(
+        &self,
+        collection: u32,
+        id: &str,
+        visibility: RowVisibility,
+    ) -> usize {
+        let Some(staged) = self.staged.get(&DocRef(collection, id)) else { return 0 };
+        if visibility == RowVisibility::Latest {
+            return staged.write_count;
+        }
+        if self.find_visible_write(staged.last_write).is_none() {
+            return 0;
+        }
+        let writes = std::iter::successors(staged.last_write, |at| self.log.writes[*at].previous);
+        staged.write_count - writes.take_while(|at| *at >= self.log.statement_start).count()
+    }
+
+    /// Follows a document's writes back to the latest one before the current statement.
+    fn find_visible_write(&self, last_write: Option<usize>) -> Option<&LoggedWrite> {
+        let mut writes = std::iter::successors(last_write, |at| self.log.writes[*at].previous);
+        writes.find(|at| *at < self.log.statement_start).map(|at| &self.log.writes[at])
     }
 
     /// The writes between two positions, in order.
@@ -139,6 +175,10 @@ impl Overlay {
         for write in self.log.writes.drain(savepoint.writes..).rev() {
             let Some((key, staged)) = self.staged.get_index_mut(write.document) else { continue };
             (staged.now, staged.last_write) = (write.before, write.previous);
+            staged.write_count = staged.write_count.saturating_sub(1);
+            if let Some(accesses) = &mut self.sql.accesses {
+                accesses.add_write(AccessedObject::Table(key.0));
+            }
             let is_changed = || write.previous.is_some() || self.documents.contains_key(key);
             self.changed_keys.get_mut().invalidate(key.0, &key.1, is_changed);
         }

@@ -9,9 +9,9 @@ use std::sync::LazyLock;
 use aerodb_proto::{NewDocument, Refusal, RunSql};
 use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
-    CascadeAction, ErrorKind, HttpRequest, LockCall, LockMode, LockPolicy, RowOperation, ScanPage,
-    ScanRequest, SqlCaller, SqlError, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow,
-    TriggerMode, sqlstate,
+    AccessCounts, AccessedObject, CascadeAction, ErrorKind, HttpRequest, LockCall, LockMode,
+    LockPolicy, RetainedSnapshot, RowOperation, RowVisibility, ScanPage, ScanRequest, SqlCaller,
+    SqlError, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow, TriggerMode, sqlstate,
 };
 
 use super::constraints::ConstraintQueue;
@@ -25,13 +25,14 @@ use crate::catalog::policy::PolicySide;
 use crate::catalog::sql::{SQL_COLLECTION, SqlSchema, TableKind};
 use crate::decide::error::DecideError;
 use crate::decide::guard::PolicyGuard;
-use crate::decide::overlay::OverlaySavepoint;
+use crate::decide::overlay::{CursorSnapshot, OverlaySavepoint};
 use crate::decide::refusal;
 use crate::decide::target::TargetCollection;
 use crate::decide::writer::OverlayWriter;
 use crate::document::body;
 use crate::prepare::{SystemCollection, SystemWrite};
 use crate::query::sql::{self, NoticeLog, ScanError, population};
+use crate::query::view::StateView;
 use crate::storage::error::Error;
 use crate::storage::state::record::DocumentRecord;
 
@@ -85,6 +86,10 @@ impl From<ScanError> for HostError {
 pub(super) struct RunningStatement {
     /// The position in the overlay's undo log at which the enclosing statement began.
     outer_start: usize,
+    /// The committed state of the enclosing statement, unless that is the latest one.
+    outer_view: Option<std::sync::Arc<StateView>>,
+    /// What its scans return, if it reads for a cursor.
+    pub(super) cursor_rows: Option<RowVisibility>,
     /// The row being written is returned, so the caller must be allowed to read it.
     pub(super) is_row_returned: bool,
     /// The table that the statement writes without reading any of its columns.
@@ -523,6 +528,11 @@ impl SqlHost for OverlayHost<'_, '_> {
             sql::check_service_revocation(self.writer.overlay.catalog(), collection, select)?;
         }
         self.lock_for_scan(request);
+        if let Some(accesses) = &mut self.writer.overlay.sql.accesses
+            && self.statement.cursor_rows.is_none()
+        {
+            accesses.add_read(AccessedObject::Table(request.table.definition.id));
+        }
         self.attempt_read(meter, |host, meter| host.scan_rows(request, meter))
     }
 
@@ -618,6 +628,9 @@ impl SqlHost for OverlayHost<'_, '_> {
     ) -> SqlResult<()> {
         let table = self.schema.mapped(table)?;
         self.statement.constraints.write_count += 1;
+        if let Some(accesses) = &mut self.writer.overlay.sql.accesses {
+            accesses.add_write(AccessedObject::Table(table.table.definition.id));
+        }
         if let Some(row) = &mut self.statement.service_row {
             row.accept(table, new);
             return Ok(());
@@ -632,7 +645,9 @@ impl SqlHost for OverlayHost<'_, '_> {
 
     fn begin_statement(&mut self) {
         let outer_start = self.writer.overlay.begin_statement();
-        let mut statement = RunningStatement { outer_start, ..RunningStatement::default() };
+        let outer_view = self.writer.overlay.replace_earlier_view(None);
+        let mut statement =
+            RunningStatement { outer_start, outer_view, ..RunningStatement::default() };
         statement.constraints.is_replica = self.is_replica;
         self.outer_statements.push(std::mem::replace(&mut self.statement, statement));
     }
@@ -643,6 +658,7 @@ impl SqlHost for OverlayHost<'_, '_> {
 
     fn end_statement(&mut self) {
         self.writer.overlay.resume_statement(self.statement.outer_start);
+        self.writer.overlay.replace_earlier_view(self.statement.outer_view.take());
         self.statement = self.outer_statements.pop().unwrap_or_default();
     }
 
@@ -691,31 +707,44 @@ impl SqlHost for OverlayHost<'_, '_> {
     }
 
     fn lock(&mut self, call: LockCall<'_>) -> SqlResult<bool> {
-        self.attempt(|host| host.run_lock_call(call))
+        self.attempt(|host| Ok(host.run_lock_call(call)? && host.check_cursor_lock(call)?))
     }
 
     fn read_row_version(
         &mut self,
         table: &SqlTable,
         key: &str,
+        visibility: RowVisibility,
         meter: &mut SqlMeter,
     ) -> SqlResult<Option<aerodb_sql::RowVersion>> {
-        self.attempt(|host| host.find_row_version(table, key, meter))
+        self.attempt(|host| host.find_row_version(table, key, visibility, meter))
     }
 
-    fn mark_snapshot(&self) -> aerodb_sql::SnapshotMark {
+    fn snapshot_revision(&self) -> u64 {
         let overlay = &*self.writer.overlay;
-        let revision = if overlay.locks.is_transaction() { overlay.applied().0 } else { 0 };
-        aerodb_sql::SnapshotMark { revision, written_rows: overlay.staged_count() }
+        if overlay.locks.is_transaction() { overlay.applied().0 } else { 0 }
     }
 
-    fn read_concurrent_writes(
+    fn retain_snapshot(&self) -> RetainedSnapshot {
+        RetainedSnapshot::new(self.writer.overlay.retain_snapshot())
+    }
+
+    fn rewind_statement(
         &mut self,
-        table: &SqlTable,
-        revision: u64,
-        meter: &mut SqlMeter,
-    ) -> SqlResult<aerodb_sql::ConcurrentWrites> {
-        self.attempt(|host| host.find_concurrent_writes(table, revision, meter))
+        snapshot: &RetainedSnapshot,
+        visibility: RowVisibility,
+    ) -> SqlResult<()> {
+        self.statement.cursor_rows = Some(visibility);
+        self.writer.overlay.rewind_statement(snapshot.downcast::<CursorSnapshot>()?)
+    }
+
+    fn has_key_changes(&self, table: &SqlTable, since: &RetainedSnapshot) -> SqlResult<bool> {
+        let collection = self.schema.mapped(table)?.id();
+        Ok(self.writer.overlay.has_key_changes(collection, since.downcast::<CursorSnapshot>()?))
+    }
+
+    fn count_accesses(&mut self) -> AccessCounts {
+        self.writer.overlay.sql.accesses.get_or_insert_default().clone()
     }
 
     fn is_interactive(&self) -> bool {
@@ -747,10 +776,16 @@ impl SqlHost for OverlayHost<'_, '_> {
     }
 
     fn advance_sequence(&mut self, name: &str, restart: Option<(i64, bool)>) -> SqlResult<i64> {
+        if let Some(accesses) = &mut self.writer.overlay.sql.accesses {
+            accesses.add_write(AccessedObject::Sequence(name.to_owned()));
+        }
         self.attempt(|host| host.change_sequence(name, restart))
     }
 
     fn read_sequence(&mut self, name: &str) -> SqlResult<aerodb_sql::SequenceRow> {
+        if let Some(accesses) = &mut self.writer.overlay.sql.accesses {
+            accesses.add_read(AccessedObject::Sequence(name.to_owned()));
+        }
         self.attempt(|host| host.read_sequence_row(name))
     }
 

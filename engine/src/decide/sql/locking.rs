@@ -1,11 +1,9 @@
 //! Takes the locks that SQL asks for: `FOR UPDATE`, `LOCK TABLE` and advisory locks. Also locks the
 //! values that a constraint without a unique index, such as `EXCLUDE`, searches for.
 
-use std::hash::{DefaultHasher, Hasher};
-
 use aerodb_sql::{
-    LockCall, LockMode, LockPolicy, LockScope, RowVersion, ScanCondition, ScanOperator,
-    ScanRequest, SqlMeter, SqlTable, SqlValue,
+    LockCall, LockMode, LockPolicy, LockScope, RowVersion, RowVisibility, ScanCondition,
+    ScanOperator, ScanRequest, SqlError, SqlMeter, SqlTable, SqlValue,
 };
 
 use super::host::{HostError, OverlayHost};
@@ -78,31 +76,59 @@ impl OverlayHost<'_, '_> {
         taken.map_err(HostError::Request)
     }
 
+    /// Checks a lock inside the source of a cursor, which cannot test a changed row again. Returns
+    /// false if `SKIP LOCKED` passes over the row.
+    pub(super) fn check_cursor_lock(&self, call: LockCall<'_>) -> Result<bool, HostError> {
+        let (LockCall::ProbeRow(table, key, _) | LockCall::Row(table, key, ..)) = call else {
+            return Ok(true);
+        };
+        if self.statement.cursor_rows != Some(RowVisibility::Snapshot) {
+            return Ok(true);
+        }
+        let overlay = &*self.writer.overlay;
+        let name = &self.schema.mapped(table)?.collection;
+        let Some(collection) = overlay.catalog().get(name) else { return Ok(true) };
+        let is_own = overlay.is_staged(collection.id, key);
+        if !is_own && overlay.earlier_revision().is_none() {
+            return Ok(true);
+        }
+        let known = overlay.before_statement(collection.id, key)?.map(|it| it.body);
+        if known == overlay.document(collection.id, key)?.map(|it| it.body) {
+            Ok(true)
+        } else if matches!(call, LockCall::ProbeRow(..)) {
+            Ok(!is_own)
+        } else if is_own {
+            Err(SqlError::early_cursor_effects().into())
+        } else {
+            Err(SqlError::concurrent_cursor_update().into())
+        }
+    }
+
     pub(super) fn find_row_version(
         &self,
         table: &SqlTable,
         key: &str,
+        visibility: RowVisibility,
         meter: &mut SqlMeter,
     ) -> Result<Option<RowVersion>, HostError> {
         let overlay = &*self.writer.overlay;
         let name = &self.schema.mapped(table)?.collection;
         let Some(collection) = overlay.catalog().get(name) else { return Ok(None) };
-        let position = overlay.find_staged_position(collection.id, key);
+        meter.spend(1)?;
+        let write_count = overlay.count_own_writes(collection.id, key, visibility);
+        if write_count > 0 {
+            return Ok(Some(RowVersion::Uncommitted { write_count }));
+        }
         // A command never sees the writes of others, so it need not read the revision.
-        if position.is_none() && !overlay.locks.is_transaction() {
+        if !overlay.locks.is_transaction() {
             return Ok(Some(RowVersion::Committed { revision: 0, created_ms: 0 }));
         }
-        let Some(document) = overlay.document(collection.id, key)? else { return Ok(None) };
-        let Some(position) = position else {
-            return Ok(Some(RowVersion::Committed {
-                revision: document.revision,
-                created_ms: document.created_ms,
-            }));
+        let document = match visibility {
+            RowVisibility::Snapshot => overlay.before_statement(collection.id, key)?,
+            RowVisibility::Latest => overlay.document(collection.id, key)?,
         };
-        meter.count_read(document.body.len())?;
-        let mut hasher = DefaultHasher::new();
-        hasher.write(&document.body);
-        Ok(Some(RowVersion::Uncommitted { hash: hasher.finish(), position }))
+        Ok(document
+            .map(|it| RowVersion::Committed { revision: it.revision, created_ms: it.created_ms }))
     }
 
     /// Runs `LOCK TABLE`. In a transaction, the caller needs the `UPDATE` privilege, or another one

@@ -14,7 +14,6 @@
 mod assumed_callers;
 mod auth_role;
 mod changes;
-mod concurrent_writes;
 mod constraints;
 mod cron;
 mod decimal_keys;
@@ -96,6 +95,8 @@ pub(super) struct OverlaySql {
     pub(super) policy_messages: RefCell<PolicyMessages>,
     pub(super) native: native::NativeState,
     pub(super) deferred: DeferredChecks,
+    /// Kept once a cursor has run side effects ahead of its fetches.
+    pub(super) accesses: Option<aerodb_sql::AccessCounts>,
     /// The caller as SQL sees it.
     caller: OnceCell<SqlCaller>,
     /// The collections in which SQL inserted or updated rows, for their quotas.
@@ -251,6 +252,7 @@ fn with_host<'w, T>(
         // The panic may have skipped the code that restores these.
         writer.guard = guard;
         writer.overlay.resume_statement(statement_start);
+        writer.overlay.replace_earlier_view(None);
         writer.overlay.forget_changed_keys();
     }
     if let Err(DecideError::Failed(error)) = result {

@@ -17,7 +17,7 @@ use crate::decide::error::DecideError;
 use crate::decide::numbers::format_counter_id;
 use crate::decide::stored::parse_stored;
 use crate::decide::target::TargetCollection;
-use crate::query::sql;
+use crate::query::sql::{self, ScanSource};
 
 /// SQL steps for assigning an ID.
 const ID_STEPS: usize = 16;
@@ -139,9 +139,8 @@ impl OverlayHost<'_, '_> {
         let mut page = sql::scan_page(&self.statement_source(), table, request, scanned, meter)?;
         if widened.is_some() {
             for row in std::mem::take(&mut page.rows) {
-                if let Some(document) =
-                    self.writer.overlay.before_statement(table.id(), &row.key)?
-                    && self.test_access(&access, &document.body)?
+                if let Some(body) = self.statement_source().read_document(table.id(), &row.key)?
+                    && self.test_access(&access, &body)?
                 {
                     page.rows.push(row);
                 }

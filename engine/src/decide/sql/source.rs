@@ -4,6 +4,7 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use aerodb_sql::RowVisibility;
 use bytes::Bytes;
 
 use super::host::OverlayHost;
@@ -55,6 +56,9 @@ impl OverlayHost<'_, '_> {
 
     /// The state that the current statement reads.
     pub(super) fn statement_source(&self) -> OverlaySource<'_> {
+        if self.statement.cursor_rows == Some(RowVisibility::Latest) {
+            return self.source();
+        }
         OverlaySource {
             visibility: WriteVisibility::BeforeStatement(self.writer.meter),
             ..self.source()
@@ -80,6 +84,11 @@ impl ScanSource for OverlaySource<'_> {
     }
 
     fn applied(&self) -> (u64, Arc<dyn KvSnapshot>) {
+        if matches!(self.visibility, WriteVisibility::BeforeStatement(_))
+            && self.overlay.earlier_revision().is_some()
+        {
+            return self.overlay.applied_for_statement();
+        }
         self.applied.get_or_init(|| self.overlay.applied()).clone()
     }
 

@@ -252,6 +252,7 @@ impl OverlayHost<'_, '_> {
         }
         if let Some(old) = &row.old {
             self.writer.overlay.stage_document(target.id, &old.id, Some(old.record.clone()), None);
+            self.writer.overlay.mark_moved(target.id, &old.id);
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::ProgramRun;
 use crate::catalog::SearchPath;
+use crate::host::EarlyAccesses;
 use crate::run::cursor::SuspendedQuery;
 use crate::syntax::program::{LoopSource, RowCommand};
 use crate::{RowType, SqlError, SqlResult, SqlSession, SqlValue};
@@ -24,11 +25,13 @@ pub(super) struct OpenCursor {
     pub(super) position: i64,
     /// The memory that is counted for `rows`, `suspended` and `variables`.
     pub(super) held_bytes: usize,
-    /// The last row for which opening the cursor has written something, or 0.
+    /// The last row for which the cursor has written or locked ahead of its fetch, or 0.
     pub(super) last_writing_row: usize,
     /// The furthest row that has been fetched or passed over.
     reached_row: usize,
     suspended: Option<Box<SuspendedQuery>>,
+    /// Those of a write statement, which PostgreSQL runs only at the first fetch.
+    early_accesses: Option<Box<EarlyAccesses>>,
     /// The values that the variables of `suspended` had when the cursor opened.
     variables: Vec<SqlValue>,
 }
@@ -47,7 +50,7 @@ impl SqlError {
     /// The refusal of a cursor that ends before the rows for which its query has written.
     pub fn unfetched_writes() -> Self {
         Self::unsupported(
-            "ending a cursor or loop before the rows for which its query has changed data",
+            "ending a cursor or loop before the rows for which its query has written or locked",
             "Fetch all rows, add LIMIT, or call the function separately for each fetched row.",
         )
     }
@@ -61,8 +64,7 @@ impl ProgramRun<'_> {
 }
 
 impl SqlSession<'_> {
-    /// Reads the tables at once, so that the cursor does not see later writes. `source` is set for
-    /// the cursor of a loop.
+    /// Opens a cursor, which does not see later writes. `source` is set for that of a loop.
     pub(super) fn start_cursor(
         &mut self,
         run: &ProgramRun<'_>,
@@ -74,6 +76,7 @@ impl SqlSession<'_> {
         let mut suspended: Option<Box<SuspendedQuery>> = None;
         let mut variables = Vec::new();
         let mut last_writing_row = 0;
+        let mut accesses_before = None;
         let (result, ..) = self.run_command_with(
             &run.context(),
             command,
@@ -83,6 +86,9 @@ impl SqlSession<'_> {
                     refuse!("a cursor over several statements", "Execute them separately.");
                 }
                 session.with_query(context, id, |session, query, frame| {
+                    if query.is_write && source.is_none() {
+                        accesses_before = Some(session.host.count_accesses());
+                    }
                     let (read, rest) =
                         session.start_cursor_query(frame, query, first_fetch_rows)?;
                     if let Some(rest) = rest {
@@ -98,6 +104,8 @@ impl SqlSession<'_> {
         let suspended_bytes = suspended.as_ref().map_or(0, |it| it.progress.count_bytes());
         let held_bytes = row_bytes + suspended_bytes + SqlValue::count_bytes(&variables);
         self.meter.function_bytes += held_bytes;
+        let early_accesses = accesses_before
+            .map(|before| Box::new(EarlyAccesses { before, after: self.host.count_accesses() }));
         Ok(OpenCursor {
             row_type: result.row_type,
             rows: result.rows,
@@ -106,6 +114,7 @@ impl SqlSession<'_> {
             last_writing_row,
             reached_row: 0,
             suspended,
+            early_accesses,
             variables,
         })
     }
@@ -117,6 +126,11 @@ impl SqlSession<'_> {
         target: usize,
         path: SearchPath<'_>,
     ) -> SqlResult<()> {
+        if let Some(early) = &cursor.early_accesses
+            && cursor.reached_row == 0
+        {
+            early.check_unobserved(&self.host.count_accesses())?;
+        }
         if let Some(query) = &mut cursor.suspended
             && cursor.rows.len() < target
         {
@@ -132,6 +146,7 @@ impl SqlSession<'_> {
             let added_bytes = query.progress.count_bytes() + row_bytes.sum::<usize>();
             self.meter.function_bytes = self.meter.function_bytes + added_bytes - released_bytes;
             cursor.held_bytes = cursor.held_bytes + added_bytes - released_bytes;
+            cursor.last_writing_row += std::mem::take(&mut query.progress.last_writing_row);
             cursor.rows.extend(fetched?);
         }
         cursor.reached_row = cursor.reached_row.max(target);

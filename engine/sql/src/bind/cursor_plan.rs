@@ -255,7 +255,7 @@ struct PlanSplitter<'q> {
 
 /// Whether a stage always evaluates an expression, or only for some rows of the source.
 #[derive(Clone, Copy, PartialEq)]
-enum Evaluation {
+enum StageReachability {
     Always,
     Conditional,
 }
@@ -279,7 +279,11 @@ impl PlanSplitter<'_> {
     }
 
     /// Makes the source save the slots that `expr` reads, and its parts that need the snapshot.
-    fn save_inputs(&mut self, expr: &mut BoundExpr, mut evaluation: Evaluation) -> Option<()> {
+    fn save_inputs(
+        &mut self,
+        expr: &mut BoundExpr,
+        mut reachability: StageReachability,
+    ) -> Option<()> {
         if let Some(slot) = expr.as_slot()
             && !self.late_slots.contains(&slot)
         {
@@ -289,7 +293,7 @@ impl PlanSplitter<'_> {
             kind.is_volatile() || matches!(kind, ExprKind::Subject | ExprKind::Store(_))
         };
         // A conditional part could fail for a row that never reaches it.
-        if evaluation == Evaluation::Always
+        if reachability == StageReachability::Always
             && expr.any(&mut needs_statement)
             && !expr.any(&mut &is_fixed)
             && !self.must_wait(expr)
@@ -304,9 +308,9 @@ impl PlanSplitter<'_> {
         let can_skip =
             matches!(expr.kind, ExprKind::And | ExprKind::Or | ExprKind::Case | ExprKind::Coalesce);
         for operand in &mut expr.operands {
-            with_stack(|| self.save_inputs(operand, evaluation))?;
+            with_stack(|| self.save_inputs(operand, reachability))?;
             if can_skip {
-                evaluation = Evaluation::Conditional;
+                reachability = StageReachability::Conditional;
             }
         }
         Some(())
@@ -314,7 +318,7 @@ impl PlanSplitter<'_> {
 
     /// Takes `expr` out of the source, and leaves null in its place.
     fn take_expr(&mut self, expr: &mut BoundExpr) -> Option<BoundExpr> {
-        self.save_inputs(expr, Evaluation::Always)?;
+        self.save_inputs(expr, StageReachability::Always)?;
         let null = BoundExpr::constant(SqlValue::Null, expr.result.clone());
         Some(std::mem::replace(expr, null))
     }
@@ -443,7 +447,7 @@ impl PlanSplitter<'_> {
         }
         let mut slots = vec![*ordinal_slot];
         for call in calls {
-            self.save_inputs(&mut call.call, Evaluation::Always)?;
+            self.save_inputs(&mut call.call, StageReachability::Always)?;
             slots.extend(call.slots.clone());
         }
         self.late_slots.extend(&slots);
@@ -560,7 +564,7 @@ impl BoundQuery {
         splitter.split_root(&mut source)?;
         let mut outputs = self.outputs.clone();
         for output in &mut outputs {
-            splitter.save_inputs(output, Evaluation::Always)?;
+            splitter.save_inputs(output, StageReachability::Always)?;
         }
         if !splitter.plan.locks.is_empty() {
             splitter.add_lock_stage(&source)?;

@@ -88,6 +88,8 @@ pub struct SqlCatalog {
     /// The roles that can call a function such as `nextval`, by sequence and function name. A pair
     /// without an entry is open to every role.
     pub(crate) sequence_grantees: BTreeMap<(String, String), BTreeSet<String>>,
+    /// The pairs of a sequence and a function name that `service_role` cannot use.
+    pub(crate) service_sequence_denials: BTreeSet<(String, String)>,
 }
 
 /// The memory address of a program, the ID of the triggering table, and the memory address of the
@@ -258,6 +260,11 @@ impl SqlCatalog {
     pub fn restrict_sequence(&mut self, sequence: &str, function: &str, roles: &[String]) {
         let key = (sequence.to_owned(), function.to_owned());
         self.sequence_grantees.insert(key, roles.iter().cloned().collect());
+    }
+
+    /// Forbids `service_role` to call `function` on the sequence `schema.name`.
+    pub fn deny_sequence_to_service(&mut self, sequence: &str, function: &str) {
+        self.service_sequence_denials.insert((sequence.to_owned(), function.to_owned()));
     }
 
     /// Gives `role` exactly the privileges of `grantees`.

@@ -2,7 +2,8 @@
 //!
 //! Three cases differ from the ordinary grants on tables, views and sequences:
 //!
-//! - `service_role` needs no grant in `public` or on views, so its revocations are recorded.
+//! - `service_role` needs no grant in `public`, on views or on sequences, so its revocations are
+//!   recorded.
 //! - Privileges on functions are passed to the interpreter's catalog.
 //! - Of Supabase's built-in tables, only `storage.objects` and `realtime.messages` have grants.
 //!
@@ -26,8 +27,10 @@ use crate::syntax::names::ObjectKey;
 /// The maximum number of roles in one statement.
 const ROLES_MAX: usize = 64;
 const SERVICE_ROLE_WARNING: &str = "REVOKE from service_role is not enforced for \
-    columns, sequences and the schema public, or in SQL scripts and the native API; for tables, \
-    views and other schemas, it needs aerodb.postgres_rules";
+    columns, serial primary keys, future sequences and the schema public, or in SQL scripts and \
+    the native API; for tables, views, sequences and other schemas, it needs aerodb.postgres_rules";
+/// The internal roles that have every privilege wherever their grants are not stored.
+const PRIVILEGED_ROLES: [&str; 3] = ["postgres", "supabase_admin", AUTH_SERVICE_ROLE];
 const PRIVILEGES: [&str; 16] = [
     "all privileges",
     "all",
@@ -53,6 +56,8 @@ struct PrivilegeChange {
     /// The privileges on single columns, each with its column.
     columns: Vec<(&'static str, String)>,
     roles: Vec<String>,
+    /// The internal roles that the statement names, whose privileges are not stored.
+    omitted_roles: Vec<String>,
     is_granted: bool,
 }
 
@@ -80,7 +85,7 @@ impl PrivilegeChange {
         })?;
         let privileges = privileges.into_iter().flatten().collect();
         cursor.expect("on")?;
-        Ok(Self { privileges, columns, roles: Vec::new(), is_granted })
+        Ok(Self { privileges, columns, roles: Vec::new(), omitted_roles: Vec::new(), is_granted })
     }
 
     /// Reads the roles and the rest of the statement. Supabase's internal roles never run SQL and
@@ -91,10 +96,13 @@ impl PrivilegeChange {
         keeps_auth_role: bool,
     ) -> SqlResult<()> {
         cursor.expect(if self.is_granted { "to" } else { "from" })?;
-        self.roles = read_roles(cursor)?;
-        self.roles.retain(|role| {
-            !is_internal_role(role) || (keeps_auth_role && role == AUTH_SERVICE_ROLE)
-        });
+        for role in read_roles(cursor)? {
+            if !is_internal_role(&role) || (keeps_auth_role && role == AUTH_SERVICE_ROLE) {
+                self.roles.push(role);
+            } else {
+                self.omitted_roles.push(role);
+            }
+        }
         cursor.eat_any(&["with grant option", "cascade", "restrict"]);
         Ok(())
     }
@@ -239,6 +247,11 @@ impl DefinitionReader {
         if kind.ends_with("schema") {
             objects.iter().try_for_each(|(_, schema)| self.require_known_schema(schema))?;
         }
+        // Dumps grant Supabase's own objects to its internal roles, which needs no warning.
+        let are_schemas = kind.ends_with("schema");
+        if objects.iter().any(|key| is_app_schema(if are_schemas { &key.1 } else { &key.0 })) {
+            self.warn_of_omitted_roles(&change);
+        }
         match kind {
             "schema" => return self.change_schema_usage(&objects, &change),
             "all tables in schema" => {
@@ -374,10 +387,17 @@ impl DefinitionReader {
         is_named: impl Fn(&ObjectKey) -> bool,
     ) -> SqlResult<()> {
         let entries = change.list_sequence_grants();
+        let mut service_privileges = Vec::new();
+        if self.model.postgres_rules && change.roles.iter().any(|role| role == "service_role") {
+            service_privileges
+                .extend(SEQUENCE_PRIVILEGES.into_iter().filter(|it| change.includes(it)));
+        }
         let mut changed = 0;
         for (_, sequence) in self.model.sequences.iter_mut().filter(|(key, _)| is_named(key)) {
             sequence.change_grants(|grants| change.apply(grants, entries.iter().cloned()));
-            changed += entries.len();
+            let revoked = &mut sequence.service_revocations;
+            change_revocations(revoked, &service_privileges, change.is_granted);
+            changed += entries.len() + service_privileges.len();
         }
         if changed > 0 {
             self.warn_of_unenforced(change);
@@ -481,6 +501,15 @@ impl DefinitionReader {
         }
     }
 
+    fn warn_of_omitted_roles(&mut self, change: &PrivilegeChange) {
+        for role in &change.omitted_roles {
+            if change.is_granted && !PRIVILEGED_ROLES.contains(&role.as_str()) {
+                let message = format!("grants to the internal role {role} have no effect");
+                self.notify("warning", message);
+            }
+        }
+    }
+
     fn warn_of_unenforced(&mut self, change: &PrivilegeChange) {
         if !change.is_granted && !change.roles.is_empty() && !self.model.postgres_rules {
             let message = "REVOKE on sequences is not enforced without aerodb.postgres_rules";
@@ -536,7 +565,15 @@ impl DefinitionReader {
                 schemas.iter().try_for_each(|schema| self.require_known_schema(schema))?;
             } else {
                 // No other role creates objects.
-                applies = read_roles(cursor)?.iter().any(|role| role == "postgres");
+                let creators = read_roles(cursor)?;
+                applies = creators.iter().any(|role| role == "postgres");
+                for role in creators.iter().filter(|role| !is_internal_role(role)) {
+                    let message = format!(
+                        "default privileges FOR ROLE {role} have no effect; only postgres creates \
+                         objects"
+                    );
+                    self.notify("warning", message);
+                }
             }
         }
         let verb = cursor.eat_any(&["grant", "revoke"]);
@@ -551,6 +588,9 @@ impl DefinitionReader {
             && (!self.model.postgres_rules || kind == "sequences")
         {
             self.warn_of_service_role();
+        }
+        if applies && schemas.iter().any(|schema| is_app_schema(schema)) {
+            self.warn_of_omitted_roles(&change);
         }
         // Project files reset only the API's roles on each object. Defaults for another role would
         // add privileges whenever the files are applied.

@@ -1,6 +1,6 @@
 //! DDL for the publication `supabase_realtime`. With `aerodb.postgres_rules`, realtime sends
 //! clients only the changes of its tables. Other publications have no subscribers, and are not
-//! stored.
+//! stored, which a warning reports.
 
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
@@ -9,6 +9,9 @@ use crate::model::publications::{PUBLICATION, PUBLISHED_OPERATIONS, RealtimePubl
 use crate::model::{DefinitionModel, describe_key, report_missing_relation};
 use crate::rendering::quote_name;
 use crate::syntax::cursor::{StatementCursor, refuse};
+
+/// A publication that Supabase creates for its own use, and that its dumps contain.
+const MESSAGES_PUBLICATION: &str = "supabase_realtime_messages_publication";
 
 impl RealtimePublication {
     /// The `CREATE PUBLICATION` statement, or `None` if all options have their defaults.
@@ -38,8 +41,9 @@ impl DefinitionModel {
 
 impl DefinitionReader {
     pub(super) fn create_publication(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        if cursor.read_name()? != PUBLICATION {
-            cursor.take_until(&[]);
+        let name = cursor.read_name()?;
+        if name != PUBLICATION {
+            self.skip_publication(cursor, &name);
             return Ok(());
         }
         if cursor.eat("for all tables") {
@@ -51,12 +55,12 @@ impl DefinitionReader {
     }
 
     pub(super) fn alter_publication(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        let is_realtime = cursor.read_name()? == PUBLICATION;
+        let name = cursor.read_name()?;
         let Some(action) = cursor.eat_any(&["add", "set", "drop"]) else {
             return read_owner(cursor);
         };
-        if !is_realtime {
-            cursor.take_until(&[]);
+        if name != PUBLICATION {
+            self.skip_publication(cursor, &name);
             return Ok(());
         }
         if action != "add" && !self.model.postgres_rules {
@@ -81,6 +85,17 @@ impl DefinitionReader {
         }
         cursor.read_cascade();
         Ok(())
+    }
+
+    /// Skips the rest of a statement about an unsupported publication, and reports that.
+    fn skip_publication(&mut self, cursor: &mut StatementCursor<'_>, name: &str) {
+        cursor.take_until(&[]);
+        let level = if name == MESSAGES_PUBLICATION { "notice" } else { "warning" };
+        let message = format!(
+            "publication {name} is not stored and publishes nothing; only {PUBLICATION} is \
+             supported"
+        );
+        self.notify(level, message);
     }
 
     fn read_published_tables(

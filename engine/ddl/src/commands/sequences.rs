@@ -17,13 +17,20 @@ use crate::model::{
     AnnotationKind, DefinitionModel, ElementType, ModelSequence, ObjectName, ObjectPart,
     ValueSource, report_duplicate_relation, report_missing_relation,
 };
+use crate::rendering::render_type;
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
 use crate::syntax::names::ObjectKey;
 
 /// The maximum number of sequences in a cluster.
 const SEQUENCES_MAX: usize = 2_000;
-const DEFAULT_SEQUENCE: ModelSequence =
-    ModelSequence { start: 1, increment: 1, bounds: None, owner: None, grants: None };
+const DEFAULT_SEQUENCE: ModelSequence = ModelSequence {
+    start: 1,
+    increment: 1,
+    bounds: None,
+    owner: None,
+    grants: None,
+    service_revocations: Vec::new(),
+};
 
 /// The actions of `ALTER COLUMN` that change an identity.
 const IDENTITY_ACTIONS: [&str; 8] = [
@@ -188,6 +195,27 @@ impl DefinitionReader {
         Ok(key)
     }
 
+    /// Records the type of a `serial` column's sequence before the column's type changes. Only the
+    /// sequence of an identity column follows such a change.
+    pub(super) fn keep_serial_type(&mut self, table: &ObjectKey, name: &str) {
+        let column = self.model.tables.get(table).and_then(|table| table.find_column(name));
+        let Some(column) = column.filter(|it| it.column_type.is_integer()) else { return };
+        let type_name = render_type(&column.column_type);
+        let owner = Some((table.clone(), name.to_owned()));
+        let kind = AnnotationKind::SequenceType;
+        let mut serials = Vec::new();
+        for (key, _) in self.model.sequences.iter().filter(|(_, it)| it.owner == owner) {
+            let object = ObjectName::Relation(key.clone());
+            let stated = self.model.identities.find_annotation(&object, &ObjectPart::WHOLE, kind);
+            if matches!(stated, Some([])) && !self.is_identity_sequence(key) {
+                serials.push(key.clone());
+            }
+        }
+        for key in serials {
+            self.annotate(&key, ObjectPart::WHOLE, kind, vec![type_name.clone()]);
+        }
+    }
+
     /// Creates the sequence of an identity column, with the options of the sequence `original`.
     pub(super) fn copy_owned_sequence(
         &mut self,
@@ -198,7 +226,9 @@ impl DefinitionReader {
         let options = self.model.sequences.get(original).cloned().unwrap_or(DEFAULT_SEQUENCE);
         let owner = Some((table.clone(), column.to_owned()));
         let key = self.name_sequence(table, column);
-        self.add_sequence(key, ModelSequence { owner, grants: None, ..options })
+        let copy =
+            ModelSequence { owner, grants: None, service_revocations: Vec::new(), ..options };
+        self.add_sequence(key, copy)
     }
 
     /// Reads the options that can follow `AS IDENTITY`, and creates the sequence.

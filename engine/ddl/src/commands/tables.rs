@@ -595,6 +595,7 @@ impl DefinitionReader {
                     self.check_retype(key, &name)?;
                 }
                 self.forget_partition_comments(key, &name);
+                self.keep_serial_type(key, &name);
                 self.edit_column(key, &name)?.column_type = column_type;
                 self.edit_table(key, USE_COLLECTION_API)?.inexact_columns.remove(&name);
                 self.is_stale = true;

@@ -45,10 +45,16 @@ impl DefinitionModel {
                 if function != "select" {
                     grantees.push("scoped_key".to_owned());
                 }
+                let is_revoked = |privilege: &&str| {
+                    sequence.service_revocations.iter().any(|it| it == privilege)
+                };
+                let is_denied_to_service =
+                    privileges.iter().all(is_revoked) && grantees.iter().all(|it| it != "public");
                 records.push(SqlSequenceUsage {
                     sequence: format!("{}.{}", key.0, key.1),
                     function: function.to_owned(),
                     grantees,
+                    is_denied_to_service,
                 });
             }
         }

@@ -55,14 +55,16 @@ pub(super) fn describe_privileges(key: &ObjectKey, target: &str, grants: GrantSe
     object
 }
 
-/// The privileges on a table or view, without those that were `revoked` from `service_role`.
+/// The privileges on a relation, without those that were `revoked` from `service_role`. `keyword`
+/// is `table` or `sequence`.
 fn describe_relation_privileges(
+    keyword: &str,
     key: &ObjectKey,
     mut grants: GrantSet,
     revoked: &[String],
 ) -> SchemaObject {
     grants.retain(|(role, held)| role != SERVICE_ROLE || revoked.iter().all(|it| it != held));
-    let target = format!("table {}", quote_key(key));
+    let target = format!("{keyword} {}", quote_key(key));
     let mut object = describe_privileges(key, &target, grants);
     if !revoked.is_empty() {
         // This includes `TRUNCATE`, which the default privileges of the target may have granted.
@@ -109,7 +111,8 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
     for (key, table) in &model.tables {
         let mut grants = grant_to_service(if key.0 == "public" { &ROW_OPERATIONS } else { &[] });
         grants.extend(table.grants.iter().cloned());
-        let mut object = describe_relation_privileges(key, grants, &table.service_revocations);
+        let mut object =
+            describe_relation_privileges("table", key, grants, &table.service_revocations);
         object.create.extend(table.column_grants.render(key));
         revoke_from_custom_roles(&mut object, table.column_grants.list_holders().map(|it| &it.0));
         objects.push(object);
@@ -121,12 +124,13 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
             operation == "select" || view.is_invoker || is_replaced(model, key, operation)
         };
         grants.extend(list_view_grants(view).into_iter().filter(|(_, it)| is_safe(it)));
-        objects.push(describe_relation_privileges(key, grants, &view.service_revocations));
+        objects.push(describe_relation_privileges("table", key, grants, &view.service_revocations));
     }
     for (key, sequence) in &model.sequences {
         let mut grants = grant_to_service(&SEQUENCE_PRIVILEGES);
         grants.extend(sequence.grants.clone().unwrap_or_else(list_default_grants));
-        objects.push(describe_privileges(key, &format!("sequence {}", quote_key(key)), grants));
+        let revoked = &sequence.service_revocations;
+        objects.push(describe_relation_privileges("sequence", key, grants, revoked));
     }
     let messages = ("realtime".to_owned(), "messages".to_owned());
     for (role, operation) in list_channel_denials(model) {

@@ -165,6 +165,8 @@ pub(crate) struct ModelSequence {
     pub(crate) owner: Option<(ObjectKey, String)>,
     /// Pairs of a role and a privilege, unless they are Supabase's defaults.
     pub(crate) grants: Option<BTreeSet<(String, &'static str)>>,
+    /// The privileges that were revoked from `service_role` under PostgreSQL's rules, sorted.
+    pub(crate) service_revocations: Vec<String>,
 }
 
 pub(crate) type ModelTable = CopyOnWrite<TableDeclaration>;

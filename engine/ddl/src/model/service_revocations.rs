@@ -1,5 +1,5 @@
-//! Tracks the privileges revoked from `service_role`. That role can use all views, and all tables
-//! in `public`, without a grant, so the model records its revocations instead of its grants.
+//! Tracks the privileges revoked from `service_role`. That role can use all views and sequences,
+//! and all tables in `public`, without a grant, so the model records its revocations instead.
 
 use super::DefinitionModel;
 
@@ -23,8 +23,11 @@ impl DefinitionModel {
         let tables = self.tables.values_mut().filter(|it| !it.service_revocations.is_empty());
         let tables = tables.map(|table| &mut table.service_revocations);
         let views = self.views.values_mut().map(|view| &mut view.service_revocations);
+        let sequences = self.sequences.values_mut().map(|it| &mut it.service_revocations);
         let mut had_any = false;
-        for revoked in tables.chain(views).chain([&mut self.default_service_revocations]) {
+        for revoked in
+            tables.chain(views).chain(sequences).chain([&mut self.default_service_revocations])
+        {
             had_any |= !std::mem::take(revoked).is_empty();
         }
         had_any

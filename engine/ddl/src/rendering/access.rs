@@ -11,7 +11,10 @@ impl ModelSequence {
     /// because creating the sequence applies the default privileges.
     pub(crate) fn render_grants(&self, model: &DefinitionModel, key: &ObjectKey) -> Vec<String> {
         let grants = self.list_grants();
-        if self.grants.is_none() && model.list_sequence_defaults(&key.0) == grants {
+        if self.grants.is_none()
+            && self.service_revocations.is_empty()
+            && model.list_sequence_defaults(&key.0) == grants
+        {
             return Vec::new();
         }
         let name = quote_key(key);
@@ -20,6 +23,10 @@ impl ModelSequence {
         statements.extend(grants.iter().map(|(role, privilege)| {
             format!("grant {privilege} on sequence {name} to {}", quote_name(role))
         }));
+        if !self.service_revocations.is_empty() {
+            let revoked = self.service_revocations.join(", ");
+            statements.push(format!("revoke {revoked} on sequence {name} from service_role"));
+        }
         statements
     }
 }

@@ -486,6 +486,13 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
             "uses UTC",
         ),
         ("create extension pgsodium", "pgsodium is not installed"),
+        ("create publication audit for all tables", "publication audit is not stored"),
+        ("alter publication audit add table notes", "publication audit is not stored"),
+        ("grant select on notes to dashboard_user", "internal role dashboard_user"),
+        ("grant usage on schema public to authenticator", "internal role authenticator"),
+        ("alter default privileges grant all on tables to dashboard_user", "internal role"),
+        ("alter default privileges grant all on tables to editor", "for editor have no effect"),
+        ("alter default privileges for role editor grant all on tables to anon", "FOR ROLE editor"),
         (
             "create function peek() returns text language plpgsql as $$
              begin return (select min(name) from pgsodium.key); end $$",
@@ -500,6 +507,18 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
         let is_expected = |it: &SqlNotice| it.level == "warning" && it.message.contains(expected);
         assert!(notices.iter().any(is_expected), "{script}: {notices:?}");
     }
+}
+
+#[test]
+fn the_internal_statements_of_a_supabase_dump_get_no_warning() {
+    let script = "grant usage on schema public to postgres, supabase_auth_admin;
+        grant all on schema auth to dashboard_user;
+        grant all on table auth.users to dashboard_user;
+        alter default privileges for role supabase_auth_admin in schema auth
+          grant all on tables to dashboard_user;
+        create publication supabase_realtime_messages_publication";
+    let notices = try_plan(&StoredCatalog::default(), script).unwrap().notices;
+    assert!(notices.iter().all(|it| it.level != "warning"), "{notices:?}");
 }
 
 #[test]

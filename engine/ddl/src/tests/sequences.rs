@@ -21,6 +21,21 @@ fn a_sequence_keeps_its_maximum_unless_its_column_enforces_it() {
 }
 
 #[test]
+fn revocations_from_the_service_role_are_stored_from_level_10() {
+    for is_below_level_10 in [false, true] {
+        let mut stored = StoredCatalog { is_below_level_10, ..StoredCatalog::default() };
+        apply(&mut stored, crate::POSTGRES_RULES_ON);
+        let revoke = "revoke update on sequence public.s from service_role";
+        apply(&mut stored, &format!("create sequence s; {revoke}"));
+        assert_eq!(stored.definitions.source.contains(revoke), !is_below_level_10);
+        for usage in &stored.definitions.sequence_usage {
+            let is_denied = usage.function == "setval" && !is_below_level_10;
+            assert_eq!(usage.is_denied_to_service, is_denied, "{}", usage.function);
+        }
+    }
+}
+
+#[test]
 fn the_upgrade_lets_only_roles_with_select_read_a_sequence() {
     let list_readers = |definitions: &SqlDefinitions| -> Vec<String> {
         let records = definitions.sequence_usage.iter().filter(|it| it.function == "select");

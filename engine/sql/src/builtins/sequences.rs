@@ -60,10 +60,19 @@ impl SqlSession<'_> {
     }
 }
 
+/// Whether the current role is `service_role`, and cannot use this sequence and function.
+fn is_denied_to_service(session: &SqlSession<'_>, key: &(String, String)) -> bool {
+    session.catalog.service_sequence_denials.contains(key)
+        && !session.is_in_definer()
+        && session.host.is_service_request()
+}
+
 /// Returns `name` if the caller may call `function` on that sequence.
 fn authorize(session: &SqlSession<'_>, function: &str, name: String) -> SqlResult<String> {
     let key = (name, function.to_owned());
-    if session.catalog.sequence_grantees.get(&key).is_some_and(|it| !session.is_granted(it)) {
+    if session.catalog.sequence_grantees.get(&key).is_some_and(|it| !session.is_granted(it))
+        || is_denied_to_service(session, &key)
+    {
         bail!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for sequence {}", key.0);
     }
     Ok(key.0)
@@ -99,7 +108,11 @@ pub(crate) fn build_sequence_row_type() -> SqlResult<Arc<RowType>> {
 /// Whether the caller has `SELECT` on the sequence `name`. Without a list of grantees, as before
 /// the upgrade to feature level 10, only the owner has it.
 fn can_select(session: &SqlSession<'_>, name: &str) -> bool {
-    let grantees = session.catalog.sequence_grantees.get(&(name.to_owned(), "select".to_owned()));
+    let key = (name.to_owned(), "select".to_owned());
+    if is_denied_to_service(session, &key) {
+        return false;
+    }
+    let grantees = session.catalog.sequence_grantees.get(&key);
     session.has_owner_rights() || grantees.is_some_and(|it| session.is_granted(it))
 }
 

@@ -198,6 +198,9 @@ impl SqlSchema {
         }
         for usage in &definitions.sequence_usage {
             self.catalog.restrict_sequence(&usage.sequence, &usage.function, &usage.grantees);
+            if usage.is_denied_to_service {
+                self.catalog.deny_sequence_to_service(&usage.sequence, &usage.function);
+            }
         }
         for usage in &definitions.schemas {
             self.catalog.restrict_schema(&usage.schema, &usage.grantees);

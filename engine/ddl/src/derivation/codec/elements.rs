@@ -116,7 +116,9 @@ pub(super) fn encode_sequences(
     table: Option<&ObjectKey>,
 ) -> Vec<SqlSequenceDeclaration> {
     let mut records = Vec::new();
-    for (key, ModelSequence { start, increment, bounds, owner, grants }) in sequences {
+    for (key, sequence) in sequences {
+        let ModelSequence { start, increment, bounds, owner, grants, service_revocations } =
+            sequence;
         if owner.as_ref().map(|(owner, _)| owner) == table {
             records.push(SqlSequenceDeclaration {
                 name: Some(encode_name(key)),
@@ -126,6 +128,7 @@ pub(super) fn encode_sequences(
                 owner_column: owner.as_ref().map(|(_, column)| column.clone()).unwrap_or_default(),
                 has_own_grants: grants.is_some(),
                 grants: grants.as_ref().map(encode_grants).unwrap_or_default(),
+                service_revocations: service_revocations.clone(),
             });
         }
     }
@@ -146,6 +149,7 @@ pub(super) fn decode_sequences(
             owner_column,
             has_own_grants,
             grants,
+            service_revocations,
         } = record;
         let sequence = ModelSequence {
             start: *start,
@@ -153,6 +157,7 @@ pub(super) fn decode_sequences(
             bounds: *bounds,
             owner: table.map(|table| (table.clone(), owner_column.clone())),
             grants: if *has_own_grants { Some(decode_grants(grants)?) } else { None },
+            service_revocations: service_revocations.clone(),
         };
         sequences.insert(decode_name(name.as_ref())?, sequence);
     }

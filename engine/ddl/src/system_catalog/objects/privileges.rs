@@ -87,6 +87,7 @@ impl CatalogSnapshot {
         }
         if let Some(sequence) = self.model.sequences.get(key) {
             let mut grants = grant_all(&[OWNER, SERVICE_ROLE], &SEQUENCE_PRIVILEGES);
+            revoke_from_service(&mut grants, &sequence.service_revocations);
             grants.extend(sequence.grants.clone().unwrap_or_else(list_default_grants));
             return grants;
         }

@@ -98,8 +98,14 @@ impl CatalogSnapshot {
             let is_taken = |chosen: &str| self.model.sequences.contains_key(&qualify(chosen));
             let sequence = qualify(&choose_name(name, &column.name, "seq", is_taken));
             let owner = Some((key.clone(), column.name.clone()));
-            let options =
-                ModelSequence { start: 1, increment: 1, bounds: None, owner, grants: None };
+            let options = ModelSequence {
+                start: 1,
+                increment: 1,
+                bounds: None,
+                owner,
+                grants: None,
+                service_revocations: Vec::new(),
+            };
             self.model.sequences.insert(sequence.clone(), options);
             self.temporary_owners.insert(sequence.clone(), relation.owner.clone());
             column.source = match kind {

@@ -81,6 +81,8 @@ pub struct AccessOptions {
     pub has_no_default_grants: bool,
     /// The cluster follows PostgreSQL's rules.
     pub has_postgres_rules: bool,
+    /// The cluster makes even a deferrable primary key the document ID.
+    pub is_below_level_10: bool,
 }
 
 /// The definitions of a migration's source.
@@ -148,6 +150,7 @@ fn read_statements(
     };
     let model = DefinitionModel { postgres_rules: settings.fails_closed, ..DefinitionModel::new() };
     let mut lenient = LenientReader::new(DefinitionReader::new(model));
+    lenient.reader.is_below_level_10 = options.is_below_level_10;
     lenient.has_foreign_rows = true;
     lenient.start_statement(0);
     if settings.has_all_grants || settings.has_no_default_grants {

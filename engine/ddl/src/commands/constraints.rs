@@ -237,8 +237,7 @@ impl DefinitionReader {
         }
         // A primary key normally becomes the document ID. If it ignores case, has an unsuitable
         // name or can hold duplicates until the commit, a unique index enforces it instead.
-        let mut ahead = *cursor;
-        let is_deferrable = read_timing(&mut ahead)? != ConstraintTiming::Immediate;
+        let is_deferrable = is_primary && self.accept_key_deferral(cursor, key, &columns)?;
         let lacks_id_name = matches!(&columns[..], [only] if !is_id_name(only));
         if !is_primary || ignores_case || lacks_id_name || is_deferrable {
             let keys = columns.into_iter().map(|source| IndexKey { source, ..Default::default() });
@@ -258,6 +257,32 @@ impl DefinitionReader {
         table.primary_key = columns;
         table.primary_key_name.clone_from(&name);
         self.annotate_index(key, &name, clauses)
+    }
+
+    /// Returns whether the next clauses make a primary key deferrable. If the key must stay
+    /// immediate, skips them with a warning.
+    fn accept_key_deferral(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        columns: &[String],
+    ) -> SqlResult<bool> {
+        let mut ahead = *cursor;
+        if read_timing(&mut ahead)? == ConstraintTiming::Immediate {
+            return Ok(false);
+        }
+        let reason = if self.is_below_level_10 {
+            "below feature level 10"
+        } else if self.kept_keys.get(key).is_some_and(|kept| kept.as_slice() == columns) {
+            "while it is the document ID; drop and add it in a migration"
+        } else {
+            return Ok(true);
+        };
+        *cursor = ahead;
+        let table = describe_key(key);
+        let message = format!("the primary key of table {table} cannot be deferred {reason}");
+        self.notify("warning", message);
+        Ok(false)
     }
 
     /// Makes the columns of a new primary key `NOT NULL`. Fails if the table already has one.

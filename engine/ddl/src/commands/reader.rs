@@ -3,6 +3,7 @@
 //! methods for each kind of object.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aerodb_engine::sql::SqlSchema;
@@ -78,6 +79,11 @@ pub(crate) struct DefinitionReader {
     pub(crate) is_reading_files: bool,
     /// The statement is being expanded with `session_replication_role = replica`.
     pub(crate) is_replica: bool,
+    /// The cluster can have nodes that do not defer primary keys.
+    pub(crate) is_below_level_10: bool,
+    /// The columns of each stored primary key that stays the document ID even if a project file
+    /// declares it `DEFERRABLE`. Earlier releases ignored that clause.
+    pub(crate) kept_keys: BTreeMap<ObjectKey, Vec<String>>,
     /// The time zone of the session.
     pub(crate) zone: SessionZone,
     /// The command whose event trigger is running.
@@ -106,6 +112,8 @@ impl DefinitionReader {
             is_public_dropped: false,
             is_reading_files: false,
             is_replica: false,
+            is_below_level_10: false,
+            kept_keys: BTreeMap::new(),
             zone: SessionZone::default(),
             firing_command: None,
             copied_parts: Vec::new(),

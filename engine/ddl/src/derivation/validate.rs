@@ -18,7 +18,6 @@ use aerodb_sql::{
 
 use super::foreign_keys::is_service_key;
 use crate::model::names::{EXTENSIONS_SCHEMA, is_id_name, name_field};
-use crate::model::table_parts::ConstraintTiming;
 use crate::model::{
     DefinitionModel, ElementType, ModelColumn, ModelTable, ValueSource, describe_key, is_key,
     report_missing_relation,
@@ -147,7 +146,6 @@ pub(crate) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
     let functions = model.functions.iter().map(|function| &function.source);
     let mut code = functions.chain(model.views.values().map(|view| &view.query));
     let mut triggers = model.triggers.values().flatten().chain(&model.service_triggers);
-    let mut indexes = model.tables.values().flat_map(|table| &table.indexes);
     let what = if code.any(|source| CodeFacts::of_script(source).has(CodeFeature::Level10Syntax)) {
         "a function or view with newer syntax, such as MERGE or grouping sets,"
     } else if columns.any(|column| column.stored_form.is_some()) {
@@ -156,8 +154,6 @@ pub(crate) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
         "REVOKE on realtime.messages"
     } else if triggers.any(|trigger| trigger.state == TriggerState::Replica) {
         "ENABLE REPLICA"
-    } else if indexes.any(|it| it.is_primary && it.timing != ConstraintTiming::Immediate) {
-        "a deferrable primary key"
     } else if !model.file_revocations.is_empty() {
         "REVOKE on storage.objects"
     } else if model.tables.values().any(|table| table.collection.is_some()) {

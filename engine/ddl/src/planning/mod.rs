@@ -171,7 +171,7 @@ pub fn plan_files(
     stored: &StoredCatalog,
     files: &[SqlFile<'_>],
 ) -> Result<DefinitionPlan, DefinitionError> {
-    plan_earlier_files(stored, files, &CollectionOrigins::new())
+    plan_replacement(stored, files, None)
 }
 
 /// Like [`plan_files`], for reverting to earlier definitions. `origins` maps tables to the stored
@@ -182,6 +182,17 @@ pub fn plan_earlier_files(
     files: &[SqlFile<'_>],
     origins: &CollectionOrigins,
 ) -> Result<DefinitionPlan, DefinitionError> {
+    plan_replacement(stored, files, Some(origins))
+}
+
+/// Implements [`plan_earlier_files`] if there are `revert_origins`, and otherwise [`plan_files`].
+fn plan_replacement(
+    stored: &StoredCatalog,
+    files: &[SqlFile<'_>],
+    revert_origins: Option<&CollectionOrigins>,
+) -> Result<DefinitionPlan, DefinitionError> {
+    let no_origins = CollectionOrigins::new();
+    let origins = revert_origins.unwrap_or(&no_origins);
     run_guarded(|| {
         let old = StoredState::load(stored)?;
         let mut statements = load::order_statements(files)?;
@@ -193,6 +204,13 @@ pub fn plan_earlier_files(
         // Files that were written before the setting was turned on must not turn it off.
         reader.model.postgres_rules = old.model.postgres_rules;
         reader.earlier = Some(old.derivation.clone());
+        reader.is_below_level_10 = stored.is_below_level_10;
+        // A revert must restore each key exactly as it was.
+        if revert_origins.is_none() {
+            for (key, table) in &old.model.tables {
+                reader.kept_keys.insert(key.clone(), table.primary_key.clone());
+            }
+        }
         load::apply_files(&mut reader, &statements)
             .and_then(|_| {
                 reader.model.inherit_key_order(Some(&old.model));

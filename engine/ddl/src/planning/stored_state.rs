@@ -160,6 +160,7 @@ impl<'s> StoredState<'s> {
         reader.earlier = Some(self.derivation.clone());
         reader.compiled = Some(self.compiled.clone());
         reader.zone = self.stored.zone.clone();
+        reader.is_below_level_10 = self.stored.is_below_level_10;
         reader
     }
 }

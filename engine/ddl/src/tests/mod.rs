@@ -3,6 +3,7 @@
 mod alterations;
 mod channels;
 mod collection_names;
+mod deferrable_keys;
 mod dependencies;
 mod derivation;
 mod event_triggers;

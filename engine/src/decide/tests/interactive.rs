@@ -57,6 +57,7 @@ fn define_tables(leader: &mut TestLeader) {
     let mut parents = describe_table(&["n", "code"]);
     parents.deferrable.insert("by_code".to_owned(), proto::SqlDeferral::default());
     let mut bookings = describe_table(&["room", "n"]);
+    bookings.deferrable.insert("overlap".to_owned(), proto::SqlDeferral::default());
     bookings.triggers.push(OVERLAP_TRIGGER.to_owned());
     let tables = [("c", parents), ("bookings", bookings)].map(|(name, table)| {
         proto::ChangeSqlTable { collection: name.into(), table: Some(table), ..Default::default() }

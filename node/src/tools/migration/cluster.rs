@@ -178,9 +178,14 @@ fn schema_difference(here: Option<&Value>, there: Option<&Value>) -> String {
     }
 }
 
+/// The cluster's feature level, if it reports one.
+pub(super) async fn read_feature_level(client: &ClusterClient) -> Option<u64> {
+    read_json(client, "/cluster").await.ok()?["feature_level"].as_u64()
+}
+
 /// The note for a cluster that cannot store exact numbers yet.
 pub(super) async fn describe_rounding(client: &ClusterClient) -> Option<PlanNote> {
-    let level = read_json(client, "/cluster").await.ok()?["feature_level"].as_u64()?;
+    let level = read_feature_level(client).await?;
     let text = "below feature level 9, they are rounded to 64 bits, and large keys are refused";
     let note = PlanNote::new(NoteKind::Differs, "numbers", text);
     (level < u64::from(aerodb_proto::FEATURE_LEVEL_9))

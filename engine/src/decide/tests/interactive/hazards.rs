@@ -42,6 +42,21 @@ fn a_constraint_that_searches_its_table_locks_its_equal_columns() {
     );
 }
 
+/// Both searches of `a` find a conflict and are postponed, but their lock must stay.
+#[test]
+fn a_deferred_constraint_keeps_the_lock_of_its_first_search() {
+    let insert = "do $$ begin set constraints all deferred; insert into bookings values";
+    play(&format!(
+        "
+        a {insert} ('a', 1, 5), ('x', 1, 5); delete from bookings where id = 'x'; end $$
+        b {insert} ('b', 1, 6); set constraints all immediate; end $$ => waits
+        http {insert} ('h', 1, 4); end $$ => waits
+        a commit
+        b resume => error 23P01
+        http resume => error 23P01"
+    ));
+}
+
 #[test]
 fn a_statement_sees_what_the_previous_holder_of_its_lock_wrote() {
     for lock in ["1 from c where id = '1' for update", "pg_advisory_xact_lock(7)"] {

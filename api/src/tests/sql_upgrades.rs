@@ -453,18 +453,25 @@ async fn an_upgrade_builds_the_indexes_that_text_searches_need() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_project_diff_waits_for_the_upgrade_or_reports_it() {
     let api = TestApi::start().await;
-    api.run_sql("create table older (id text primary key)").await;
+    api.run_sql("create table older (id text primary key, n int)").await;
+    let index = r#"{"name":"extra","fields":["n"]}"#;
+    api.write(Method::POST, "/admin/collections/older/indexes", index).await;
     let files = api.get("/admin/project").await.json()["files"].clone();
     let body = json!({ "files": files, "secrets": {}, "sql": true }).to_string();
     let headers = [("content-type", "application/json")];
     let path = "/admin/project?dry_run=true&delete=true";
-    api.create("extra").await;
-    api.edit_record("older", remove_typed_records, Vec::new()).await;
+    let removal = aerodb_proto::DropIndex { collection: "older".into(), name: "extra".into() };
+    api.edit_record("older", remove_typed_records, vec![Change::DropIndex(removal)]).await;
 
     // No task upgrades the record yet, so the wait runs out.
     let response = api.send(Method::PUT, path, &headers, body.clone()).await;
     let problem = response.refused(503, "upgrade_unfinished");
     assert!(problem.to_string().contains("still running"), "{problem}");
+
+    // A change that builds no index on that table does not depend on the upgrade.
+    let other = json!({ "files": { "collections/other": {} }, "secrets": {} }).to_string();
+    let diff = api.send(Method::PUT, "/admin/project?dry_run=true", &headers, other).await.json();
+    assert!(diff["changes"].to_string().contains("collections/other"), "{diff}");
 
     // The task pauses before its first check, so this request has to wait for it.
     crate::routes::admin::start_sql_upgrades(&api.state);

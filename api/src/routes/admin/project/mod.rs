@@ -164,7 +164,7 @@ pub(super) async fn push(
         })?;
     // Otherwise the indexes that an upgrade is replacing would appear as the project's changes.
     super::sql::upgrade::wait_for_definitions(&state).await;
-    let is_upgrading = super::sql::upgrade::is_upgrading(&state);
+    let upgrading_tables = super::sql::upgrade::list_upgrading_tables(&state);
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     if !is_trial {
         // A push would reopen the tables that the migration has closed.
@@ -175,7 +175,8 @@ pub(super) async fn push(
     let (planning, pusher) = (state.clone(), caller.clone());
     let mut plan = state.fetching(move || Ok(wanted.plan(&planning, pusher, view))).await??;
     check(&plan, is_trial)?;
-    if is_upgrading && !plan.changes.is_empty() && !plan.catalog.is_empty() {
+    // Other pushes proceed, because they may repair an upgrade that keeps failing.
+    if plan.creates_index_on(&upgrading_tables) && !plan.changes_sql_files() {
         let detail = "the upgrade of the SQL definitions is still running, so the project cannot \
                       be compared yet: retry when the leader has logged sql_upgraded";
         return Err(Problem::new(Code::UpgradeUnfinished, detail));

@@ -106,6 +106,18 @@ pub(super) struct PushPlan {
     pub(super) mistakes: Vec<(String, String)>,
 }
 
+impl PushPlan {
+    pub(super) fn creates_index_on(&self, collections: &BTreeSet<String>) -> bool {
+        self.catalog.iter().any(|(_, change)| {
+            matches!(change, Change::CreateIndex(it) if collections.contains(&it.collection))
+        })
+    }
+
+    pub(super) fn changes_sql_files(&self) -> bool {
+        self.changes.iter().any(|change| matches!(change.file.split_once('/'), Some((SQL, _))))
+    }
+}
+
 /// The whole setup as files.
 pub(super) fn project_files(view: &StateView) -> Result<ProjectFiles, Problem> {
     let mut files = list_native_files(view)?;

@@ -13,6 +13,7 @@ mod steps;
 mod text_indexes;
 mod unique_keys;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,8 +44,17 @@ const WAIT_MAX: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Whether the upgrade of the stored definitions is in progress.
-pub(crate) fn is_upgrading(state: &ApiState) -> bool {
+fn is_upgrading(state: &ApiState) -> bool {
     has_outdated_records(state) && state.local().is_ok_and(|view| can_upgrade(&view))
+}
+
+/// The collections whose definitions a running upgrade has yet to replace.
+pub(crate) fn list_upgrading_tables(state: &ApiState) -> BTreeSet<String> {
+    if !is_upgrading(state) {
+        return BTreeSet::new();
+    }
+    let catalog = state.catalog();
+    catalog.iter().filter(|it| has_outdated_record(it)).map(|it| it.name.clone()).collect()
 }
 
 /// Waits briefly until the stored definitions are upgraded, if that is in progress.
@@ -89,9 +99,11 @@ fn has_outdated_records(state: &ApiState) -> bool {
     let catalog = state.catalog();
     let mut collections = catalog.iter();
     catalog.sql_definitions().is_some_and(are_definitions_outdated)
-        || collections.any(|found| {
-            found.sql_table.as_ref().is_some_and(|table| is_table_outdated(&found.name, table))
-        })
+        || collections.any(|found| has_outdated_record(found))
+}
+
+fn has_outdated_record(collection: &proto::Collection) -> bool {
+    collection.sql_table.as_ref().is_some_and(|table| is_table_outdated(&collection.name, table))
 }
 
 fn has_pending_checks(state: &ApiState) -> bool {

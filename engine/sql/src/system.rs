@@ -249,6 +249,9 @@ impl SqlSession<'_> {
         request: &ScanRequest<'_>,
     ) -> SqlResult<ScanPage> {
         let catalog = self.host.open_system_catalog()?;
+        if matches!(request.table.definition.name.as_str(), "pg_locks" | "pg_stat_activity") {
+            self.refuse_after_sleep("reading locks or sessions")?;
+        }
         self.late_reads.record_catalog();
         catalog.scan(request, &mut SystemContext { session: self, path: None })
     }
@@ -266,6 +269,9 @@ impl SqlSession<'_> {
             return Ok(temporary);
         }
         let catalog = self.host.open_system_catalog()?;
+        if matches!(name, "pg_blocking_pids" | "pg_cancel_backend" | "pg_terminate_backend") {
+            self.refuse_after_sleep(name)?;
+        }
         if name.starts_with("to_reg") {
             self.late_reads.record_catalog();
         }

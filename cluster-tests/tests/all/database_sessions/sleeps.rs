@@ -38,6 +38,50 @@ async fn check(sleeper: &Client, writer: &Client, script: &str, expected: &str) 
 }
 
 #[tokio::test]
+async fn polls_that_cannot_be_validated_are_refused_after_a_sleep() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let sleeper = login.connect(cluster.node(1)).await?;
+    let holder = login.connect(cluster.node(1)).await?;
+    expect(&holder, "create sequence tickets", OK).await?;
+    expect(&holder, "select pg_try_advisory_lock(1)", "t").await?;
+    expect(&holder, "begin; select id from test where id = 1 for update", "1").await?;
+    for poll in [
+        "perform pg_try_advisory_xact_lock(1)",
+        "perform id from test for update nowait",
+        "perform id from test for update skip locked",
+        "lock table test nowait",
+        "perform pid from pg_locks",
+        "perform pid from pg_stat_activity",
+        "perform pg_blocking_pids(1)",
+        "perform last_value from tickets",
+        "insert into test values (2, 0)",
+    ] {
+        let guarded = format!("begin {poll}; exception when others then null; end");
+        let early = format!("do $$ begin {guarded}; perform pg_sleep(0.01); end $$");
+        expect(&sleeper, &early, OK).await?;
+        let late = format!("do $$ begin perform pg_sleep(0.01); {guarded}; end $$");
+        expect(&sleeper, &late, "0A000").await?;
+    }
+
+    let give_up = "if not exists (select 1 from test where id = 3) then raise 'gave up'; end if";
+    for (isolation, action, expected) in [
+        ("read committed", give_up, "0A000"),
+        ("repeatable read", give_up, "P0001"),
+        ("repeatable read", "insert into test values (2, 0)", "0A000"),
+        ("read committed", "raise unique_violation", "23505"),
+        ("read committed", "assert pg_try_advisory_xact_lock(2)", OK),
+        ("read committed", "perform id from test where id = 2 for update nowait", OK),
+        ("read committed", "perform nextval('tickets')", OK),
+    ] {
+        expect(&sleeper, &format!("begin isolation level {isolation}"), OK).await?;
+        let block = format!("do $$ begin perform pg_sleep(0.01); {action}; end $$");
+        expect(&sleeper, &block, expected).await?;
+        expect(&sleeper, "rollback", OK).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_sleeping_statement_fails_only_if_it_misses_a_commit() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
     let sleeper = login.connect(cluster.node(1)).await?;

@@ -124,6 +124,7 @@ fn read_sequence(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> S
     if !can_select(context.session, &name) {
         bail!(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied for sequence {name}");
     }
+    context.session.refuse_after_sleep("reading a sequence")?;
     context.session.meter.count_read(name.len())?;
     let row = context.session.host.read_sequence(&name)?;
     // `log_cnt` counts the values that PostgreSQL has logged in advance. There are none here.

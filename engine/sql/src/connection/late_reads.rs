@@ -2,13 +2,14 @@
 //!
 //! A statement runs on one snapshot, and its connection waits afterwards. Under `READ COMMITTED`,
 //! its result is right only if no commit during that wait changes what a late read has seen.
+//! Whatever the connection cannot validate in this way, such as a busy lock, is refused.
 
 use std::collections::BTreeMap;
 
 use crate::wire::{pack_rows, unpack_rows};
 use crate::{
-    ScanCondition, ScanOperator, ScanRequest, ScanTest, SqlResult, SqlSession, SqlTable, SqlValue,
-    TableField,
+    ConnectionSettings, ErrorCause, ErrorKind, ScanCondition, ScanOperator, ScanRequest, ScanTest,
+    SqlError, SqlResult, SqlSession, SqlTable, SqlValue, TableField, sqlstate,
 };
 
 /// The size of one statement's records. Further reads count as reads of their whole table.
@@ -132,7 +133,75 @@ impl LateReadLog {
     }
 }
 
+/// Whether `error` violates a constraint that another transaction's commit could satisfy.
+fn is_row_conflict(error: &SqlError) -> bool {
+    error.cause != ErrorCause::Raised
+        && matches!(
+            error.code,
+            sqlstate::UNIQUE_VIOLATION
+                | sqlstate::EXCLUSION_VIOLATION
+                | sqlstate::FOREIGN_KEY_VIOLATION
+                | sqlstate::RESTRICT_VIOLATION
+        )
+}
+
+/// Whether the values that a statement has read can be the reason for `error`.
+fn can_depend_on_values(error: &SqlError) -> bool {
+    error.cause == ErrorCause::Raised
+        || matches!(
+            error.code.class(),
+            sqlstate::CARDINALITY_VIOLATION
+                | sqlstate::DATA_EXCEPTION
+                | sqlstate::INTEGRITY_CONSTRAINT_VIOLATION
+                | sqlstate::PLPGSQL_ERROR
+        )
+}
+
 impl SqlSession<'_> {
+    /// Refuses `action` if it follows a sleep, because it would see the state before that sleep.
+    pub(crate) fn refuse_after_sleep(&self, action: &str) -> SqlResult<()> {
+        if self.connection.is_some_and(|connection| connection.sleep_micros > 0) {
+            refuse!(
+                format!("{action} after pg_sleep in the same statement"),
+                "Poll from the client, and call pg_sleep in a statement of its own."
+            );
+        }
+        Ok(())
+    }
+
+    /// Fails if `error` is a constraint violation that could have ended during a sleep.
+    pub(crate) fn refuse_late_conflict(&self, error: &SqlError) -> SqlResult<()> {
+        if is_row_conflict(error) {
+            self.refuse_after_sleep("a constraint violation")?;
+        }
+        Ok(())
+    }
+
+    /// Replaces a statement's error if a commit during its sleeps could have prevented it. A failed
+    /// statement does not wait, so nothing validates its late reads.
+    pub fn replace_late_error(&self, error: SqlError) -> SqlError {
+        if error.kind != ErrorKind::Ordinary {
+            return error;
+        }
+        let checked = if self.can_miss_commits() && can_depend_on_values(&error) {
+            self.refuse_after_sleep("raising an error that follows a read")
+        } else {
+            self.refuse_late_conflict(&error)
+        };
+        let Err(mut refusal) = checked else { return error };
+        let code = error.code.as_str();
+        refusal.detail = Some(format!("Without waiting, it failed with {code}: {}", error.message));
+        refusal
+    }
+
+    /// Whether there are late reads that would each have taken a new snapshot.
+    fn can_miss_commits(&self) -> bool {
+        let settings = ConnectionSettings(self.settings.clone());
+        let isolation = settings.get("transaction_isolation");
+        !self.late_reads.reads.is_empty()
+            && !matches!(isolation, Some("repeatable read" | "serializable"))
+    }
+
     /// Records the scan of a stored table, if it is late.
     pub(crate) fn record_late_scan(&mut self, request: &ScanRequest<'_>) {
         if self.late_reads.slept_micros == 0 || request.cursor.is_some() {

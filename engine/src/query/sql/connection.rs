@@ -182,6 +182,7 @@ impl ConnectionStatement<'_> {
         host.open_savepoint();
         let mut session = SqlSession::new(self.schema.catalog(), &mut *host, limits);
         let result = self.run_in_session(&mut session, mode);
+        let result = result.map_err(|error| session.replace_late_error(error));
         // Keep possibly invalid SQL out of the query statistics. They redact literals, but a value
         // in such SQL can look like an identifier.
         if result.as_ref().is_err_and(|it| !matches!(it.kind, ErrorKind::Limit | ErrorKind::Host)) {

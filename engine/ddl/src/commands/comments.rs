@@ -11,7 +11,8 @@ use super::reader::DefinitionReader;
 use crate::derivation::validate::evaluate_constant;
 use crate::model::partitions::BOUNDS_CHECK;
 use crate::model::{
-    ModelIndex, ModelTable, ObjectName, ObjectPart, PartKind, report_missing_relation,
+    AnnotationKind, ModelIndex, ModelTable, ObjectName, ObjectPart, PartKind,
+    report_missing_relation,
 };
 use crate::syntax::cursor::{StatementCursor, exceed};
 use crate::syntax::names::ObjectKey;
@@ -32,18 +33,6 @@ fn is_built_on(index: &ModelIndex, column: &str) -> bool {
     index.list_columns().any(|name| name == column)
         || index.included.iter().any(|name| name == column)
         || expressions.chain(&index.condition).any(|it| reads_column(it, column))
-}
-
-/// The names of the indexes and constraints of `partition` that use a column of its `table`.
-fn list_column_users(table: &ModelTable, partition: &str, column: &str) -> Vec<String> {
-    let indexes = table.list_inherited_indexes(partition);
-    let indexes = indexes.iter().filter(|index| is_built_on(index, column)).map(|it| &it.name);
-    let checks = table
-        .checks
-        .iter()
-        .filter(|check| check.name != BOUNDS_CHECK && reads_column(&check.expression, column));
-    let keys = table.foreign_keys.iter().filter(|key| key.columns.iter().any(|it| it == column));
-    indexes.chain(checks.map(|it| &it.name)).chain(keys.map(|it| &it.name)).cloned().collect()
 }
 
 impl DefinitionReader {
@@ -233,6 +222,41 @@ impl DefinitionReader {
         Ok(model.list_parts(object, Some(compiled.catalog())).contains(part))
     }
 
+    /// The names of the indexes and constraints of `partition` that use a column of its `table`.
+    fn list_column_users(
+        &self,
+        table_key: &ObjectKey,
+        table: &ModelTable,
+        partition: &str,
+        column: &str,
+    ) -> Vec<String> {
+        // The `INCLUDE` columns of a constraint are an annotation of the table's index.
+        let object = ObjectName::Relation(table_key.clone());
+        let includes_column = |index: &ModelIndex| {
+            let part = ObjectPart::new(PartKind::Index, &index.name);
+            let included = self.model.identities.find_annotation(
+                &object,
+                &part,
+                AnnotationKind::IncludedColumns,
+            );
+            included.unwrap_or_default().iter().any(|name| name == column)
+        };
+        let originals = table.list_declared_indexes();
+        let copies = table.list_inherited_indexes(partition);
+        let indexes = originals
+            .iter()
+            .zip(&copies)
+            .filter(|(index, _)| is_built_on(index, column) || includes_column(index))
+            .map(|(_, copy)| &copy.name);
+        let checks = table
+            .checks
+            .iter()
+            .filter(|check| check.name != BOUNDS_CHECK && reads_column(&check.expression, column));
+        let keys =
+            table.foreign_keys.iter().filter(|key| key.columns.iter().any(|it| it == column));
+        indexes.chain(checks.map(|it| &it.name)).chain(keys.map(|it| &it.name)).cloned().collect()
+    }
+
     /// Changing the type of a column recreates the indexes and constraints that use it. PostgreSQL
     /// restores their comments, but not those of their copies in partitions.
     pub(super) fn forget_partition_comments(&mut self, retyped: &ObjectKey, column: &str) {
@@ -249,7 +273,7 @@ impl DefinitionReader {
                 });
                 let mut names: Vec<String> = referring.map(|it| it.name.clone()).collect();
                 if key == retyped {
-                    names.extend(list_column_users(table, &partition.1, column));
+                    names.extend(self.list_column_users(key, table, &partition.1, column));
                 }
                 let object = ObjectName::Relation(partition.clone());
                 recreated.extend(names.into_iter().map(|name| (object.clone(), name)));

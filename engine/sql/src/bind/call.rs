@@ -126,7 +126,7 @@ impl QueryBinder<'_> {
             && arguments.len() == 1
             && matches!(schema.as_deref(), None | Some("pg_catalog"))
         {
-            return Ok((self.bind_type_of(arguments.remove(0)), false));
+            return Ok((self.bind_type_of(&call.arguments[0], arguments.remove(0)), false));
         }
         if schema.is_none() && call.argument_names.is_empty() {
             match (name.as_str(), arguments.len()) {

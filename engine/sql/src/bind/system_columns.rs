@@ -6,6 +6,7 @@ use super::QueryBinder;
 use crate::builtins::find_overloads;
 use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::program::TRANSITION_TABLES;
+use crate::syntax::tree::SyntaxExpr;
 use crate::system::RELATION_OID_FUNCTION;
 use crate::{DOCUMENT_ID_COLUMN, IndexKind, SqlResult, SqlType, SqlValue, TableField};
 
@@ -49,6 +50,22 @@ impl QueryBinder<'_> {
             refuse!("comparing xmin with a transaction ID", "Store txid_current() in a column.");
         }
         Ok(())
+    }
+
+    /// The type that `written` has in PostgreSQL, if it was bound as a system column.
+    pub(super) fn find_system_type(
+        &self,
+        written: &SyntaxExpr,
+        bound: &BoundExpr,
+    ) -> Option<&'static str> {
+        let SyntaxExpr::Name(path, _) = written else { return None };
+        let is_marker = self.system_columns.iter().any(|(slot, _)| bound.as_slot() == Some(*slot));
+        match path.last()?.as_str() {
+            "ctid" if is_marker => Some("tid"),
+            "xmax" if is_marker => Some("xid"),
+            "xmin" if calls_built_in(bound, "pg_catalog.xmin") => Some("xid"),
+            _ => None,
+        }
     }
 
     /// Binds `path` if it is `TG_RELID` in a trigger function. That is not a variable, so that only

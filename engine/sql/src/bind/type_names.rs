@@ -101,8 +101,11 @@ pub(super) fn is_type_of(expr: &SyntaxExpr) -> bool {
 
 impl QueryBinder<'_> {
     /// Binds `pg_typeof(argument)` as a constant. A volatile argument is still evaluated.
-    pub(super) fn bind_type_of(&self, argument: BoundExpr) -> BoundExpr {
-        let name = self.print_declared(&argument.result, &argument.declared);
+    pub(super) fn bind_type_of(&self, written: &SyntaxExpr, argument: BoundExpr) -> BoundExpr {
+        let name = match self.find_system_type(written, &argument) {
+            Some(name) => name.to_owned(),
+            None => self.print_declared(&argument.result, &argument.declared),
+        };
         let name = BoundExpr::constant(SqlValue::text(name), SqlType::Text);
         if argument.is_volatile() {
             // `Let` evaluates its first operand and returns the second.

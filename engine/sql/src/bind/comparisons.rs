@@ -8,7 +8,7 @@ use super::name_order::truncate_literal;
 use crate::plan::{BoundExpr, ElementTest, ExprKind, NullHandling, ValueComparison};
 use crate::syntax::tree::{SubqueryKind, SyntaxExpr};
 use crate::value::types::TypeCategory;
-use crate::{RowType, SqlResult, SqlType, StructuredType, sqlstate};
+use crate::{RowType, SqlResult, SqlType, StructuredType, TextOrder, sqlstate};
 
 /// The type in which values of `a` and `b` are compared.
 fn find_comparison_type(a: &SqlType, b: &SqlType) -> Option<SqlType> {
@@ -197,24 +197,32 @@ impl QueryBinder<'_> {
     ) -> SqlResult<BoundExpr> {
         let mut left = self.bind_expr(left)?;
         let is_comparison = ValueComparison::from_symbol(symbol).is_some();
+        let is_inequality = matches!(symbol, "<" | "<=" | ">" | ">=");
+        let mut text_order = TextOrder::Database;
         let element_type;
         let is_lenient = self.is_lenient();
         // Returns the test for one element, and the types to which the two sides are cast.
-        let choose_test = |right: &BoundExpr, element: &SqlType| {
-            let Some(comparison) = choose_comparison(symbol, &left) else {
+        let choose_test = |left: &BoundExpr, right: &BoundExpr, element: &SqlType| {
+            let Some(comparison) = choose_comparison(symbol, left) else {
                 return super::operators::find_predicate(symbol, &left.result, element);
             };
             let common = match require_comparison_type(symbol, &left.result, element) {
                 Err(_) if is_lenient => SqlType::Text,
-                Ok(SqlType::Text) if ignores_padding(&left, right) => SqlType::PADDED,
+                Ok(SqlType::Text) if ignores_padding(left, right) => SqlType::PADDED,
                 other => other?,
             };
             Ok((ElementTest::Compare(comparison.for_type(&common)), [common.clone(), common]))
         };
         let (test, common, array) = if let SyntaxExpr::Subquery(SubqueryKind::Rows, query) = right {
             let mut subquery = self.bind_subquery(SubqueryKind::Rows, query)?;
+            if is_inequality {
+                let sides = self.share_name_type(vec![left, subquery.output])?;
+                let mut sides = self.encode_compared_names(sides)?;
+                left = sides.remove(0);
+                subquery.output = sides.remove(0);
+            }
             let (test, [left_type, common]) =
-                choose_test(&subquery.output, &subquery.output.result)?;
+                choose_test(&left, &subquery.output, &subquery.output.result)?;
             element_type = subquery.output.declared.truncating_type();
             subquery.output = convert(subquery.output, &common)?;
             // `= ANY (subquery)` is a membership test, which can look up one key (a probe) instead
@@ -228,6 +236,7 @@ impl QueryBinder<'_> {
         } else {
             let mut array = self.bind_expr(right)?;
             element_type = array.declared.truncating_type();
+            text_order = left.text_order().max(array.text_order());
             if is_comparison {
                 array = self.share_element_type(&left, array)?;
             }
@@ -237,6 +246,7 @@ impl QueryBinder<'_> {
                 array.result.element()
             };
             let (test, [left_type, common]) = choose_test(
+                &left,
                 &array,
                 element.ok_or_else(|| {
                     error!(
@@ -255,6 +265,13 @@ impl QueryBinder<'_> {
             self.infer_string_type(&left, element_type);
             left = truncate_literal(&left, target).unwrap_or(left);
         }
-        Ok(combine(ExprKind::Quantified { test, is_all }, vec![convert(left, &common)?, array]))
+        let left = convert(left, &common)?;
+        let operands =
+            if is_inequality && text_order == TextOrder::Bytes && common.base() == SqlType::Text {
+                vec![self.encode_name(left)?, self.encode_name(array)?]
+            } else {
+                vec![left, array]
+            };
+        Ok(combine(ExprKind::Quantified { test, is_all }, operands))
     }
 }

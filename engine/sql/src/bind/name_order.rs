@@ -105,12 +105,12 @@ pub(super) fn add_truncated_literals(operands: &mut Vec<BoundExpr>) {
     operands.extend(truncated);
 }
 
-/// Whether `call` is `min` or `max` of a `name`. These functions cast `"char"` to `text`.
-pub(super) fn is_extreme_name(call: &BoundExpr) -> bool {
+/// Whether `call` is `min`, `max` or `array_sort` of strings that are ordered as a `name` is.
+pub(super) fn orders_names(call: &BoundExpr) -> bool {
     let ExprKind::BuiltIn(function) = call.kind else { return false };
-    matches!(function.body, FunctionBody::Aggregate(AggregateKind::Extreme(_)))
-        && call.operands.iter().all(|it| it.result.base() == SqlType::Text)
-        && find_common_order(&call.operands) == TextOrder::Bytes
+    call.operands.first().is_some_and(|it| it.text_order() == TextOrder::Bytes)
+        && (matches!(function.body, FunctionBody::Aggregate(AggregateKind::Extreme(_)))
+            || find_overloads("array_sort").contains(function))
 }
 
 fn find_common_order(values: &[BoundExpr]) -> TextOrder {
@@ -160,11 +160,18 @@ impl QueryBinder<'_> {
         truncate_array_literal(array, target)
     }
 
+    /// Converts a string to `bytea`, or an array of strings to `bytea[]`.
     pub(super) fn encode_name(&mut self, name: BoundExpr) -> SqlResult<BoundExpr> {
+        if name.result.element().is_some() {
+            return self.call_built_in("aerodb_guards.encode_names", vec![name]);
+        }
         self.call_built_in("convert_to", vec![name, build_encoding()])
     }
 
     pub(super) fn decode_name(&mut self, bytes: BoundExpr) -> SqlResult<BoundExpr> {
+        if bytes.result.element().is_some() {
+            return self.call_built_in("aerodb_guards.decode_names", vec![bytes]);
+        }
         self.call_built_in("convert_from", vec![bytes, build_encoding()])
     }
 
@@ -190,6 +197,9 @@ impl QueryBinder<'_> {
             arguments.into_iter().map(|it| truncate_branch(it, &declared)).collect();
         let target = match (order, result.base()) {
             (TextOrder::Bytes, SqlType::Text) => StringType::Name,
+            (TextOrder::Bytes, SqlType::Array(element)) if *element == SqlType::Text => {
+                StringType::Name
+            }
             (TextOrder::Char, SqlType::Text) if declared.string_type == Some(StringType::Char) => {
                 StringType::Char
             }
@@ -230,9 +240,16 @@ impl QueryBinder<'_> {
         }
         let is_string =
             |it: &BoundExpr| matches!(it.result.base(), SqlType::Text | SqlType::Unknown);
+        let array_type = SqlType::Text.to_array();
+        let is_array =
+            |it: &BoundExpr| it.result == SqlType::Unknown || it.result.base() == array_type;
         let are_bytes = operands.iter().all(|it| is_byte(it) || it.result == SqlType::Unknown);
         let order = match find_common_order(&operands) {
             TextOrder::Bytes if operands.iter().all(is_string) => StringType::Name,
+            TextOrder::Bytes if operands.iter().all(is_array) => {
+                let arrays = operands.into_iter().map(|it| convert(it, &array_type));
+                return arrays.map(|array| self.encode_name(array?)).collect();
+            }
             // Beside `text`, a `"char"` is cast to `text` and compared by the collation.
             TextOrder::Char if are_bytes => StringType::Char,
             _ => return Ok(operands),

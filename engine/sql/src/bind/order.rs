@@ -17,7 +17,11 @@ type SortKeys = [(BoundExpr, SortDirection)];
 impl SortDirection {
     /// Adapts the direction to the type and the collation of `key`.
     pub(crate) fn for_key(self, key: &BoundExpr) -> Self {
-        let text_order = self.text_order.max(key.text_order());
+        let text_order = if TextOrder::varies_by_field(&key.result) {
+            TextOrder::Fields
+        } else {
+            self.text_order.max(key.text_order())
+        };
         Self { json_order: JsonOrder::of(&key.result), text_order, ..self }
     }
 }

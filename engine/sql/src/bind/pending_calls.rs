@@ -5,10 +5,10 @@
 //! a list of `QueryBinder::pending`. A list is `None` in a clause that forbids its kind of call.
 
 use super::QueryBinder;
-use super::name_order::is_extreme_name;
+use super::name_order::orders_names;
 use crate::plan::*;
 use crate::syntax::tree::CallSyntax;
-use crate::{SqlResult, SqlType, sqlstate};
+use crate::{SqlResult, sqlstate};
 
 impl QueryBinder<'_> {
     /// Binds a call in an expression. Aggregate, window and set-returning calls are computed by
@@ -23,15 +23,16 @@ impl QueryBinder<'_> {
         };
         bound.declared.collation = bound.derive_collation();
         let declared = bound.declared.clone();
+        // Names are ordered by their bytes, so the function is applied to `bytea` values.
+        let is_encoded = orders_names(&bound);
+        if is_encoded {
+            let encoded = self.encode_name(bound.operands.remove(0))?;
+            bound.result = encoded.result.clone();
+            bound.operands.insert(0, encoded);
+        }
         if let ExprKind::BuiltIn(function) = bound.kind
             && function.combines_rows()
         {
-            // `min` and `max` of the type `name` compare bytes, so they aggregate `bytea` values.
-            let is_encoded = is_extreme_name(&bound);
-            if is_encoded {
-                bound.operands = vec![self.encode_name(bound.operands.remove(0))?];
-                bound.result = SqlType::Bytea;
-            }
             let aggregate = self.describe_aggregate(call, function, bound)?;
             self.check_aggregate_inputs(call, &aggregate, windows_before, first_read)?;
             let output = self.add_pending_aggregate(call, aggregate)?;
@@ -49,6 +50,9 @@ impl QueryBinder<'_> {
                 "{} is not an aggregate or window function",
                 call.name
             );
+        }
+        if is_encoded {
+            return Ok(self.decode_name(bound)?.declared_as(declared));
         }
         if !returns_set {
             return Ok(bound);

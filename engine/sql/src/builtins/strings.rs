@@ -329,12 +329,39 @@ fn require_utf8(encoding: &SqlValue) -> SqlResult<()> {
     Ok(())
 }
 
+/// Converts a string, or each string of an array, to its bytes.
+fn encode_utf8(value: &SqlValue) -> SqlValue {
+    match value {
+        Null => Null,
+        Array(items) => value.with_items(items.iter().map(encode_utf8).collect()),
+        _ => Bytes(value.bytes().into()),
+    }
+}
+
+/// The inverse of [`encode_utf8`].
+fn decode_utf8(value: &SqlValue) -> SqlResult<SqlValue> {
+    match value {
+        Null => Ok(Null),
+        Array(items) => {
+            Ok(value.with_items(items.iter().map(decode_utf8).collect::<SqlResult<_>>()?))
+        }
+        _ => match str::from_utf8(value.bytes()) {
+            Ok(decoded) if !decoded.contains('\0') => Ok(SqlValue::text(decoded)),
+            _ => {
+                Err(error!(sqlstate::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for UTF8"))
+            }
+        },
+    }
+}
+
 /// Registers each function with its space-separated SQL names, its `;`-separated signatures and its
 /// body. In a body, `c` is the call context and `a` holds the arguments in signature order.
 pub(super) fn register(r: &mut FunctionRegistry) {
     // The binder converts to and from `name` and `"char"` with these.
     r.add("aerodb_guards.to_name", "T -> T", |_, a| Ok(crate::StringType::Name.truncate(&a[0])));
     r.add("aerodb_guards.to_byte", "T -> T", |_, a| Ok(crate::StringType::Char.truncate(&a[0])));
+    r.add("aerodb_guards.encode_names", "text[] -> bytea[]", |_, a| Ok(encode_utf8(&a[0])));
+    r.add("aerodb_guards.decode_names", "bytea[] -> text[]", |_, a| decode_utf8(&a[0]));
     r.add("aerodb_guards.byte_key", "text -> bytea", |_, a| {
         Ok(Bytes(vec![crate::value::declared::read_char_byte(a[0].str())].into()))
     });
@@ -545,9 +572,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     });
     r.add("convert_from", "bytea, text -> text", |_, a| {
         require_utf8(&a[1])?;
-        text(str::from_utf8(a[0].bytes()).ok().filter(|it| !it.contains('\0')).ok_or_else(
-            || error!(sqlstate::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for UTF8"),
-        )?)
+        decode_utf8(&a[0])
     });
 
     r.add("storage.foldername", "text -> text[]", |c, a| {

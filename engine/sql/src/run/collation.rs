@@ -10,7 +10,7 @@ use super::rows::compare_rows;
 use super::sort::MERGED_PARTS;
 use crate::limits::BYTES_PER_STEP;
 use crate::value::collation::estimate_collated_bytes;
-use crate::{JsonOrder, SortDirection, SqlResult, SqlSession, SqlValue};
+use crate::{JsonOrder, SortDirection, SqlResult, SqlSession, SqlValue, TextOrder};
 
 /// The leading bytes of a string that every comparison pays for.
 const PREPAID_BYTES_MAX: usize = 128;
@@ -106,7 +106,10 @@ impl SqlSession<'_> {
     ) -> SqlResult<RowCollator<'k>> {
         let mut steps = 0;
         let mut has_long_values = false;
-        for (at, direction) in keys.iter().filter(|key| key.1.text_order.is_linguistic()) {
+        for (at, direction) in keys {
+            if matches!(direction.text_order, TextOrder::Bytes | TextOrder::Char) {
+                continue;
+            }
             for value in rows.iter().filter_map(|row| row.as_ref().get(*at)) {
                 steps += count_prepaid_steps(value, direction.json_order);
                 has_long_values |= is_long(value);

@@ -29,7 +29,7 @@ pub(crate) fn compare_rows(
         if direction.text_order.is_linguistic() {
             left.collate_with(right, direction.json_order)
         } else {
-            direction.text_order.compare_bytes(left, right)
+            direction.text_order.compare(left, right, direction.json_order)
         }
     };
     keys.iter().map(compare).find(|ordering| ordering.is_ne()).unwrap_or(Ordering::Equal)

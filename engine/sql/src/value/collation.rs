@@ -165,7 +165,7 @@ impl SqlValue {
                     || other.is_multidimensional()
                     || self.lower_bound() != other.lower_bound() =>
             {
-                self.collate_arrays(other, json_order)
+                self.compare_arrays(other, &|a, b| a.collate_with(b, json_order))
             }
             (Self::Array(a), Self::Array(b)) | (Self::Row(_, a), Self::Row(_, b)) => {
                 Self::collate_lists(a, b, json_order)

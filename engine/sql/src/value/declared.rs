@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use crate::{RowType, SqlType, SqlValue};
+use crate::{JsonOrder, RowType, SqlType, SqlValue};
 
 /// The length of the type `name`.
 const NAME_BYTES_MAX: usize = 63;
@@ -31,6 +31,8 @@ pub enum TextOrder {
     Bytes,
     /// By a linguistic collation that a `COLLATE` clause names.
     Explicit,
+    /// By the order of each field. Only a sort key has this: a row with a field such as a `name`.
+    Fields,
 }
 
 impl TextOrder {
@@ -38,13 +40,52 @@ impl TextOrder {
         matches!(self, Self::Database | Self::Explicit)
     }
 
-    /// Compares strings, or arrays of them, in an order that is not linguistic.
-    pub(crate) fn compare_bytes(self, a: &SqlValue, b: &SqlValue) -> Ordering {
+    /// Whether `value_type` is a row, or an array of rows, with a field that is ordered by bytes.
+    pub(crate) fn varies_by_field(value_type: &SqlType) -> bool {
+        let SqlType::Row(row) = value_type.element().unwrap_or(value_type) else { return false };
+        row.declared.iter().any(|declared| Self::of_field(declared) != Self::Fields)
+            || row.fields.iter().any(|(_, field)| Self::varies_by_field(field))
+    }
+
+    /// The order within a field. It stays [`Self::Fields`] unless the field is ordered by bytes.
+    fn of_field(declared: &DeclaredType) -> Self {
+        if declared.string_type == Some(StringType::Char) {
+            Self::Char
+        } else if declared.effective_collation() == Self::Bytes {
+            Self::Bytes
+        } else {
+            Self::Fields
+        }
+    }
+
+    /// Compares two values whose strings have this order.
+    pub(crate) fn compare(self, a: &SqlValue, b: &SqlValue, json_order: JsonOrder) -> Ordering {
         match (self, a, b) {
+            (Self::Bytes, SqlValue::Text(_), SqlValue::Text(_)) => a.cmp(b),
             (Self::Char, SqlValue::Text(a), SqlValue::Text(b)) => {
                 read_char_byte(a).cmp(&read_char_byte(b))
             }
-            _ => a.cmp(b),
+            (Self::Fields, SqlValue::Row(a_type, _), SqlValue::Row(b_type, _)) => {
+                let a_fields = a.items().iter().zip(a_type.declared.iter().map(Self::of_field));
+                let b_fields = b.items().iter().zip(b_type.declared.iter().map(Self::of_field));
+                for ((a, a_order), (b, b_order)) in a_fields.zip(b_fields) {
+                    // PostgreSQL rejects fields of different collations. Sorting them apart keeps
+                    // the order total.
+                    let ordering = if a_order == b_order || a.is_null() || b.is_null() {
+                        a_order.compare(a, b, json_order)
+                    } else {
+                        a_order.cmp(&b_order)
+                    };
+                    if ordering.is_ne() {
+                        return ordering;
+                    }
+                }
+                a.items().len().cmp(&b.items().len())
+            }
+            (_, SqlValue::Array(_), SqlValue::Array(_)) => {
+                a.compare_arrays(b, &|a, b| self.compare(a, b, json_order))
+            }
+            _ => a.collate_with(b, json_order),
         }
     }
 }

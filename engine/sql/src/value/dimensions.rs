@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::SharedList;
-use crate::{JsonOrder, SqlResult, SqlValue, sqlstate};
+use crate::{SqlResult, SqlValue, sqlstate};
 
 /// The maximum number of dimensions of an array, as in PostgreSQL.
 const DIMENSIONS_MAX: usize = 6;
@@ -178,17 +178,22 @@ impl SqlValue {
     }
 
     /// Orders arrays of any dimensions by their elements, and then by their shape.
-    pub(super) fn collate_arrays(&self, other: &Self, json_order: JsonOrder) -> Ordering {
+    pub(super) fn compare_arrays(
+        &self,
+        other: &Self,
+        compare: &dyn Fn(&Self, &Self) -> Ordering,
+    ) -> Ordering {
         let describe_shape = |array: &Self| {
             let firsts: Vec<_> = array.list_bounds().iter().map(|range| *range.start()).collect();
             (firsts.len(), array.list_dimensions(), firsts)
         };
-        Self::collate_lists(
-            self.clone().flatten().items(),
-            other.clone().flatten().items(),
-            json_order,
-        )
-        .then_with(|| describe_shape(self).cmp(&describe_shape(other)))
+        let left = self.clone().flatten();
+        let right = other.clone().flatten();
+        let mut orderings = left.items().iter().zip(right.items()).map(|(a, b)| compare(a, b));
+        orderings
+            .find(|ordering| ordering.is_ne())
+            .unwrap_or(left.items().len().cmp(&right.items().len()))
+            .then_with(|| describe_shape(self).cmp(&describe_shape(other)))
     }
 
     /// Returns an error if this is an array with more than one dimension.

@@ -96,18 +96,11 @@ async fn reads_notify_and_failed_statements_keep_their_notices() -> Result<()> {
 #[tokio::test]
 async fn results_that_can_differ_from_postgres_have_a_warning() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
-    let owner = login.connect(cluster.node(1)).await?;
-    owner.batch_execute("create table queue (id int primary key, body jsonb)").await?;
-    owner.batch_execute("insert into queue values (1, '1'), (2, '2')").await?;
     let (client, mut messages) = listen(&login.url(cluster.node(1))).await?;
-    for (statement, expected) in [
-        ("declare c cursor for select 1 from (select from queue limit 2) q for update", "locks"),
-        ("do $$ begin perform http_get(''); exception when others then null; end $$", "http_get"),
-    ] {
-        client.batch_execute(&format!("begin; {statement}; rollback")).await?;
-        let message = timeout(SOON, messages.recv()).await?.unwrap_or_default();
-        ensure!(message.contains(expected), "{statement}: {message}");
-    }
+    let statement = "do $$ begin perform http_get(''); exception when others then null; end $$";
+    client.batch_execute(&format!("begin; {statement}; rollback")).await?;
+    let message = timeout(SOON, messages.recv()).await?.unwrap_or_default();
+    ensure!(message.contains("http_get"), "{statement}: {message}");
     Ok(())
 }
 

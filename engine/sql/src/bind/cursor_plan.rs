@@ -13,6 +13,9 @@ use crate::plan::{BoundExpr, BoundQuery, ConditionPlan, ExprKind, PlanNode, Scan
 use crate::syntax::tree::{JoinKind, SetOperator};
 use crate::{IndexKind, ScanOperator, SqlType, SqlValue, TableField};
 
+/// The most rows of `VALUES` that become stages. Each row passes the branches of all others.
+const VALUES_BRANCHES_MAX: usize = 256;
+
 /// One step of the work for a fetched row.
 pub(crate) enum CursorStage {
     /// Evaluates the expression into the slot.
@@ -24,7 +27,8 @@ pub(crate) enum CursorStage {
     Lock,
     /// Fails if a row that the source has locked has changed since.
     CheckLocked,
-    /// Skips the next stages, unless `slot` says that the row is from this side of a `UNION ALL`.
+    /// Skips the next stages, unless `slot` says that the row is from this side of a `UNION ALL`,
+    /// or has this position in `VALUES`.
     Branch {
         slot: usize,
         side: i64,
@@ -81,25 +85,18 @@ impl CursorPlan {
 
     /// The nodes of the source, including those of its subqueries.
     pub(crate) fn list_nodes(&self) -> Vec<&PlanNode> {
-        let mut listed = Vec::new();
-        let mut nodes = vec![&self.source];
-        let mut exprs: Vec<&BoundExpr> = self.saved.values().collect();
-        let mut visited = BTreeSet::new();
-        loop {
-            while let Some(expr) = exprs.pop() {
-                exprs.extend(&expr.operands);
-                if let ExprKind::Subquery(subquery) | ExprKind::Exists(subquery) = &expr.kind
-                    && visited.insert(subquery.0.buffer)
-                {
-                    nodes.push(&subquery.0.plan);
-                    exprs.push(&subquery.0.output);
-                }
-            }
-            let Some(node) = nodes.pop() else { return listed };
-            listed.push(node);
-            nodes.extend(node.list_inputs());
-            exprs.extend(node.list_exprs());
-        }
+        list_nested_nodes(vec![&self.source], self.saved.values().collect())
+    }
+
+    /// Whether none of `nodes` locks a row or has side effects.
+    fn are_pure(&self, nodes: Vec<&PlanNode>) -> bool {
+        let mut exprs = nodes.into_iter().flat_map(PlanNode::list_exprs);
+        !exprs.any(|it| it.locks_row() || self.can_have_effects(it))
+    }
+
+    /// Whether `count`, a `LIMIT` or `OFFSET`, can be evaluated before the first fetch.
+    fn can_evaluate_early(&self, count: &BoundExpr) -> bool {
+        !count.is_volatile() && self.are_pure(list_nested_nodes(Vec::new(), vec![count]))
     }
 
     fn can_have_effects(&self, expr: &BoundExpr) -> bool {
@@ -133,6 +130,30 @@ impl CursorPlan {
             }
         }
         None
+    }
+}
+
+/// Lists `nodes`, their inputs, and the nodes of all subqueries in them and in `exprs`.
+fn list_nested_nodes<'p>(
+    mut nodes: Vec<&'p PlanNode>,
+    mut exprs: Vec<&'p BoundExpr>,
+) -> Vec<&'p PlanNode> {
+    let mut listed = Vec::new();
+    let mut visited = BTreeSet::new();
+    loop {
+        while let Some(expr) = exprs.pop() {
+            exprs.extend(&expr.operands);
+            if let ExprKind::Subquery(subquery) | ExprKind::Exists(subquery) = &expr.kind
+                && visited.insert(subquery.0.buffer)
+            {
+                nodes.push(&subquery.0.plan);
+                exprs.push(&subquery.0.output);
+            }
+        }
+        let Some(node) = nodes.pop() else { return listed };
+        listed.push(node);
+        nodes.extend(node.list_inputs());
+        exprs.extend(node.list_exprs());
     }
 }
 
@@ -385,6 +406,12 @@ impl PlanSplitter<'_> {
                 return self.plan.stages.is_empty().then_some(());
             }
             PlanNode::Expand { .. } => self.split_calls(node)?,
+            PlanNode::Values(rows, base)
+                if rows.len() <= VALUES_BRANCHES_MAX
+                    && rows.iter().flatten().any(|it| self.has_effects(it)) =>
+            {
+                *base = self.split_values(rows, *base)?;
+            }
             PlanNode::SetOperation {
                 operator: SetOperator::Union,
                 is_all: true,
@@ -438,6 +465,23 @@ impl PlanSplitter<'_> {
         Some(())
     }
 
+    /// Replaces each of `rows` by its position, and returns the slot for that. A branch of stages
+    /// computes the row's values into the slots from `base` on.
+    fn split_values(&mut self, rows: &mut [Vec<BoundExpr>], base: usize) -> Option<usize> {
+        let slot = self.allocate_slot();
+        self.plan.saved.insert(slot, BoundExpr::slot(slot, SqlType::Int4));
+        for (side, row) in (0..).zip(rows) {
+            self.plan.stages.push(CursorStage::Branch { slot, side, stage_count: row.len() });
+            let position = BoundExpr::constant(SqlValue::Int(side), SqlType::Int4);
+            for (target, mut value) in (base..).zip(std::mem::replace(row, vec![position])) {
+                self.save_inputs(&mut value, StageReachability::Conditional)?;
+                self.plan.stages.push(CursorStage::Assign(target, value));
+                self.late_slots.insert(target);
+            }
+        }
+        Some(slot)
+    }
+
     /// Splits a [`PlanNode::Expand`].
     fn split_calls(&mut self, node: &mut PlanNode) -> Option<()> {
         let PlanNode::Expand { input, calls, ordinal_slot } = node else { return None };
@@ -471,7 +515,10 @@ impl PlanSplitter<'_> {
             PlanNode::With(_, input) => with_stack(|| self.split_root(input)),
             PlanNode::Limit { input, limit, offset, ties }
                 if ties.is_empty()
-                    && !limit.iter().chain(offset.iter()).any(|it| it.is_volatile()) =>
+                    && limit
+                        .iter()
+                        .chain(offset.iter())
+                        .all(|it| self.plan.can_evaluate_early(it)) =>
             {
                 let own_limit = BoundExpr::slot(self.plan.limit_slot, SqlType::Int8);
                 self.plan.limit = limit.replace(Box::new(own_limit));
@@ -575,8 +622,7 @@ impl BoundQuery {
             return None;
         }
         let mut plan = CursorPlan { source, outputs, ..splitter.plan };
-        let exprs: Vec<_> = plan.list_nodes().into_iter().flat_map(PlanNode::list_exprs).collect();
-        let is_pure = !exprs.into_iter().any(|it| it.locks_row() || plan.can_have_effects(it));
+        let is_pure = plan.are_pure(plan.list_nodes());
         if !is_pure {
             plan.source_kind = SourceKind::Deferred;
         }

@@ -11,7 +11,7 @@ use crate::builtins::{BuiltInFunction, FunctionRegistry};
 use crate::catalog::{SearchPath, expand_search_path};
 use crate::syntax::tree::QualifiedName;
 pub use crate::temporary_tables::listing::{
-    CatalogVersion, LISTED_TEMPORARY_SCHEMA, TemporaryRelation,
+    CatalogVersion, IndexOptions, LISTED_TEMPORARY_SCHEMA, TemporaryRelation,
 };
 pub use crate::temporary_tables::serials::SerialKind;
 use crate::wire::{WireColumn, WireType};
@@ -143,12 +143,16 @@ impl SystemContext<'_, '_> {
     }
 
     /// The size in bytes of a table. It reveals rows that policies hide, so clients cannot read it.
+    /// For a temporary table, `id` is its OID.
     pub fn measure_table(&self, id: u32) -> SqlResult<u64> {
         if self.source_access() == SourceAccess::Denied {
             bail!(
                 crate::sqlstate::INSUFFICIENT_PRIVILEGE,
                 "permission denied for the size of a table"
             );
+        }
+        if let Some(bytes) = self.session.temporary.measure_table(id)? {
+            return Ok(bytes);
         }
         self.session.host.measure_table(id)
     }

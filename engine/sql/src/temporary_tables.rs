@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use self::listing::ExtendedCatalog;
+use self::listing::{ExtendedCatalog, IndexOptions};
 use self::saved::{CommitAction, SavedTable};
 use self::serials::{SerialColumn, SerialCounters};
 use crate::plan::{BoundQuery, ScanPlan};
@@ -42,8 +42,8 @@ pub(crate) type SerialColumns = BTreeMap<usize, SerialColumn>;
 #[derive(Clone)]
 pub(crate) struct TableProperties {
     pub(crate) serials: SerialColumns,
-    /// The names of the indexes that belong to no constraint.
-    pub(crate) standalone_indexes: BTreeSet<String>,
+    /// The indexes that belong to no constraint, by name.
+    pub(crate) standalone_indexes: BTreeMap<String, IndexOptions>,
     pub(crate) on_commit: CommitAction,
     /// The role that has created it.
     pub(crate) owner: String,

@@ -238,7 +238,7 @@ impl<'a> BodyWalker<'a> {
                 catalog.extend_temporary(&mut definition, added, self.path)?;
                 definition
             }
-            TableCommand::Index { table, key } => {
+            TableCommand::Index { table, key, .. } => {
                 let Some(table) = catalog.find_temporary(&self.temporary_tables, table, self.path)
                 else {
                     return Ok(());

@@ -3,7 +3,7 @@
 //! These statements run inside functions, which cannot change the catalog. A temporary table is
 //! changed by removing it from the session and creating it again with a new definition.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::QueryContext;
@@ -73,7 +73,7 @@ impl SqlSession<'_> {
                 };
                 self.extend_temporary(&table, added, context.path)?;
             }
-            TableCommand::Index { table, key } => {
+            TableCommand::Index { table, key, options } => {
                 let Some(table) = self.find_temporary(table, context.path)? else {
                     return Ok(None);
                 };
@@ -86,7 +86,12 @@ impl SqlSession<'_> {
                 let indexed = self.compile_temporary(definition)?;
                 let rows = self.temporary.copy_rows(&table, &mut self.meter)?;
                 let mut properties = self.remove_temporary(&table)?;
-                properties.standalone_indexes.extend(key.name.clone());
+                if let Some(name) = &key.name {
+                    properties
+                        .standalone_indexes
+                        .entry(name.clone())
+                        .or_insert_with(|| options.clone());
+                }
                 self.temporary.create(indexed, rows, properties, &mut self.meter)?;
             }
             TableCommand::Drop { tables, is_optional } => {
@@ -177,7 +182,7 @@ impl SqlSession<'_> {
         let table = self.compile_temporary(definition)?;
         let properties = TableProperties {
             serials: create_serials(&table, syntax, &mut self.temporary.counters)?,
-            standalone_indexes: BTreeSet::new(),
+            standalone_indexes: BTreeMap::new(),
             on_commit: syntax.on_commit,
             owner: self.current_role().to_owned(),
         };

@@ -7,7 +7,7 @@ use super::program::QueryId;
 use super::rewrite::write_tokens;
 use super::tokens::TokenCursor;
 use super::tree::{QualifiedName, TypeSyntax};
-use crate::system::SerialKind;
+use crate::system::{IndexOptions, SerialKind};
 use crate::{ColumnSource, CommitAction, IndexKind, SqlResult, SqlType};
 
 /// The words that end the expression of `DEFAULT`.
@@ -25,6 +25,7 @@ pub(crate) enum TableCommand {
     Index {
         table: QualifiedName,
         key: KeySyntax,
+        options: IndexOptions,
     },
     Drop {
         tables: Vec<QualifiedName>,
@@ -158,14 +159,15 @@ fn read_index(cursor: &mut TokenCursor<'_>) -> SqlResult<TableCommand> {
     let name = if cursor.is_at("on") { None } else { Some(cursor.read_name()?) };
     cursor.expect("on")?;
     let table = cursor.read_qualified()?;
-    cursor.eat_any(&["using btree", "using hash"]);
+    let is_hash = cursor.eat_any(&["using btree", "using hash"]) == Some("using hash");
+    let mut options = IndexOptions { is_hash, descending: Vec::new() };
     let columns = cursor.read_group(|cursor| {
         let column = cursor.read_name();
-        cursor.eat_any(&["asc", "desc"]);
+        options.descending.push(cursor.eat_any(&["asc", "desc"]) == Some("desc"));
         column
     })?;
     let name = name.or_else(|| Some(format!("{}_{}_idx", table.name, columns.join("_"))));
-    Ok(TableCommand::Index { table, key: KeySyntax { name, columns, kind } })
+    Ok(TableCommand::Index { table, key: KeySyntax { name, columns, kind }, options })
 }
 
 fn read_creation(

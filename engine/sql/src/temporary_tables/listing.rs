@@ -1,13 +1,14 @@
 //! Describes the temporary tables of a session to the system catalog, and caches the catalog that
 //! lists them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::TableRows;
 use super::serials::SerialKind;
+use super::{TableRows, TemporaryTables};
 use crate::system::SystemCatalog;
-use crate::{SqlResult, SqlSession, SqlTable};
+use crate::wire::unpack_rows;
+use crate::{SqlResult, SqlSession, SqlTable, SqlValue};
 
 /// The name of `pg_temp` in the system catalog. No session sees the tables of another one.
 pub const LISTED_TEMPORARY_SCHEMA: &str = "pg_temp_1";
@@ -15,6 +16,15 @@ pub const LISTED_TEMPORARY_SCHEMA: &str = "pg_temp_1";
 const TEMPORARY_OID_COUNT: u32 = 1 << 28;
 /// A table's row type and array type have the OIDs that follow its own.
 const OIDS_PER_TABLE: u32 = 4;
+
+/// The clauses of `CREATE INDEX` on a temporary table that only the system catalog needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IndexOptions {
+    /// `USING hash`.
+    pub is_hash: bool,
+    /// Whether each key has `DESC`.
+    pub descending: Vec<bool>,
+}
 
 /// A temporary table as the system catalog sees it.
 pub struct TemporaryRelation {
@@ -26,8 +36,8 @@ pub struct TemporaryRelation {
     pub owner: String,
     /// The columns that a counter fills, by position.
     pub serials: BTreeMap<usize, SerialKind>,
-    /// The names of the indexes that belong to no constraint.
-    pub standalone_indexes: BTreeSet<String>,
+    /// The indexes that belong to no constraint, by name.
+    pub standalone_indexes: BTreeMap<String, IndexOptions>,
 }
 
 /// Identifies a system catalog. Only its clones are the same version.
@@ -65,6 +75,28 @@ fn describe_relation(rows: &TableRows) -> TemporaryRelation {
         owner: properties.owner.clone(),
         serials: properties.serials.iter().map(|(at, serial)| (*at, serial.kind)).collect(),
         standalone_indexes: properties.standalone_indexes.clone(),
+    }
+}
+
+impl TemporaryTables {
+    /// The size in memory of the current rows of the table `oid`, if it is one of these. A lost row
+    /// counts as a row of nulls.
+    pub(crate) fn measure_table(&self, oid: u32) -> SqlResult<Option<u64>> {
+        let Some(rows) = self.tables.iter().find(|it| derive_temporary_oid(&it.table) == oid)
+        else {
+            return Ok(None);
+        };
+        let lost_rows = rows.unloaded.as_ref().map_or(rows.lost_rows, |saved| saved.lost_rows);
+        let mut bytes = lost_rows * rows.table.width() * size_of::<SqlValue>();
+        for row in rows.list_current() {
+            bytes += SqlValue::count_bytes(&row.values);
+        }
+        if let Some(saved) = &rows.unloaded {
+            for row in unpack_rows(&saved.rows)? {
+                bytes += SqlValue::count_bytes(&row);
+            }
+        }
+        Ok(Some(bytes as u64))
     }
 }
 

@@ -3,12 +3,13 @@
 //! The first row has the owner, and a record of nulls that carries the names and types of the
 //! columns. Each later row has one constraint, expression or counter ID, and starts with its tag.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
+use super::listing::IndexOptions;
 use super::saved::SavedTable;
 use super::serials::{SerialColumn, SerialKind};
 use super::{SerialColumns, TableProperties};
-use crate::SqlValue::{self, Int, Text};
+use crate::SqlValue::{self, Bool, Int, Text};
 use crate::catalog::temporary_definitions::{TEMPORARY_SCHEMA, TEMPORARY_TABLE_ID};
 use crate::wire::{pack_rows, unpack_rows};
 use crate::{
@@ -72,8 +73,10 @@ pub(super) fn pack_definition(table: &SqlTable, properties: &TableProperties) ->
         }
         parts.push(part);
     }
-    for name in &properties.standalone_indexes {
-        parts.push(vec![Int(tag::STANDALONE_INDEX), text(name)]);
+    for (name, options) in &properties.standalone_indexes {
+        let mut part = vec![Int(tag::STANDALONE_INDEX), text(name), Bool(options.is_hash)];
+        part.extend(options.descending.iter().copied().map(Bool));
+        parts.push(part);
     }
     let mut packed = Vec::new();
     pack_rows(&parts, &mut packed);
@@ -108,7 +111,7 @@ pub(super) fn unpack_definition(
     };
     let mut properties = TableProperties {
         serials: SerialColumns::new(),
-        standalone_indexes: BTreeSet::new(),
+        standalone_indexes: BTreeMap::new(),
         on_commit: saved.on_commit,
         owner: owner.to_string(),
     };
@@ -153,8 +156,10 @@ fn add_part(
                 is_partial: false,
             });
         }
-        [Int(tag::STANDALONE_INDEX), Text(name)] => {
-            properties.standalone_indexes.insert(name.to_string());
+        [Int(tag::STANDALONE_INDEX), Text(name), Bool(is_hash), keys @ ..] => {
+            let descending = keys.iter().map(SqlValue::is_true).collect();
+            let options = IndexOptions { is_hash: *is_hash, descending };
+            properties.standalone_indexes.insert(name.to_string(), options);
         }
         _ => return None,
     }

@@ -6,6 +6,9 @@ use super::{FunctionCall, FunctionTable};
 use crate::system_catalog::objects::{RelationKind, find_extension_version};
 use crate::system_catalog::row_set::CatalogCell;
 
+/// Measuring a temporary table reads its rows.
+const MEASURED_BYTES_PER_STEP: u64 = 32;
+
 fn list_available_extensions(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let describe = |name: &str| {
         let version = find_extension_version(name).map(SqlValue::text).unwrap_or_default();
@@ -21,6 +24,11 @@ fn measure_table(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     };
     if relation.kind == RelationKind::View {
         return Ok(0_i64.into());
+    }
+    if relation.is_temporary() && relation.kind.is_table() {
+        let bytes = (call.measure_table)(relation.oid)?;
+        call.printer_steps.set((bytes / MEASURED_BYTES_PER_STEP) as usize);
+        return Ok(bytes.cast_signed().into());
     }
     let table = call.catalog.compiled.table(relation.schema(), relation.name());
     let bytes = table.map(|table| (call.measure_table)(table.definition.id)).transpose()?;

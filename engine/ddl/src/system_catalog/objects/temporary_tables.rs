@@ -49,7 +49,16 @@ fn declare_table(base: &CatalogSnapshot, relation: &TemporaryRelation) -> TableD
             table.primary_key = index.list_columns().map(str::to_owned).collect();
             table.primary_key_name = index.name;
         } else {
-            index.is_constraint = !relation.standalone_indexes.contains(&index.name);
+            if let Some(options) = relation.standalone_indexes.get(&index.name) {
+                if options.is_hash {
+                    "hash".clone_into(&mut index.method);
+                }
+                for (key, is_descending) in index.keys.iter_mut().zip(&options.descending) {
+                    key.is_descending = *is_descending;
+                }
+            } else {
+                index.is_constraint = true;
+            }
             table.indexes.push(index);
         }
     }

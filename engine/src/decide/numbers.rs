@@ -149,7 +149,7 @@ impl OverlayWriter<'_> {
 
     /// The document of a collection's counter, if its values come from the epoch's allocator. The
     /// ID of an uncommitted collection may yet be given to another one.
-    fn find_shared_counter(&self, target: &TargetCollection) -> Option<DocKey> {
+    pub(super) fn find_shared_counter(&self, target: &TargetCollection) -> Option<DocKey> {
         if !self.overlay.locks.sequences.is_shared {
             return None;
         }
@@ -279,12 +279,15 @@ impl OverlayWriter<'_> {
 
     /// The last integer ID that a collection has assigned, or 0.
     pub(super) fn last_number(&self, target: &TargetCollection) -> Result<u64, DecideError> {
-        let used = &self.overlay.locks.sequences.used;
-        let own = self.find_shared_counter(target).and_then(|key| *used.get(&key)?);
-        Ok(self.read_stored_number(target)?.max(own.unwrap_or(0).cast_unsigned()))
+        let stored = self.read_stored_number(target)?;
+        let Some(key) = self.find_shared_counter(target) else { return Ok(stored) };
+        let locks = &self.overlay.locks;
+        let current = locks.peek_after_setval(&key).map_or(stored, i64::cast_unsigned);
+        let own = locks.find_counter_floor(&key).unwrap_or(0).cast_unsigned();
+        Ok(stored.min(current).max(own))
     }
 
-    fn read_stored_number(&self, target: &TargetCollection) -> Result<u64, DecideError> {
+    pub(super) fn read_stored_number(&self, target: &TargetCollection) -> Result<u64, DecideError> {
         let Some(sequences) = self.overlay.catalog().get(SEQUENCES) else { return Ok(0) };
         let Some(document) = self.overlay.document(sequences.id, &target.id.to_string())? else {
             return Ok(0);

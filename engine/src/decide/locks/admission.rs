@@ -75,7 +75,7 @@ impl LockState {
         for request in requests {
             self.record_release(request);
             if request.mode >= LockMode::Exclusive {
-                self.sequences.remove(&request.target);
+                self.forget_sequence(&request.target);
             }
         }
     }
@@ -246,7 +246,7 @@ impl Decider {
         for name in [SEQUENCES, SQL_COLLECTION] {
             let Some(collection) = self.overlay.catalog().get(name) else { continue };
             for id in self.overlay.list_staged_ids(collection.id) {
-                state.sequences.remove(&LockTarget::Row(collection.id, id.into()));
+                state.forget_sequence(&LockTarget::Row(collection.id, id.into()));
             }
         }
     }

@@ -12,6 +12,7 @@ use std::task::Waker;
 
 use aerodb_sql::{LockMode, LockScope};
 
+use super::sequences::SetvalState;
 use super::{FIRST_COMMAND_OWNER, LockRequest, LockTarget, is_command};
 use crate::base::hash_maps::{DocKey, HashMap};
 use crate::decide::detached::WriteJournal;
@@ -128,6 +129,8 @@ pub(super) struct LockState {
     pub(super) journal_start: u64,
     /// The last value drawn from each sequence, by the row that stores it.
     pub(super) sequences: HashMap<LockTarget, Option<i64>>,
+    /// Has an entry for each of `sequences` that `setval` has changed in memory.
+    pub(super) setval_states: HashMap<LockTarget, SetvalState>,
     /// The sequences that transactions have drawn from, until their documents are seen to match.
     pub(super) unstored_sequences: BTreeSet<DocKey>,
     /// The last revision that has changed a primary key, by collection.

@@ -3,38 +3,53 @@
 //!
 //! Each is stored in a document, and locking that would serialize all inserts. While transactions
 //! are open, values therefore come from memory, under a shared lock on the document, and a commit
-//! stores the last value that anybody has drawn. Any other write of the document, such as `setval`,
-//! takes an ordinary row lock, whose commit resets the allocator.
+//! stores the last value that anybody has drawn. A connection's `setval` works in the same way, so
+//! it does not roll back. Any other write of the document, such as `RESTART`, takes an ordinary row
+//! lock, whose commit resets the allocator.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use aerodb_proto::NewDocument;
 use aerodb_sql::{LockMode, LockScope};
 
+use super::queues::LockState;
 use super::{
     CommandLocks, FIRST_COMMAND_OWNER, LockPurpose, LockRole, LockTarget, TransactionLocks,
 };
 use crate::base::hash_maps::DocKey;
 use crate::decide::error::DecideError;
 use crate::decide::overlay::Overlay;
-use crate::decide::stored::parse_stored;
 use crate::decide::target::TargetCollection;
 use crate::decide::writer::OverlayWriter;
-use crate::document::json::Value;
+use crate::query::sql::sequences::StoredSequence;
 
-/// The field of a sequence's document that has its last value.
-const LAST_VALUE_FIELD: &str = "last";
+/// What `setval` has left in the allocator besides the value.
+#[derive(Clone, Copy)]
+pub(super) struct SetvalState {
+    call_count: u64,
+    /// See [`StoredSequence::restarted_at`].
+    restarted_at: Option<i64>,
+}
+
+/// An ID that a counter must reach, unless `setval` has been called since it was used.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::decide) struct CounterFloor {
+    setval_count: u64,
+    id: i64,
+}
 
 /// The documents of the sequences that a commit must store. For an ID counter, the value is the
 /// largest ID that the command has used.
-pub(in crate::decide) type UsedSequences = BTreeMap<DocKey, Option<i64>>;
+pub(in crate::decide) type UsedSequences = BTreeMap<DocKey, Option<CounterFloor>>;
 
 /// A value that the current attempt of a statement has drawn. Resetting the sequence to `previous`
 /// undoes the draw.
 struct DrawnValue {
     sequence: LockTarget,
     previous: Option<i64>,
+    previous_setval: Option<SetvalState>,
     value: i64,
+    is_setval: bool,
 }
 
 /// What a command or transaction has taken from the allocator.
@@ -45,15 +60,32 @@ pub(in crate::decide) struct SequenceDraws {
     pub(in crate::decide) used: UsedSequences,
     drawn: Vec<DrawnValue>,
     /// The values of a statement's earlier attempts. It uses them again, so a wait leaves no gap.
-    reserved: BTreeMap<LockTarget, VecDeque<i64>>,
+    reserved: BTreeMap<LockTarget, VecDeque<DrawnValue>>,
 }
 
 impl SequenceDraws {
     /// Reserves the values of the discarded attempt for the next one.
     pub(super) fn begin_attempt(&mut self) {
         for drawn in self.drawn.drain(..).rev() {
-            self.reserved.entry(drawn.sequence).or_default().push_front(drawn.value);
+            self.reserved.entry(drawn.sequence.clone()).or_default().push_front(drawn);
         }
+    }
+
+    /// Takes the next value of an earlier attempt. If another call has produced it, the attempts
+    /// have diverged, and the remaining values are discarded.
+    fn reuse(
+        &mut self,
+        sequence: &LockTarget,
+        is_same_call: impl FnOnce(&DrawnValue) -> bool,
+    ) -> Option<i64> {
+        let drawn = self.reserved.get_mut(sequence)?.pop_front()?;
+        if !is_same_call(&drawn) {
+            self.reserved.remove(sequence);
+            return None;
+        }
+        let value = drawn.value;
+        self.drawn.push(drawn);
+        Some(value)
     }
 
     pub(super) fn end_statement(&mut self) {
@@ -66,18 +98,95 @@ fn to_lock_target((collection, id): &DocKey) -> LockTarget {
     LockTarget::Row(*collection, id.as_str().into())
 }
 
+impl LockState {
+    /// Makes the allocator read the document of `sequence` again.
+    pub(super) fn forget_sequence(&mut self, sequence: &LockTarget) {
+        self.sequences.remove(sequence);
+        self.setval_states.remove(sequence);
+    }
+}
+
 impl CommandLocks {
+    fn find_setval_state(&self, key: &DocKey) -> Option<SetvalState> {
+        let state = self.table.state();
+        if state.setval_states.is_empty() {
+            return None;
+        }
+        state.setval_states.get(&to_lock_target(key)).copied()
+    }
+
+    fn count_setval_calls(&self, key: &DocKey) -> u64 {
+        self.find_setval_state(key).map_or(0, |it| it.call_count)
+    }
+
+    /// The largest ID that the command has used since the last `setval` of the counter `key`.
+    pub(in crate::decide) fn find_counter_floor(&self, key: &DocKey) -> Option<i64> {
+        let floor = (*self.sequences.used.get(key)?)?;
+        (floor.setval_count == self.count_setval_calls(key)).then_some(floor.id)
+    }
+
+    /// The allocator's last value, if `setval` may have moved it below the stored one.
+    pub(in crate::decide) fn peek_after_setval(&self, key: &DocKey) -> Option<i64> {
+        self.find_setval_state(key)?;
+        self.table.state().sequences.get(&to_lock_target(key)).copied().flatten()
+    }
+
     /// Makes the commit store the sequence `key`, with at least the value `floor`.
     pub(in crate::decide) fn use_sequence(&mut self, key: &DocKey, floor: Option<i64>) {
         self.request(to_lock_target(key).in_mode(LockMode::RowShare), LockPurpose::Guard);
+        let floor = floor.map(|id| CounterFloor { setval_count: self.count_setval_calls(key), id });
         let known = self.sequences.used.entry(key.clone()).or_default();
         *known = floor.max(*known);
     }
 
-    /// The allocator's last value of the sequence `key`, or a larger ID that the command has used.
-    pub(in crate::decide) fn peek_sequence(&self, key: &DocKey) -> Option<i64> {
+    /// Updates `stored` with the allocator's last value, or a larger ID that the command has used.
+    pub(in crate::decide) fn peek_sequence(
+        &self,
+        key: &DocKey,
+        stored: StoredSequence,
+    ) -> StoredSequence {
         let drawn = self.table.state().sequences.get(&to_lock_target(key)).copied().flatten();
-        drawn.max(self.sequences.used.get(key).copied().flatten())
+        let setval = self.find_setval_state(key);
+        StoredSequence {
+            last: drawn.max(self.find_counter_floor(key)).or(stored.last),
+            restarted_at: setval.map_or(stored.restarted_at, |it| it.restarted_at),
+        }
+    }
+
+    /// Takes the shared lock on the sequence `key`, after all pending locks. That detects whether
+    /// its document is stale, and lets an application order its sequence values by taking a lock.
+    fn lock_sequence(&mut self, key: &DocKey) -> Result<LockTarget, DecideError> {
+        self.use_sequence(key, None);
+        self.acquire_requested();
+        if self.conflict.is_some() {
+            return Err(self.stop().into());
+        }
+        Ok(to_lock_target(key))
+    }
+
+    /// Makes `value` the last one of the sequence. `stored` is the value in the document `key`.
+    pub(in crate::decide) fn set_sequence(
+        &mut self,
+        key: &DocKey,
+        stored: Option<i64>,
+        value: i64,
+        restarted_at: Option<i64>,
+    ) -> Result<(), DecideError> {
+        let sequence = self.lock_sequence(key)?;
+        self.sequences.used.insert(key.clone(), None);
+        // Setting it again after a wait would repeat the values that others have drawn meanwhile.
+        if self.sequences.reuse(&sequence, |it| it.is_setval && it.value == value).is_some() {
+            return Ok(());
+        }
+        let mut state = self.table.state();
+        state.unstored_sequences.insert(key.clone());
+        let previous = state.sequences.insert(sequence.clone(), Some(value)).unwrap_or(stored);
+        let previous_setval = state.setval_states.get(&sequence).copied();
+        let call_count = previous_setval.map_or(0, |it| it.call_count) + 1;
+        state.setval_states.insert(sequence.clone(), SetvalState { call_count, restarted_at });
+        let drawn = DrawnValue { sequence, previous, previous_setval, value, is_setval: true };
+        self.sequences.drawn.push(drawn);
+        Ok(())
     }
 
     /// Draws the value that `advance` computes from the last one, unless it returns `None`.
@@ -88,20 +197,8 @@ impl CommandLocks {
         stored: Option<i64>,
         advance: impl FnOnce(Option<i64>) -> Option<i64>,
     ) -> Result<Option<i64>, DecideError> {
-        self.use_sequence(key, None);
-        // Acquire the pending locks first. That detects whether `stored` is stale, and lets an
-        // application order its sequence values by taking a lock.
-        self.acquire_requested();
-        if self.conflict.is_some() {
-            return Err(self.stop().into());
-        }
-
-        // Reuse a value from an earlier attempt of this statement, if there is one.
-        let sequence = to_lock_target(key);
-        if let Some(value) =
-            self.sequences.reserved.get_mut(&sequence).and_then(VecDeque::pop_front)
-        {
-            self.sequences.drawn.push(DrawnValue { sequence, previous: None, value });
+        let sequence = self.lock_sequence(key)?;
+        if let Some(value) = self.sequences.reuse(&sequence, |it| !it.is_setval) {
             return Ok(Some(value));
         }
 
@@ -112,7 +209,15 @@ impl CommandLocks {
         }
         let last = state.sequences.entry(sequence.clone()).or_insert(stored);
         let Some(value) = advance(*last) else { return Ok(None) };
-        self.sequences.drawn.push(DrawnValue { sequence, previous: last.replace(value), value });
+        let previous = last.replace(value);
+        let previous_setval = state.setval_states.get(&sequence).copied();
+        if previous != Some(value)
+            && let Some(setval) = state.setval_states.get_mut(&sequence)
+        {
+            setval.restarted_at = None;
+        }
+        let drawn = DrawnValue { sequence, previous, previous_setval, value, is_setval: false };
+        self.sequences.drawn.push(drawn);
         Ok(Some(value))
     }
 
@@ -129,7 +234,7 @@ impl CommandLocks {
         for key in state.unstored_sequences.clone() {
             let request = to_lock_target(&key).in_mode(LockMode::RowShare);
             if !state.sequences.contains_key(&request.target) {
-                // A write such as `setval` has reset the allocator, so nothing is left to store.
+                // A write such as `RESTART` has reset the allocator, so nothing is left to store.
                 state.unstored_sequences.remove(&key);
             } else if !state.is_held_against(owner, &request) {
                 if transaction.is_some() {
@@ -144,10 +249,16 @@ impl CommandLocks {
     /// drawn.
     pub(super) fn return_values(&mut self) {
         for drawn in self.sequences.drawn.drain(..).rev() {
-            if let Some(last) = self.table.state().sequences.get_mut(&drawn.sequence)
+            let mut state = self.table.state();
+            if let Some(last) = state.sequences.get_mut(&drawn.sequence)
                 && *last == Some(drawn.value)
             {
                 *last = drawn.previous;
+                if let Some(setval) = drawn.previous_setval {
+                    state.setval_states.insert(drawn.sequence, setval);
+                } else {
+                    state.setval_states.remove(&drawn.sequence);
+                }
             }
         }
     }
@@ -170,42 +281,41 @@ impl OverlayWriter<'_> {
         // Turn off lock requests for these writes, which would otherwise lock the documents
         // exclusively. The shared locks that the command already has are enough.
         let role = std::mem::replace(&mut self.overlay.locks.role, LockRole::Untracked);
-        let used = std::mem::take(&mut self.overlay.locks.sequences.used);
-        let staged = used.into_iter().try_for_each(|(key, floor)| self.stage_sequence(key, floor));
+        let used = self.overlay.locks.sequences.used.clone();
+        let staged = used.into_keys().try_for_each(|key| self.stage_sequence(key));
         self.overlay.locks.role = role;
         self.overlay.locks.sequences.used.clear();
         staged
     }
 
-    /// Raises the allocator's value to `floor`, and writes it unless the document already has it.
-    fn stage_sequence(&mut self, key: DocKey, floor: Option<i64>) -> Result<(), DecideError> {
+    /// Raises the allocator's value to its floor, and writes it unless the document already has it.
+    fn stage_sequence(&mut self, key: DocKey) -> Result<(), DecideError> {
         let (collection_id, id) = &key;
         let Some(collection) = self.overlay.catalog().by_id(*collection_id) else { return Ok(()) };
         let target = TargetCollection::from(&**collection);
-        // The command has written the document itself, as `setval` does, and that value wins.
+        // The command has written the document itself, as `RESTART` does, and that value wins.
         if self.overlay.is_staged(target.id, id) {
             return Ok(());
         }
         let existing = self.overlay.document(target.id, id)?;
-        let fields = existing.as_ref().map(parse_stored).transpose()?;
-        let stored = match fields.as_ref().and_then(|fields| fields.get(LAST_VALUE_FIELD)) {
-            Some(Value::Int(last)) => Some(*last),
-            _ => None,
-        };
+        let stored = existing.as_ref().map(|it| StoredSequence::parse(&it.body)).transpose()?;
+        let stored = stored.unwrap_or_default();
+        let floor = self.overlay.locks.find_counter_floor(&key);
 
         // This takes no new value: it only reads the allocator's last one, raised to `floor`.
-        let last = self.overlay.locks.draw(&key, stored, |last| last.max(floor))?;
-        let Some(last) = last.filter(|last| Some(*last) != stored) else {
+        let last = self.overlay.locks.draw(&key, stored.last, |last| last.max(floor))?;
+        let restarted_at = self.overlay.locks.peek_sequence(&key, stored).restarted_at;
+        let restarted_at = restarted_at.filter(|value| Some(*value) == last);
+        if last.is_none() || (last == stored.last && restarted_at == stored.restarted_at) {
             // There is nothing to write. Unless another value was drawn meanwhile, later commits
             // need not store this sequence either.
             let mut state = self.overlay.locks.table.state();
-            if state.sequences.get(&to_lock_target(&key)) == Some(&stored) {
+            if state.sequences.get(&to_lock_target(&key)) == Some(&stored.last) {
                 state.unstored_sequences.remove(&key);
             }
             return Ok(());
-        };
-        let fields =
-            Value::Object(vec![(LAST_VALUE_FIELD.to_owned(), Value::Int(last))]).to_bytes().into();
+        }
+        let fields = StoredSequence { last, restarted_at }.to_bytes().into();
         self.write(&target, &NewDocument { id: key.1, fields }, existing).map(drop)
     }
 }

@@ -9,6 +9,7 @@ use aerodb_proto::{FEATURE_LEVEL_9, FEATURE_LEVEL_10, SqlSequenceBounds};
 use aerodb_sql::{SequenceRow, SqlError, sqlstate};
 
 use super::host::{HostError, OverlayHost, stage_system_document};
+use crate::catalog::credential::Principal;
 use crate::catalog::sql::SQL_COLLECTION;
 use crate::decide::NUMBER_MAX;
 use crate::decide::error::DecideError;
@@ -56,7 +57,10 @@ impl OverlayHost<'_, '_> {
             wrap(last.map_or(Some(sequence.start), |last| last.checked_add(sequence.increment)))
         };
         let collection = self.open_sequences()?.id;
-        let is_shared = restart.is_none()
+        // A sequence that the transaction has created or altered rolls back with its value.
+        let is_committed =
+            || self.writer.overlay.decided_catalog().sql().sequence(name) == Some(sequence);
+        let is_shared = (restart.is_none() || (self.is_setval_lasting() && is_committed()))
             && !self.sequences.contains_key(name)
             && self.writer.overlay.is_shared_sequence(collection, name);
         let last = match restart {
@@ -76,6 +80,11 @@ impl OverlayHost<'_, '_> {
             } else {
                 self.restarts.remove(name);
             }
+        } else if restart.is_some() {
+            let key = (collection, name.to_owned());
+            let stored = self.read_last_value(name)?;
+            let restarted_at = self.is_stored_as_restart(restart).then_some(last);
+            self.writer.overlay.locks.set_sequence(&key, stored, last, restarted_at)?;
         }
         Ok(last)
     }
@@ -109,8 +118,24 @@ impl OverlayHost<'_, '_> {
         }
         let last = value - i64::from(!is_called);
         let restarted_at = self.is_stored_as_restart(restart).then_some(last);
-        self.writer.store_counter(&target, StoredSequence { last: Some(last), restarted_at })?;
+        if self.is_setval_lasting()
+            && let Some(key) = self.writer.find_shared_counter(&target)
+        {
+            let stored = self.writer.read_stored_number(&target)?.cast_signed();
+            self.writer.overlay.locks.set_sequence(&key, Some(stored), last, restarted_at)?;
+        } else {
+            self.writer
+                .store_counter(&target, StoredSequence { last: Some(last), restarted_at })?;
+        }
         Ok(last)
+    }
+
+    /// Whether `setval` survives a rollback, as in a connection's statement. The calls that
+    /// implement `RESTART` do not. Nor do those of a read-only caller, which is refused afterwards.
+    fn is_setval_lasting(&self) -> bool {
+        let caller = self.assumed.as_ref().map_or(self.writer.principal, |it| it.original);
+        self.request.is_some_and(|run| run.connection.is_some())
+            && caller.is_some_and(Principal::is_developer)
     }
 
     pub(super) fn read_last_value(&self, name: &str) -> Result<Option<i64>, DecideError> {
@@ -145,7 +170,7 @@ impl OverlayHost<'_, '_> {
             }
             if overlay.is_shared_sequence(collection.id, &layout.document_id) {
                 let key = (collection.id, layout.document_id.clone());
-                stored.last = overlay.locks.peek_sequence(&key).or(stored.last);
+                stored = overlay.locks.peek_sequence(&key, stored);
             }
         }
         Ok(layout.build_row(stored))

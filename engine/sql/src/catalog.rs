@@ -37,6 +37,10 @@ use crate::{
 
 /// The maximum number of cached plans for one query, whose `record` variables can change type.
 const PLAN_VARIANTS_MAX: usize = 4;
+/// Starts the name of a generated trigger that enforces an exclusion or unique constraint.
+const CONSTRAINT_TRIGGER_PREFIX: char = '!';
+/// The schema of the functions of those triggers. No statement can create an object in it.
+const CONSTRAINT_FUNCTION_SCHEMA: &str = "pg_constraints";
 /// The roles that can execute a new function, as in a Supabase project.
 const DEFAULT_GRANTEES: [&str; 4] = ["public", "anon", "authenticated", "service_role"];
 
@@ -145,6 +149,13 @@ impl SqlTrigger {
     /// The modes in which it fires if its condition is true.
     pub fn state(&self) -> crate::TriggerState {
         self.state
+    }
+
+    /// The name of the exclusion or unique constraint that it was generated to enforce.
+    pub(crate) fn enforced_constraint(&self) -> Option<&str> {
+        let TriggerAction::Function((schema, _)) = &self.action else { return None };
+        let name = self.name().strip_prefix(CONSTRAINT_TRIGGER_PREFIX)?;
+        (schema == CONSTRAINT_FUNCTION_SCHEMA).then_some(name)
     }
 
     /// Whether it is a constraint trigger that `SET CONSTRAINTS` affects.

@@ -127,6 +127,11 @@ pub trait SqlHost {
         None
     }
 
+    /// Whether the unique or exclusion constraint `name` of `table` is `DEFERRABLE`.
+    fn is_constraint_deferrable(&self, _table: &SqlTable, _name: &str) -> bool {
+        false
+    }
+
     /// Whether the unique or exclusion constraint `name` of `table` is currently deferred.
     fn is_constraint_deferred(&self, _table: &SqlTable, _name: &str) -> bool {
         false

@@ -10,7 +10,7 @@
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
-use aerodb_sql::{CodeFacts, CodeFeature, SqlResult};
+use aerodb_sql::{CodeFacts, CodeFeature, SqlResult, TriggerState};
 
 use super::reloads::ReloadFinder;
 use super::{MigrationPlanner, RowSelection, StepAction};
@@ -34,6 +34,8 @@ const RELOAD_BYTES_MAX: usize = 1 << 20;
 const CHECKED_BYTES_MAX: usize = 512 << 10;
 /// The maximum number of rows in one part of a long `INSERT`.
 const INSERT_ROWS_MAX: usize = 100;
+/// The same in replica mode, if a constraint may read the whole table for each row.
+const SEARCHED_ROWS_MAX: usize = 10;
 
 impl MigrationPlanner<'_, '_> {
     /// Checks consecutive data statements, and adds the steps that run them.
@@ -64,7 +66,7 @@ impl MigrationPlanner<'_, '_> {
             if is_replica {
                 reload_end = reload_end.max(reloads.find_end(index, model, &self.inputs.populated));
             }
-            let parts = split_insert(model, text, is_replica);
+            let parts = split_insert(&derivation, text, is_replica);
             let checked = match &parts {
                 Some(parts) if text.len() > CHECKED_BYTES_MAX => parts[0].as_str(),
                 _ => text,
@@ -158,9 +160,14 @@ impl MigrationPlanner<'_, '_> {
 }
 
 /// Divides a long `INSERT ... VALUES` into statements that each fit into a transaction. Returns
-/// `None` if it is short, or if dividing it could change its result.
-fn split_insert(model: &DefinitionModel, text: &str, is_replica: bool) -> Option<Vec<String>> {
-    if text.len() <= TRANSACTION_BYTES_MAX {
+/// `None` if it is short and cheap, or if dividing it could change its result.
+fn split_insert(
+    derivation: &CatalogDerivation,
+    text: &str,
+    is_replica: bool,
+) -> Option<Vec<String>> {
+    let is_short = text.len() <= TRANSACTION_BYTES_MAX;
+    if is_short && !is_replica {
         return None;
     }
     let tokens = tokenize(text);
@@ -171,7 +178,7 @@ fn split_insert(model: &DefinitionModel, text: &str, is_replica: bool) -> Option
     let key = cursor.read_key().ok()?;
 
     // A table that SQL did not create, such as `auth.users`, is divided only in replica mode.
-    let table = model.tables.get(&key);
+    let table = derivation.model.tables.get(&key);
     if table.is_none() && !is_replica {
         return None;
     }
@@ -190,15 +197,32 @@ fn split_insert(model: &DefinitionModel, text: &str, is_replica: bool) -> Option
     if !cursor.is_done() && !cursor.is_at("on conflict") && !cursor.is_at("returning") {
         return None;
     }
+    let is_searched = is_replica
+        && rows.len() > SEARCHED_ROWS_MAX
+        && (cursor.is_done() || cursor.is_at("on conflict do nothing"))
+        && fires_only_constraints(derivation, &key);
+    if is_short && !is_searched {
+        return None;
+    }
+    let rows_max = if is_searched { SEARCHED_ROWS_MAX } else { INSERT_ROWS_MAX };
     let tail = &text[cursor.offset()..];
     let rows_bytes = cursor.offset() - head.len();
-    let rows_per_part = (TRANSACTION_BYTES_MAX * rows.len() / rows_bytes).clamp(1, INSERT_ROWS_MAX);
+    let rows_per_part = (TRANSACTION_BYTES_MAX * rows.len() / rows_bytes).clamp(1, rows_max);
     let parts: Vec<_> = rows
         .chunks(rows_per_part)
         .map(|rows| format!("{head}({}) {tail}", rows.join("), (")))
         .collect();
     let reads_itself = parts.iter().any(|part| reads_table(&CodeFacts::of_script(part), &key));
     (!reads_itself).then_some(parts)
+}
+
+/// Whether triggers enforce constraints of a table, and none of its other triggers, which could
+/// observe the parts of a statement, fires in replica mode.
+fn fires_only_constraints(derivation: &CatalogDerivation, key: &ObjectKey) -> bool {
+    let collection = derivation.model.name_collection(key);
+    let mut triggers = derivation.model.triggers.get(&collection).into_iter().flatten();
+    derivation.tables.get(key).is_some_and(|it| !it.translation.row_constraints.is_empty())
+        && triggers.all(|trigger| trigger.state == TriggerState::Origin)
 }
 
 fn reads_table(facts: &CodeFacts, (schema, name): &ObjectKey) -> bool {

@@ -181,3 +181,17 @@ fn a_statement_trigger_of_an_empty_table_can_fill_another() {
         assert_eq!(inputs.populated.contains("authors"), can_fill, "{level}");
     }
 }
+
+/// The runner can halve a batch that exceeds a limit only between statements.
+#[test]
+fn replica_mode_divides_an_insert_whose_constraint_searches_the_table() {
+    let rows: Vec<_> = (0..25).map(|at| format!("('[{at},{at}]')")).collect();
+    let rows = rows.join(", ");
+    let seed = format!("set session_replication_role = replica; insert into t values {rows}");
+    for (constraint, count) in [("", 1), (", exclude using gist (during with &&)", 3)] {
+        let mut stored = define(&format!("create table t (during int4range{constraint})"));
+        let actions = migrate(&mut stored, &seed).unwrap();
+        let [StepAction::Load(statements)] = &actions[..] else { panic!("{actions:?}") };
+        assert_eq!(statements.len(), count);
+    }
+}

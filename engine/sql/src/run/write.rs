@@ -197,9 +197,21 @@ impl SqlSession<'_> {
         Ok(())
     }
 
+    /// Whether `trigger` fires in the session's mode. PostgreSQL checks a constraint in its index,
+    /// and needs a trigger only for a deferrable one, so replica mode skips only those.
+    fn is_trigger_enabled(&self, trigger: &SqlTrigger, table: &SqlTable) -> bool {
+        let mode = self.host.trigger_mode();
+        if mode == crate::TriggerMode::Replica
+            && let Some(name) = trigger.enforced_constraint()
+        {
+            return !self.host.is_constraint_deferrable(table, name);
+        }
+        trigger.state.fires_in(mode)
+    }
+
     /// Whether `trigger` is enabled and its `WHEN` condition, if any, is true.
     fn meets_condition(&mut self, trigger: &SqlTrigger, change: &RowChange) -> SqlResult<bool> {
-        if !trigger.state.fires_in(self.host.trigger_mode()) {
+        if !self.is_trigger_enabled(trigger, &change.table) {
             return Ok(false);
         }
         let Some(condition) = &trigger.syntax.condition else { return Ok(true) };

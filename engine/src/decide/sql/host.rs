@@ -323,6 +323,11 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.writer.overlay.index_usage().sql_observer().map(|observer| observer.read_clock())
     }
 
+    fn is_constraint_deferrable(&self, table: &SqlTable, name: &str) -> bool {
+        let stored = self.schema.table(table.definition.id);
+        stored.is_some_and(|it| it.layout.deferrable.contains_key(name))
+    }
+
     fn is_constraint_deferred(&self, table: &SqlTable, name: &str) -> bool {
         self.is_deferred(table.definition.id, name, None)
     }

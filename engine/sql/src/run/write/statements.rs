@@ -15,9 +15,6 @@ use crate::{
     TableField, sqlstate,
 };
 
-/// Starts the name of a generated trigger that enforces an exclusion or unique constraint.
-const CONSTRAINT_TRIGGER_PREFIX: char = '!';
-
 /// PostgreSQL enforces foreign keys by triggers with this prefix, and fires triggers in name order.
 const KEY_TRIGGER_PREFIX: &str = "RI_ConstraintTrigger";
 
@@ -276,7 +273,7 @@ impl SqlSession<'_> {
             self.deferred_triggers.push((change.clone(), at));
             return Ok(());
         }
-        let constraint = trigger.syntax.name.strip_prefix(CONSTRAINT_TRIGGER_PREFIX);
+        let constraint = trigger.enforced_constraint();
         self.host.set_searched_constraint(constraint);
         let fired = self.fire_trigger(trigger, change, SqlValue::Null);
         self.host.set_searched_constraint(None);

@@ -4,14 +4,14 @@
 use super::QueryBinder;
 use super::casts::{convert, unify_types};
 use super::expr::{combine, evaluate_once};
-use super::name_order::truncate_literal;
+use super::name_order::{convert_key, describe_element, find_key_type, truncate_literal};
 use crate::plan::{BoundExpr, ElementTest, ExprKind, NullHandling, ValueComparison};
 use crate::syntax::tree::{SubqueryKind, SyntaxExpr};
 use crate::value::types::TypeCategory;
-use crate::{RowType, SqlResult, SqlType, StructuredType, TextOrder, sqlstate};
+use crate::{RowType, SqlResult, SqlType, StructuredType, sqlstate};
 
 /// The type in which values of `a` and `b` are compared.
-fn find_comparison_type(a: &SqlType, b: &SqlType) -> Option<SqlType> {
+pub(super) fn find_comparison_type(a: &SqlType, b: &SqlType) -> Option<SqlType> {
     use SqlType::*;
     match (a, b) {
         (Json, _) | (_, Json) => None,
@@ -198,7 +198,7 @@ impl QueryBinder<'_> {
         let mut left = self.bind_expr(left)?;
         let is_comparison = ValueComparison::from_symbol(symbol).is_some();
         let is_inequality = matches!(symbol, "<" | "<=" | ">" | ">=");
-        let mut text_order = TextOrder::Database;
+        let mut ordered_sides = Vec::new();
         let element_type;
         let is_lenient = self.is_lenient();
         // Returns the test for one element, and the types to which the two sides are cast.
@@ -236,7 +236,9 @@ impl QueryBinder<'_> {
         } else {
             let mut array = self.bind_expr(right)?;
             element_type = array.declared.truncating_type();
-            text_order = left.text_order().max(array.text_order());
+            if is_inequality {
+                ordered_sides = vec![describe_element(&left), describe_element(&array)];
+            }
             if is_comparison {
                 array = self.share_element_type(&left, array)?;
             }
@@ -266,12 +268,10 @@ impl QueryBinder<'_> {
             left = truncate_literal(&left, target).unwrap_or(left);
         }
         let left = convert(left, &common)?;
-        let operands =
-            if is_inequality && text_order == TextOrder::Bytes && common.base() == SqlType::Text {
-                vec![self.encode_name(left)?, self.encode_name(array)?]
-            } else {
-                vec![left, array]
-            };
+        let operands = match find_key_type(&common, &ordered_sides) {
+            Some(key) => vec![convert_key(left, &key), convert_key(array, &key.to_array())],
+            None => vec![left, array],
+        };
         Ok(combine(ExprKind::Quantified { test, is_all }, operands))
     }
 }

@@ -1,16 +1,17 @@
 //! Orders `name` and `"char"` by their bytes, as their collation `C` does. They share the values of
-//! `text`, so inequalities and extremes convert them to `bytea`; a sort key has a [`TextOrder`].
+//! `text`, so inequalities and extremes convert them to keys; a sort key has a [`TextOrder`].
 //! Also truncates the expressions that take one of these types from their context.
 
 use super::QueryBinder;
 use super::casts::{convert, unify};
+use super::comparisons::find_comparison_type;
 use super::expr::build_row;
 use super::type_names::unify_declared;
 use crate::builtins::{AggregateKind, FunctionBody, find_overloads};
 use crate::limits::with_stack;
 use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::tree::CallSyntax;
-use crate::{DeclaredType, SqlResult, SqlType, SqlValue, StringType, TextOrder};
+use crate::{DeclaredType, RowType, SqlResult, SqlType, SqlValue, StringType, TextOrder};
 
 fn is_name(value: &BoundExpr) -> bool {
     value.result == SqlType::Text
@@ -105,12 +106,90 @@ pub(super) fn add_truncated_literals(operands: &mut Vec<BoundExpr>) {
     operands.extend(truncated);
 }
 
-/// Whether `call` is `min`, `max` or `array_sort` of strings that are ordered as a `name` is.
-pub(super) fn orders_names(call: &BoundExpr) -> bool {
-    let ExprKind::BuiltIn(function) = call.kind else { return false };
-    call.operands.first().is_some_and(|it| it.text_order() == TextOrder::Bytes)
-        && (matches!(function.body, FunctionBody::Aggregate(AggregateKind::Extreme(_)))
-            || find_overloads("array_sort").contains(function))
+/// The type of the keys by which `call` must order its first operand, if it is `min`, `max` or
+/// `array_sort` of values that contain names.
+pub(super) fn find_call_key_type(call: &BoundExpr) -> Option<SqlType> {
+    let ExprKind::BuiltIn(function) = call.kind else { return None };
+    let value = call.operands.first()?;
+    let is_ordering = matches!(function.body, FunctionBody::Aggregate(AggregateKind::Extreme(_)))
+        || find_overloads("array_sort").contains(function);
+    // `min` and `max` cast a single `"char"` to `text`.
+    if !is_ordering || is_byte(value) {
+        return None;
+    }
+    find_key_type(&value.result, std::slice::from_ref(value))
+}
+
+/// A placeholder with the type of `value`, or of its elements if it is an array.
+pub(super) fn describe_element(value: &BoundExpr) -> BoundExpr {
+    let element = value.result.element().unwrap_or(&value.result);
+    BoundExpr::slot(0, element.clone()).declared_as(value.declared.clone())
+}
+
+/// A placeholder with the type of a field of `value`, which is a row or an array of rows.
+fn describe_field(value: &BoundExpr, at: usize) -> Option<BoundExpr> {
+    let SqlType::Row(row) = value.result.element().unwrap_or(&value.result) else { return None };
+    let (_, field_type) = row.fields.get(at)?;
+    Some(BoundExpr::slot(0, field_type.clone()).declared_as(row.declared[at].clone()))
+}
+
+/// The type of the keys that order `values`: their `common` type, with `bytea` for each `name` and
+/// `smallint` for each `"char"`. Returns `None` if they need no keys.
+pub(super) fn find_key_type(common: &SqlType, values: &[BoundExpr]) -> Option<SqlType> {
+    let is_array = common.element().is_some();
+    let are_bytes = values.iter().all(|it| is_byte(it) || it.result == SqlType::Unknown);
+    let element = match (common.element().unwrap_or(common), find_common_order(values)) {
+        (SqlType::Text | SqlType::Varchar(_), TextOrder::Bytes) => SqlType::Bytea,
+        (SqlType::Text, TextOrder::Char) if is_array || are_bytes => SqlType::Int2,
+        (SqlType::Row(row), _) => {
+            let mut fields = row.fields.clone();
+            for (at, (_, field_type)) in fields.iter_mut().enumerate() {
+                let parts: Vec<_> = values.iter().filter_map(|it| describe_field(it, at)).collect();
+                if let Some(key_type) = find_key_type(field_type, &parts) {
+                    *field_type = key_type;
+                }
+            }
+            if fields == row.fields {
+                return None;
+            }
+            SqlType::Row(RowType::new(fields).ok()?)
+        }
+        _ => return None,
+    };
+    Some(if is_array { element.to_array() } else { element })
+}
+
+/// Converts `value` to the `target` that [`find_key_type`] has returned, or such a key back.
+pub(super) fn convert_key(value: BoundExpr, target: &SqlType) -> BoundExpr {
+    if value.result == *target {
+        return value;
+    }
+    let kind = ExprKind::BuiltIn(&find_overloads("aerodb_guards.order_key")[0]);
+    BoundExpr::new(kind, vec![value], target.clone())
+}
+
+/// Converts the rows or arrays of an inequality to their keys, if they contain names.
+fn encode_compared_containers(operands: Vec<BoundExpr>) -> SqlResult<Vec<BoundExpr>> {
+    let first = operands[0].result.clone();
+    let common = operands[1..].iter().try_fold(first, |a, b| find_comparison_type(&a, &b.result));
+    let Some(common) = common else { return Ok(operands) };
+    let Some(key_type) = find_key_type(&common, &operands) else { return Ok(operands) };
+    let mut keys = Vec::new();
+    for operand in operands {
+        // A row constructor stays one, because that decides how its nulls compare.
+        if matches!(operand.kind, ExprKind::Row(_))
+            && let (SqlType::Row(row), SqlType::Row(key_row)) = (&common, &key_type)
+        {
+            let mut fields = Vec::new();
+            for (at, field) in operand.operands.into_iter().enumerate() {
+                fields.push(convert_key(convert(field, &row.fields[at].1)?, &key_row.fields[at].1));
+            }
+            keys.push(build_row(fields)?);
+        } else {
+            keys.push(convert_key(convert(operand, &common)?, &key_type));
+        }
+    }
+    Ok(keys)
 }
 
 fn find_common_order(values: &[BoundExpr]) -> TextOrder {
@@ -160,27 +239,12 @@ impl QueryBinder<'_> {
         truncate_array_literal(array, target)
     }
 
-    /// Converts a string to `bytea`, or an array of strings to `bytea[]`.
-    pub(super) fn encode_name(&mut self, name: BoundExpr) -> SqlResult<BoundExpr> {
-        if name.result.element().is_some() {
-            return self.call_built_in("aerodb_guards.encode_names", vec![name]);
-        }
-        self.call_built_in("convert_to", vec![name, build_encoding()])
-    }
-
-    pub(super) fn decode_name(&mut self, bytes: BoundExpr) -> SqlResult<BoundExpr> {
-        if bytes.result.element().is_some() {
-            return self.call_built_in("aerodb_guards.decode_names", vec![bytes]);
-        }
-        self.call_built_in("convert_from", vec![bytes, build_encoding()])
-    }
-
     /// The bytes by which `value` is ordered as a `target`.
     fn encode_as(&mut self, value: BoundExpr, target: StringType) -> SqlResult<BoundExpr> {
         if target == StringType::Char {
             self.call_built_in("aerodb_guards.byte_key", vec![value])
         } else {
-            self.encode_name(value)
+            self.call_built_in("convert_to", vec![value, build_encoding()])
         }
     }
 
@@ -191,30 +255,16 @@ impl QueryBinder<'_> {
         arguments: Vec<BoundExpr>,
     ) -> SqlResult<BoundExpr> {
         let declared = unify_declared(&arguments);
-        let order = find_common_order(&arguments);
+        let inputs: Vec<_> = arguments.iter().map(describe_element).collect();
         let (arguments, result) = unify(arguments, &call.name.name)?;
         let arguments: Vec<_> =
             arguments.into_iter().map(|it| truncate_branch(it, &declared)).collect();
-        let target = match (order, result.base()) {
-            (TextOrder::Bytes, SqlType::Text) => StringType::Name,
-            (TextOrder::Bytes, SqlType::Array(element)) if *element == SqlType::Text => {
-                StringType::Name
-            }
-            (TextOrder::Char, SqlType::Text) if declared.string_type == Some(StringType::Char) => {
-                StringType::Char
-            }
-            _ => return Ok(self.resolve_function_call(call, arguments)?.0),
+        let Some(key_type) = find_key_type(&result, &inputs) else {
+            return Ok(self.resolve_function_call(call, arguments)?.0);
         };
-        let keys = arguments.into_iter().map(|it| self.encode_as(it, target));
-        let keys = keys.collect::<SqlResult<Vec<_>>>()?;
+        let keys: Vec<_> = arguments.into_iter().map(|it| convert_key(it, &key_type)).collect();
         let (key, _) = self.resolve_function_call(call, keys)?;
-        let extreme = if target == StringType::Char {
-            let format = BoundExpr::constant(SqlValue::text("escape"), SqlType::Text);
-            truncate_to(self.call_built_in("encode", vec![key, format])?, target)
-        } else {
-            self.decode_name(key)?
-        };
-        Ok(extreme.declared_as(declared))
+        Ok(convert_key(key, &result).declared_as(declared))
     }
 
     /// Converts the fields of row constructors in an inequality, position by position.
@@ -238,18 +288,14 @@ impl QueryBinder<'_> {
         if are_rows_with_names(&operands) {
             return self.encode_compared_fields(&operands);
         }
+        if operands.iter().any(|it| it.result.is_row() || it.result.element().is_some()) {
+            return encode_compared_containers(operands);
+        }
         let is_string =
             |it: &BoundExpr| matches!(it.result.base(), SqlType::Text | SqlType::Unknown);
-        let array_type = SqlType::Text.to_array();
-        let is_array =
-            |it: &BoundExpr| it.result == SqlType::Unknown || it.result.base() == array_type;
         let are_bytes = operands.iter().all(|it| is_byte(it) || it.result == SqlType::Unknown);
         let order = match find_common_order(&operands) {
             TextOrder::Bytes if operands.iter().all(is_string) => StringType::Name,
-            TextOrder::Bytes if operands.iter().all(is_array) => {
-                let arrays = operands.into_iter().map(|it| convert(it, &array_type));
-                return arrays.map(|array| self.encode_name(array?)).collect();
-            }
             // Beside `text`, a `"char"` is cast to `text` and compared by the collation.
             TextOrder::Char if are_bytes => StringType::Char,
             _ => return Ok(operands),

@@ -5,7 +5,7 @@
 //! a list of `QueryBinder::pending`. A list is `None` in a clause that forbids its kind of call.
 
 use super::QueryBinder;
-use super::name_order::orders_names;
+use super::name_order::{convert_key, find_call_key_type};
 use crate::plan::*;
 use crate::syntax::tree::CallSyntax;
 use crate::{SqlResult, sqlstate};
@@ -22,13 +22,16 @@ impl QueryBinder<'_> {
             self.resolve_call(call)?
         };
         bound.declared.collation = bound.derive_collation();
-        let declared = bound.declared.clone();
-        // Names are ordered by their bytes, so the function is applied to `bytea` values.
-        let is_encoded = orders_names(&bound);
-        if is_encoded {
-            let encoded = self.encode_name(bound.operands.remove(0))?;
-            bound.result = encoded.result.clone();
-            bound.operands.insert(0, encoded);
+        let mut declared = bound.declared.clone();
+        // Names are ordered by their bytes, so the function is applied to keys with that order.
+        let mut decoded_type = None;
+        if let Some(key_type) = find_call_key_type(&bound) {
+            let value = bound.operands.remove(0);
+            if value.result.element().is_some() {
+                declared.string_type = value.declared.string_type;
+            }
+            bound.operands.insert(0, convert_key(value, &key_type));
+            decoded_type = Some(std::mem::replace(&mut bound.result, key_type));
         }
         if let ExprKind::BuiltIn(function) = bound.kind
             && function.combines_rows()
@@ -36,7 +39,10 @@ impl QueryBinder<'_> {
             let aggregate = self.describe_aggregate(call, function, bound)?;
             self.check_aggregate_inputs(call, &aggregate, windows_before, first_read)?;
             let output = self.add_pending_aggregate(call, aggregate)?;
-            let output = if is_encoded { self.decode_name(output)? } else { output };
+            let output = match &decoded_type {
+                Some(target) => convert_key(output, target),
+                None => output,
+            };
             return Ok(output.declared_as(declared));
         }
         if call.is_star
@@ -51,8 +57,8 @@ impl QueryBinder<'_> {
                 call.name
             );
         }
-        if is_encoded {
-            return Ok(self.decode_name(bound)?.declared_as(declared));
+        if let Some(target) = &decoded_type {
+            return Ok(convert_key(bound, target).declared_as(declared));
         }
         if !returns_set {
             return Ok(bound);

@@ -329,29 +329,34 @@ fn require_utf8(encoding: &SqlValue) -> SqlResult<()> {
     Ok(())
 }
 
-/// Converts a string, or each string of an array, to its bytes.
-fn encode_utf8(value: &SqlValue) -> SqlValue {
-    match value {
-        Null => Null,
-        Array(items) => value.with_items(items.iter().map(encode_utf8).collect()),
-        _ => Bytes(value.bytes().into()),
+fn decode_utf8(value: &SqlValue) -> SqlResult<SqlValue> {
+    match str::from_utf8(value.bytes()) {
+        Ok(decoded) if !decoded.contains('\0') => Ok(SqlValue::text(decoded)),
+        _ => Err(error!(sqlstate::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for UTF8")),
     }
 }
 
-/// The inverse of [`encode_utf8`].
-fn decode_utf8(value: &SqlValue) -> SqlResult<SqlValue> {
-    match value {
-        Null => Ok(Null),
-        Array(items) => {
-            Ok(value.with_items(items.iter().map(decode_utf8).collect::<SqlResult<_>>()?))
+/// Converts the strings in `value` to or from their order keys, wherever `target` asks for that.
+/// The key of a `name` is a `bytea`, and that of a `"char"` is a `smallint`.
+fn convert_order_key(value: &SqlValue, target: &SqlType) -> SqlResult<SqlValue> {
+    Ok(match (value, target.element().unwrap_or(target)) {
+        (Array(items), _) => {
+            let items = items.iter().map(|item| convert_order_key(item, target));
+            value.with_items(items.collect::<SqlResult<_>>()?)
         }
-        _ => match str::from_utf8(value.bytes()) {
-            Ok(decoded) if !decoded.contains('\0') => Ok(SqlValue::text(decoded)),
-            _ => {
-                Err(error!(sqlstate::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for UTF8"))
-            }
-        },
-    }
+        (Row(_, values), SqlType::Row(row)) => {
+            let pairs = values.iter().zip(&row.fields);
+            let fields = pairs.map(|(field, (_, target))| convert_order_key(field, target));
+            SqlValue::row(row, fields.collect::<SqlResult<Vec<_>>>()?)
+        }
+        (Text(_), SqlType::Bytea) => Bytes(value.bytes().into()),
+        (Text(_), SqlType::Int2) => Int(crate::value::declared::read_char_byte(value.str()).into()),
+        (Bytes(_), SqlType::Text | SqlType::Varchar(_)) => decode_utf8(value)?,
+        (Int(byte), SqlType::Text) => {
+            crate::StringType::Char.truncate(&SqlValue::text(format!("\\{byte:03o}")))
+        }
+        _ => value.clone(),
+    })
 }
 
 /// Registers each function with its space-separated SQL names, its `;`-separated signatures and its
@@ -360,8 +365,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     // The binder converts to and from `name` and `"char"` with these.
     r.add("aerodb_guards.to_name", "T -> T", |_, a| Ok(crate::StringType::Name.truncate(&a[0])));
     r.add("aerodb_guards.to_byte", "T -> T", |_, a| Ok(crate::StringType::Char.truncate(&a[0])));
-    r.add("aerodb_guards.encode_names", "text[] -> bytea[]", |_, a| Ok(encode_utf8(&a[0])));
-    r.add("aerodb_guards.decode_names", "bytea[] -> text[]", |_, a| decode_utf8(&a[0]));
+    r.add("aerodb_guards.order_key", "T -> T", |c, a| convert_order_key(&a[0], c.result));
     r.add("aerodb_guards.byte_key", "text -> bytea", |_, a| {
         Ok(Bytes(vec![crate::value::declared::read_char_byte(a[0].str())].into()))
     });

@@ -129,12 +129,13 @@ impl DefinitionReader {
         mut index: ModelIndex,
         clauses: IndexClauses<'_>,
     ) -> SqlResult<()> {
-        if index.keys.len().max(index.included.len()) > KEY_COLUMNS_MAX {
+        let included = if index.is_constraint { &clauses.included } else { &index.included };
+        if index.keys.len().max(included.len()) > KEY_COLUMNS_MAX {
             return Err(exceed("key_columns_max", KEY_COLUMNS_MAX));
         }
         index.name = match name {
             Some(name) => self.claim_index_name(key, name)?,
-            None => self.name_index(key, &index),
+            None => self.name_index(key, &index, included),
         };
         let table = self.edit_table(key, USE_INDEX_API)?;
         index.list_columns().try_for_each(|column| table.require_column(column).map(drop))?;
@@ -146,9 +147,23 @@ impl DefinitionReader {
     }
 
     /// The name that PostgreSQL generates for an index.
-    pub(super) fn name_index(&self, key: &ObjectKey, index: &ModelIndex) -> String {
-        let (columns, label) = index.list_name_parts();
-        self.choose_relation_name(key, &columns, label)
+    pub(super) fn name_index(
+        &self,
+        key: &ObjectKey,
+        index: &ModelIndex,
+        included: &[String],
+    ) -> String {
+        let choose = |included: &[String]| {
+            let (columns, label) = index.list_name_parts(included);
+            self.choose_relation_name(key, &columns, label)
+        };
+        let name = choose(included);
+        let Some(stored) = self.stored_indexes.get(key) else { return name };
+        let is_stored = |name: &str| {
+            stored.iter().any(|it| it.name == name && it.list_columns().eq(index.list_columns()))
+        };
+        let former_name = choose(&[]);
+        if is_stored(&former_name) && !is_stored(&name) { former_name } else { name }
     }
 
     fn check_constraint_count(&mut self, key: &ObjectKey) -> SqlResult<()> {

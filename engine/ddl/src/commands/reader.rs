@@ -17,7 +17,7 @@ use crate::derivation::CatalogDerivation;
 use crate::model::extensions::{BUILT_IN_EXTENSIONS, QUEUE_EXTENSION};
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
 use crate::model::{
-    CopyOnWrite, DefinitionModel, ModelTable, StatementOrigin, describe_key, is_key,
+    CopyOnWrite, DefinitionModel, ModelIndex, ModelTable, StatementOrigin, describe_key, is_key,
     report_missing_relation,
 };
 use crate::syntax::current_path::capture_current_path;
@@ -84,6 +84,9 @@ pub(crate) struct DefinitionReader {
     /// The columns of each stored primary key that stays the document ID even if a project file
     /// declares it `DEFERRABLE`. Earlier releases ignored that clause.
     pub(crate) kept_keys: BTreeMap<ObjectKey, Vec<String>>,
+    /// The stored indexes of each table, while project files replace them. An unnamed index keeps
+    /// the name that an earlier release generated without its `INCLUDE` columns.
+    pub(crate) stored_indexes: BTreeMap<ObjectKey, Vec<ModelIndex>>,
     /// The time zone of the session.
     pub(crate) zone: SessionZone,
     /// The command whose event trigger is running.
@@ -114,6 +117,7 @@ impl DefinitionReader {
             is_replica: false,
             is_below_level_10: false,
             kept_keys: BTreeMap::new(),
+            stored_indexes: BTreeMap::new(),
             zone: SessionZone::default(),
             firing_command: None,
             copied_parts: Vec::new(),

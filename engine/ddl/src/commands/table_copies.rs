@@ -21,7 +21,8 @@ use super::tables::USE_COLLECTION_API;
 use crate::derivation::validate::run_probe;
 use crate::model::partitions::BOUNDS_CHECK;
 use crate::model::{
-    ModelColumn, ObjectName, ObjectPart, PartKind, ValueSource, is_key, report_missing_relation,
+    AnnotationKind, ModelColumn, ObjectName, ObjectPart, PartKind, ValueSource, is_key,
+    report_missing_relation,
 };
 use crate::rendering::{quote_key, quote_name, quote_string};
 use crate::syntax::cursor::{StatementCursor, refuse};
@@ -108,7 +109,12 @@ impl DefinitionReader {
         let indexes =
             if included.contains("indexes") { source.indexes.clone() } else { Vec::new() };
         for mut index in indexes {
-            let name = self.name_index(key, &index);
+            let annotated = self.model.identities.find_annotation(
+                &ObjectName::Relation(from.clone()),
+                &ObjectPart::new(PartKind::Index, &index.name),
+                AnnotationKind::IncludedColumns,
+            );
+            let name = self.name_index(key, &index, annotated.unwrap_or(&index.included));
             parts.push((PartKind::Index, index.name.clone(), name.clone()));
             index.name = name;
             index.origin = self.origin;

@@ -26,7 +26,7 @@ fn name_inherited(partition: &str, index: &ModelIndex, earlier: &[ModelIndex]) -
     if index.is_primary {
         return choose_name(partition, "", "pkey", is_taken);
     }
-    let (columns, label) = index.list_name_parts();
+    let (columns, label) = index.list_name_parts(&index.included);
     choose_name(partition, &columns, label, is_taken)
 }
 

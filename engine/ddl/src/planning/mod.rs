@@ -209,6 +209,7 @@ fn plan_replacement(
         if revert_origins.is_none() {
             for (key, table) in &old.model.tables {
                 reader.kept_keys.insert(key.clone(), table.primary_key.clone());
+                reader.stored_indexes.insert(key.clone(), table.indexes.clone());
             }
         }
         load::apply_files(&mut reader, &statements)

@@ -3,7 +3,7 @@
 use super::*;
 use crate::commands::script::classify_script;
 use crate::commands::table_copies::expand_script;
-use crate::planning::StoredCatalog;
+use crate::planning::{StoredCatalog, apply_plan};
 use crate::rendering::{render_definitions_file, render_table_file};
 
 const SHOP: &str = "
@@ -218,4 +218,18 @@ fn older_nodes_get_neither_comments_nor_names_with_line_breaks() {
     assert!(plan.notices.iter().any(|it| it.message.starts_with("comments are not stored")));
     let failure = try_plan(&stored, "create policy \"a\nb\" on t using (true)").unwrap_err();
     assert_eq!(failure.error.code, "0A000");
+}
+
+#[test]
+fn a_push_keeps_an_index_name_that_omits_included_columns() {
+    let content = "create table t (a int, b int, unique (a) include (b))";
+    let push = |stored: &StoredCatalog| {
+        let plan = plan_files(stored, &[SqlFile { name: "t", content }]).unwrap();
+        let pushed = apply_plan(stored, &plan);
+        render_table_file(pushed.collections[0].table.as_ref().unwrap())
+    };
+    let mut stored = StoredCatalog::default();
+    assert!(push(&stored).contains("t_a_b_key"));
+    apply(&mut stored, "create table t (a int, b int, constraint t_a_key unique (a) include (b))");
+    assert!(push(&stored).contains("t_a_key"));
 }

@@ -40,6 +40,7 @@ use aerodb_engine::sql::StoredTrigger;
 use aerodb_proto::{
     SqlApiSettings, SqlEventTrigger, SqlFunctionSource, SqlSequenceBounds, SqlViewSource,
 };
+pub(crate) use aerodb_sql::names::choose_name;
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 pub use copy_on_write::CopyOnWrite;
@@ -48,7 +49,7 @@ pub(crate) use identities::{
     PartKind,
 };
 
-use crate::syntax::names::{NAME_BYTES_MAX, ObjectKey};
+use crate::syntax::names::ObjectKey;
 use names::{EXTENSIONS_SCHEMA, free_name, is_app_schema};
 use table_parts::{ConstraintTiming, ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
 
@@ -503,29 +504,6 @@ pub(crate) fn describe_key((schema, name): &ObjectKey) -> String {
 
 pub(crate) fn is_key(key: &ObjectKey, schema: &str, name: &str) -> bool {
     key.0 == schema && key.1 == name
-}
-
-/// The name that PostgreSQL generates, such as `todos_title_key1`. `columns` can be empty. If the
-/// name is too long, the longer one of its two parts is shortened.
-pub(crate) fn choose_name(
-    table: &str,
-    columns: &str,
-    label: &str,
-    is_taken: impl Fn(&str) -> bool,
-) -> String {
-    let mut names = (0_u32..).map(|number| {
-        let label = if number == 0 { label.to_owned() } else { format!("{label}{number}") };
-        // The label and the underscores always fit. The table gets half of the remaining bytes, or
-        // more if the columns need less.
-        let available_bytes = NAME_BYTES_MAX - label.len() - 1 - usize::from(!columns.is_empty());
-        let table_bytes = table
-            .len()
-            .min(available_bytes.div_ceil(2).max(available_bytes.saturating_sub(columns.len())));
-        let columns = &columns[..columns.floor_char_boundary(available_bytes - table_bytes)];
-        let parts = [&table[..table.floor_char_boundary(table_bytes)], columns, &label];
-        parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("_")
-    });
-    names.find(|name| !is_taken(name)).unwrap_or_default()
 }
 
 /// Formats a statement's index for the field `place` of a policy or note. The planner parses it

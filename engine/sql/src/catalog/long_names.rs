@@ -20,6 +20,29 @@ pub fn truncate_identifier(name: &str) -> &str {
     &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
 }
 
+/// The name that PostgreSQL generates, such as `todos_title_key1`. `columns` can be empty. If the
+/// name is too long, the longer one of its two parts is shortened.
+pub fn choose_name(
+    table: &str,
+    columns: &str,
+    label: &str,
+    is_taken: impl Fn(&str) -> bool,
+) -> String {
+    let mut names = (0_u32..).map(|number| {
+        let label = if number == 0 { label.to_owned() } else { format!("{label}{number}") };
+        // The label and the underscores always fit. The table gets half of the remaining bytes, or
+        // more if the columns need less.
+        let available_bytes = NAME_BYTES_MAX - label.len() - 1 - usize::from(!columns.is_empty());
+        let table_bytes = table
+            .len()
+            .min(available_bytes.div_ceil(2).max(available_bytes.saturating_sub(columns.len())));
+        let columns = &columns[..columns.floor_char_boundary(available_bytes - table_bytes)];
+        let parts = [&table[..table.floor_char_boundary(table_bytes)], columns, &label];
+        parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("_")
+    });
+    names.find(|name| !is_taken(name)).unwrap_or_default()
+}
+
 impl RowType {
     /// Like [`Self::find`], but falls back to the truncated `name`. A body that an earlier version
     /// stored has long names, whereas the queries that it runs with `EXECUTE` are truncated.

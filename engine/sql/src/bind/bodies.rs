@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::inspection::PlanFacts;
 use super::{QueryBinder, bind_and_optimize};
 use crate::catalog::SearchPath;
-use crate::catalog::temporary_definitions::add_key;
+use crate::catalog::temporary_definitions::{add_key, name_key};
 use crate::limits::with_stack;
 use crate::plan::BoundQuery;
 use crate::syntax::definitions::TopLevelSyntax;
@@ -244,7 +244,8 @@ impl<'a> BodyWalker<'a> {
                     return Ok(());
                 };
                 let mut definition = table.definition.clone();
-                add_key(&mut definition, key)?;
+                let key = name_key(&definition, key, "idx");
+                add_key(&mut definition, &key)?;
                 definition
             }
             TableCommand::Drop { .. } | TableCommand::Truncate(_) => return Ok(()),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{SearchPath, SqlCatalog};
 use crate::limits::{COLUMNS_MAX, too_complex};
+use crate::names::choose_name;
 use crate::syntax::table_commands::{KeySyntax, TableElement, TemporaryTableSyntax};
 use crate::syntax::tree::QualifiedName;
 use crate::system::LISTED_TEMPORARY_SCHEMA;
@@ -18,6 +19,16 @@ pub(crate) const TEMPORARY_TABLE_ID: u32 = (3 << 30) - 1;
 
 pub(crate) fn is_temporary_schema(name: &str) -> bool {
     name == TEMPORARY_SCHEMA || name == LISTED_TEMPORARY_SCHEMA
+}
+
+/// Gives an unnamed index or unique key a name with the suffix `label` that is free in `table`.
+pub(crate) fn name_key(table: &TableDefinition, key: &KeySyntax, label: &str) -> KeySyntax {
+    let mut name = key.name.clone();
+    if name.is_none() && key.kind != IndexKind::Primary {
+        let is_taken = |name: &str| table.indexes.iter().any(|index| index.name == name);
+        name = Some(choose_name(&table.name, &key.columns.join("_"), label, is_taken));
+    }
+    KeySyntax { name, columns: key.columns.clone(), kind: key.kind }
 }
 
 /// Adds a key or an index to a temporary table.
@@ -143,7 +154,11 @@ impl SqlCatalog {
             keys.extend(&clause.keys);
         }
         // A key can name a column that a later clause adds.
-        keys.into_iter().try_for_each(|key| add_key(table, key))
+        for key in keys {
+            let key = name_key(table, key, "key");
+            add_key(table, &key)?;
+        }
+        Ok(())
     }
 
     /// Adds the column that `element` declares, or the columns that `LIKE model` copies. The

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::QueryContext;
 use super::dynamic::{PARSE_STEPS, PARSE_STEPS_PER_BYTE};
-use crate::catalog::temporary_definitions::add_key;
+use crate::catalog::temporary_definitions::{add_key, name_key};
 use crate::catalog::{SearchPath, TriggerAction};
 use crate::names::{quote_ident, quote_key};
 use crate::syntax::table_commands::*;
@@ -78,7 +78,8 @@ impl SqlSession<'_> {
                     return Ok(None);
                 };
                 let mut definition = table.definition.clone();
-                add_key(&mut definition, key)?;
+                let key = name_key(&definition, key, "idx");
+                add_key(&mut definition, &key)?;
                 // `IF NOT EXISTS` has found the index.
                 if definition == table.definition {
                     return Ok(Some(0));

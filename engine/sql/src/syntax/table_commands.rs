@@ -166,7 +166,6 @@ fn read_index(cursor: &mut TokenCursor<'_>) -> SqlResult<TableCommand> {
         options.descending.push(cursor.eat_any(&["asc", "desc"]) == Some("desc"));
         column
     })?;
-    let name = name.or_else(|| Some(format!("{}_{}_idx", table.name, columns.join("_"))));
     Ok(TableCommand::Index { table, key: KeySyntax { name, columns, kind }, options })
 }
 

@@ -266,10 +266,14 @@ async fn run_alone(
     let planner_caller = caller.clone();
     let source = text.clone();
     let is_read_only = false;
-    let check =
-        move || CheckedScript::check(&source, is_read_only, &planner_state, &planner_caller, &view);
+    let check = move || -> Result<CheckedScript, Problem> {
+        let (script, _) =
+            CheckedScript::check(&source, is_read_only, &planner_state, &planner_caller, &view)?;
+        script.check_no_rewrite(&view)?;
+        Ok(script)
+    };
     let script = match run_planner(&state, &caller, check).await {
-        Ok((script, _)) => Arc::new(script),
+        Ok(script) => Arc::new(script),
         Err(problem) if problem.sql().is_none() => return Err(problem),
         // The script planner refuses DDL that rewrites rows, which a migration supports.
         Err(_) => return rewrite_rows(&state, &caller, &text, &time_zone, mode).await,

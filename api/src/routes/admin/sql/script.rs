@@ -131,6 +131,14 @@ impl CheckedScript {
         Ok((script, notices))
     }
 
+    /// Fails if the script is one transaction whose definitions need a rewrite of existing rows.
+    pub(super) fn check_no_rewrite(&self, view: &StateView) -> Result<(), Problem> {
+        match &self.checked_plan {
+            Some((_, plan)) => changes::check_all_empty(view, plan),
+            None => Ok(()),
+        }
+    }
+
     /// Whether one idempotency key can cover the script.
     pub(super) fn is_one_data_transaction(&self) -> bool {
         matches!(

@@ -11,8 +11,8 @@ use super::tables::{USE_COLLECTION_API, read_row_expression};
 use crate::model::names::is_id_name;
 use crate::model::table_parts::{ConstraintTiming, ForeignKey};
 use crate::model::{
-    AnnotationKind, IndexKey, ModelCheck, ModelIndex, ObjectPart, PartKind, choose_name,
-    describe_key, report_duplicate_relation, report_missing_relation,
+    AnnotationKind, IndexKey, ModelCheck, ModelIndex, ObjectName, ObjectPart, PartKind,
+    choose_name, describe_key, report_duplicate_relation, report_missing_relation,
 };
 use crate::rendering::render_type;
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
@@ -272,6 +272,28 @@ impl DefinitionReader {
         table.primary_key = columns;
         table.primary_key_name.clone_from(&name);
         self.annotate_index(key, &name, clauses)
+    }
+
+    /// As in PostgreSQL, a new table's unique constraint that repeats the primary key is omitted.
+    pub(super) fn remove_repeated_keys(&mut self, key: &ObjectKey) -> SqlResult<()> {
+        let Some(table) = self.model.tables.get(key) else { return Ok(()) };
+        let object = ObjectName::Relation(key.clone());
+        let find_included = |index: &str| {
+            let part = ObjectPart::new(PartKind::Index, index);
+            self.model.identities.find_annotation(&object, &part, AnnotationKind::IncludedColumns)
+        };
+        let mut repeated = Vec::new();
+        for index in table.indexes.iter().filter(|it| it.is_unique && it.is_constraint) {
+            if index.list_columns().eq(table.primary_key.iter())
+                && index.timing == ConstraintTiming::Immediate
+                && !index.has_equal_nulls
+                && find_included(&index.name) == find_included(&table.primary_key_name)
+            {
+                repeated.push(index.name.clone());
+            }
+        }
+        self.edit_table(key, USE_COLLECTION_API)?.indexes.retain(|it| !repeated.contains(&it.name));
+        Ok(())
     }
 
     /// Returns whether the next clauses make a primary key deferrable. If the key must stay

@@ -137,12 +137,7 @@ impl DefinitionReader {
         }
         if self.is_strict() {
             self.check_generated_columns(&key)?;
-            // As in PostgreSQL, a unique constraint that repeats the primary key has no effect.
-            let TableDeclaration { indexes, primary_key, .. } =
-                &mut **self.edit_table(&key, USE_COLLECTION_API)?;
-            indexes.retain(|it| {
-                !(it.is_unique && it.is_constraint && it.list_columns().eq(primary_key.iter()))
-            });
+            self.remove_repeated_keys(&key)?;
         }
         if cursor.eat("partition by") {
             self.read_partitioning(cursor, &key)?;

@@ -28,15 +28,16 @@ const COLLECTIONS: &str = r#"
     insert c [{"id":"1","n":10,"code":1},{"id":"2","n":20,"code":2}]
 "#;
 /// Acts as an exclusion constraint: bookings of one room must differ by at least 2 in `n`.
-const OVERLAP_FUNCTION: &str = "create function overlap() returns trigger language plpgsql as $$
+const OVERLAP_FUNCTION: &str = "create function pg_constraints.overlap()
+    returns trigger language plpgsql as $$
     begin
       if (select count(*) from bookings b where b.room = new.room and abs(b.n - new.n) < 2) > 1 then
         raise exception using errcode = '23P01';
       end if;
       return null;
     end $$";
-const OVERLAP_TRIGGER: &str =
-    r#"create trigger "!overlap" after insert on bookings for each row execute function overlap()"#;
+const OVERLAP_TRIGGER: &str = r#"create trigger "!overlap" after insert on bookings
+    for each row execute function pg_constraints.overlap()"#;
 
 /// A table with a text key and these integer columns.
 fn describe_table(columns: &[&str]) -> proto::SqlTableSchema {

@@ -186,7 +186,7 @@ fn infinity_is_stored_only_from_level_10() {
 fn verbatim_index_keys_need_level_10() {
     let mut leader = TestLeader::at_first_level();
     leader.submit(&raise(proto::FEATURE_LEVEL_9));
-    let body = r#"{"name":"by_city","fields":["data.city.$verbatim"],"unique":true}"#;
+    let body = r#"{"name":"by_city","fields":[{"path":"data.city.$verbatim"}],"unique":true}"#;
     let index = crate::testing::create_index("c", body);
     assert_eq!(sql_host::describe(&leader.submit(&index)), "upgrade_unfinished");
     leader.submit(&raise(proto::FEATURE_LEVEL_10));

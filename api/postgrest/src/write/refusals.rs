@@ -70,9 +70,14 @@ impl RowWrite<'_> {
             _ => {
                 let catalog = self.state.catalog();
                 let ReasonKind::UniqueIndex(name) = problem.reason()? else { return None };
-                let index =
-                    catalog.get(self.collection)?.indexes.iter().find(|it| it.name == *name)?;
-                let columns: Vec<&str> = index.fields.iter().map(|field| &*field.path).collect();
+                let collection = catalog.get(self.collection)?;
+                let index = collection.indexes.iter().find(|it| it.name == *name)?;
+                let mut columns = Vec::new();
+                for field in &index.fields {
+                    let mut declared = collection.sql_table.iter().flat_map(|it| &it.columns);
+                    let column = declared.find(|it| it.field == field.path);
+                    columns.push(column.map_or(field.path.as_str(), |it| it.name.as_str()));
+                }
                 (index.name.clone(), self.key(&columns, problem))
             }
         };

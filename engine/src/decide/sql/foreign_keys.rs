@@ -207,7 +207,8 @@ impl OverlayHost<'_, '_> {
         } else {
             let value = match (&key.index, &change.new) {
                 (Some(index), Some(new)) if self.is_privileged() => {
-                    describe_key(index, &new.record)?
+                    let columns = self.list_declared_columns(change.collection);
+                    describe_key(index, columns, &new.record)?
                 }
                 _ => "Key".to_owned(),
             };

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use aerodb_proto::SqlColumn;
 use aerodb_sql::{
     IndexKind, LockMode, SqlError, SqlMeter, SqlValue, StoredRow, TableField, sqlstate,
 };
@@ -101,6 +102,13 @@ impl OverlayHost<'_, '_> {
             error.detail = Some(format!("Key ({names})=({}) already exists.", shown.join(", ")));
         }
         self.attach_table(error, table.id())
+    }
+
+    /// The declared columns of a collection. A schemaless one has none.
+    pub(super) fn list_declared_columns(&self, collection: u32) -> &[SqlColumn] {
+        let collection = self.writer.overlay.catalog().by_id(collection);
+        let Some(table) = collection.and_then(|it| it.sql_table.as_deref()) else { return &[] };
+        &table.columns
     }
 
     /// The SQL name of an index or reference.
@@ -269,8 +277,9 @@ impl OverlayHost<'_, '_> {
             }
             let mut error = violate_unique(self.name_constraint(collection, index));
             if self.is_privileged() {
-                error.detail =
-                    Some(format!("{} already exists.", describe_key(index, &current_row)?));
+                let columns = self.list_declared_columns(collection);
+                let key = describe_key(index, columns, &current_row)?;
+                error.detail = Some(format!("{key} already exists."));
             }
             return Err(self.attach_table(error, collection).into());
         }
@@ -281,6 +290,7 @@ impl OverlayHost<'_, '_> {
 /// A document's values in an index, as in `Key (email)=(ann@example.com)`.
 pub(super) fn describe_key(
     index: &CompiledIndex,
+    columns: &[SqlColumn],
     document: &DocumentRecord,
 ) -> Result<String, Error> {
     let members = parse_members(document, &index.members)?;
@@ -294,12 +304,17 @@ pub(super) fn describe_key(
         None => "…".to_owned(),
     };
     // The suffix `.$interval` is an index function, and not part of the column's name.
-    let names: Vec<&str> = index
+    let fields: Vec<&str> = index
         .definition
         .fields
         .iter()
         .map(|field| field.path.trim_end_matches(".$interval"))
         .collect();
-    let values: Vec<String> = names.iter().map(describe).collect();
+    let values: Vec<String> = fields.iter().map(describe).collect();
+    let mut names = Vec::new();
+    for field in fields {
+        let column = columns.iter().find(|it| it.field == field);
+        names.push(column.map_or(field, |it| it.name.as_str()));
+    }
     Ok(format!("Key ({})=({})", names.join(", "), values.join(", ")))
 }

@@ -59,6 +59,8 @@ enum QueryEffect {
     /// It reads one row by a unique key, and calls no functions.
     PointLookup,
     Read,
+    /// It selects from a sequence. Only the leader knows the values of open transactions.
+    ReadSequence,
     /// It is a read in parts that can notify or change settings. Only the leader can suspend it.
     Fetch,
     Lock,
@@ -170,6 +172,10 @@ impl DatabaseSession {
                     QueryEffect::Fetch
                 } else if prepared.is_point_lookup() {
                     QueryEffect::PointLookup
+                } else if self.can_read_on_leader()
+                    && catalog.can_read_sequence(prepared.statement())
+                {
+                    QueryEffect::ReadSequence
                 } else {
                     QueryEffect::Read
                 };
@@ -201,7 +207,7 @@ impl DatabaseSession {
     }
 
     /// Whether the login can open a transaction on the leader, and reads the same snapshot there.
-    fn can_suspend_reads(&self) -> bool {
+    fn can_read_on_leader(&self) -> bool {
         self.caller.is_developer()
             && (self.isolation() == IsolationLevel::ReadCommitted || self.reads_on_leader())
     }
@@ -237,7 +243,7 @@ impl DatabaseSession {
             if effect != QueryEffect::Write {
                 effect = QueryEffect::Fetch;
             }
-        } else if effect == QueryEffect::Fetch && !self.can_suspend_reads() {
+        } else if effect == QueryEffect::Fetch && !self.can_read_on_leader() {
             self.warn("a read-only cursor runs the side effects of all its rows when it opens");
             effect = QueryEffect::Read;
         }

@@ -94,6 +94,16 @@ impl SqlCatalog {
         }
     }
 
+    /// Whether `statement` can select from a sequence, judging by the names of its relations.
+    pub fn can_read_sequence(&self, statement: &SqlStatement) -> bool {
+        let (TopLevelSyntax::Query(program) | TopLevelSyntax::Do(program)) = &statement.0 else {
+            return false;
+        };
+        let is_sequence =
+            |relation: &QualifiedName| self.sequences.iter().any(|key| key.1 == relation.name);
+        self.reaches(vec![&program.summary], |summary| summary.relations.iter().any(is_sequence))
+    }
+
     /// Whether `statement` inspects connections, and cannot read a table.
     pub fn only_inspects_connections(&self, statement: &SqlStatement) -> bool {
         let TopLevelSyntax::Query(program) = &statement.0 else { return false };
@@ -136,7 +146,7 @@ impl SqlCatalog {
     fn reaches<'a>(
         &'a self,
         mut pending: Vec<&'a SyntaxSummary>,
-        test: fn(&SyntaxSummary) -> bool,
+        test: impl Fn(&SyntaxSummary) -> bool,
     ) -> bool {
         let mut seen = BTreeSet::new();
         while let Some(summary) = pending.pop() {

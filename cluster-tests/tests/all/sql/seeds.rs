@@ -185,3 +185,15 @@ async fn a_seed_in_replica_mode_reloads_a_referenced_table_in_steps() -> Result<
     assert_eq!(rows, json!([[1], [3]]));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_load_with_disabled_triggers_checks_exclusion_constraints() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    let seed = "create table stays (during int4range, exclude using gist (during with &&));
+        alter table stays disable trigger all;
+        insert into stays values ('[1,5)'), ('[4,6)');
+        alter table stays enable trigger all;";
+    let (is_applied, messages) = apply_seed(&cluster, seed).await?;
+    ensure!(!is_applied && messages.contains("stays_during_excl"), "{messages}");
+    Ok(())
+}

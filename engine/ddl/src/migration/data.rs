@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 
 use aerodb_sql::{CodeFacts, CodeFeature, SqlResult, TriggerState};
 
+use super::dumps::has_replica_triggers;
 use super::reloads::ReloadFinder;
 use super::{MigrationPlanner, RowSelection, StepAction};
 use crate::commands::data_statements::check_statement;
@@ -43,6 +44,14 @@ impl MigrationPlanner<'_, '_> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
         let derivation = stored.derivation;
         let CatalogDerivation { model, compiled, .. } = &*derivation;
+        self.replica_sections.can_fire_triggers = has_replica_triggers(model);
+        if !self.replica_sections.use_replica_mode()
+            && group.iter().any(|it| self.replica_sections.contains(it.position))
+        {
+            let message = "exclusion constraints are not checked during this load, because it \
+                           disables all triggers and one of them is ALWAYS or REPLICA";
+            self.warn(message.to_owned())?;
+        }
         let reloads = LazyCell::new(|| ReloadFinder::new(group));
         let mut reload_end: Option<usize> = None;
         for (index, statement) in group.iter().enumerate() {

@@ -162,6 +162,8 @@ pub(super) struct ReplicaSections {
     switches: Vec<(SourcePosition, bool)>,
     /// False if they stand for `DISABLE TRIGGER ALL`, which also stops `ALWAYS` triggers.
     pub(super) are_explicit: bool,
+    /// Whether the current definitions have an `ALWAYS` or `REPLICA` trigger.
+    pub(super) can_fire_triggers: bool,
 }
 
 impl ReplicaSections {
@@ -181,7 +183,13 @@ impl ReplicaSections {
             switches.push((statement.position, is_replica));
             false
         });
-        Self { switches, are_explicit: false }
+        Self { switches, are_explicit: false, can_fire_triggers: false }
+    }
+
+    /// Whether their statements run in replica mode, which checks exclusion constraints. Otherwise
+    /// no trigger fires at all.
+    pub(super) fn use_replica_mode(&self) -> bool {
+        self.are_explicit || !self.can_fire_triggers
     }
 
     pub(super) fn contains(&self, position: SourcePosition) -> bool {
@@ -277,6 +285,12 @@ fn read_emptied_table(statement: &ScriptStatement<'_>) -> Option<ObjectKey> {
     cursor.is_done().then_some(table)
 }
 
+/// Whether any trigger fires in `replica` mode.
+pub(super) fn has_replica_triggers(model: &DefinitionModel) -> bool {
+    let mut triggers = model.triggers.values().flatten().chain(&model.service_triggers);
+    triggers.any(|trigger| trigger.state != TriggerState::Origin)
+}
+
 /// Reorders consecutive statements that empty tables in `replica` mode, so that referencing tables
 /// come first. No reference then dangles if a large file commits between them.
 pub(super) fn order_deletions(model: &DefinitionModel, statements: &mut [ScriptStatement<'_>]) {
@@ -284,8 +298,7 @@ pub(super) fn order_deletions(model: &DefinitionModel, statements: &mut [ScriptS
     const DELETIONS_MAX: usize = 256;
 
     // A trigger that fires in this mode could observe the order.
-    let mut triggers = model.triggers.values().flatten().chain(&model.service_triggers);
-    if triggers.any(|trigger| trigger.state != TriggerState::Origin) {
+    if has_replica_triggers(model) {
         return;
     }
     let mut emptied: Vec<_> = statements.iter().map(read_emptied_table).collect();

@@ -70,7 +70,7 @@ pub struct MigrationStep {
     /// transaction that has set a role.
     #[serde(skip)]
     pub is_internal: bool,
-    /// The script has set `session_replication_role = replica` for this `Load`.
+    /// This `Load` runs with `session_replication_role = replica`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_replica: bool,
 }
@@ -368,7 +368,7 @@ impl MigrationPlanner<'_, '_> {
 
     fn push(&mut self, position: SourcePosition, action: StepAction) {
         let is_replica =
-            self.replica_sections.are_explicit && matches!(action, StepAction::Load(_));
+            self.replica_sections.use_replica_mode() && matches!(action, StepAction::Load(_));
         self.planned
             .steps
             .push(MigrationStep { is_replica, ..MigrationStep::new(position.line, action) });

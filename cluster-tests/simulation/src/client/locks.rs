@@ -29,7 +29,7 @@ const SLOT_MS: u128 = 50;
 
 /// An exclusion constraint, in the form to which `engine/ddl` translates one.
 const REFUSE_OVERLAP: &str =
-    "create function refuse_overlap() returns trigger language plpgsql as $$
+    "create function pg_constraints.refuse_overlap() returns trigger language plpgsql as $$
     begin
       if (select count(*) from reservations r where r.n = new.n) > 1 then
         raise exception using errcode = '23P01';
@@ -37,7 +37,7 @@ const REFUSE_OVERLAP: &str =
       return null;
     end $$";
 const OVERLAP_TRIGGER: &str = r#"create trigger "!overlap" after insert on reservations
-    for each row execute function refuse_overlap()"#;
+    for each row execute function pg_constraints.refuse_overlap()"#;
 
 /// Only the lock on the team, which is never changed, keeps a slot from being taken twice.
 const JOIN_TEAM: &str = "create function join_team(who text, slot int) returns void

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use aerodb_proto::{ForwardRequest, ForwardResponse, ForwardedCommand};
 use futures::stream::{self, Stream, StreamExt};
@@ -28,6 +29,23 @@ type AttemptKey = (u64, u64, u32);
 /// can be sent.
 type PendingResponses = Arc<Mutex<Option<BTreeMap<AttemptKey, oneshot::Sender<ProposeResult>>>>>;
 
+/// Shared by successive streams, because every retry during an outage opens a new one.
+#[derive(Default)]
+pub(super) struct ForwardingOutage {
+    is_ongoing: AtomicBool,
+}
+
+impl ForwardingOutage {
+    /// Returns whether this failure is the first since a leader last responded.
+    fn record_failure(&self) -> bool {
+        !self.is_ongoing.swap(true, Ordering::Relaxed)
+    }
+
+    fn record_response(&self) {
+        self.is_ongoing.store(false, Ordering::Relaxed);
+    }
+}
+
 /// A stream to one leader. If it breaks, the outcome of every command on it is unknown.
 pub(super) struct LeaderStream {
     leader: u64,
@@ -37,7 +55,7 @@ pub(super) struct LeaderStream {
 
 impl LeaderStream {
     /// Opens a stream; `None` when the leader's address is not known.
-    pub(super) fn open(peers: &Peers, leader: u64) -> Option<Self> {
+    pub(super) fn open(peers: &Peers, leader: u64, outage: Arc<ForwardingOutage>) -> Option<Self> {
         let mut client = peers.client(leader, Lane::Forward)?;
         let (commands, queued) = mpsc::channel(BUFFERED_COMMANDS_MAX);
         let responses_ended = CancellationToken::new();
@@ -49,12 +67,12 @@ impl LeaderStream {
         let answers = waiting.clone();
         tokio::spawn(async move {
             let ended = match client.forward(requests).await {
-                Ok(response) => deliver_responses(response.into_inner(), &answers).await,
+                Ok(response) => deliver_responses(response.into_inner(), &answers, &outage).await,
                 Err(status) => Err(status),
             };
             let unanswered = answers.lock().take().unwrap_or_default();
             responses_ended.cancel();
-            log_stream_end(leader, ended.as_ref().err(), unanswered.len());
+            log_stream_end(leader, ended.as_ref().err(), unanswered.len(), &outage);
             if ended.is_err_and(|status| never_connected(&status)) {
                 for reply in unanswered.into_values() {
                     drop(reply.send(ProposeResult::NotTaken { overloaded: false }));
@@ -92,8 +110,10 @@ impl LeaderStream {
 async fn deliver_responses(
     mut responses: Streaming<ForwardResponse>,
     waiting: &PendingResponses,
+    outage: &ForwardingOutage,
 ) -> Result<(), Status> {
     while let Some(response) = responses.message().await? {
+        outage.record_response();
         let mut waiting = waiting.lock();
         let Some(waiting) = waiting.as_mut() else { break };
         for answer in response.answers {
@@ -107,10 +127,15 @@ async fn deliver_responses(
 }
 
 /// Logs why a stream ended. That is normal when the leader changes or stops, but if commands are in
-/// flight, it explains why they are resent.
-fn log_stream_end(leader: u64, error: Option<&Status>, unanswered: usize) {
+/// flight, it explains why they are resent. Only the first failure of an outage is a warning.
+fn log_stream_end(
+    leader: u64,
+    error: Option<&Status>,
+    unanswered: usize,
+    outage: &ForwardingOutage,
+) {
     let reason = error.map_or("closed by the leader", Status::message);
-    if unanswered == 0 {
+    if unanswered == 0 || !outage.record_failure() {
         tracing::debug!(leader, reason, "write forwarding stream to the leader closed");
     } else {
         tracing::warn!(
@@ -193,12 +218,15 @@ mod tests {
     async fn leader_stream_without_answers_is_given_up() {
         let server = TestPeerServer::start(fake::FakeRaft::default()).await;
         let peers = fake::peers(BTreeMap::from([(NODE, server.peer())]));
-        let link = LeaderStream::open(&peers, NODE).unwrap();
+        let outage = Arc::new(ForwardingOutage::default());
+        let link = LeaderStream::open(&peers, NODE, outage.clone()).unwrap();
         assert!(answer(&link, 1).await.is_some());
         assert_eq!(answer(&link, ENDS_ANSWERS).await, None, "its fate is unknown");
         assert!(!link.serves(NODE));
         assert!(matches!(send(&link, 2), SendOutcome::Broken));
-        let next = LeaderStream::open(&peers, NODE).unwrap();
+        assert!(!outage.record_failure(), "the outage has been logged");
+        let next = LeaderStream::open(&peers, NODE, outage.clone()).unwrap();
         assert!(answer(&next, 2).await.is_some());
+        assert!(outage.record_failure(), "a response ends the outage");
     }
 }

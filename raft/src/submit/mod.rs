@@ -28,7 +28,7 @@ use crate::propose::{
     AttemptId, LeaderStages, PendingCommand, ProposeResult, Proposer, ReplySender,
     find_commit_ticket,
 };
-use leader_stream::{LeaderStream, SendOutcome};
+use leader_stream::{ForwardingOutage, LeaderStream, SendOutcome};
 use session::SessionNumbers;
 pub(crate) use window::SubmitWindow;
 
@@ -50,6 +50,7 @@ struct SubmitterState {
     leadership: watch::Receiver<Leadership>,
     peers: Peers,
     link: Mutex<Option<LeaderStream>>,
+    outage: Arc<ForwardingOutage>,
     session: Mutex<SessionNumbers>,
     /// Held while a session is being opened, so that only one is opened at a time.
     opening: tokio::sync::Mutex<()>,
@@ -128,6 +129,7 @@ impl Submitter {
             leadership,
             peers,
             link: Mutex::default(),
+            outage: Arc::default(),
             session: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
             window,
@@ -344,7 +346,7 @@ impl SubmitterState {
     fn send(&self, leader: u64, attempt_id: AttemptId, command: ForwardedCommand) -> SendOutcome {
         let mut link = self.link.lock();
         if !link.as_ref().is_some_and(|link| link.serves(leader)) {
-            *link = LeaderStream::open(&self.peers, leader);
+            *link = LeaderStream::open(&self.peers, leader, self.outage.clone());
         }
         match link.as_ref() {
             Some(link) => link.send(attempt_id, command),

@@ -157,3 +157,15 @@ async fn file_policies_notify_in_storage_reads() -> Result<()> {
     expect_message(&mut messages, "hidden").await?;
     expect_message(&mut messages, "shown").await
 }
+
+#[tokio::test]
+async fn copy_ignores_rules() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let client = login.connect(cluster.node(1)).await?;
+    expect(&client, "create rule closed as on insert to test do instead nothing", OK).await?;
+    let copy = "copy test (id, value) from stdin";
+    let mut sink = pin!(client.copy_in::<_, Cursor<String>>(copy).await?);
+    sink.send(Cursor::new("77\t5\n".to_owned())).await?;
+    ensure!(sink.finish().await? == 1);
+    expect(&client, "select value from test where id = 77", "5").await
+}

@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_sql::names::quote_string;
+use aerodb_sql::protocol_commands::COPY_ALIAS;
 use aerodb_sql::{SourcePosition, SqlError, SqlResult, TriggerState, sqlstate};
 
 use crate::commands::script::{ScriptStatement, StatementKind};
@@ -123,7 +124,8 @@ fn convert_rows<'s>(
     let columns = if columns.is_empty() { columns } else { format!(" ({columns})") };
     let rows = rows.join(",\n");
     Ok(format!(
-        "insert into {table}{columns} overriding system value values{line_breaks}{rows}\n;\n"
+        "insert into {table} as {COPY_ALIAS}{columns} overriding system value \
+         values{line_breaks}{rows}\n;\n"
     ))
 }
 
@@ -217,6 +219,7 @@ fn is_load_of(statement: &ScriptStatement<'_>, table: &ObjectKey) -> bool {
     let mut cursor = StatementCursor::new(statement.text, &tokens);
     if !cursor.eat("insert into")
         || !cursor.read_key().is_ok_and(|key| key == *table)
+        || (cursor.eat("as") && cursor.read_name().is_err())
         || (cursor.is_at("(") && cursor.take_group().is_err())
     {
         return false;

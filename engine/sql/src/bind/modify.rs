@@ -11,6 +11,7 @@ use super::system_columns::SystemColumn;
 use super::write_targets::BoundTarget;
 use super::{NameScope, QueryBinder, QueryOutput};
 use crate::plan::*;
+use crate::protocol_commands::COPY_ALIAS;
 use crate::syntax::tree::*;
 use crate::{RowOperation, SqlResult, SqlState, SqlTable, SqlType, TableField, sqlstate};
 
@@ -90,6 +91,10 @@ impl QueryBinder<'_> {
         let versions = self.allocate_row_versions(&target, modify)?;
         let template = ModifyPlan {
             is_returned: modify.returning.is_some(),
+            has_returning: modify.returning.is_some(),
+            is_copy: modify.alias.as_deref() == Some(COPY_ALIAS)
+                && !target.is_view()
+                && matches!(modify.action, ModifyAction::Insert { conflict: None, .. }),
             has_instead_trigger: target.has_instead_trigger,
             reads_earlier_rows: self.can_change_earlier(&target.table),
             version_bases: versions.iter().map(|version| version.base).collect(),
@@ -151,7 +156,7 @@ impl QueryBinder<'_> {
             self.bind_written_values(&mut plan, target, &modify.action)?;
             self.scopes.push(target.scope());
         }
-        self.check_rules(&plan, modify)?;
+        self.check_rules(&plan)?;
         let is_one_row = matches!(plan.input, PlanNode::Unit) && plan.rows.len() == 1;
         plan.is_interleaved = !is_one_row && self.needs_interleaving(&target.table);
         if plan.operation == RowOperation::Insert && !plan.has_instead_trigger {
@@ -290,17 +295,9 @@ impl QueryBinder<'_> {
         Ok(self.project(written, outputs, visible)?.0)
     }
 
-    /// Rejects the clauses that cannot be combined with a `DO INSTEAD NOTHING` rule.
-    pub(super) fn check_rules(&self, plan: &ModifyPlan, modify: &ModifySyntax) -> SqlResult<()> {
-        let table = &plan.table;
-        if modify.returning.is_some() && self.catalog.has_rule(table, plan.operation) {
-            bail!(
-                sqlstate::FEATURE_NOT_SUPPORTED,
-                "cannot use RETURNING on relation \"{}\", which has a DO INSTEAD NOTHING rule",
-                table.definition.name
-            );
-        }
-        if plan.conflict.is_some() && self.catalog.has_rule(table, RowOperation::Update) {
+    /// Rejects `ON CONFLICT` on a table with an `UPDATE` rule, even in replica mode.
+    fn check_rules(&self, plan: &ModifyPlan) -> SqlResult<()> {
+        if plan.conflict.is_some() && self.catalog.has_rule(&plan.table, RowOperation::Update) {
             bail!(
                 sqlstate::FEATURE_NOT_SUPPORTED,
                 "ON CONFLICT cannot be used with a table that has an UPDATE rule"

@@ -23,6 +23,10 @@ pub(crate) struct ModifyPlan {
     /// Whether the statement reads the written rows, as `RETURNING` does, so that read policies
     /// apply.
     pub(crate) is_returned: bool,
+    /// Whether the statement has a `RETURNING` clause, which a rule cannot serve.
+    pub(crate) has_returning: bool,
+    /// Whether the statement stands for `COPY ... FROM`, which ignores rules.
+    pub(crate) is_copy: bool,
     /// What each written row must meet, for a view with `WITH CHECK OPTION`.
     pub(crate) view_checks: Vec<BoundExpr>,
     /// Whether `table` is that of a view, whose `INSTEAD OF` triggers replace the write.
@@ -50,6 +54,8 @@ impl ModifyPlan {
             carried: Vec::new(),
             conflict: None,
             is_returned: false,
+            has_returning: false,
+            is_copy: false,
             view_checks: Vec::new(),
             has_instead_trigger: false,
             reads_earlier_rows: false,

@@ -61,6 +61,8 @@ struct PendingWrite<'w> {
 #[derive(Clone, Copy, PartialEq)]
 enum WriteCause {
     Statement,
+    /// `COPY ... FROM`, which ignores rules.
+    Copy,
     /// The host has supplied the row, and limits the number and size of such rows itself.
     Host,
     /// A foreign key action. No policy applies, and BEFORE triggers run with the owner's rights.
@@ -82,10 +84,11 @@ impl PendingWrite<'_> {
     }
 
     fn matches_row_trigger(&self, trigger: &SqlTrigger, is_before: bool) -> bool {
+        // A rule applies to statements other than `COPY`, and not to the halves of a move.
+        let ignores_rules = self.is_move || self.cause == WriteCause::Copy;
         trigger.syntax.firing.is_per_row
             && trigger.syntax.is_before == is_before
-            // A rule applies to statements, not to the halves of a move.
-            && !(self.is_move && trigger.action == TriggerAction::DoNothing)
+            && !(ignores_rules && trigger.action == TriggerAction::DoNothing)
             && matches_trigger_event(trigger, self.table, self.operation(), &self.assigned)
     }
 }

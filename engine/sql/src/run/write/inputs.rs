@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{FieldValues, PendingWrite};
+use super::{FieldValues, PendingWrite, WriteCause};
 use crate::plan::ModifyPlan;
 use crate::run::{QueryFrame, RowSink};
 use crate::{RowOperation, SqlResult, SqlSession, SqlValue, StoredRow, sqlstate};
@@ -97,7 +97,16 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<bool> {
         let table = &modify.table;
         // A `DO INSTEAD NOTHING` rule turns the statement into a no-op.
-        if self.catalog.has_rule_in(table, modify.operation, self.host.trigger_mode()) {
+        if !modify.is_copy
+            && self.catalog.has_rule_in(table, modify.operation, self.host.trigger_mode())
+        {
+            if modify.has_returning {
+                bail!(
+                    sqlstate::FEATURE_NOT_SUPPORTED,
+                    "cannot use RETURNING on relation \"{}\", which has a DO INSTEAD NOTHING rule",
+                    table.definition.name
+                );
+            }
             return Ok(true);
         }
         let update = modify.conflict.as_ref().and_then(|conflict| conflict.assignments.as_ref());
@@ -218,6 +227,9 @@ impl<'a> SqlSession<'a> {
             return Ok(if is_kept { write.new.or(write.old.map(|old| old.values)) } else { None });
         }
         write.is_returned = plan.is_returned;
+        if plan.is_copy {
+            write.cause = WriteCause::Copy;
+        }
 
         let versions = plan.version_slots();
         if let Some(VersionSlots { old_base, .. }) = versions {

@@ -376,7 +376,7 @@ impl SqlCatalog {
         self.triggers(table).iter().any(|trigger| {
             trigger.action == TriggerAction::DoNothing
                 && trigger.syntax.condition.is_none()
-                && trigger.state.fires_in(mode)
+                && trigger.state.fires_in(mode.for_rules())
                 && trigger.fires_on(operation)
         })
     }

@@ -11,23 +11,40 @@ pub enum TriggerMode {
     Origin,
     /// `session_replication_role = replica`.
     Replica,
+    /// A load under `DISABLE TRIGGER ALL`. Only rules and constraints apply.
+    Disabled,
     /// None fires, as in `TRUNCATE` or when a migration rewrites a table.
     Off,
 }
 
 impl TriggerMode {
-    /// The settings of a request in this mode. They tell [`Self::Replica`] from [`Self::Off`].
+    /// The settings of a request in this mode. They distinguish the modes that skip triggers.
     pub fn list_settings(self) -> BTreeMap<String, String> {
-        let mut settings = BTreeMap::new();
-        if self == Self::Replica {
-            settings.insert(REPLICATION_ROLE.to_owned(), "replica".to_owned());
-        }
-        settings
+        let role = match self {
+            Self::Replica => "replica",
+            Self::Disabled => "origin",
+            Self::Origin | Self::Off => return BTreeMap::new(),
+        };
+        BTreeMap::from([(REPLICATION_ROLE.to_owned(), role.to_owned())])
     }
 
-    /// Whether `settings` are those of [`Self::Replica`].
-    pub fn is_replica(settings: &BTreeMap<String, String>) -> bool {
-        settings.get(REPLICATION_ROLE).is_some_and(|role| role == "replica")
+    /// The mode of a request that skips triggers and has these `settings`.
+    pub fn of_skipping_request(settings: &BTreeMap<String, String>) -> Self {
+        match settings.get(REPLICATION_ROLE).map(String::as_str) {
+            Some("replica") => Self::Replica,
+            Some("origin") => Self::Disabled,
+            _ => Self::Off,
+        }
+    }
+
+    /// Whether it skips ordinary triggers, but checks the constraints that are not deferrable.
+    pub fn is_load(self) -> bool {
+        matches!(self, Self::Replica | Self::Disabled)
+    }
+
+    /// The mode that selects the rules, which `DISABLE TRIGGER` does not affect.
+    pub(crate) fn for_rules(self) -> Self {
+        if self == Self::Disabled { Self::Origin } else { self }
     }
 }
 
@@ -50,7 +67,7 @@ impl TriggerState {
         match mode {
             TriggerMode::Origin => matches!(self, Self::Origin | Self::Always),
             TriggerMode::Replica => matches!(self, Self::Replica | Self::Always),
-            TriggerMode::Off => false,
+            TriggerMode::Disabled | TriggerMode::Off => false,
         }
     }
 }

@@ -197,3 +197,75 @@ async fn a_load_with_disabled_triggers_checks_exclusion_constraints() -> Result<
     ensure!(!is_applied && messages.contains("stays_during_excl"), "{messages}");
     Ok(())
 }
+
+/// The first lines of an atomic file and of one that runs in steps.
+const FILE_HEADS: [&str; 2] = ["", "-- aerodb:no-transaction"];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_load_with_disabled_triggers_checks_constraints_but_fires_no_trigger() -> Result<()> {
+    for head in FILE_HEADS {
+        let cluster = Cluster::start(1, Options::unproxied()).await?;
+        let seed = |second: &str| {
+            format!(
+                "{head}
+                create table stays (name text, span int4range, exclude using gist (span with &&));
+                create trigger noted after insert on stays for each row execute function remember();
+                alter table stays enable always trigger noted;
+                alter table stays disable trigger all;
+                insert into stays values ('a', '[1,5)'), ('b', '{second}');
+                alter table stays enable trigger all;"
+            )
+        };
+        let (is_applied, messages) = apply_seed(&cluster, &seed("[4,6)")).await?;
+        ensure!(!is_applied && messages.contains("violates exclusion"), "{messages}");
+        let (is_applied, messages) = apply_seed(&cluster, &seed("[5,6)")).await?;
+        ensure!(is_applied, "{messages}");
+        let state = "select (select count(*) from stays), (select count(*) from history),
+            tgenabled::text from pg_trigger where tgname = 'noted'";
+        assert_eq!(cluster.client(1).query_rows(state).await?, json!([[2, 0, "O"]]));
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_copy_and_replica_mode_skip_rules() -> Result<()> {
+    for head in FILE_HEADS {
+        let cluster = Cluster::start(1, Options::unproxied()).await?;
+        for seed in [
+            "create rule closed as on insert to unused do instead nothing;
+            copy unused from stdin;\n1\n\\.\n",
+            "alter table unused disable trigger all;
+            insert into unused values (2);
+            copy unused (id) from stdin;\n3\n\\.
+            alter table unused enable trigger all;",
+            "set session_replication_role = replica;
+            insert into unused values (4) returning id;",
+        ] {
+            let (is_applied, messages) = apply_seed(&cluster, &format!("{head}\n{seed}")).await?;
+            ensure!(is_applied, "{messages}");
+        }
+        let rows = cluster.client(1).query_rows("select id from unused order by id").await?;
+        assert_eq!(rows, json!([[1], [3], [4]]));
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_that_exceeds_a_limit_is_halved_and_runs_each_statement_once() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    // The results of seven statements exceed `result_bytes_max`, and those of three do not.
+    let insert = |id| format!("insert into loads values ({id}) returning repeat('x', 3000000);");
+    let inserts = (1..=7).map(insert).collect::<Vec<_>>().join("\n");
+    let seed = format!(
+        "-- aerodb:no-transaction
+        create table loads (id int, started timestamptz default now());
+        set session_replication_role = replica;
+        {inserts}"
+    );
+    let (is_applied, messages) = apply_seed(&cluster, &seed).await?;
+    ensure!(is_applied, "{messages}");
+    let batches = "select jsonb_agg(id order by id) from loads group by started order by min(id)";
+    let batches = cluster.client(1).query_rows(batches).await?;
+    assert_eq!(batches, json!([[[1, 2, 3]], [[4, 5, 6]], [[7]]]));
+    Ok(())
+}

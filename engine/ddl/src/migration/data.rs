@@ -10,9 +10,8 @@
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
-use aerodb_sql::{CodeFacts, CodeFeature, SqlResult, TriggerState};
+use aerodb_sql::{CodeFacts, CodeFeature, SqlResult, TriggerMode, TriggerState};
 
-use super::dumps::has_replica_triggers;
 use super::reloads::ReloadFinder;
 use super::{MigrationPlanner, RowSelection, StepAction};
 use crate::commands::data_statements::check_statement;
@@ -44,14 +43,6 @@ impl MigrationPlanner<'_, '_> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
         let derivation = stored.derivation;
         let CatalogDerivation { model, compiled, .. } = &*derivation;
-        self.replica_sections.can_fire_triggers = has_replica_triggers(model);
-        if !self.replica_sections.use_replica_mode()
-            && group.iter().any(|it| self.replica_sections.contains(it.position))
-        {
-            let message = "exclusion constraints are not checked during this load, because it \
-                           disables all triggers and one of them is ALWAYS or REPLICA";
-            self.warn(message.to_owned())?;
-        }
         let reloads = LazyCell::new(|| ReloadFinder::new(group));
         let mut reload_end: Option<usize> = None;
         for (index, statement) in group.iter().enumerate() {
@@ -69,13 +60,14 @@ impl MigrationPlanner<'_, '_> {
             }
             // Under `session_replication_role = replica`, triggers do not fire. Such statements
             // become `Load` steps instead of `Run` steps.
-            let is_replica = self.replica_sections.contains(statement.position);
+            let mode = self.replica_sections.find_mode(statement.position);
+            let is_replica = mode.is_load();
             let is_in_reload = reload_end.is_some_and(|end| index <= end);
             let bytes_max = if is_in_reload { RELOAD_BYTES_MAX } else { TRANSACTION_BYTES_MAX };
             if is_replica {
                 reload_end = reload_end.max(reloads.find_end(index, model, &self.inputs.populated));
             }
-            let parts = split_insert(&derivation, text, is_replica);
+            let parts = split_insert(&derivation, text, mode);
             let checked = match &parts {
                 Some(parts) if text.len() > CHECKED_BYTES_MAX => parts[0].as_str(),
                 _ => text,
@@ -173,8 +165,9 @@ impl MigrationPlanner<'_, '_> {
 fn split_insert(
     derivation: &CatalogDerivation,
     text: &str,
-    is_replica: bool,
+    mode: TriggerMode,
 ) -> Option<Vec<String>> {
+    let is_replica = mode.is_load();
     let is_short = text.len() <= TRANSACTION_BYTES_MAX;
     if is_short && !is_replica {
         return None;
@@ -208,9 +201,12 @@ fn split_insert(
     }
     let is_searched = is_replica
         && rows.len() > SEARCHED_ROWS_MAX
-        && (cursor.is_done() || cursor.is_at("on conflict do nothing"))
-        && fires_only_constraints(derivation, &key);
-    if is_short && !is_searched {
+        && derivation.tables.get(&key).is_some_and(|it| !it.translation.row_constraints.is_empty());
+    // A trigger could observe the parts, and `DO UPDATE` fails if one statement repeats a key.
+    let is_observable = (mode == TriggerMode::Replica
+        && fires_in_replica_mode(&derivation.model, &key))
+        || cursor.tokens.0.iter().any(|token| token.is("update"));
+    if is_short && (!is_searched || is_observable) {
         return None;
     }
     let rows_max = if is_searched { SEARCHED_ROWS_MAX } else { INSERT_ROWS_MAX };
@@ -225,13 +221,11 @@ fn split_insert(
     (!reads_itself).then_some(parts)
 }
 
-/// Whether triggers enforce constraints of a table, and none of its other triggers, which could
-/// observe the parts of a statement, fires in replica mode.
-fn fires_only_constraints(derivation: &CatalogDerivation, key: &ObjectKey) -> bool {
-    let collection = derivation.model.name_collection(key);
-    let mut triggers = derivation.model.triggers.get(&collection).into_iter().flatten();
-    derivation.tables.get(key).is_some_and(|it| !it.translation.row_constraints.is_empty())
-        && triggers.all(|trigger| trigger.state == TriggerState::Origin)
+/// Whether a table has an `ALWAYS` or `REPLICA` trigger.
+fn fires_in_replica_mode(model: &DefinitionModel, key: &ObjectKey) -> bool {
+    let collection = model.name_collection(key);
+    let mut triggers = model.triggers.get(&collection).into_iter().flatten();
+    triggers.any(|trigger| trigger.state != TriggerState::Origin)
 }
 
 fn reads_table(facts: &CodeFacts, (schema, name): &ObjectKey) -> bool {

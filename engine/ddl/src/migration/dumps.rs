@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_sql::names::quote_string;
 use aerodb_sql::protocol_commands::COPY_ALIAS;
-use aerodb_sql::{SourcePosition, SqlError, SqlResult, TriggerState, sqlstate};
+use aerodb_sql::{SourcePosition, SqlError, SqlResult, TriggerMode, TriggerState, sqlstate};
 
 use crate::commands::script::{ScriptStatement, StatementKind};
 use crate::derivation::foreign_keys::has_reference;
@@ -22,6 +22,7 @@ use crate::syntax::names::ObjectKey;
 use crate::syntax::statement_scanner::StatementScanner;
 use crate::syntax::targets::{RowTarget, copy_target};
 use crate::syntax::tokens::tokenize;
+use crate::syntax::triggers::{RULE_PREFIX, read_plain_trigger};
 
 /// Supabase's tables of sessions, logs and bookkeeping. No access rule depends on their rows.
 const TRANSIENT_TABLES: [(&str, &str); 4] = [
@@ -162,10 +163,8 @@ fn quote_on_one_line(text: &str) -> String {
 pub(super) struct ReplicaSections {
     /// Each position at which the setting changes, in order, and whether it becomes `replica`.
     switches: Vec<(SourcePosition, bool)>,
-    /// False if they stand for `DISABLE TRIGGER ALL`, which also stops `ALWAYS` triggers.
+    /// False if they stand for `DISABLE TRIGGER ALL`, which stops `ALWAYS` triggers but no rules.
     pub(super) are_explicit: bool,
-    /// Whether the current definitions have an `ALWAYS` or `REPLICA` trigger.
-    pub(super) can_fire_triggers: bool,
 }
 
 impl ReplicaSections {
@@ -185,13 +184,18 @@ impl ReplicaSections {
             switches.push((statement.position, is_replica));
             false
         });
-        Self { switches, are_explicit: false, can_fire_triggers: false }
+        Self { switches, are_explicit: false }
     }
 
-    /// Whether their statements run in replica mode, which checks exclusion constraints. Otherwise
-    /// no trigger fires at all.
-    pub(super) fn use_replica_mode(&self) -> bool {
-        self.are_explicit || !self.can_fire_triggers
+    /// The mode of the statement at `position`.
+    pub(super) fn find_mode(&self, position: SourcePosition) -> TriggerMode {
+        if !self.contains(position) {
+            TriggerMode::Origin
+        } else if self.are_explicit {
+            TriggerMode::Replica
+        } else {
+            TriggerMode::Disabled
+        }
     }
 
     pub(super) fn contains(&self, position: SourcePosition) -> bool {
@@ -235,9 +239,36 @@ pub(super) fn sets_replica_role(statements: &[ScriptStatement<'_>]) -> bool {
     statements.iter().any(|it| read_switch(it).is_some_and(|(is_replica, _)| is_replica))
 }
 
+/// The rows of one table in the output of `pg_dump --disable-triggers`.
+pub(super) struct TableLoad {
+    table: ObjectKey,
+    /// The position of its `ENABLE TRIGGER ALL`.
+    pub(super) end: SourcePosition,
+}
+
+/// `ENABLE TRIGGER ALL` makes disabled, `ALWAYS` and `REPLICA` triggers ordinary ones. Returns that
+/// statement for each of `loads` whose table has such a trigger.
+pub(super) fn list_trigger_resets(
+    model: &DefinitionModel,
+    loads: &[TableLoad],
+) -> SqlResult<Vec<String>> {
+    let mut tables = BTreeSet::new();
+    for stored in model.triggers.values().flatten().chain(&model.service_triggers) {
+        let trigger = read_plain_trigger(stored)?;
+        if trigger.state != TriggerState::Origin && !trigger.name.starts_with(RULE_PREFIX) {
+            tables.insert(trigger.table);
+        }
+    }
+    let changed = loads.iter().filter(|load| tables.contains(&load.table));
+    Ok(changed
+        .map(|it| format!("alter table {} enable trigger all", quote_key(&it.table)))
+        .collect())
+}
+
 /// `pg_dump --disable-triggers` suspends the triggers and foreign keys of each table while it loads
-/// that table. Replaces these statements by `session_replication_role`, which has the same effect.
-pub(super) fn replace_trigger_switches(statements: &mut [ScriptStatement<'_>]) {
+/// that table. Replaces these statements by the switches that delimit [`ReplicaSections`].
+pub(super) fn replace_trigger_switches(statements: &mut [ScriptStatement<'_>]) -> Vec<TableLoad> {
+    let mut replaced = Vec::new();
     for start in 0..statements.len() {
         let Some(table) = read_altered_table(&statements[start], "disable trigger all") else {
             continue;
@@ -246,7 +277,8 @@ pub(super) fn replace_trigger_switches(statements: &mut [ScriptStatement<'_>]) {
         let end = start + 1 + loads.count();
         let enabled =
             statements.get(end).and_then(|it| read_altered_table(it, "enable trigger all"));
-        if enabled == Some(table) {
+        if enabled.as_ref() == Some(&table) {
+            replaced.push(TableLoad { table, end: statements[end].position });
             for (at, text) in [
                 (start, "set session_replication_role = replica"),
                 (end, "set session_replication_role = origin"),
@@ -256,6 +288,7 @@ pub(super) fn replace_trigger_switches(statements: &mut [ScriptStatement<'_>]) {
             }
         }
     }
+    replaced
 }
 
 /// If the statement sets `session_replication_role`, returns `(is_replica, is_local)`.
@@ -289,7 +322,7 @@ fn read_emptied_table(statement: &ScriptStatement<'_>) -> Option<ObjectKey> {
 }
 
 /// Whether any trigger fires in `replica` mode.
-pub(super) fn has_replica_triggers(model: &DefinitionModel) -> bool {
+fn has_replica_triggers(model: &DefinitionModel) -> bool {
     let mut triggers = model.triggers.values().flatten().chain(&model.service_triggers);
     triggers.any(|trigger| trigger.state != TriggerState::Origin)
 }

@@ -73,17 +73,21 @@ pub struct MigrationStep {
     /// This `Load` runs with `session_replication_role = replica`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_replica: bool,
+    /// This `Load` runs under `DISABLE TRIGGER ALL`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_disabled_triggers: bool,
 }
 
 impl MigrationStep {
     fn new(line: u64, action: StepAction) -> Self {
-        Self { line, action, is_internal: false, is_replica: false }
+        Self { line, action, is_internal: false, is_replica: false, has_disabled_triggers: false }
     }
 
     /// Which triggers its writes fire.
     pub fn trigger_mode(&self) -> TriggerMode {
         match self.action {
             StepAction::Load(_) if self.is_replica => TriggerMode::Replica,
+            StepAction::Load(_) if self.has_disabled_triggers => TriggerMode::Disabled,
             StepAction::Load(_) | StepAction::Write { fires_triggers: false, .. } => {
                 TriggerMode::Off
             }
@@ -235,10 +239,11 @@ impl MigrationPlanner<'_, '_> {
         }
         statements.iter().try_for_each(ScriptStatement::check_transaction_options)?;
         let sets_replica_role = dumps::sets_replica_role(&statements);
+        let mut loads = Vec::new();
         if self.inputs.is_transaction {
             transaction::check_reset_all(&statements)?;
         } else if !sets_replica_role {
-            dumps::replace_trigger_switches(&mut statements);
+            loads = dumps::replace_trigger_switches(&mut statements);
         }
         let suspensions = suspended_keys::list_suspensions(&statements);
         for suspension in &suspensions {
@@ -267,11 +272,20 @@ impl MigrationPlanner<'_, '_> {
         if self.inputs.is_transaction {
             transaction::keep_constraint_modes(&mut rest);
         }
-        // Consecutive statements of the same kind and trigger mode are planned together.
-        let classify =
-            |it: &ScriptStatement<'_>| (it.kind, self.replica_sections.contains(it.position));
+        // Consecutive statements of the same kind and trigger mode are planned together. A load
+        // separates the statements around it even if it has no rows.
+        let count_loads_before =
+            |it: &ScriptStatement<'_>| loads.partition_point(|load| load.end < it.position);
+        let classify = |it: &ScriptStatement<'_>| {
+            let is_replica = self.replica_sections.contains(it.position);
+            (it.kind, is_replica, if is_replica { 0 } else { count_loads_before(it) })
+        };
         let groups: Vec<_> = rest.chunk_by(|a, b| classify(a) == classify(b)).collect();
+        let mut finished_loads = 0;
         for group in groups {
+            let earlier_loads = count_loads_before(&group[0]).max(finished_loads);
+            self.finish_loads(&loads[finished_loads..earlier_loads])?;
+            finished_loads = earlier_loads;
             if group[0].kind != StatementKind::Definition {
                 self.check_suspended_keys(&suspensions, group)?;
             }
@@ -288,6 +302,7 @@ impl MigrationPlanner<'_, '_> {
                 return Err(refuse(&what, "Split the file."));
             }
         }
+        self.finish_loads(&loads[finished_loads..])?;
         self.add_access_steps();
         Ok(())
     }
@@ -327,12 +342,19 @@ impl MigrationPlanner<'_, '_> {
         if !self.inputs.is_transaction {
             dumps::order_deletions(&stored.model, &mut ordered);
         }
-        self.plan_key_statements(&drops, group[0].position)?;
+        self.plan_alterations(&drops, group[0].position)?;
         self.plan_data(&ordered)?;
-        self.plan_key_statements(&additions, group[0].position)
+        self.plan_alterations(&additions, group[0].position)
     }
 
-    fn plan_key_statements(&mut self, texts: &[String], position: SourcePosition) -> SqlResult<()> {
+    /// Plans the `ENABLE TRIGGER ALL` that ends each of `loads`, where it changes a trigger.
+    fn finish_loads(&mut self, loads: &[dumps::TableLoad]) -> SqlResult<()> {
+        let Some(last) = loads.last() else { return Ok(()) };
+        let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
+        self.plan_alterations(&dumps::list_trigger_resets(&stored.model, loads)?, last.end)
+    }
+
+    fn plan_alterations(&mut self, texts: &[String], position: SourcePosition) -> SqlResult<()> {
         let statements = texts.iter().map(|text| ScriptStatement {
             text,
             position,
@@ -367,11 +389,12 @@ impl MigrationPlanner<'_, '_> {
     }
 
     fn push(&mut self, position: SourcePosition, action: StepAction) {
-        let is_replica =
-            self.replica_sections.use_replica_mode() && matches!(action, StepAction::Load(_));
-        self.planned
-            .steps
-            .push(MigrationStep { is_replica, ..MigrationStep::new(position.line, action) });
+        let is_load = matches!(action, StepAction::Load(_));
+        self.planned.steps.push(MigrationStep {
+            is_replica: is_load && self.replica_sections.are_explicit,
+            has_disabled_triggers: is_load && !self.replica_sections.are_explicit,
+            ..MigrationStep::new(position.line, action)
+        });
     }
 
     fn push_internal(&mut self, position: SourcePosition, action: StepAction) {

@@ -195,3 +195,22 @@ fn replica_mode_divides_an_insert_whose_constraint_searches_the_table() {
         assert_eq!(statements.len(), count);
     }
 }
+
+#[test]
+fn replica_mode_divides_an_upsert_whose_constraint_searches_the_table() {
+    let table = "create table t (id int unique, span int4range, exclude using gist (span with &&))";
+    for (row_count, action) in [(30, "nothing"), (1_000, "update set span = excluded.span")] {
+        let rows: Vec<_> = (0..row_count).map(|at| format!("({at}, '[{at},{at}]')")).collect();
+        let rows = rows.join(", ");
+        let seed = format!(
+            "set session_replication_role = replica;
+            insert into t values {rows} on conflict (id) do {action}"
+        );
+        let actions = migrate(&mut define(table), &seed).unwrap();
+        let counts = actions.iter().map(|step| match step {
+            StepAction::Load(statements) => statements.len(),
+            _ => 0,
+        });
+        assert_eq!(counts.sum::<usize>(), row_count / 10);
+    }
+}

@@ -201,10 +201,10 @@ impl SqlSession<'_> {
     }
 
     /// Whether `trigger` fires in the session's mode. PostgreSQL checks a constraint in its index,
-    /// and needs a trigger only for a deferrable one, so replica mode skips only those.
+    /// and needs a trigger only for a deferrable one, so a load skips only those.
     fn is_trigger_enabled(&self, trigger: &SqlTrigger, table: &SqlTable) -> bool {
         let mode = self.host.trigger_mode();
-        if mode == crate::TriggerMode::Replica
+        if mode.is_load()
             && let Some(name) = trigger.enforced_constraint()
         {
             return !self.host.is_constraint_deferrable(table, name);

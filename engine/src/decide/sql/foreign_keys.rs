@@ -142,7 +142,7 @@ impl OverlayHost<'_, '_> {
             self.find_rows(&key.referencing, value, 1, meter)?.pop()
         };
         let Some(referrer) = referrer else { return Ok(()) };
-        if self.is_replica && task.is_suspended() {
+        if self.skipping_mode == aerodb_sql::TriggerMode::Replica && task.is_suspended() {
             self.writer.overlay.sql.deferred.add(change);
             return Ok(());
         }

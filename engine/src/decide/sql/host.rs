@@ -66,8 +66,8 @@ pub(super) struct OverlayHost<'h, 'w> {
     pub(super) is_definer: bool,
     /// Replaces the caller's guard while a function of a custom role is running.
     pub(super) owner_guard: Option<Box<PolicyGuard<'w>>>,
-    /// Although the command skips triggers, those that are enabled for replicas fire.
-    pub(super) is_replica: bool,
+    /// The trigger mode that applies while the command skips triggers.
+    pub(super) skipping_mode: TriggerMode,
     /// A trigger is running as `supabase_auth_admin`.
     pub(super) has_auth_role: bool,
     /// The table whose locked rows are about to be deleted, and not updated.
@@ -109,7 +109,8 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
             applied: AppliedState::new(),
             is_definer: false,
             owner_guard: None,
-            is_replica: request.is_some_and(|run| TriggerMode::is_replica(&run.settings)),
+            skipping_mode: request
+                .map_or(TriggerMode::Off, |run| TriggerMode::of_skipping_request(&run.settings)),
             has_auth_role: false,
             locked_for_delete: None,
             searched_constraint: None,

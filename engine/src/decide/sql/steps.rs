@@ -46,6 +46,9 @@ impl StatementSteps {
         let mut request = RunSql { statements: step.statements.clone(), ..RunSql::default() };
         if step.is_replica {
             request.settings = TriggerMode::Replica.list_settings();
+        } else if step.skips_triggers && !step.is_internal {
+            // The caller's own statements otherwise skip triggers only under `DISABLE TRIGGER ALL`.
+            request.settings = TriggerMode::Disabled.list_settings();
         }
         let bytes_max = writer.overlay.result_bytes_max().saturating_sub(self.result_bytes);
         // An internal step runs on a copy of the session, without any identity that SQL has set.

@@ -87,18 +87,16 @@ impl SqlHost for OverlayHost<'_, '_> {
     }
 
     fn trigger_mode(&self) -> TriggerMode {
-        if !self.writer.overlay.sql.skips_triggers {
-            TriggerMode::Origin
-        } else if self.is_replica {
-            TriggerMode::Replica
+        if self.writer.overlay.sql.skips_triggers {
+            self.skipping_mode
         } else {
-            TriggerMode::Off
+            TriggerMode::Origin
         }
     }
 
     fn set_trigger_mode(&mut self, mode: TriggerMode) {
         self.writer.overlay.sql.skips_triggers = mode != TriggerMode::Origin;
-        self.is_replica = mode == TriggerMode::Replica;
+        self.skipping_mode = if mode.is_load() { mode } else { TriggerMode::Off };
     }
 
     fn list_truncated_with(&self, table: &SqlTable) -> Option<Vec<std::sync::Arc<SqlTable>>> {
@@ -371,7 +369,7 @@ impl SqlHost for OverlayHost<'_, '_> {
         let outer_view = self.writer.overlay.replace_earlier_view(None);
         let mut statement =
             RunningStatement { outer_start, outer_view, ..RunningStatement::default() };
-        statement.constraints.is_replica = self.is_replica;
+        statement.constraints.is_replica = self.skipping_mode == TriggerMode::Replica;
         self.outer_statements.push(std::mem::replace(&mut self.statement, statement));
     }
 

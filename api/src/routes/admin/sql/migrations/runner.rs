@@ -238,8 +238,8 @@ impl MigrationRunner<'_> {
                 run_sql(self.state, self.caller, request).await?;
                 return self.submit(run.clone().finish_step().save()?).await;
             }
-            StepAction::Load(statements) if step.is_replica => {
-                return self.run_replica_statements(run, &statements).await;
+            StepAction::Load(statements) if step.trigger_mode().is_load() => {
+                return self.run_load(run, &statements, step.trigger_mode()).await;
             }
             StepAction::Load(statements) => {
                 return self.run_statements(run, statements, step.trigger_mode()).await;
@@ -341,7 +341,12 @@ impl MigrationRunner<'_> {
 
     /// Like [`Self::run_statements`], but halves a batch that exceeds a limit, because a deletion
     /// in replica mode may have to commit with the statements after it.
-    async fn run_replica_statements(&self, run: &RunState, all: &[String]) -> Result<(), Problem> {
+    async fn run_load(
+        &self,
+        run: &RunState,
+        all: &[String],
+        mode: TriggerMode,
+    ) -> Result<(), Problem> {
         let done = usize::try_from(run.progress.batches).map_err(Problem::internal)?;
         let count_max = (all.len() >> run.halvings).max(1);
         let batch: Vec<String> = all.iter().skip(done).take(count_max).cloned().collect();
@@ -350,7 +355,7 @@ impl MigrationRunner<'_> {
         let mut next = run.clone();
         next.progress.batches += u64::try_from(count).map_err(Problem::internal)?;
         let next = if done + count < all.len() { next } else { next.finish_step() };
-        match self.write(batch, TriggerMode::Replica, next).await {
+        match self.write(batch, mode, next).await {
             Err(problem)
                 if count > 1
                     && (exceeds_limit(&problem) || (is_large && is_too_slow(&problem))) =>
@@ -375,8 +380,8 @@ impl MigrationRunner<'_> {
         (next.progress.has_changes, next.progress.has_writes) = (true, true);
         next.only_drops_columns = false;
         let mut write = next.save()?;
-        // In replica mode, `batches` counts statements, so it does not identify the first batch.
-        if next.progress.batches <= 1 || mode == TriggerMode::Replica {
+        // In a load, `batches` counts statements, so it does not identify the first batch.
+        if next.progress.batches <= 1 || mode.is_load() {
             let detail = describe_for_audit(&next.progress);
             write = with_audit_entry(write, self.caller, "sql_executed", "sql", detail)?;
         }

@@ -269,3 +269,17 @@ async fn a_batch_that_exceeds_a_limit_is_halved_and_runs_each_statement_once() -
     assert_eq!(batches, json!([[[1, 2, 3]], [[4, 5, 6]], [[7]]]));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_is_reported_only_if_its_file_runs_in_steps() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    for head in FILE_HEADS {
+        for lock in ["lock table unused", "do $$ begin lock unused; end $$"] {
+            let seed = format!("{head}\nbegin; {lock}; delete from unused; commit;");
+            let (is_applied, messages) = apply_seed(&cluster, &seed).await?;
+            ensure!(is_applied, "{messages}");
+            assert_eq!(messages.contains("LOCK does not block"), !head.is_empty(), "{messages}");
+        }
+    }
+    Ok(())
+}

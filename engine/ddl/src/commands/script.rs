@@ -48,6 +48,19 @@ impl ScriptStatement<'_> {
         shift_error(error, self.position)
     }
 
+    /// Whether it is `LOCK`, or a `DO` block that contains one.
+    pub(crate) fn locks_tables(&self) -> bool {
+        if self.command != "DO" {
+            return self.command == "LOCK";
+        }
+        let Some(body) = find_block_body(self.text) else { return false };
+        let separators = [";", "begin", "then", "else", "loop"];
+        let tokens = tokenize(&self.text[body]);
+        tokens
+            .windows(2)
+            .any(|pair| pair[1].is("lock") && separators.iter().any(|it| pair[0].is(it)))
+    }
+
     pub(crate) fn sets_constraints(&self) -> bool {
         self.command == "SET" && TokenCursor(&tokenize(self.text)).eat("set constraints")
     }

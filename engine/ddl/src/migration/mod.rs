@@ -176,6 +176,9 @@ pub struct MigrationSteps {
     /// Whether the planner replaced a block or another statement by its results.
     #[serde(default)]
     pub has_expansions: bool,
+    /// Whether the script has a `LOCK`, which cannot last from one step to the next.
+    #[serde(skip)]
+    pub locks_tables: bool,
 }
 
 /// What the planner knows besides the definitions. Planning a script updates it.
@@ -238,6 +241,7 @@ impl MigrationPlanner<'_, '_> {
             return Err(found.locate_error(refuse("ROLLBACK in a migration", "Remove it.")));
         }
         statements.iter().try_for_each(ScriptStatement::check_transaction_options)?;
+        self.planned.locks_tables = statements.iter().any(ScriptStatement::locks_tables);
         let sets_replica_role = dumps::sets_replica_role(&statements);
         let mut loads = Vec::new();
         if self.inputs.is_transaction {

@@ -36,6 +36,8 @@ pub struct ScriptSummary {
     pub definitions: String,
     /// Whether it has a `BEGIN`.
     pub has_transaction: bool,
+    /// Whether it has a `LOCK`.
+    pub locks_tables: bool,
     /// The number of its parts.
     pub part_count: usize,
     /// Its size once each `COPY` has become an `INSERT`.
@@ -289,6 +291,7 @@ impl ScriptSplitter {
         let is_setting = starts_with_any(statement.text, &["set", "reset"])
             || !facts.changed_settings.is_empty();
         let source = format!("{}\n;", statement.text);
+        self.summary.locks_tables |= statement.locks_tables();
         match statement.kind {
             StatementKind::Rollback => {
                 return Err(refuse("ROLLBACK in a large file", "Remove it."));

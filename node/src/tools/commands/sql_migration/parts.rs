@@ -43,6 +43,10 @@ impl MigrationSession<'_> {
     ) -> anyhow::Result<()> {
         let count = script.summary.part_count;
         self.output.note(format!("{} is committed in {count} parts", file.label()));
+        if script.summary.locks_tables {
+            self.output
+                .note("WARNING:  LOCK does not block writers between parts; stop them first");
+        }
         if script.summary.has_transaction {
             self.output.note("WARNING:  the file has BEGIN, but is too large to be atomic");
         }

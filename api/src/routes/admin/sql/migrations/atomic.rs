@@ -22,6 +22,9 @@ const STATEMENTS_BYTES_MAX: usize = 1 << 20;
 /// A file with this line runs in steps, without an attempt as one transaction.
 pub(super) const NO_TRANSACTION: &str = "-- aerodb:no-transaction";
 
+/// An atomic file is serializable, so only one that runs in steps depends on its locks.
+pub(super) const LOCK_WARNING: &str = "LOCK does not block writers between steps; stop them first";
+
 /// Whether a file takes effect completely or not at all.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct MigrationAtomicity {
@@ -95,6 +98,9 @@ pub(super) fn describe_atomicity(
             (true, Some("if its rows fit into one transaction".to_owned()))
         }
         Ok(()) => (true, None),
+        Err(reason) if plan.script.locks_tables => {
+            (false, Some(format!("{reason}. {LOCK_WARNING}")))
+        }
         Err(reason) => (false, Some(reason)),
     };
     MigrationAtomicity { version: version.to_owned(), is_atomic, remark }

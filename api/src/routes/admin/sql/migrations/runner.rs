@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::super::builds::StartedBuilds;
 use super::super::errors::{STEP_LINE, sql_problem};
 use super::super::{builds, changes, run_planner};
-use super::atomic::AtomicOutcome;
+use super::atomic::{AtomicOutcome, LOCK_WARNING};
 use super::records::{
     MigrationLedger, MigrationPhase, MigrationPlan, MigrationProgress, RunState, compute_checksum,
 };
@@ -121,13 +121,16 @@ impl MigrationRunner<'_> {
         let zone = SessionZone::of_connection(time_zone);
         let plan = move || planning::plan_start(&state, &caller, &planned, &file, zone);
         let plan = Arc::new(run_planner(self.state, self.caller, plan).await?);
-        let warnings = match self.apply_atomically(&view, &plan, &progress).await? {
+        let mut warnings = match self.apply_atomically(&view, &plan, &progress).await? {
             AtomicOutcome::Applied(warnings) => return Ok(warnings),
             AtomicOutcome::NeedsSteps => Vec::new(),
             AtomicOutcome::Prevented(reason) => {
                 vec![format!("migration {} runs in steps: {reason}", progress.version)]
             }
         };
+        if plan.script.locks_tables {
+            warnings.push(format!("migration {}: {LOCK_WARNING}", progress.version));
+        }
         let key = self.find_sealing_key(&view, sql)?;
         progress.step_count = plan.script.steps.len();
         progress.affected = plan.affected.iter().cloned().collect();

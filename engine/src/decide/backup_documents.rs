@@ -18,6 +18,8 @@ use super::upkeep::DONE;
 use super::upsert::check_bytes;
 use super::writer::OverlayWriter;
 use super::{OperationDecision, refusal};
+use crate::catalog::sql::row_layout::list_deferrable_key;
+use crate::catalog::sql::to_refusal;
 use crate::document::{body, json};
 use crate::prepare::fields_of;
 use crate::storage::state::record::DocumentRecord;
@@ -48,13 +50,31 @@ pub(super) fn restore_documents(
     writer.finish(DONE)
 }
 
+/// The document to store for `saved`. A deferrable primary key has its own field, which is missing
+/// if the backup's table used that key as the document ID.
+fn build_document(
+    writer: &OverlayWriter<'_>,
+    saved: &BackupDocument,
+) -> Result<NewDocument, DecideError> {
+    let mut document = NewDocument { id: saved.id.clone(), fields: saved.fields.clone() };
+    let catalog = writer.overlay.catalog();
+    if let Some(collection) = catalog.get(&saved.collection)
+        && let Some(record) = collection.sql_table.as_deref()
+        && let [column] = list_deferrable_key(record)[..]
+        && let Some(table) = catalog.sql().table(collection.id)
+    {
+        table.copy_id_to_column(&mut document, column).map_err(|error| to_refusal(&error))?;
+    }
+    Ok(document)
+}
+
 /// Stages `saved` unless the stored document equals it. Returns the ID of its collection.
 fn stage_backup_document(
     writer: &mut OverlayWriter<'_>,
     saved: &BackupDocument,
 ) -> Result<u32, DecideError> {
     let target = TargetCollection::find(writer.overlay, &saved.collection, CREATE_ADVICE)?;
-    let document = NewDocument { id: saved.id.clone(), fields: saved.fields.clone() };
+    let document = build_document(writer, saved)?;
     if writer.overlay.feature_level() < proto::FEATURE_LEVEL_9
         && json::parse(&saved.fields, &json::STORED).is_ok_and(|it| it.has_decimal(|_| true))
     {

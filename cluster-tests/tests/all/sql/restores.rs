@@ -200,3 +200,38 @@ async fn a_restore_returns_or_names_every_column() -> Result<()> {
     expect_rows(&client, "select title, phone, age from contacts", json!([["Ann", "new", "7"]]))
         .await
 }
+
+/// Below feature level 10, a deferrable key was stored like the immediate ones of this backup.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_is_restored_into_tables_whose_primary_keys_are_deferrable() -> Result<()> {
+    let define = |timing: &str| {
+        format!(
+            "create table seats (id serial primary key {timing}, guest text);
+            create table codes (code text primary key {timing});
+            create table pairs (a int, b int, primary key (a, b) {timing});"
+        )
+    };
+    let rows = "insert into seats (guest) values ('ann'), ('bob');
+        insert into codes values ('x'); insert into pairs values (1, 2)";
+    let cluster = start_cluster(1, &(define("") + rows)).await?;
+    let client = cluster.client(1);
+    let url = cluster.node(1).url();
+    let directory = tempfile::tempdir()?;
+    let file = directory.path().join("keys.aero");
+    let file = file.to_str().context("a path")?;
+    check(&cluster, &["backup", "create", file], 0, &[]).await;
+    client.query_rows("drop table seats, codes, pairs").await?;
+    client.query_rows(&define("deferrable")).await?;
+
+    // A repeated restore replaces the rows of the first.
+    for table in ["seats", "codes", "codes", "pairs"] {
+        let into = ["backup", "restore", file, "--into", &url, "--collection", table];
+        check(&cluster, &into, 0, &[]).await;
+    }
+    client.query_rows("update seats set id = 3 - id").await?;
+    client.query_rows("insert into seats (guest) values ('cy')").await?;
+    let seats = json!([[1, "bob"], [2, "ann"], [3, "cy"]]);
+    expect_rows(&client, "select * from seats order by id", seats).await?;
+    expect_rows(&client, "select * from codes, pairs", json!([["x", 1, 2]])).await?;
+    Ok(())
+}

@@ -7,6 +7,7 @@ use aerodb_proto::{Collection, SqlColumnSource, SqlTableSchema};
 use aerodb_sql::lexer::{LexemeKind, take_lexeme};
 use serde::{Deserialize, Serialize};
 
+use super::tables::ID_FIELD;
 use crate::catalog::column_changes::follow_field;
 use crate::catalog::field_access::name_field;
 
@@ -120,6 +121,22 @@ impl RowLayout {
         self.columns.extend(added.filter(|it| it.generation.is_none()).cloned());
     }
 
+    /// If `table` has the same primary key but defers it, describes the rows of a backup as they
+    /// are written to it: the key is then stored in ordinary fields instead of the document ID.
+    pub fn adopt_deferrable_key(&mut self, table: &SqlTableSchema) {
+        if self.primary_key.is_empty() || list_deferrable_key(table) != self.primary_key {
+            return;
+        }
+        self.primary_key.clear();
+        if let Some(saved) = self.columns.iter_mut().find(|it| it.field == ID_FIELD)
+            && let Some(current) = table.columns.iter().find(|it| it.name == saved.name)
+        {
+            saved.field.clone_from(name_field(current));
+            saved.stores_integer_id = current.stores_integer_id;
+            saved.is_not_null = true;
+        }
+    }
+
     fn find(&self, field: &str) -> Option<&LayoutColumn> {
         self.columns.iter().find(|column| column.field == field)
     }
@@ -186,6 +203,13 @@ impl LayoutColumn {
             (self.is_not_null && !saved.is_not_null).then(|| "was made NOT NULL".to_owned())
         }
     }
+}
+
+/// The columns of the primary key of `table`, or none if that is not deferrable.
+pub(crate) fn list_deferrable_key(table: &SqlTableSchema) -> Vec<&str> {
+    let indexes = table.declaration.iter().flat_map(|declaration| &declaration.indexes);
+    let primary = indexes.filter(|it| it.is_primary && table.deferrable.contains_key(&it.name));
+    primary.flat_map(|index| &index.keys).map(|key| key.source.as_str()).collect()
 }
 
 /// Whether `field` was added after `revision` with a default that also applies to older rows.

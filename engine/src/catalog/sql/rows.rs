@@ -230,6 +230,25 @@ impl MappedTable {
         Ok(())
     }
 
+    /// Stores the ID of `document` in the field of `column`, unless it has that field.
+    pub(crate) fn copy_id_to_column(
+        &self,
+        document: &mut NewDocument,
+        column: &str,
+    ) -> SqlResult<()> {
+        let columns = &self.table.definition.columns;
+        let Some(at) = columns.iter().position(|it| it.name == column) else { return Ok(()) };
+        let field = &self.layout.columns[at].field;
+        let fields = parse_document(&document.fields)?;
+        if fields.get(field).is_none() {
+            let value = self.read_column(at, &Value::from(document.id.as_str()))?;
+            let mut members = vec![(field.clone(), self.write_column(at, &value)?)];
+            members.extend_from_slice(list_members(&fields));
+            document.fields = Value::Object(members).to_bytes().into();
+        }
+        Ok(())
+    }
+
     /// The JSON that stores `value` in the column at position `at`.
     ///
     /// # Errors

@@ -166,6 +166,9 @@ pub(in crate::routes::admin) async fn restore(
         for (name, layout) in &mut scripts.layouts {
             if let Some(current) = view.collection(name) {
                 layout.note_replaced_columns(&current);
+                if let Some(table) = current.sql_table.as_deref() {
+                    layout.adopt_deferrable_key(table);
+                }
             }
         }
         check_layouts(&scripts.layouts, &stored::read_catalog(&view))?;

@@ -17,7 +17,10 @@ use super::document_sender::{DocumentSender, check_support};
 use super::index_checks::{list_ttl_warnings, wait_for_builds};
 use super::reference_order::RestoredCollection;
 use super::replay::RestorePoint;
-use super::sql::{check_existing_tables, is_sql_table, restore_definitions, restore_sequences};
+use super::sql::{
+    check_existing_tables, is_sql_table, restore_definitions, restore_key_sequence,
+    restore_sequences,
+};
 use super::state::{StateAssembly, UserFiles};
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
 use crate::shared::exit::UserError;
@@ -220,6 +223,8 @@ async fn prepare_collection(
     if last_id > 0 && current["ids"] == "integer" {
         let change = json!({ "next_id": (last_id + 1).min(NUMBER_MAX) });
         client.send(&ApiRequest::patch(&path).json(&change)?).await?;
+    } else if last_id > 0 {
+        restore_key_sequence(client, collection, i64::try_from(last_id)?).await?;
     }
     Ok(())
 }

@@ -97,6 +97,43 @@ pub(super) async fn restore_sequences(
     Ok(())
 }
 
+/// Advances the sequence of a deferrable primary key to `last_id`, the value of the ID counter
+/// that numbered the key in the backup.
+pub(super) async fn restore_key_sequence(
+    client: &ClusterClient,
+    collection: &RestoredCollection,
+    last_id: i64,
+) -> anyhow::Result<()> {
+    let Some(saved) = collection.source.sql_table.as_deref() else { return Ok(()) };
+    let [key] = saved.primary_key.as_slice() else { return Ok(()) };
+    let present: Value = client.send(&ApiRequest::get("/admin/sql/definitions")).await?.json()?;
+    let default = list_items(&present["tables"])
+        .iter()
+        .filter(|table| table["collection"] == collection.name)
+        .flat_map(|table| list_items(&table["columns"]))
+        .find(|column| column["name"] == *key)
+        .and_then(|column| column["expression"].as_str());
+    let Some(default) = default.map(CodeFacts::of_expression) else { return Ok(()) };
+    for found in list_items(&present["sequences"]) {
+        let sequence = SqlSequence {
+            schema: found["schema"].as_str().unwrap_or_default().to_owned(),
+            name: found["name"].as_str().unwrap_or_default().to_owned(),
+            increment: found["increment"].as_i64().unwrap_or_default(),
+            ..SqlSequence::default()
+        };
+        // Only a sequence that counts in steps of one can have been an ID counter.
+        if sequence.increment == 1 && default.can_advance(&sequence.schema, &sequence.name) {
+            let body = json!({ "sql": build_advance(&sequence, last_id) });
+            client.send(&ApiRequest::post("/admin/sql").json(&body)?).await?;
+        }
+    }
+    Ok(())
+}
+
+fn list_items(array: &Value) -> &[Value] {
+    array.as_array().map(Vec::as_slice).unwrap_or_default()
+}
+
 fn build_advance(sequence: &SqlSequence, last: i64) -> String {
     let name = format!("{}.{}", quote_always(&sequence.schema), quote_always(&sequence.name));
     let name = quote_string(&name);

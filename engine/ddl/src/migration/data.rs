@@ -79,6 +79,9 @@ impl MigrationPlanner<'_, '_> {
             // the remaining statements must share its step.
             let mut with_calls = facts.clone();
             compiled.catalog().add_called_code(&mut with_calls);
+            // In a function, `LOCK` is parsed as this call.
+            self.planned.locks_tables |=
+                with_calls.calls.iter().any(|it| it.can_mean("aerodb_guards", "lock_table"));
             if self.try_add_to_identity_step(&with_calls, statement)? {
                 continue;
             }

@@ -204,6 +204,11 @@ pub trait SqlHost {
         false
     }
 
+    /// The number of committed rows of the table `id`, or `None` if that is unknown.
+    fn count_committed_rows(&self, _id: u32) -> SqlResult<Option<u64>> {
+        Ok(None)
+    }
+
     /// The bytes of the stored rows of the table `id`.
     fn measure_table(&self, _id: u32) -> SqlResult<u64> {
         refuse!("the size of a table here", "Read it in a query that writes nothing.")

@@ -157,6 +157,11 @@ impl SystemContext<'_, '_> {
         self.session.host.measure_table(id)
     }
 
+    /// The number of committed rows of the table `id`, including those that policies hide.
+    pub fn count_committed_rows(&self, id: u32) -> SqlResult<Option<u64>> {
+        self.session.host.count_committed_rows(id)
+    }
+
     /// Charges for building something that the catalog then caches. A call pays once for each
     /// `key`, which the catalog chooses to identify the cached part.
     pub fn charge_build(&mut self, key: (u32, u32), steps: usize) -> SqlResult<()> {

@@ -45,6 +45,7 @@ use crate::commands::script::classify_script;
 use crate::derivation::foreign_keys::is_service_key;
 use crate::derivation::records::{describe_definitions, describe_table};
 use crate::derivation::validate::refuse_level_9_forms;
+use crate::export::comments::render_app_comments;
 use crate::model::is_key;
 use crate::model::plan::{CollectionPlan, ProjectPlan};
 use crate::model::table_parts::{ForeignKey, ROW_OPERATIONS};
@@ -481,6 +482,10 @@ impl AdoptionPlanner<'_> {
                 None => script.push_str(text),
             }
             script.push_str("\n;\n");
+        }
+        let (model, compiled) = self.lenient.reader.compile_model()?;
+        for statement in render_app_comments(model, compiled.catalog())? {
+            script.extend([statement.as_str(), "\n;\n"]);
         }
         Ok(script)
     }

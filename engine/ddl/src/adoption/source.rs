@@ -195,6 +195,10 @@ fn trim_comments(text: &str) -> &str {
     tokens.first().zip(tokens.last()).map_or("", |(first, last)| &text[first.offset..last.end])
 }
 
+fn is_comment(statement: &str) -> bool {
+    statement.split_whitespace().next().is_some_and(|verb| verb.eq_ignore_ascii_case("comment"))
+}
+
 fn is_about_privileges(subject: &StatementSubject) -> bool {
     matches!(subject.action, StatementAction::Grant | StatementAction::Revoke)
         && subject.kind != ObjectKind::Role
@@ -231,6 +235,7 @@ fn order_dump(texts: &[String], subjects: &[StatementSubject]) -> Vec<usize> {
     }
     // These come from a file of their own, which can precede the functions that they call.
     order.sort_by_key(|origin| !is_app_schema(&subjects[*origin].key.0));
+    order.sort_by_key(|origin| is_comment(&texts[*origin]));
     order
 }
 
@@ -323,6 +328,10 @@ impl SourceReader {
                 self.source.lenient.refuse(text, error);
             }
             (_, ObjectKind::Code) => self.read_code(text, cursor),
+            // A comment on a skipped object fails, which restricts nothing.
+            (StatementAction::Other, _) if is_comment(text) => {
+                let _ = self.source.lenient.try_apply(text);
+            }
             (StatementAction::Other, _) => self.read_setting(origin, text, cursor),
             // Clients use neither the database itself, nor its languages or large objects.
             (_, ObjectKind::Inert)

@@ -6,6 +6,7 @@
 //! flag such as `UNLOGGED`.
 
 use aerodb_sql::SqlResult;
+use aerodb_sql::names::find_quoted_body;
 
 use super::database_settings::read_setting_name;
 use super::reader::DefinitionReader;
@@ -33,6 +34,29 @@ impl OptionChange {
         cursor
             .eat_any(&["set", "reset"])
             .map(|verb| if verb == "set" { Self::Set } else { Self::Reset })
+    }
+
+    /// Reads a list of options, and returns the `known` ones with its changes.
+    pub(super) fn apply(
+        self,
+        list: &mut StatementCursor<'_>,
+        known: &[String],
+    ) -> SqlResult<Vec<String>> {
+        let mut options = known.to_vec();
+        list.read_group(|cursor| {
+            let name = read_setting_name(cursor)?;
+            let written = if cursor.eat("=") { cursor.take_until(&[","]) } else { "true" };
+            options.retain(|option| option.split('=').next() != Some(name.as_str()));
+            // Options with a prefix belong to AeroDB, or to a TOAST table.
+            if self == Self::Set && !name.contains('.') {
+                options.push(format!(
+                    "{name}={}",
+                    written.trim_matches(['\'', '"']).to_ascii_lowercase()
+                ));
+            }
+            Ok(())
+        })?;
+        Ok(options)
     }
 }
 
@@ -115,20 +139,7 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         let object = ObjectName::Relation(key.clone());
         let known = self.model.identities.find_annotation(&object, &part, AnnotationKind::Options);
-        let mut options = known.unwrap_or_default().to_vec();
-        list.read_group(|cursor| {
-            let name = read_setting_name(cursor)?;
-            let written = if cursor.eat("=") { cursor.take_until(&[","]) } else { "true" };
-            options.retain(|option| option.split('=').next() != Some(name.as_str()));
-            // Options with a prefix belong to AeroDB, or to a TOAST table.
-            if change == OptionChange::Set && !name.contains('.') {
-                options.push(format!(
-                    "{name}={}",
-                    written.trim_matches(['\'', '"']).to_ascii_lowercase()
-                ));
-            }
-            Ok(())
-        })?;
+        let options = change.apply(&mut list, known.unwrap_or_default())?;
         let options = (!options.is_empty()).then_some(options);
         self.annotate_object(&object, part, AnnotationKind::Options, options);
         Ok(())
@@ -200,6 +211,42 @@ impl DefinitionReader {
             self.annotate(key, part, kind, vec![cursor.read_name()?]);
         } else {
             self.annotate(key, part, kind, vec![cursor.read_integer()?.to_string()]);
+        }
+        Ok(())
+    }
+
+    /// Reads what follows `ALTER EXTENSION`. Built-in functions have one version and do not move,
+    /// so only `pg_extension` shows a new schema.
+    pub(super) fn alter_extension(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        let object = ObjectName::Extension(cursor.read_name()?);
+        if cursor.eat("set schema") {
+            let schema = cursor.read_name()?;
+            if self.is_strict() {
+                self.require_known_schema(&schema)?;
+            }
+            self.model.identities.annotate(&object, AnnotationKind::Schemas, vec![schema]);
+        }
+        cursor.take_until(&[]);
+        Ok(())
+    }
+
+    /// Keeps the body of a routine for `prosrc`, if the statement `written` was applied as
+    /// `truncated` because that body has long identifiers.
+    pub(super) fn annotate_written_body(
+        &mut self,
+        written: &str,
+        truncated: &str,
+    ) -> SqlResult<()> {
+        let bodies: Vec<_> =
+            [truncated, written].into_iter().filter_map(find_quoted_body).collect();
+        if bodies.first() == bodies.last() {
+            return Ok(());
+        }
+        let catalog = self.compile()?.catalog();
+        let created = catalog.functions().find(|function| function.source() == truncated);
+        let object = created.map(|function| ObjectName::from(catalog.identify_function(function)));
+        if let Some(object) = object {
+            self.model.identities.annotate(&object, AnnotationKind::WrittenBody, bodies);
         }
         Ok(())
     }

@@ -11,13 +11,13 @@ use super::reader::DefinitionReader;
 use crate::derivation::validate::evaluate_constant;
 use crate::model::partitions::BOUNDS_CHECK;
 use crate::model::{
-    AnnotationKind, ModelIndex, ModelTable, ObjectName, ObjectPart, PartKind,
-    report_missing_relation,
+    ModelIndex, ModelTable, ObjectName, ObjectPart, PartKind, report_missing_relation,
 };
 use crate::syntax::cursor::{StatementCursor, exceed};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::read_signature;
 use crate::syntax::tokens::{SqlToken, TokenKind};
+use crate::system_catalog::CatalogSnapshot;
 
 /// The maximum size of one comment.
 const COMMENT_BYTES_MAX: usize = 64 << 10;
@@ -131,8 +131,9 @@ impl DefinitionReader {
             return Ok(self.identify_index(&key).or_else(|| self.identify_inherited_index(&key)));
         } else if cursor.eat("table") {
             let key = cursor.read_key()?;
-            let is_partition_or_built_in = self.model.has_implied_parts(&key);
-            if !self.has_table(&key) && !is_partition_or_built_in {
+            let is_implied = self.model.has_implied_parts(&key);
+            // A project file can outlive a schemaless table that it comments on.
+            if !self.has_table(&key) && !is_implied && !self.is_reading_files {
                 return Err(report_missing_relation(&key));
             }
             ObjectName::Relation(key)
@@ -149,15 +150,41 @@ impl DefinitionReader {
             ObjectName::Extension(cursor.read_name()?)
         } else if cursor.eat("role") {
             ObjectName::Role(cursor.read_name()?)
+        } else if cursor.eat("event trigger") {
+            ObjectName::EventTrigger(cursor.read_name()?)
+        } else if cursor.eat("publication") {
+            ObjectName::Publication(cursor.read_name()?)
+        } else if cursor.eat("server") {
+            ObjectName::ForeignServer(cursor.read_name()?)
+        } else if cursor.eat("foreign data wrapper") {
+            ObjectName::ForeignWrapper(cursor.read_name()?)
         } else if cursor.eat_any(&["function", "procedure", "routine"]).is_some() {
-            let Ok(function) = self.select_function(read_signature(cursor)?) else {
-                return Ok(None);
+            let mut ahead = *cursor;
+            let (_, name) = ahead.read_key()?;
+            let signature = read_signature(cursor)?;
+            let Ok(function) = self.select_function(signature) else {
+                return self.identify_built_in(&name, signature);
             };
             self.compile()?.catalog().identify_function(&function).into()
         } else {
             return Ok(None);
         };
         Ok(Some((object, ObjectPart::WHOLE)))
+    }
+
+    fn identify_built_in(
+        &mut self,
+        name: &str,
+        signature: &str,
+    ) -> SqlResult<Option<CommentTarget>> {
+        // Building the system catalog is slow.
+        if !CatalogSnapshot::is_built_in_name(name) {
+            return Ok(None);
+        }
+        self.spend(self.measure_model())?;
+        let (model, compiled) = self.compile_model()?;
+        let object = CatalogSnapshot::new(model.clone(), compiled).identify_built_in(signature);
+        Ok(object.map(|object| (object, ObjectPart::WHOLE)))
     }
 
     /// Reads `schema.table.column` or `table.column`. A single name is read as a column of the
@@ -196,18 +223,19 @@ impl DefinitionReader {
 
     /// Whether the target exists, and has a catalog record that can hold its comment.
     fn can_store_comment(&mut self, object: &ObjectName, part: &ObjectPart) -> SqlResult<bool> {
-        if let ObjectName::Relation(key) = object {
-            // A collection that SQL did not create has no SQL record for comments.
-            if self.model.is_native(key) {
-                return Ok(false);
-            }
-            // The model does not list the columns and constraints of partitions and built-in
-            // tables, so any name is accepted. An index has already been looked up.
-            if self.model.has_implied_parts(key)
-                && matches!(part.kind, PartKind::Column | PartKind::Constraint | PartKind::Index)
-            {
-                return Ok(true);
-            }
+        // The model does not list implied columns and constraints, so any name is accepted. An
+        // index has already been looked up.
+        if let ObjectName::Relation(key) = object
+            && self.model.has_implied_parts(key)
+            && matches!(part.kind, PartKind::Column | PartKind::Constraint | PartKind::Index)
+        {
+            return Ok(true);
+        }
+        if self.is_reading_files
+            && object.is_omitted_from_exports()
+            && self.earlier.as_ref().is_some_and(|stored| stored.model.has_object(object, None))
+        {
+            return Ok(true);
         }
         // Try the model alone first, because compiling the catalog is slow.
         let no_catalog = None;
@@ -225,29 +253,12 @@ impl DefinitionReader {
     /// The names of the indexes and constraints of `partition` that use a column of its `table`.
     fn list_column_users(
         &self,
-        table_key: &ObjectKey,
         table: &ModelTable,
-        partition: &str,
+        partition: &ObjectKey,
         column: &str,
     ) -> Vec<String> {
-        // The `INCLUDE` columns of a constraint are an annotation of the table's index.
-        let object = ObjectName::Relation(table_key.clone());
-        let includes_column = |index: &ModelIndex| {
-            let part = ObjectPart::new(PartKind::Index, &index.name);
-            let included = self.model.identities.find_annotation(
-                &object,
-                &part,
-                AnnotationKind::IncludedColumns,
-            );
-            included.unwrap_or_default().iter().any(|name| name == column)
-        };
-        let originals = table.list_declared_indexes();
-        let copies = table.list_inherited_indexes(partition);
-        let indexes = originals
-            .iter()
-            .zip(&copies)
-            .filter(|(index, _)| is_built_on(index, column) || includes_column(index))
-            .map(|(_, copy)| &copy.name);
+        let copies = self.model.list_inherited_indexes(partition);
+        let indexes = copies.iter().filter(|index| is_built_on(index, column)).map(|it| &it.name);
         let checks = table
             .checks
             .iter()
@@ -273,7 +284,7 @@ impl DefinitionReader {
                 });
                 let mut names: Vec<String> = referring.map(|it| it.name.clone()).collect();
                 if key == retyped {
-                    names.extend(self.list_column_users(key, table, &partition.1, column));
+                    names.extend(self.list_column_users(table, partition, column));
                 }
                 let object = ObjectName::Relation(partition.clone());
                 recreated.extend(names.into_iter().map(|name| (object.clone(), name)));

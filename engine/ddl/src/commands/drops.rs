@@ -299,6 +299,7 @@ impl DefinitionReader {
             return self.fail_unless(is_optional, error);
         }
         self.is_public_dropped |= name == "public";
+        self.model.forget_schema(name);
         if !self.model.schemas.remove(name) && name != "public" {
             return Err(SqlError::new(
                 sqlstate::INSUFFICIENT_PRIVILEGE,

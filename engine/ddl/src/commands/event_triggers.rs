@@ -9,7 +9,7 @@ use aerodb_sql::{ErrorKind, SqlError, SqlResult, sqlstate};
 use super::event_commands::TableCreation;
 use super::reader::{DefinitionReader, read_owner};
 use crate::model::names::is_app_schema;
-use crate::model::{choose_name, describe_key};
+use crate::model::{ObjectName, choose_name, describe_key};
 use crate::rendering::quote_key;
 use crate::syntax::cursor::{StatementCursor, advise, exceed, refuse};
 use crate::syntax::names::ObjectKey;
@@ -110,7 +110,10 @@ impl DefinitionReader {
         } else if cursor.eat("rename to") {
             let name = cursor.read_name()?;
             self.require_new_event_trigger(&name)?;
-            self.model.event_triggers[position].name = name;
+            let former =
+                std::mem::replace(&mut self.model.event_triggers[position].name, name.clone());
+            self.model
+                .move_identity(&ObjectName::EventTrigger(former), ObjectName::EventTrigger(name));
             self.model.event_triggers.sort_by(|left, right| left.name.cmp(&right.name));
         } else {
             read_owner(cursor)?;

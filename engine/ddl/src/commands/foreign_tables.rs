@@ -110,8 +110,7 @@ impl DefinitionReader {
     /// Records the wrapper of `server`. An unknown one is added, as an extension may provide it.
     fn set_wrapper(&mut self, server: &ObjectName, wrapper: String) {
         self.model.identities.edit(&ObjectName::ForeignWrapper(wrapper.clone()));
-        let whole = self.model.identities.edit(server).parts.entry(ObjectPart::WHOLE).or_default();
-        whole.annotations.insert(AnnotationKind::Wrapper, vec![wrapper]);
+        self.model.identities.annotate(server, AnnotationKind::Wrapper, vec![wrapper]);
     }
 
     /// The servers that use `object`, if it is a wrapper.

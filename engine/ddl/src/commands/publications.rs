@@ -1,6 +1,5 @@
 //! DDL for the publication `supabase_realtime`. With `aerodb.postgres_rules`, realtime sends
-//! clients only the changes of its tables. Other publications have no subscribers, and are not
-//! stored, which a warning reports.
+//! clients only the changes of its tables. `inert_publications` handles all others.
 
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
@@ -9,9 +8,6 @@ use crate::model::publications::{PUBLICATION, PUBLISHED_OPERATIONS, RealtimePubl
 use crate::model::{DefinitionModel, describe_key, report_missing_relation};
 use crate::rendering::quote_name;
 use crate::syntax::cursor::{StatementCursor, refuse};
-
-/// A publication that Supabase creates for its own use, and that its dumps contain.
-const MESSAGES_PUBLICATION: &str = "supabase_realtime_messages_publication";
 
 impl RealtimePublication {
     /// The `CREATE PUBLICATION` statement, or `None` if all options have their defaults.
@@ -43,8 +39,7 @@ impl DefinitionReader {
     pub(super) fn create_publication(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let name = cursor.read_name()?;
         if name != PUBLICATION {
-            self.skip_publication(cursor, &name);
-            return Ok(());
+            return self.create_inert_publication(cursor, &name);
         }
         if cursor.eat("for all tables") {
             self.model.publication.has_all_tables = true;
@@ -60,8 +55,7 @@ impl DefinitionReader {
             return read_owner(cursor);
         };
         if name != PUBLICATION {
-            self.skip_publication(cursor, &name);
-            return Ok(());
+            return self.alter_inert_publication(cursor, &name, action);
         }
         if action != "add" && !self.model.postgres_rules {
             let message = "without aerodb.postgres_rules, realtime serves every table to the \
@@ -79,23 +73,15 @@ impl DefinitionReader {
 
     pub(super) fn drop_publications(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         cursor.eat("if exists");
-        if cursor.read_list(StatementCursor::read_name)?.iter().any(|name| name == PUBLICATION) {
-            self.model.unpublish_tables();
-            self.model.publication.withheld.clear();
+        for name in cursor.read_list(StatementCursor::read_name)? {
+            if name == PUBLICATION {
+                self.model.unpublish_tables();
+                self.model.publication.withheld.clear();
+            }
+            self.forget_publication(name);
         }
         cursor.read_cascade();
         Ok(())
-    }
-
-    /// Skips the rest of a statement about an unsupported publication, and reports that.
-    fn skip_publication(&mut self, cursor: &mut StatementCursor<'_>, name: &str) {
-        cursor.take_until(&[]);
-        let level = if name == MESSAGES_PUBLICATION { "notice" } else { "warning" };
-        let message = format!(
-            "publication {name} is not stored and publishes nothing; only {PUBLICATION} is \
-             supported"
-        );
-        self.notify(level, message);
     }
 
     fn read_published_tables(

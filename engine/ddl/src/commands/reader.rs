@@ -179,7 +179,11 @@ impl DefinitionReader {
                 .map_err(|error| shift_error(error, advance_position(START, &text[..body.start]))),
             None => {
                 let truncated = self.truncate_identifiers(text)?;
-                self.apply_with_event_triggers(&truncated)
+                self.apply_with_event_triggers(&truncated)?;
+                if truncated != text {
+                    self.annotate_written_body(text, &truncated)?;
+                }
+                Ok(())
             }
         }
     }
@@ -381,11 +385,7 @@ impl DefinitionReader {
             Some("role" | "user") => self.alter_role(cursor),
             Some("event trigger") => self.alter_event_trigger(cursor),
             Some("database") => self.alter_database(cursor),
-            // Built-in functions are in every schema and have one version.
-            Some("extension") => {
-                cursor.take_until(&[]);
-                Ok(())
-            }
+            Some("extension") => self.alter_extension(cursor),
             Some("default privileges") => self.alter_default_privileges(cursor),
             Some("schema") => {
                 self.require_known_schema(&cursor.read_name()?)?;

@@ -6,9 +6,13 @@ use std::collections::BTreeSet;
 use aerodb_sql::{SqlCatalog, SqlResult};
 
 use super::platform::render_attempt;
+use crate::model::names::is_app_schema;
 use crate::model::{DefinitionModel, ObjectName, ObjectPart, PartKind};
 use crate::rendering::{render_comment, render_comment_target};
 use crate::syntax::names::ObjectKey;
+
+/// The comment that PostgreSQL itself gives to the schema `public`.
+const PUBLIC_COMMENT: &str = "standard public schema";
 
 /// The objects that a diff drops and recreates, each with the name of the affected part, or `None`
 /// for the whole object.
@@ -54,6 +58,32 @@ pub(super) fn dump_comments(
     Ok(statements)
 }
 
+/// The comments that `aerodb move` copies, which excludes those of the platform's own objects.
+pub(crate) fn render_app_comments(
+    model: &DefinitionModel,
+    catalog: &SqlCatalog,
+) -> SqlResult<Vec<String>> {
+    let mut statements = Vec::new();
+    for (object, part) in list_commented(model) {
+        let is_copied = match object {
+            ObjectName::Schema(name) => {
+                is_app_schema(name)
+                    && model.identities.find_comment(object, part) != Some(PUBLIC_COMMENT)
+            }
+            ObjectName::Relation(key) => {
+                !model.has_implied_parts(key)
+                    || matches!(part.kind, PartKind::Policy | PartKind::Trigger)
+            }
+            ObjectName::Type(_) | ObjectName::Function { .. } => true,
+            _ => false,
+        };
+        if is_copied {
+            statements.extend(render_current(model, catalog, object, part)?);
+        }
+    }
+    Ok(statements)
+}
+
 /// Whether `key` is a partition and a column of any table changes its type, which can remove the
 /// comments of the partition's indexes and constraints.
 fn may_lose_comments(old: &DefinitionModel, new: &DefinitionModel, key: &ObjectKey) -> bool {
@@ -78,6 +108,11 @@ pub(super) fn diff_comments(
     let mut statements = Vec::new();
     let commented: BTreeSet<_> = list_commented(old).chain(list_commented(new)).collect();
     for (object, part) in commented {
+        // A diff does not create these objects.
+        let is_native = matches!(object, ObjectName::Relation(key) if new.is_native(key));
+        if (is_native || object.is_omitted_from_exports()) && !old.has_object(object, None) {
+            continue;
+        }
         let is_replaced = match object {
             ObjectName::Relation(key)
             | ObjectName::Type(key)

@@ -316,6 +316,9 @@ fn list_lost_settings(model: &DefinitionModel) -> Vec<String> {
             )
         }));
     }
+    for (name, _) in model.identities.list_inert_publications() {
+        omissions.push(format!("publication {name}: create it again if you need it"));
+    }
     let tables = model.tables.iter().filter(|(_, table)| table.has_client_history);
     omissions.extend(tables.map(|(key, _)| format!("the history of {}", describe_key(key))));
     omissions

@@ -7,7 +7,7 @@
 
 mod advice;
 mod column_diff;
-mod comments;
+pub(crate) mod comments;
 mod declarations;
 mod diff;
 mod dump;

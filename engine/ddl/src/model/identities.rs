@@ -33,6 +33,10 @@ pub(crate) enum ObjectName {
     /// A server or a wrapper exists as long as it has an identity.
     ForeignServer(String),
     ForeignWrapper(String),
+    Publication(String),
+    EventTrigger(String),
+    /// The qualified name and the input types, as SQL.
+    BuiltInFunction(String),
     /// A table, partition, view or sequence.
     Relation(ObjectKey),
     /// An enum, a domain or a composite type.
@@ -44,6 +48,11 @@ pub(crate) enum ObjectName {
 }
 
 impl ObjectName {
+    /// Whether project files and diffs lack the statement that creates it.
+    pub(crate) fn is_omitted_from_exports(&self) -> bool {
+        matches!(self, Self::ForeignServer(_) | Self::ForeignWrapper(_) | Self::Publication(_))
+    }
+
     pub(crate) fn find_function<'c>(
         &self,
         catalog: &'c SqlCatalog,
@@ -102,6 +111,11 @@ pub(crate) struct ObjectIdentity {
 }
 
 impl ObjectIdentity {
+    /// Whether it has a comment or an annotation.
+    pub(crate) fn is_described(&self) -> bool {
+        self.parts.values().any(|part| !part.comment.is_empty() || !part.annotations.is_empty())
+    }
+
     pub(crate) fn list_comments(&self) -> impl Iterator<Item = (&ObjectPart, &str)> {
         let comments = self.parts.iter().map(|(part, identity)| (part, identity.comment.as_str()));
         comments.filter(|(_, comment)| !comment.is_empty())
@@ -136,6 +150,22 @@ impl CatalogIdentities {
         kind: AnnotationKind,
     ) -> Option<&[String]> {
         self.find(object, part)?.annotations.get(&kind).map(Vec::as_slice)
+    }
+
+    /// Sets an annotation of `object` itself.
+    pub(crate) fn annotate(
+        &mut self,
+        object: &ObjectName,
+        kind: AnnotationKind,
+        values: Vec<String>,
+    ) {
+        let whole = self.edit(object).parts.entry(ObjectPart::WHOLE).or_default();
+        whole.annotations.insert(kind, values);
+    }
+
+    /// The values of an annotation of `object` itself. Empty if it lacks the annotation.
+    pub(crate) fn list_values(&self, object: &ObjectName, kind: AnnotationKind) -> &[String] {
+        self.find_annotation(object, &ObjectPart::WHOLE, kind).unwrap_or_default()
     }
 
     pub(crate) fn edit(&mut self, object: &ObjectName) -> &mut ObjectIdentity {
@@ -177,6 +207,9 @@ fn hash_name(object: &ObjectName, part: &ObjectPart) -> u32 {
         ObjectName::Extension(name) => vec!["extension", name],
         ObjectName::ForeignServer(name) => vec!["server", name],
         ObjectName::ForeignWrapper(name) => vec!["wrapper", name],
+        ObjectName::Publication(name) => vec!["publication", name],
+        ObjectName::EventTrigger(name) => vec!["event trigger", name],
+        ObjectName::BuiltInFunction(name) => vec!["built-in function", name],
         ObjectName::Relation(key) => vec!["relation", &key.0, &key.1],
         ObjectName::Type(key) => vec!["type", &key.0, &key.1],
         ObjectName::Function { key, .. } => vec!["function", &key.0, &key.1],

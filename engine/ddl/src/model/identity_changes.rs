@@ -11,7 +11,8 @@ use aerodb_sql::names::{CatalogObject, ObjectRename};
 
 use super::DefinitionModel;
 use super::extensions::DEFAULT_EXTENSIONS;
-use super::identities::{ObjectIdentity, ObjectName, ObjectPart, PartKind};
+use super::identities::{AnnotationKind, ObjectIdentity, ObjectName, ObjectPart, PartKind};
+use super::publications::PUBLICATION;
 use crate::syntax::names::ObjectKey;
 
 impl DefinitionModel {
@@ -22,6 +23,7 @@ impl DefinitionModel {
             CatalogObject::Column { relation, name } => {
                 let parent = self.name_column_parent(relation);
                 self.rename_part(&parent, PartKind::Column, name, rename.to.name());
+                self.identities.rename_published_column(&parent, name, rename.to.name());
             }
             from => {
                 self.move_identity(&from.clone().into(), rename.to.clone().into());
@@ -96,6 +98,19 @@ impl DefinitionModel {
         // Number all columns first, so that the dropped one leaves a gap, as in PostgreSQL.
         self.identities.assign_ids(&[(table.clone(), parts)]);
         self.identities.edit(&table).parts.remove(&ObjectPart::new(PartKind::Column, column));
+        self.identities.edit_memberships(&table, |all| all.retain(|it| !it.uses_column(column)));
+    }
+
+    /// Removes a dropped schema from the publications and extensions that name it.
+    pub(crate) fn forget_schema(&mut self, schema: &str) {
+        let identities = self.identities.clone();
+        for object in identities.objects.keys() {
+            let schemas = identities.list_values(object, AnnotationKind::Schemas);
+            if schemas.iter().any(|name| name == schema) {
+                let kept = schemas.iter().filter(|name| *name != schema).cloned().collect();
+                self.identities.annotate(object, AnnotationKind::Schemas, kept);
+            }
+        }
     }
 
     /// Whether a function or a trigger has a comment.
@@ -152,7 +167,14 @@ impl DefinitionModel {
             ObjectName::Extension(name) => {
                 self.extensions.contains(name) || DEFAULT_EXTENSIONS.contains(&name.as_str())
             }
-            ObjectName::ForeignServer(_) | ObjectName::ForeignWrapper(_) => true,
+            ObjectName::ForeignServer(_) | ObjectName::ForeignWrapper(_) => {
+                self.identities.objects.contains_key(object)
+            }
+            ObjectName::Publication(name) => {
+                name == PUBLICATION || self.identities.objects.contains_key(object)
+            }
+            ObjectName::EventTrigger(name) => self.event_triggers.iter().any(|it| it.name == *name),
+            ObjectName::BuiltInFunction(_) => true,
             ObjectName::Relation(key) => self.has_relation(key) || self.is_service_relation(key),
             ObjectName::Type(key) => self.has_type(key),
             ObjectName::Function { .. } => {

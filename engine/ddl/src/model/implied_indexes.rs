@@ -3,7 +3,10 @@
 
 use aerodb_sql::IndexKind;
 
-use super::{DefinitionModel, IndexKey, ModelIndex, ModelTable, choose_name};
+use super::{
+    AnnotationKind, DefinitionModel, IndexKey, ModelIndex, ModelTable, ObjectName, ObjectPart,
+    PartKind, choose_name,
+};
 use crate::syntax::names::ObjectKey;
 
 /// Builds the definition of a B-tree index on `columns`.
@@ -43,16 +46,6 @@ impl ModelTable {
         indexes
     }
 
-    /// Returns the renamed copy that `partition` has of each index.
-    pub(crate) fn list_inherited_indexes(&self, partition: &str) -> Vec<ModelIndex> {
-        let mut indexes = Vec::new();
-        for index in self.list_declared_indexes() {
-            let name = name_inherited(partition, &index, &indexes);
-            indexes.push(ModelIndex { name, ..index });
-        }
-        indexes
-    }
-
     pub(crate) fn list_partitions(&self) -> impl Iterator<Item = &ObjectKey> {
         self.partitioning.iter().flat_map(|it| it.bounds.keys())
     }
@@ -61,9 +54,28 @@ impl ModelTable {
 impl DefinitionModel {
     /// Whether `partition` is a partition that has the index `name`.
     pub(crate) fn has_inherited_index(&self, partition: &ObjectKey, name: &str) -> bool {
-        let parent = self.tables.values().find(|table| table.has_partition(partition));
-        parent.is_some_and(|table| {
-            table.list_inherited_indexes(&partition.1).iter().any(|index| index.name == name)
-        })
+        self.list_inherited_indexes(partition).iter().any(|index| index.name == name)
+    }
+
+    /// Returns the renamed copy that `partition` has of each index of its table.
+    pub(crate) fn list_inherited_indexes(&self, partition: &ObjectKey) -> Vec<ModelIndex> {
+        let parent = self.tables.iter().find(|(_, table)| table.has_partition(partition));
+        let Some((key, table)) = parent else { return Vec::new() };
+        let object = ObjectName::Relation(key.clone());
+        let mut indexes = Vec::new();
+        for mut index in table.list_declared_indexes() {
+            if index.is_constraint {
+                let part = ObjectPart::new(PartKind::Index, &index.name);
+                let included = self.identities.find_annotation(
+                    &object,
+                    &part,
+                    AnnotationKind::IncludedColumns,
+                );
+                index.included = included.unwrap_or_default().to_vec();
+            }
+            index.name = name_inherited(&partition.1, &index, &indexes);
+            indexes.push(index);
+        }
+        indexes
     }
 }

@@ -21,6 +21,7 @@ mod identities;
 mod identity_changes;
 pub(crate) mod implied_indexes;
 mod index_names;
+pub(crate) mod inert_publications;
 mod key_order;
 pub(crate) mod materialized_views;
 pub(crate) mod names;

@@ -63,8 +63,16 @@ impl DefinitionModel {
             let is_commented = || identity.list_comments().next().is_some();
             match object {
                 ObjectName::ForeignServer(_) | ObjectName::ForeignWrapper(_) => true,
-                ObjectName::Schema(_) | ObjectName::Extension(_) => is_commented(),
-                ObjectName::Relation(key) => is_commented() && self.is_service_relation(key),
+                ObjectName::Schema(_)
+                | ObjectName::EventTrigger(_)
+                | ObjectName::BuiltInFunction(_) => is_commented(),
+                ObjectName::Extension(_) | ObjectName::Publication(_) => {
+                    identity.is_described() && self.has_object(object, None)
+                }
+                ObjectName::Relation(key) => {
+                    (self.is_service_relation(key) || self.is_native(key))
+                        && identity.is_described()
+                }
                 _ => false,
             }
         });
@@ -115,6 +123,9 @@ impl DefinitionModel {
             | ObjectName::Extension(_)
             | ObjectName::ForeignServer(_)
             | ObjectName::ForeignWrapper(_)
+            | ObjectName::Publication(_)
+            | ObjectName::EventTrigger(_)
+            | ObjectName::BuiltInFunction(_)
             | ObjectName::Function { .. } => {}
         }
         parts
@@ -157,9 +168,12 @@ impl DefinitionModel {
     }
 
     /// Whether a relation has *implied* columns and constraints, which the model does not list. A
-    /// partition has those of its parent, and Supabase's tables have built-in ones.
+    /// partition has those of its parent, Supabase's tables have built-in ones, and a schemaless
+    /// table has those of its collection.
     pub(crate) fn has_implied_parts(&self, key: &ObjectKey) -> bool {
-        self.is_service_relation(key) || self.tables.values().any(|table| table.has_partition(key))
+        self.is_service_relation(key)
+            || self.is_native(key)
+            || self.tables.values().any(|table| table.has_partition(key))
     }
 
     /// The implied parts of a relation that have comments. The others need no identities.

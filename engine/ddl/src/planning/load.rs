@@ -7,7 +7,7 @@
 //! kind, so that types come before tables, and tables before views.
 
 use aerodb_engine::sql::StoredTrigger;
-use aerodb_proto::SqlTableSchema;
+use aerodb_proto::{SqlObjectKind, SqlTableSchema};
 use aerodb_sql::sqlstate;
 
 use super::stored_state::CatalogDifference;
@@ -383,6 +383,13 @@ fn complete_model(
             decode_table(&mut model, key, declaration)?;
         }
         decode_identities(&mut model.identities, &record.identities)?;
+    }
+    // The native API drops a collection without removing its comments.
+    for record in definitions.identities.iter().filter(|it| it.kind() == SqlObjectKind::Relation) {
+        let object = decode_object(record)?;
+        if !model.has_object(&object, None) {
+            model.identities.objects.remove(&object);
+        }
     }
     Ok(model)
 }

@@ -35,6 +35,9 @@ pub(crate) fn render_comment_target(
         ObjectName::ForeignWrapper(name) => {
             return Ok(format!("foreign data wrapper {}", quote_name(name)));
         }
+        ObjectName::Publication(name) => return Ok(format!("publication {}", quote_name(name))),
+        ObjectName::EventTrigger(name) => return Ok(format!("event trigger {}", quote_name(name))),
+        ObjectName::BuiltInFunction(signature) => return Ok(format!("function {signature}")),
         ObjectName::Function { .. } => {
             let head =
                 RoutineHead::read(object.find_function(catalog).map_or("", |it| it.source()))?;

@@ -21,6 +21,7 @@ mod constraints;
 mod database;
 mod dependencies;
 mod indexes;
+mod inert_publications;
 mod relations;
 mod routines;
 mod sequences;

@@ -34,6 +34,10 @@ const REDACTED_BYTES_PER_STEP: usize = 2;
 const TIME_ZONES: &str = "pg_timezone_names";
 /// The steps for computing those columns of one row.
 const TIME_ZONE_STEPS: usize = 64;
+/// The column of `pg_class` that depends on the stored rows, and is not cached.
+const ROW_COUNT: &str = "reltuples";
+/// The steps for reading it for one relation.
+const ROW_COUNT_STEPS: usize = 64;
 
 /// A condition `column = value` or `column IN (values)`.
 struct KeyTest<'r> {
@@ -88,7 +92,8 @@ fn list_key_tests<'r>(request: &'r ScanRequest<'_>) -> Vec<KeyTest<'r>> {
             matches!(value, SqlValue::Text(_) | SqlValue::Int(_) | SqlValue::Structured(_))
         };
         // Of a time zone, only the name in column 0 is cached and can be looked up.
-        let is_cached = relation.name != TIME_ZONES || *column == 0;
+        let is_cached = (relation.name != TIME_ZONES || *column == 0)
+            && relation.columns[*column].name != ROW_COUNT;
         if is_cached && !relation.columns[*column].is_source && values.iter().all(is_key) {
             tests.push(KeyTest { column: *column, values });
         }
@@ -244,15 +249,43 @@ pub(super) fn read_page(
                 continue;
             }
         }
-        page.rows.push(copy_row(request, row, context)?);
+        page.rows.push(copy_row(catalog, request, row, context)?);
     }
     page.next = Some(Rc::new(position));
     Ok(page)
 }
 
+/// The number of committed rows in the table or index that a row of `pg_class` describes. It is
+/// unknown to a client for which privileges or policies can hide rows.
+fn count_rows(
+    catalog: &CatalogSnapshot,
+    row: &CatalogRow,
+    context: &mut SystemContext<'_, '_>,
+) -> SqlResult<Option<u64>> {
+    let described = row.values[0].as_oid().and_then(|oid| catalog.relations().get(oid));
+    let Some(mut relation) = described else { return Ok(None) };
+    if relation.index.as_ref().is_some_and(|index| index.condition.is_none()) {
+        relation = catalog.find_root(relation);
+    }
+    if relation.is_system || relation.is_partition() || relation.is_temporary() {
+        return Ok(None);
+    }
+    let Some(table) = catalog.compiled.table(relation.schema(), relation.name()) else {
+        return Ok(None);
+    };
+    context.meter().spend(ROW_COUNT_STEPS)?;
+    let is_visible = context.source_access() != SourceAccess::Denied
+        || (catalog.find_table(relation).is_some_and(|it| !it.has_row_security)
+            && catalog
+                .list_held(context.role(), &catalog.list_covering_grants(relation, None))
+                .contains(&"select"));
+    if is_visible { context.count_committed_rows(table.definition.id) } else { Ok(None) }
+}
+
 /// Copies the columns that the query reads, and redacts SQL source unless the caller has full
 /// access. Unread columns stay null, because `authorize_scan` has not checked them.
 fn copy_row(
+    catalog: &CatalogSnapshot,
     request: &ScanRequest<'_>,
     row: &CatalogRow,
     context: &mut SystemContext<'_, '_>,
@@ -275,6 +308,10 @@ fn copy_row(
             let bytes = SqlValue::count_bytes(std::slice::from_ref(value));
             context.meter().spend(bytes / REDACTED_BYTES_PER_STEP)?;
             redact_value(column.name, value)
+        } else if column.name == ROW_COUNT
+            && let Some(count) = count_rows(catalog, row, context)?
+        {
+            SqlValue::Real(count as f32)
         } else {
             value.clone()
         };

@@ -129,6 +129,32 @@ fn ids_and_comments_survive_renames_and_deploys() {
 }
 
 #[test]
+fn a_deploy_keeps_the_objects_that_project_files_omit() {
+    let (mut stored, _) = create_catalog();
+    let native = crate::planning::StoredCollection {
+        name: "visits".to_owned(),
+        table: None,
+        has_integer_ids: false,
+    };
+    stored.collections.push(native.into());
+    let script = "create publication audit for table notes;
+        create server remote foreign data wrapper files;
+        comment on publication audit is 'kept';
+        comment on server remote is 'kept';
+        comment on table visits is 'kept';
+        comment on function now() is 'kept'";
+    apply(&mut stored, script);
+    let content = &render_files(&stored);
+    assert_eq!(content.matches("'kept'").count(), 4, "{content}");
+    let plan = plan_files(&stored, &[SqlFile { name: "all", content }]).unwrap();
+    assert!(plan.collections.is_empty() && plan.definitions.is_none(), "{plan:#?}");
+
+    stored.collections.retain(|collection| collection.name != "visits");
+    apply(&mut stored, "create table visits (a int)");
+    assert_eq!(render_files(&stored).matches("'kept'").count(), 3);
+}
+
+#[test]
 fn column_numbers_are_not_reused() {
     let mut stored = StoredCatalog::default();
     apply(&mut stored, "create table t (a int, b int, c int); alter table t drop b");

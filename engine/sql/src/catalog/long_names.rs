@@ -122,6 +122,11 @@ impl<'s> QuotedBody<'s> {
     }
 }
 
+/// The code of the routine or `DO` block `statement`, if it is written as a string.
+pub fn find_quoted_body(statement: &str) -> Option<String> {
+    QuotedBody::find(statement).map(|body| body.code)
+}
+
 fn is_any_word(text: &str, words: &[&str]) -> bool {
     words.iter().any(|word| text.eq_ignore_ascii_case(word))
 }

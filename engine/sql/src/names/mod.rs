@@ -16,7 +16,9 @@ pub(crate) mod source_tokens;
 
 use std::collections::BTreeSet;
 
-pub use crate::catalog::long_names::{choose_name, has_long_identifier, truncate_identifier};
+pub use crate::catalog::long_names::{
+    choose_name, find_quoted_body, has_long_identifier, truncate_identifier,
+};
 pub use objects::{CatalogObject, InputType, ObjectRename};
 pub use qualifiers::remove_column_schemas;
 pub(crate) use quoting::quote_ident;

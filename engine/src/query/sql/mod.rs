@@ -47,7 +47,8 @@ pub(crate) use notifications::PendingNotifications;
 pub use random::SqlRandom;
 pub use row_forms::{ParsedRow, RowCodec, RowForm, RowInput, parse_cell, render_json_value};
 pub(crate) use scan::{
-    ScanError, ScanSource, decode_row, describe_access, estimate_rows, sample_rows, scan_page,
+    ScanError, ScanSource, count_applied_rows, decode_row, describe_access, estimate_rows,
+    sample_rows, scan_page,
 };
 pub(crate) use service_privileges::authorize_service_uses;
 pub use service_privileges::check_service_revocation;

@@ -651,6 +651,10 @@ impl SqlHost for ReadingHost<'_> {
         sample.map_err(|error| self.convert_error(error, &access))
     }
 
+    fn count_committed_rows(&self, id: u32) -> SqlResult<Option<u64>> {
+        sql::count_applied_rows(self.view, id)
+    }
+
     fn estimate_rows(
         &mut self,
         request: &ScanRequest<'_>,

@@ -51,6 +51,15 @@ pub(crate) fn encode_identity(
         ObjectName::ForeignWrapper(name) => {
             (SqlObjectKind::ForeignWrapper, (String::new(), name), Vec::new())
         }
+        ObjectName::Publication(name) => {
+            (SqlObjectKind::Publication, (String::new(), name), Vec::new())
+        }
+        ObjectName::EventTrigger(name) => {
+            (SqlObjectKind::EventTrigger, (String::new(), name), Vec::new())
+        }
+        ObjectName::BuiltInFunction(name) => {
+            (SqlObjectKind::BuiltInFunction, (String::new(), name), Vec::new())
+        }
         ObjectName::Relation(key) => (SqlObjectKind::Relation, key, Vec::new()),
         ObjectName::Type(key) => (SqlObjectKind::Type, key, Vec::new()),
         ObjectName::Function { key, inputs } => (SqlObjectKind::Function, key, inputs),
@@ -100,6 +109,9 @@ pub(crate) fn decode_object(record: &SqlObjectIdentity) -> SqlResult<ObjectName>
         SqlObjectKind::Extension => ObjectName::Extension(key.1),
         SqlObjectKind::ForeignServer => ObjectName::ForeignServer(key.1),
         SqlObjectKind::ForeignWrapper => ObjectName::ForeignWrapper(key.1),
+        SqlObjectKind::Publication => ObjectName::Publication(key.1),
+        SqlObjectKind::EventTrigger => ObjectName::EventTrigger(key.1),
+        SqlObjectKind::BuiltInFunction => ObjectName::BuiltInFunction(key.1),
         SqlObjectKind::Relation => ObjectName::Relation(key),
         SqlObjectKind::Type => ObjectName::Type(key),
         SqlObjectKind::Function => {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{ObjectAddress, find_extension_oid};
+use super::{ObjectAddress, find_event_trigger_oid, find_extension_oid, find_publication_oid};
 use crate::model::{ObjectName, ObjectPart, PartKind};
 use crate::syntax::triggers::RULE_PREFIX;
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -54,6 +54,15 @@ impl CatalogSnapshot {
             (ObjectName::ForeignWrapper(_), _) => address_in("pg_foreign_data_wrapper"),
             (ObjectName::Extension(name), _) => {
                 Some(ObjectAddress::new("pg_extension", find_extension_oid(name)))
+            }
+            (ObjectName::Publication(name), _) => {
+                Some(ObjectAddress::new("pg_publication", find_publication_oid(name)))
+            }
+            (ObjectName::EventTrigger(name), _) => {
+                Some(ObjectAddress::new("pg_event_trigger", find_event_trigger_oid(name)))
+            }
+            (ObjectName::BuiltInFunction(signature), _) => {
+                Some(ObjectAddress::new("pg_proc", self.find_built_in(signature)?.oid))
             }
             (ObjectName::Schema(name), _) => {
                 Some(ObjectAddress::new("pg_namespace", self.find_schema_oid(name)))

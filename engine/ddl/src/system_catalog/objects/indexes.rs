@@ -78,11 +78,8 @@ impl CatalogSnapshot {
                     self.find_annotation(&relation.key, &part, AnnotationKind::IncludedColumns);
                 index.included = included.unwrap_or_default().to_vec();
             }
-        } else if relation.is_partition()
-            && let Some(table) =
-                self.model.tables.values().find(|it| it.has_partition(&relation.key))
-        {
-            indexes = table.list_inherited_indexes(name);
+        } else if relation.is_partition() {
+            indexes = self.model.list_inherited_indexes(&relation.key);
         } else if relation.kind.is_table()
             && let Some(table) = self.compiled.table(schema, name)
         {

@@ -8,6 +8,7 @@ use aerodb_sql::system::LISTED_TEMPORARY_SCHEMA;
 use super::derive_oid;
 use crate::model::ObjectName;
 use crate::model::extensions::{BUILT_IN_EXTENSIONS, DEFAULT_EXTENSIONS, QUEUE_EXTENSION};
+use crate::model::publications::PUBLICATION;
 use crate::syntax::names::ObjectKey;
 use crate::system_catalog::declarations::{INFORMATION_SCHEMA, Oid, PG_CATALOG};
 use crate::system_catalog::quoting::{quote_key, quote_name};
@@ -18,6 +19,7 @@ pub(crate) type SearchPath<'p> = Option<&'p [String]>;
 
 pub(crate) const OWNER: &str = "postgres";
 const OWNER_OID: Oid = 10;
+const REALTIME_PUBLICATION_OID: Oid = 13_030;
 const FIXED_SCHEMAS: [(&str, Oid); 3] =
     [(PG_CATALOG, 11), ("public", 2_200), (INFORMATION_SCHEMA, 13_000)];
 /// The schemas that clients can use in every project, besides `public`.
@@ -57,6 +59,14 @@ pub(crate) fn print_name(key: &ObjectKey, is_visible: bool) -> String {
 
 pub(crate) fn find_extension_oid(name: &str) -> Oid {
     derive_oid(&["extension", name])
+}
+
+pub(crate) fn find_event_trigger_oid(name: &str) -> Oid {
+    derive_oid(&["event trigger", name])
+}
+
+pub(crate) fn find_publication_oid(name: &str) -> Oid {
+    if name == PUBLICATION { REALTIME_PUBLICATION_OID } else { derive_oid(&["publication", name]) }
 }
 
 fn find_name(objects: &BTreeMap<String, Oid>, oid: Oid) -> Option<&str> {

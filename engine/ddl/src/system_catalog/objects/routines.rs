@@ -8,10 +8,12 @@ use aerodb_sql::{BuiltInSignature, SqlFunction, list_built_in_signatures};
 use super::namespaces::{SearchPath, list_search_schemas};
 use super::routine_headers::{RoutineHeader, RoutineParameter};
 use super::{ObjectDirectory, derive_oid};
-use crate::model::ObjectName;
 use crate::model::names::EXTENSIONS_SCHEMA;
-use crate::rendering::is_generated;
+use crate::model::{AnnotationKind, ObjectName};
+use crate::rendering::{is_generated, quote_key};
+use crate::syntax::cursor::StatementCursor;
 use crate::syntax::names::ObjectKey;
+use crate::syntax::tokens::tokenize;
 use crate::system_catalog::declarations::{Oid, PG_CATALOG};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
@@ -130,14 +132,58 @@ impl CatalogSnapshot {
     pub(crate) fn read_header<'r>(&self, routine: &'r RoutineEntry) -> &'r RoutineHeader {
         routine.header.get_or_init(|| {
             Box::new(match &routine.source {
-                RoutineSource::Defined(function) => RoutineHeader {
-                    returns_set: function.returns_set(),
-                    is_definer: function.is_definer(),
-                    ..self.parse_header(function.source()).expect("a function that has compiled")
-                },
+                RoutineSource::Defined(function) => self.describe_defined(function),
                 RoutineSource::BuiltIn(signature) => self.describe_built_in(signature),
             })
         })
+    }
+
+    fn describe_defined(&self, function: &SqlFunction) -> RoutineHeader {
+        let mut header = RoutineHeader {
+            returns_set: function.returns_set(),
+            is_definer: function.is_definer(),
+            ..self.parse_header(function.source()).expect("a function that has compiled")
+        };
+        let object = ObjectName::from(self.compiled.identify_function(function));
+        // The annotation no longer applies once the body has been replaced.
+        if let [truncated, written] =
+            self.identities.list_values(&object, AnnotationKind::WrittenBody)
+            && *truncated == header.body
+        {
+            header.body.clone_from(written);
+        }
+        header
+    }
+
+    pub(crate) fn is_built_in_name(name: &str) -> bool {
+        BUILT_IN_ROUTINES.values().any(|signature| signature.name == name)
+    }
+
+    /// The built-in function that a name with optional parameters selects.
+    pub(super) fn find_built_in(&self, signature: &str) -> Option<&RoutineEntry> {
+        let tokens = tokenize(signature);
+        let mut cursor = StatementCursor::new(signature, &tokens);
+        let (schema, name) = cursor.read_key().ok()?;
+        let qualifier = (schema != "public").then_some(schema.as_str());
+        let mut overloads = self.search_routines(qualifier, &name, None);
+        if !cursor.is_done() {
+            let inputs =
+                self.parse_header(&format!("create function {signature}")).ok()?.list_input_types();
+            overloads.retain(|routine| self.read_header(routine).list_input_types() == inputs);
+        }
+        match overloads[..] {
+            [only] if only.function().is_none() => Some(only),
+            _ => None,
+        }
+    }
+
+    /// Returns the same object for each spelling of a built-in function's signature.
+    pub(crate) fn identify_built_in(&self, signature: &str) -> Option<ObjectName> {
+        let routine = self.find_built_in(signature)?;
+        let inputs = self.read_header(routine).list_input_types().into_iter();
+        let types: Vec<_> = inputs.map(|oid| self.print_type(oid, None)).collect();
+        let name = quote_key(&routine.key);
+        Some(ObjectName::BuiltInFunction(format!("{name}({})", types.join(", "))))
     }
 
     fn describe_built_in(&self, signature: &BuiltInSignature) -> RoutineHeader {

@@ -7,10 +7,10 @@
 use std::fmt;
 
 use super::{CatalogPrinter, EMPTY_PATH};
-use crate::model::PartKind;
+use crate::model::{ObjectName, PartKind};
 use crate::rendering::render_type;
 use crate::system_catalog::declarations::Oid;
-use crate::system_catalog::objects::{ConstraintKind, RelationEntry};
+use crate::system_catalog::objects::{ConstraintKind, RelationEntry, find_publication_oid};
 use crate::system_catalog::quoting::quote_name;
 
 /// The suffix that a scan appends to a reference if the reader must not see string literals.
@@ -30,6 +30,7 @@ pub(crate) enum TextKind {
     PartitionBound,
     PolicyCheck,
     PolicyUsing,
+    RowFilter,
     TriggerAction,
     TriggerCondition,
     ViewQuery,
@@ -40,12 +41,12 @@ pub(crate) enum TextKind {
 pub(crate) struct TextReference {
     kind: TextKind,
     object: Oid,
-    /// The number of a column, the position of a parameter, or the OID of a policy.
+    /// The number of a column, the position of a parameter, or the OID of a policy or publication.
     part: u32,
 }
 
 impl TextKind {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
         Self::CheckCondition,
         Self::ColumnExpression,
         Self::ColumnNotNull,
@@ -57,6 +58,7 @@ impl TextKind {
         Self::PartitionBound,
         Self::PolicyCheck,
         Self::PolicyUsing,
+        Self::RowFilter,
         Self::TriggerAction,
         Self::TriggerCondition,
         Self::ViewQuery,
@@ -125,6 +127,12 @@ impl CatalogPrinter<'_> {
             TextKind::PartitionBound => self.print_partition_bound(relation?)?,
             TextKind::PolicyCheck | TextKind::PolicyUsing => {
                 self.print_policy(relation?, reference)?
+            }
+            TextKind::RowFilter => {
+                let table = &relation?.key;
+                let all = catalog.identities.list_memberships(&ObjectName::Relation(table.clone()));
+                let found = all.iter().find(|it| find_publication_oid(&it.publication) == part)?;
+                self.print_condition(table, &found.filter)
             }
             TextKind::TriggerAction => self.print_trigger_action(catalog.triggers().get(&object)?),
             TextKind::TriggerCondition => {

@@ -1,15 +1,16 @@
 //! The rows that describe the database: schemas, extensions, settings, comments and publications.
 
+use super::inert_publications;
 use crate::model::extensions::QUEUE_EXTENSION;
 use crate::model::publications::PUBLICATION;
-use crate::system_catalog::declarations::{Oid, PG_CATALOG, SETTINGS, find_class_oid};
+use crate::model::{AnnotationKind, ObjectName};
+use crate::system_catalog::declarations::{PG_CATALOG, SETTINGS, find_class_oid};
 use crate::system_catalog::objects::{
-    RelationEntry, derive_oid, find_extension_oid, find_extension_version, print_acl,
+    RelationEntry, derive_oid, find_extension_oid, find_extension_version, find_publication_oid,
+    print_acl,
 };
 use crate::system_catalog::row_set::{RowSet, RowSubject};
 use crate::system_catalog::snapshot::CatalogSnapshot;
-
-const PUBLICATION_OID: Oid = 13_030;
 
 /// Fills `pg_namespace`.
 pub(super) fn add_namespaces(catalog: &CatalogSnapshot, rows: &mut RowSet) {
@@ -42,11 +43,13 @@ fn is_relocatable(extension: &str) -> Option<bool> {
 /// Fills `pg_extension`.
 pub(super) fn add_extensions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for name in catalog.list_extensions() {
+        let object = ObjectName::Extension(name.to_owned());
+        let moved_to = catalog.identities.list_values(&object, AnnotationKind::Schemas).first();
         let schema = match name {
             "plpgsql" | "pg_cron" => PG_CATALOG,
             "supabase_vault" => "vault",
             QUEUE_EXTENSION => QUEUE_EXTENSION,
-            _ => "extensions",
+            _ => moved_to.map_or("extensions", String::as_str),
         };
         add_row!(rows, {
             oid: find_extension_oid(name),
@@ -116,13 +119,14 @@ pub(super) fn add_role_comments(catalog: &CatalogSnapshot, rows: &mut RowSet) {
 pub(super) fn add_publication(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     let publication = &catalog.model.publication;
     add_row!(rows, {
-        oid: PUBLICATION_OID,
+        oid: find_publication_oid(PUBLICATION),
         pubname: PUBLICATION,
         puballtables: publication.has_all_tables,
         pubinsert: !publication.withheld.contains(&"insert"),
         pubupdate: !publication.withheld.contains(&"update"),
         pubdelete: !publication.withheld.contains(&"delete"),
     });
+    inert_publications::add_publications(catalog, rows);
 }
 
 /// Fills `pg_publication_namespace`.
@@ -130,10 +134,11 @@ pub(super) fn add_published_schemas(catalog: &CatalogSnapshot, rows: &mut RowSet
     for schema in &catalog.model.publication.schemas {
         add_row!(rows, {
             oid: derive_oid(&["published schema", schema]),
-            pnpubid: PUBLICATION_OID,
+            pnpubid: find_publication_oid(PUBLICATION),
             pnnspid: catalog.find_schema_oid(schema),
         });
     }
+    inert_publications::add_schemas(catalog, rows);
 }
 
 /// Fills `pg_publication_rel`.
@@ -145,10 +150,11 @@ pub(super) fn add_publication_member(
     if catalog.find_table(relation).is_some_and(|table| table.is_published) {
         add_row!(rows, {
             oid: derive_oid(&["published table", &relation.oid.to_string()]),
-            prpubid: PUBLICATION_OID,
+            prpubid: find_publication_oid(PUBLICATION),
             prrelid: relation.oid,
         });
     }
+    inert_publications::add_memberships(catalog, relation, rows);
 }
 
 /// Fills `pg_publication_tables`.
@@ -170,6 +176,7 @@ pub(super) fn add_published_table(
             attnames: names,
         });
     }
+    inert_publications::add_table(catalog, relation, rows);
 }
 
 /// Fills `pg_timezone_names`. The other columns depend on the time, so each scan computes them.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use aerodb_sql::{SqlValue, TriggerState};
 
 use crate::syntax::triggers::RULE_PREFIX;
-use crate::system_catalog::objects::{RelationEntry, derive_oid};
+use crate::system_catalog::objects::{RelationEntry, find_event_trigger_oid};
 use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::{RowSet, build_vector};
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -81,7 +81,7 @@ pub(super) fn add_event_triggers(catalog: &CatalogSnapshot, rows: &mut RowSet) {
         let function = (trigger.function_schema.clone(), trigger.function_name.clone());
         let enabled_code = if trigger.fires_always { "A" } else { "O" };
         add_row!(rows, {
-            oid: derive_oid(&["event trigger", &trigger.name]),
+            oid: find_event_trigger_oid(&trigger.name),
             evtname: &trigger.name,
             evtfoid: catalog.find_trigger_function(&function),
             evtenabled: if trigger.is_disabled { "D" } else { enabled_code },

@@ -226,6 +226,10 @@ impl SqlHost for OverlayHost<'_, '_> {
         })
     }
 
+    fn count_committed_rows(&self, id: u32) -> SqlResult<Option<u64>> {
+        self.read_statistics(|source| sql::count_applied_rows(source, id))
+    }
+
     fn estimate_rows(
         &mut self,
         request: &ScanRequest<'_>,

@@ -24,7 +24,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use aerodb_sql::{
-    ErrorKind, ScanCursor, ScanPage, ScanPath, ScanRequest, SqlError, SqlMeter, sqlstate,
+    ErrorKind, ScanCursor, ScanPage, ScanPath, ScanRequest, SqlError, SqlMeter, SqlResult, sqlstate,
 };
 use bytes::Bytes;
 
@@ -47,7 +47,7 @@ use crate::query::index_usage::IndexUsage;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
-use crate::storage::state::keys;
+use crate::storage::state::{self, META, keys};
 
 /// The SQL steps for seeking to a key or reading a document by its ID.
 const SEEK_STEPS: usize = 40;
@@ -242,6 +242,17 @@ pub(crate) fn sample_rows(
         return Ok(None);
     }
     scanned.read_sample(request, access, meter).map(Some)
+}
+
+/// The number of documents in the applied state of the collection `id`, if it exists.
+pub(crate) fn count_applied_rows(source: &dyn ScanSource, id: u32) -> SqlResult<Option<u64>> {
+    if source.catalog().by_id(id).is_none() {
+        return Ok(None);
+    }
+    let (_, snapshot) = source.applied();
+    let counts = state::collection_counts(&|key| snapshot.get(META, key), id)
+        .map_err(|error| SqlError::new(sqlstate::INTERNAL_ERROR, error.to_string()))?;
+    Ok(Some(counts.documents))
 }
 
 /// About how many rows a complete scan for `request` examines. Counting can stop at `rows_max`.

@@ -279,6 +279,22 @@ const SCHEDULER: &str = "
     SELECT 'extension pg_cron', 'CREATE EXTENSION pg_cron' FROM pg_extension
     WHERE extname = 'pg_cron'";
 
+/// The comments, except those on the objects of extensions and of the server, whose OIDs are
+/// below 16384.
+const COMMENTS: &str = "
+    SELECT 'comment', format('COMMENT ON %s IS %L', CASE
+        WHEN d.objsubid > 0 THEN 'column ' || o.identity
+        WHEN o.type = 'table constraint' THEN 'constraint ' || o.identity
+        WHEN o.type = 'domain constraint' THEN (
+            SELECT format('constraint %I on domain %s', conname, contypid::regtype)
+            FROM pg_constraint WHERE oid = d.objoid)
+        ELSE o.type || ' ' || o.identity END, d.description)
+    FROM pg_description d CROSS JOIN pg_identify_object(d.classoid, d.objoid, d.objsubid) o
+    WHERE (d.objoid >= 16384 OR d.objoid = to_regnamespace('public'))
+        AND NOT EXISTS (SELECT FROM pg_depend e
+            WHERE e.classid = d.classoid AND e.objid = d.objoid AND e.deptype = 'e')
+    ORDER BY 2";
+
 /// The privileges that new objects get. An entry without a schema replaces PostgreSQL's default.
 const DEFAULT_PRIVILEGES: &str = "
     SELECT 'default privileges', 'ALTER DEFAULT PRIVILEGES' || s.statement
@@ -383,6 +399,7 @@ pub(crate) fn definition_queries() -> Vec<String> {
         API_SETTINGS,
         CUSTOM_SETTINGS,
         SCHEDULER,
+        COMMENTS,
     ];
     queries.chain(global.map(str::to_owned)).collect()
 }

@@ -255,6 +255,24 @@ fn only_unconditional_rules_that_do_nothing_are_installed() {
 }
 
 #[test]
+fn comments_on_migrated_objects_are_kept() {
+    let statements = [
+        DOCS,
+        GUARD,
+        BANS,
+        "comment on column docs.role is 'kept'",
+        "comment on function keep() is 'kept'",
+        "comment on policy everything on docs is 'kept'",
+        "comment on function native_code() is 'omitted'",
+        "comment on table bans is 'omitted'",
+        "comment on table auth.users is 'omitted'",
+    ];
+    let script = adopt(&statements, &["bans".to_owned()]).script;
+    assert_eq!(script.matches("'kept'").count(), 3, "{script}");
+    assert!(!script.contains("'omitted'"), "{script}");
+}
+
+#[test]
 fn the_publication_and_memberships_are_kept() {
     let statements = [
         DOCS,

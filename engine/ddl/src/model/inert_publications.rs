@@ -1,0 +1,96 @@
+//! Publications other than `supabase_realtime`. Nothing can subscribe to them, so they consist only
+//! of annotations for the system catalog. A table records the publications that name it, so that
+//! its memberships follow when it is renamed or dropped.
+
+use std::ops::Range;
+
+use aerodb_sql::names::quote_always;
+
+use super::publications::PUBLICATION;
+use super::{AnnotationKind, CatalogIdentities, ObjectName, ObjectPart};
+use crate::syntax::tokens::tokenize;
+
+/// The entry of a table in a publication.
+#[derive(Clone, PartialEq)]
+pub(crate) struct PublicationMembership {
+    pub(crate) publication: String,
+    /// The column list as SQL. Empty for all columns.
+    pub(crate) columns: String,
+    /// The row filter as SQL. Empty for all rows.
+    pub(crate) filter: String,
+}
+
+/// Where a column list or a row filter names `column`.
+fn locate_column(source: &str, column: &str) -> Vec<Range<usize>> {
+    let tokens = tokenize(source);
+    let named = tokens.iter().filter(|token| {
+        let is_type = source[..token.offset].trim_end().ends_with("::");
+        // A function, a qualifier or the type of a literal.
+        let is_prefix = source[token.end..].trim_start().starts_with(['(', '.', '\'']);
+        token.name() == Some(column) && !is_type && !is_prefix
+    });
+    named.map(|token| token.offset..token.end).collect()
+}
+
+impl PublicationMembership {
+    pub(crate) fn lists_column(&self, column: &str) -> bool {
+        !locate_column(&self.columns, column).is_empty()
+    }
+
+    pub(crate) fn uses_column(&self, column: &str) -> bool {
+        self.lists_column(column) || !locate_column(&self.filter, column).is_empty()
+    }
+}
+
+impl CatalogIdentities {
+    /// The name and the object of each publication.
+    pub(crate) fn list_inert_publications(&self) -> Vec<(&str, &ObjectName)> {
+        let mut publications = Vec::new();
+        for (object, _) in self.objects.range(ObjectName::Publication(String::new())..) {
+            let ObjectName::Publication(name) = object else { break };
+            if name != PUBLICATION {
+                publications.push((name.as_str(), object));
+            }
+        }
+        publications
+    }
+
+    pub(crate) fn list_memberships(&self, table: &ObjectName) -> Vec<PublicationMembership> {
+        let (entries, _) = self.list_values(table, AnnotationKind::Publications).as_chunks::<3>();
+        let decode = |entry: &[String; 3]| {
+            let [publication, columns, filter] = entry.clone();
+            PublicationMembership { publication, columns, filter }
+        };
+        entries.iter().map(decode).collect()
+    }
+
+    /// Returns whether `change` had an effect.
+    pub(crate) fn edit_memberships(
+        &mut self,
+        table: &ObjectName,
+        change: impl FnOnce(&mut Vec<PublicationMembership>),
+    ) -> bool {
+        let mut memberships = self.list_memberships(table);
+        change(&mut memberships);
+        if memberships == self.list_memberships(table) {
+            return false;
+        }
+        let values = memberships.into_iter().flat_map(|it| [it.publication, it.columns, it.filter]);
+        self.annotate(table, AnnotationKind::Publications, values.collect());
+        true
+    }
+
+    pub(crate) fn rename_published_column(&mut self, table: &ObjectName, from: &str, to: &str) {
+        self.edit_memberships(table, |memberships| {
+            for source in memberships.iter_mut().flat_map(|it| [&mut it.columns, &mut it.filter]) {
+                for range in locate_column(source, from).into_iter().rev() {
+                    source.replace_range(range, &quote_always(to));
+                }
+            }
+        });
+    }
+
+    pub(crate) fn publishes_all_tables(&self, publication: &ObjectName) -> bool {
+        self.find_annotation(publication, &ObjectPart::WHOLE, AnnotationKind::AllTables).is_some()
+    }
+}

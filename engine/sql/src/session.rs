@@ -52,8 +52,10 @@ pub struct SqlSession<'a> {
     pub(crate) is_refreshing: bool,
     /// Counts all writes, so that a statement notices those of its triggers.
     pub(crate) write_count: u64,
-    /// Counts the calls that change a sequence, a setting or an advisory lock.
+    /// Counts the calls that notify, or change a sequence, a setting or an advisory lock.
     pub(crate) effect_count: u64,
+    /// Counts the requests for row locks and advisory locks.
+    pub(crate) lock_count: usize,
     pub(crate) request_locks: crate::builtins::locks::RequestLocks,
     /// The last value of each sequence that this session advanced.
     pub(crate) sequence_values: crate::builtins::SequenceValues,
@@ -144,6 +146,7 @@ impl<'a> SqlSession<'a> {
             is_refreshing: false,
             write_count: 0,
             effect_count: 0,
+            lock_count: 0,
             request_locks: BTreeMap::new(),
             seeded_generator: None,
             sequence_values: crate::builtins::SequenceValues::default(),

@@ -11,10 +11,11 @@ use aerodb_sql::protocol_commands::ProtocolCommand;
 use aerodb_sql::{SqlError, SqlResult, SqlValue, sqlstate};
 use pgwire::messages::response::{CommandComplete, EmptyQueryResponse};
 
+use super::portals::ClientPortal;
 use super::sink::{RowOutput, SpoolingSink};
 use super::statements::ClientStatement;
 use super::{ClientConnection, ExchangePhase, build_cancellation_error};
-use crate::session::StatementRun;
+use crate::session::{StatementRun, TransactionStatus};
 use crate::wire::errors::{ConnectionError, ConnectionResult};
 use crate::wire::rows::{FormatList, ResultColumns, RowEncoder};
 use crate::wire::spool::ResultSpool;
@@ -191,6 +192,9 @@ impl ClientConnection<'_> {
             let message = "this statement can be run only with an Execute message";
             return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).into());
         };
+        if !source.can_run_after_failure() && self.session.status() != TransactionStatus::Failed {
+            self.portals.values().try_for_each(ClientPortal::check_local_effects)?;
+        }
         let cancel = self.cancel.child_token();
         let run = StatementRun {
             statement: source,

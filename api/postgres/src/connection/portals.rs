@@ -38,6 +38,8 @@ pub(super) enum PortalLifetime {
 struct EarlyWrites {
     /// The last of those rows, counted from 1.
     last_row: u64,
+    /// Whether a read on this node has caused them. Nothing then tracks what observes them.
+    is_local: bool,
     /// Shared with the transaction.
     blocks_commit: Arc<AtomicBool>,
 }
@@ -75,10 +77,28 @@ impl ClientPortal {
         self.tag = result.tag;
         self.rows = Some(result.rows.spool);
         if last_row > 0 {
-            self.early_writes =
-                Some(EarlyWrites { last_row, blocks_commit: session.track_portal_writes() });
+            self.early_writes = Some(EarlyWrites {
+                last_row,
+                is_local: result.rows.has_local_effects,
+                blocks_commit: session.track_portal_writes(),
+            });
             self.update_early_writes();
         }
+    }
+
+    /// Fails if another statement could observe or overtake the side effects of unfetched rows.
+    pub(super) fn check_local_effects(&self) -> SqlResult<()> {
+        if let Some(writes) = &self.early_writes
+            && writes.is_local
+            && self.lifetime != PortalLifetime::Session
+            && self.rows.is_some()
+            && self.position < writes.last_row
+        {
+            let message = "cannot run a statement while a read-only cursor has unfetched rows with \
+                           side effects: fetch them first, or use a transaction that can write";
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message));
+        }
+        Ok(())
     }
 
     fn update_early_writes(&self) {

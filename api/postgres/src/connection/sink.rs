@@ -31,6 +31,7 @@ pub(super) struct SpoolingSink {
     pub(super) row_type: Option<Arc<RowType>>,
     pub(super) row_count: u64,
     pub(super) last_writing_row: u64,
+    pub(super) has_local_effects: bool,
     /// Whether a later fetch can compute further rows.
     pub(super) is_suspended: bool,
 }
@@ -45,6 +46,7 @@ impl SpoolingSink {
             row_type: None,
             row_count: 0,
             last_writing_row: 0,
+            has_local_effects: false,
             is_suspended: false,
         }
     }
@@ -62,6 +64,10 @@ impl ResultSink for SpoolingSink {
 
     fn set_last_writing_row(&mut self, row: u64) {
         self.last_writing_row = row;
+    }
+
+    fn mark_local_effects(&mut self) {
+        self.has_local_effects = true;
     }
 
     fn set_suspended(&mut self, is_suspended: bool) {

@@ -41,6 +41,9 @@ pub trait ResultSink: Send + 'static {
     /// something, or 0. The end of the result counts as one more row.
     fn set_last_writing_row(&mut self, _row: u64) {}
 
+    /// Learns that those writes are the notifications or settings of a read on this node.
+    fn mark_local_effects(&mut self) {}
+
     /// Learns whether a later fetch can compute further rows.
     fn set_suspended(&mut self, _is_suspended: bool) {}
 }

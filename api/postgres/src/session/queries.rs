@@ -238,13 +238,14 @@ impl DatabaseSession {
             self.read_session_view().await?
         };
         let mut effect = self.classify(&view, query).await?;
+        let mut runs_ahead = false;
         if query.fetch.is_some_and(|fetch| fetch.number > 0) {
             // The leader has the suspended query, whatever has changed since it was opened.
             if effect != QueryEffect::Write {
                 effect = QueryEffect::Fetch;
             }
         } else if effect == QueryEffect::Fetch && !self.can_read_on_leader() {
-            self.warn("a read-only cursor runs the side effects of all its rows when it opens");
+            runs_ahead = true;
             effect = QueryEffect::Read;
         }
 
@@ -268,7 +269,11 @@ impl DatabaseSession {
                 return Ok(query.complete(sink, result.row_count));
             }
             let explain_mode = None;
-            let (sink, result) = self.run_read(view, query, explain_mode, sink).await?;
+            let (mut sink, result) = self.run_read(view, query, explain_mode, sink).await?;
+            if runs_ahead && let Some(wire_result) = &result.connection {
+                sink.set_last_writing_row(wire_result.last_writing_row);
+                sink.mark_local_effects();
+            }
             return Ok(query.complete(sink, result.row_count));
         }
 

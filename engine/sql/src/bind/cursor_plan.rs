@@ -6,10 +6,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::cursor_streaming::{inline_streamed_ctes, list_streamed_exprs};
+use super::cursor_streaming::{
+    StreamScope, completes_by_first_row, has_correlated_locks, has_streamed_locks,
+    inline_streamed_ctes, is_self_contained, list_streamed_exprs,
+};
 use super::walk::count_copied_nodes;
 use crate::limits::{RETAINED_NODES_MAX, with_stack};
-use crate::plan::{BoundExpr, BoundQuery, ConditionPlan, ExprKind, PlanNode, ScanPlan, TestPlan};
+use crate::plan::{
+    BoundExpr, BoundQuery, ConditionPlan, ExprKind, JoinPlan, PlanNode, ScanPlan, TestPlan,
+};
 use crate::syntax::tree::{JoinKind, SetOperator};
 use crate::{IndexKind, ScanOperator, SqlType, SqlValue, TableField};
 
@@ -21,7 +26,7 @@ pub(crate) enum CursorStage {
     /// Evaluates the expression into the slot.
     Assign(usize, BoundExpr),
     Filter(BoundExpr),
-    /// Continues once for each row that the function calls of the plan write into the slots.
+    /// Continues once for each row that the plan writes into the slots.
     Expand(PlanNode, Vec<usize>),
     /// Takes [`CursorPlan::locks`].
     Lock,
@@ -53,6 +58,10 @@ pub(crate) enum SourceKind {
 pub(crate) struct CursorPlan {
     pub(crate) source: PlanNode,
     pub(crate) source_kind: SourceKind,
+    /// Whether the source takes locks that PostgreSQL takes only as their rows are fetched.
+    pub(crate) locks_ahead: bool,
+    /// Whether the stages and outputs read tables, and so need the snapshot of the opening.
+    pub(crate) reads_at_fetch: bool,
     /// What is kept of each row of the source, by the slot from which the stages read it.
     pub(crate) saved: BTreeMap<usize, BoundExpr>,
     pub(crate) stages: Vec<CursorStage>,
@@ -134,7 +143,7 @@ impl CursorPlan {
 }
 
 /// Lists `nodes`, their inputs, and the nodes of all subqueries in them and in `exprs`.
-fn list_nested_nodes<'p>(
+pub(super) fn list_nested_nodes<'p>(
     mut nodes: Vec<&'p PlanNode>,
     mut exprs: Vec<&'p BoundExpr>,
 ) -> Vec<&'p PlanNode> {
@@ -291,7 +300,35 @@ impl PlanSplitter<'_> {
     }
 
     fn must_wait(&self, expr: &BoundExpr) -> bool {
-        self.plan.changes_row_count || self.has_effects(expr) || self.reads_late_slot(expr)
+        self.plan.changes_row_count
+            || self.has_effects(expr)
+            || self.reads_late_slot(expr)
+            || (self.query.locks_rows && has_correlated_locks(expr))
+    }
+
+    /// Makes the source save those of `slots` that it computes.
+    fn save_slots(&mut self, slots: &[usize]) {
+        for &slot in slots {
+            if !self.late_slots.contains(&slot) && self.query.used_slots.get(slot) != Some(&false) {
+                self.plan.saved.insert(slot, BoundExpr::slot(slot, SqlType::Dynamic));
+            }
+        }
+    }
+
+    /// Lets a stage run `expr`, if it is a stable call or a subquery that runs for each row anyway.
+    fn allow_late_read(&mut self, expr: &BoundExpr) -> Option<()> {
+        match &expr.kind {
+            ExprKind::Call(..) if self.query.has_effects => {}
+            ExprKind::Subquery(subquery)
+                if (self.has_effects(expr) || has_correlated_locks(expr))
+                    && is_self_contained(&subquery.0.plan, vec![&subquery.0.output]) =>
+            {
+                self.save_slots(&subquery.0.outer_slots);
+            }
+            _ => return None,
+        }
+        self.plan.reads_at_fetch = true;
+        Some(())
     }
 
     fn allocate_slot(&mut self) -> usize {
@@ -324,7 +361,7 @@ impl PlanSplitter<'_> {
             self.plan.saved.insert(slot, std::mem::replace(expr, saved));
         }
         if needs_statement(&expr.kind) {
-            return None;
+            self.allow_late_read(expr)?;
         }
         let can_skip =
             matches!(expr.kind, ExprKind::And | ExprKind::Or | ExprKind::Case | ExprKind::Coalesce);
@@ -441,9 +478,30 @@ impl PlanSplitter<'_> {
                 self.split_conditions(&mut join.conditions)?;
                 *node = std::mem::replace(&mut join.sides[0], PlanNode::Unit);
             }
+            PlanNode::Join(join) if self.can_join_at_fetch(join) => {
+                with_stack(|| self.split_node(&mut join.sides[0]))?;
+                let source = std::mem::replace(&mut join.sides[0], PlanNode::Unit);
+                self.save_slots(&join.slots[0]);
+                let slots = join.slots[1].clone();
+                self.late_slots.extend(&slots);
+                self.plan.changes_row_count = true;
+                self.plan.reads_at_fetch |= !only_calls_functions(&join.sides[1])
+                    || can_contain(&join.sides[1], can_read_tables);
+                self.plan.stages.push(CursorStage::Expand(std::mem::replace(node, source), slots));
+            }
             _ => {}
         }
         Some(())
+    }
+
+    /// Whether the right side of `join` has locks or side effects, and can be one stage.
+    fn can_join_at_fetch(&self, join: &JoinPlan) -> bool {
+        let right = &join.sides[1];
+        join.is_lateral
+            && join.conditions.is_empty()
+            && completes_by_first_row(right)
+            && !self.plan.are_pure(list_nested_nodes(vec![right], Vec::new()))
+            && is_self_contained(right, Vec::new())
     }
 
     /// Splits one side of a `UNION ALL`, and makes it write its number into `slot`.
@@ -567,6 +625,8 @@ impl BoundQuery {
         CursorPlan {
             source,
             source_kind: SourceKind::Pure,
+            locks_ahead: false,
+            reads_at_fetch: false,
             saved: BTreeMap::new(),
             stages: Vec::new(),
             locks: Vec::new(),
@@ -586,10 +646,17 @@ impl BoundQuery {
 
     /// Completes `plan` so that the whole query runs at the first fetch.
     fn defer_cursor_plan(&self, mut plan: CursorPlan) -> CursorPlan {
-        let mut streamed = list_streamed_exprs(&plan.source);
-        streamed.extend(&self.outputs);
-        let runs_ahead = streamed.iter().any(|it| it.locks_row() || plan.can_have_effects(it));
+        let mut all_streamed = list_streamed_exprs(&plan.source, StreamScope::All);
+        all_streamed.extend(&self.outputs);
+        // Even a subquery that runs only once can first be needed for a later row.
+        let subquery_nodes = list_nested_nodes(Vec::new(), all_streamed.clone());
+        let runs_ahead = all_streamed.iter().any(|it| it.locks_row() || plan.can_have_effects(it))
+            || (plan.has_effects && !plan.are_pure(subquery_nodes))
+            || all_streamed.into_iter().any(has_correlated_locks);
         plan.source_kind = if runs_ahead { SourceKind::RunsAhead } else { SourceKind::Whole };
+        plan.locks_ahead = has_streamed_locks(&plan.source);
+        let mut streamed = list_streamed_exprs(&plan.source, StreamScope::Direct);
+        streamed.extend(&self.outputs);
         plan.locks = streamed.into_iter().filter(|it| it.locks_row()).cloned().collect();
         plan.stages.push(CursorStage::CheckLocked);
         for operand in plan.locks.iter().flat_map(|call| &call.operands) {
@@ -617,14 +684,20 @@ impl BoundQuery {
             splitter.add_lock_stage(&source)?;
         }
         if can_contain(&source, |it| splitter.has_effects(it))
-            || list_streamed_exprs(&source).into_iter().any(BoundExpr::locks_row)
+            || list_streamed_exprs(&source, StreamScope::Direct)
+                .into_iter()
+                .any(BoundExpr::locks_row)
         {
             return None;
         }
         let mut plan = CursorPlan { source, outputs, ..splitter.plan };
         let is_pure = plan.are_pure(plan.list_nodes());
         if !is_pure {
+            if plan.reads_at_fetch {
+                return None;
+            }
             plan.source_kind = SourceKind::Deferred;
+            plan.locks_ahead = has_streamed_locks(&plan.source);
         }
         // Only a pure source can run again, to replace the skipped rows of a limit.
         if !plan.locks.is_empty() && (is_pure || plan.limit.is_none()) {
@@ -634,7 +707,9 @@ impl BoundQuery {
         if plan.limit.is_some() && plan.changes_row_count && !self.writes_while_reading {
             return None;
         }
-        let has_work = !plan.stages.is_empty() || plan.outputs.iter().any(BoundExpr::is_volatile);
+        let has_work = plan.reads_at_fetch
+            || !plan.stages.is_empty()
+            || plan.outputs.iter().any(BoundExpr::is_volatile);
         has_work.then_some(plan)
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn picks_arbitrary_row(plan: &PlanNode) -> bool {
     outputs.iter().any(|output| output.reads(|slot| varying.contains(&slot)))
 }
 
-fn is_one(expr: &BoundExpr) -> bool {
+pub(super) fn is_one(expr: &BoundExpr) -> bool {
     matches!(skip_wrappers(expr).kind, ExprKind::Constant(SqlValue::Int(1)))
 }
 

@@ -28,6 +28,7 @@ fn notify(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResul
     if channel.len() > CHANNEL_BYTES_MAX {
         bail!(sqlstate::INVALID_PARAMETER_VALUE, "channel name too long");
     }
+    session.effect_count += 1;
     // A notification that the host writes as a row counts toward the limits on writes.
     if session.host.send_notification(channel, payload)? {
         session.meter.count_request(channel.len() + payload.len())?;

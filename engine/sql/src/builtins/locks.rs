@@ -38,6 +38,9 @@ fn call_host(context: &mut CallContext<'_, '_>, call: LockCall<'_>) -> SqlResult
     if matches!(call, LockCall::Advisory(..) | LockCall::Unlock(..)) {
         context.session.effect_count += 1;
     }
+    if matches!(call, LockCall::Advisory(..) | LockCall::Row(..)) {
+        context.session.lock_count += 1;
+    }
     let is_granted = context.session.host.lock(call)?;
     if !is_granted && !matches!(call, LockCall::Unlock(..) | LockCall::UnlockAll) {
         context.session.refuse_after_sleep("polling a busy lock")?;

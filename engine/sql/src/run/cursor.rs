@@ -39,6 +39,8 @@ struct SourceRow {
     versions: Vec<Option<RowVersion>>,
     /// The session's count of side effects once the row was computed.
     effect_count: u64,
+    /// Its count of locks at that time.
+    lock_count: usize,
 }
 
 impl SourceRow {
@@ -83,12 +85,14 @@ pub(super) struct CursorProgress {
     pub(super) temporary_snapshot: Option<usize>,
     /// Whether the source has run.
     is_loaded: bool,
-    /// The last row that must be fetched because the source has written or locked for it, or 0. The
-    /// owner of the cursor takes it after a fetch.
+    /// The last row that must be fetched because the source has written for it, or 0. The owner of
+    /// the cursor takes it after a fetch.
     pub(super) last_writing_row: usize,
     /// The accesses of a source that runs ahead, until the last row that has caused side effects.
     early_accesses: Option<Arc<EarlyAccesses>>,
     last_early_row: usize,
+    /// The last of `rows` for which the source has taken a lock that other connections can meet.
+    last_locking_row: usize,
 }
 
 impl CursorProgress {
@@ -100,6 +104,11 @@ impl CursorProgress {
     pub(super) fn is_finished(&self) -> bool {
         let has_rows = self.next_row < self.rows.len() || !self.expansions.is_empty();
         self.rows_left == Some(0) || (self.is_loaded && !has_rows && !self.is_truncated)
+    }
+
+    /// Whether the transaction holds locks that PostgreSQL would take only at a later fetch.
+    pub(super) fn has_early_locks(&self) -> bool {
+        self.next_row < self.last_locking_row
     }
 
     fn add_rows(&mut self, rows: Vec<SourceRow>) {
@@ -155,7 +164,12 @@ impl SqlSession<'_> {
         query: &BoundQuery,
         first_fetch_rows: usize,
     ) -> SqlResult<(ReadResult, Option<SuspendedQuery>)> {
-        let suspended = self.suspend_query(frame, query, first_fetch_rows)?;
+        let plan = query.plan_cursor();
+        let is_whole = plan.as_ref().is_some_and(|it| it.source_kind == SourceKind::Whole);
+        let suspended = match plan {
+            Some(plan) => self.suspend_query(frame, plan, first_fetch_rows)?,
+            None => None,
+        };
         let mut read = match &suspended {
             Some(_) => ReadResult {
                 result: QueryResult {
@@ -170,18 +184,19 @@ impl SqlSession<'_> {
         if query.is_write {
             // PostgreSQL runs a whole `INSERT`, `UPDATE` or `DELETE` at the first fetch.
             read.last_writing_row = 1;
+        } else if is_whole {
+            read.last_writing_row = 0;
         }
         Ok((read, suspended))
     }
 
-    /// Runs at most the source of `query`. Returns `None` if all of it can run now instead.
+    /// Runs at most the source of `plan`. Returns `None` if all of it can run now instead.
     fn suspend_query(
         &mut self,
         frame: &mut QueryFrame<'_>,
-        query: &BoundQuery,
+        plan: CursorPlan,
         first_fetch_rows: usize,
     ) -> SqlResult<Option<SuspendedQuery>> {
-        let Some(plan) = query.plan_cursor() else { return Ok(None) };
         self.meter.spend(plan.node_count / 4)?;
         if plan.source_kind == SourceKind::Whole && first_fetch_rows > 0 {
             return Ok(None);
@@ -218,6 +233,7 @@ impl SqlSession<'_> {
         let runs_ahead = plan.source_kind == SourceKind::RunsAhead;
         let before = runs_ahead.then(|| self.host.count_accesses());
         let known_effects = self.count_effects(plan.has_effects);
+        let known_locks = self.lock_count;
         let limit = progress.source_limit;
         let rows = self.with_cursor_snapshot(progress, RowVisibility::Snapshot, |session| {
             session.read_cursor_source(frame, plan, &plan.source, limit)
@@ -226,7 +242,7 @@ impl SqlSession<'_> {
         progress.is_loaded = true;
         progress.is_truncated = limit == Some(rows.len());
         progress.has_source_effects = known_effects != effect_count;
-        if progress.has_source_effects && (runs_ahead || plan.source_kind == SourceKind::Whole) {
+        if progress.has_source_effects && runs_ahead {
             progress.last_writing_row =
                 1 + rows.partition_point(|row| row.effect_count < effect_count);
         }
@@ -234,9 +250,14 @@ impl SqlSession<'_> {
             let after = self.host.count_accesses();
             progress.early_accesses = Some(Arc::new(EarlyAccesses { before, after }));
             progress.last_early_row = progress.last_writing_row.min(rows.len());
-            if !plan.locks.is_empty() && self.host.is_interactive() {
-                progress.last_writing_row = progress.last_writing_row.max(rows.len());
+        }
+        if (runs_ahead || plan.locks_ahead) && self.host.is_interactive() {
+            let mut last_row = 1 + rows.partition_point(|row| row.lock_count < self.lock_count);
+            if plan.locks_ahead {
+                // A buffered input takes all its locks before the first row.
+                last_row = last_row.max(self.lock_count - known_locks);
             }
+            progress.last_locking_row = last_row.min(rows.len());
         }
         progress.add_rows(rows);
         Ok(())
@@ -273,6 +294,7 @@ impl SqlSession<'_> {
                 row.versions.push(version);
             }
             row.effect_count = session.count_effects(plan.has_effects);
+            row.lock_count = session.lock_count;
             let count = occurrences.entry(row.identity.keys.clone()).or_default();
             row.identity.occurrence = *count;
             *count += 1;
@@ -404,7 +426,8 @@ impl SqlSession<'_> {
                 continue;
             }
             run.progress.rows_left = run.progress.rows_left.map(|left| left - 1);
-            let row = self.eval_all(&mut run.frame, &plan.outputs)?;
+            let row =
+                self.run_stage(&mut run, |session, frame| session.eval_all(frame, &plan.outputs))?;
             rows.push(self.retain_row(row)?);
         }
         run.progress.slots = run.frame.slots;
@@ -456,6 +479,21 @@ impl SqlSession<'_> {
         Ok(())
     }
 
+    /// Runs `work` on the current row, in the cursor's snapshot if the plan needs that.
+    fn run_stage<T>(
+        &mut self,
+        run: &mut FetchRun<'_>,
+        work: impl FnOnce(&mut Self, &mut QueryFrame<'_>) -> SqlResult<T>,
+    ) -> SqlResult<T> {
+        let frame = &mut run.frame;
+        if !run.plan.reads_at_fetch {
+            return work(self, frame);
+        }
+        self.with_cursor_snapshot(run.progress, RowVisibility::Snapshot, |session| {
+            work(session, frame)
+        })
+    }
+
     /// Runs the stages from `next_stage` on, and returns whether the row has passed all of them.
     fn run_cursor_stages(
         &mut self,
@@ -468,17 +506,21 @@ impl SqlSession<'_> {
             next_stage += 1;
             match stage {
                 CursorStage::Assign(slot, value) => {
-                    run.frame.slots[*slot] = self.eval(&mut run.frame, value)?;
+                    let value = self.run_stage(run, |session, frame| session.eval(frame, value))?;
+                    run.frame.slots[*slot] = value;
                 }
                 CursorStage::Filter(condition) => {
-                    let value = self.eval(&mut run.frame, condition)?;
+                    let value =
+                        self.run_stage(run, |session, frame| session.eval(frame, condition))?;
                     if !value.is_true() {
                         return Ok(false);
                     }
                 }
                 CursorStage::Expand(calls, slots) => {
-                    let rows = self.collect_rows(&mut run.frame, calls, |_, frame| {
-                        Ok(frame.save(slots.iter().copied()))
+                    let rows = self.run_stage(run, |session, frame| {
+                        session.collect_rows(frame, calls, |_, frame| {
+                            Ok(frame.save(slots.iter().copied()))
+                        })
                     })?;
                     let bytes = rows.iter().map(|row| count_row_bytes(row)).sum();
                     self.meter.release(bytes);

@@ -52,10 +52,13 @@ impl SqlSession<'_> {
             }
             let mut wants_more = query.returns_rows;
             let mut row = Vec::with_capacity(query.outputs.len());
-            let mut row_count = 0;
+            let mut row_count: u64 = 0;
+            let earlier_effects = session.effect_count;
+            let mut known_effects = earlier_effects;
             session.drain_plan(frame, &query.plan, &mut |session, frame| {
                 session.eval_into(frame, &query.outputs, &mut row)?;
                 row_count += 1;
+                known_effects = session.effect_count;
                 if wants_more {
                     session.meter.reserve(SqlValue::count_bytes(&row))?;
                     wants_more = sink.push_row(&row, &mut session.meter)?;
@@ -64,6 +67,13 @@ impl SqlSession<'_> {
                 // The sink can stop only a read. Other statements must finish for their effects.
                 Ok(wants_more || query.is_write || !query.returns_rows)
             })?;
+            // Side effects can belong to any row, and those after the last one to the end.
+            if session.effect_count != earlier_effects
+                && let Some(connection) = &mut session.connection
+            {
+                let has_later_effects = session.effect_count != known_effects;
+                connection.last_writing_row = row_count as usize + usize::from(has_later_effects);
+            }
             Ok(QueryResult { row_type: query.row_type.clone(), rows: Vec::new(), row_count })
         })
     }

@@ -17,8 +17,7 @@ use crate::temporary_tables::listing::derive_temporary_oid;
 use crate::temporary_tables::serials::{SerialColumn, SerialCounters};
 use crate::temporary_tables::{SerialColumns, TableProperties};
 use crate::{
-    ColumnSource, CommitAction, ObjectClass, SqlResult, SqlSession, SqlTable, SqlValue,
-    TableDefinition, sqlstate,
+    ColumnSource, ObjectClass, SqlResult, SqlSession, SqlTable, SqlValue, TableDefinition, sqlstate,
 };
 
 /// The memory that is counted for each column, index and byte of an expression in a definition.
@@ -162,15 +161,13 @@ impl SqlSession<'_> {
         syntax: &TemporaryTableSyntax,
     ) -> SqlResult<u64> {
         let name = QualifiedName { schema: None, name: syntax.name.clone() };
+        let report_duplicate =
+            || error!(sqlstate::DUPLICATE_TABLE, "relation \"{name}\" already exists");
         if self.find_temporary(&name, None)?.is_some() {
             if syntax.is_optional {
                 return Ok(0);
             }
-            // For compatibility with released versions, a repeated `ON COMMIT DROP AS query`
-            // replaces the table.
-            if syntax.on_commit != CommitAction::Drop || syntax.query.is_none() {
-                bail!(sqlstate::DUPLICATE_TABLE, "relation \"{name}\" already exists");
-            }
+            return Err(report_duplicate());
         }
         let result = syntax.query.map(|id| self.run_query(context, id, usize::MAX)).transpose()?;
         let (selected, rows) = result.map(|(result, ..)| (result.row_type, result.rows)).unzip();
@@ -187,8 +184,9 @@ impl SqlSession<'_> {
             on_commit: syntax.on_commit,
             owner: self.current_role().to_owned(),
         };
-        if let Some(replaced) = self.find_temporary(&name, None)? {
-            self.remove_temporary(&replaced)?;
+        // A function in the query can have taken the name.
+        if self.find_temporary(&name, None)?.is_some() {
+            return Err(report_duplicate());
         }
         let rows = rows.unwrap_or_default();
         let row_count = rows.len() as u64;

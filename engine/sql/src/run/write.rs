@@ -187,6 +187,9 @@ impl SqlSession<'_> {
         for (at, column) in table.definition.columns.iter().enumerate() {
             match (&column.source, &table.sources[at]) {
                 (ColumnSource::Generated(_), _) => row[at] = SqlValue::Null,
+                (_, None) if table.is_temporary && needs_default[at] => {
+                    row[at] = self.draw_serial(table, at)?;
+                }
                 (_, Some(default)) if needs_default[at] => {
                     row[at] = self.evaluate_standalone(default, &[], &[], &column.column_type)?
                 }
@@ -314,12 +317,10 @@ impl SqlSession<'_> {
     /// new row. Returns false if a trigger skips the row.
     fn run_before_write(&mut self, write: &mut PendingWrite<'_>) -> SqlResult<bool> {
         let table = write.table;
-        if let (None, Some(row)) = (&write.old, &mut write.new) {
-            if table.is_temporary {
-                self.fill_serials(table, row)?;
-            } else {
-                self.prepare_insert(table, row)?;
-            }
+        if let (None, Some(row)) = (&write.old, &mut write.new)
+            && !table.is_temporary
+        {
+            self.prepare_insert(table, row)?;
         }
         if let Some(row) = &mut write.new {
             truncation::truncate_names(table, row, write.old.as_ref());

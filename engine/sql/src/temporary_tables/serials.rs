@@ -89,21 +89,16 @@ impl ConnectionState {
 }
 
 impl SqlSession<'_> {
-    /// Numbers the `serial` columns of a new row that have no value.
-    pub(crate) fn fill_serials(
-        &mut self,
-        table: &SqlTable,
-        values: &mut [SqlValue],
-    ) -> SqlResult<()> {
+    /// Returns the next value of the column's counter, or null if it has none.
+    pub(crate) fn draw_serial(&mut self, table: &SqlTable, column: usize) -> SqlResult<SqlValue> {
         let position = self.temporary.locate(table)?;
-        for (column, serial) in &self.temporary.tables[position].properties.serials {
-            if values[*column].is_null() {
-                let last = self.temporary.counters.values.entry(serial.counter_id).or_default();
-                *last += 1;
-                values[*column] = check_integer(Some(*last), &table.field_types[*column])?;
-                self.sequence_values.record(LATEST_SERIAL.to_owned(), *last);
-            }
-        }
-        Ok(())
+        let Some(serial) = self.temporary.tables[position].properties.serials.get(&column) else {
+            return Ok(SqlValue::Null);
+        };
+        let last = self.temporary.counters.values.entry(serial.counter_id).or_default();
+        *last += 1;
+        let value = check_integer(Some(*last), &table.field_types[column])?;
+        self.sequence_values.record(LATEST_SERIAL.to_owned(), *last);
+        Ok(value)
     }
 }

@@ -105,6 +105,10 @@ impl DefinitionReader {
                     start.locate(refuse("a table's row type here", "Use a composite type."))
                 );
             }
+            _ if key.1 == "char" => {
+                let alternative = "Use char(1) without quotes, or text.";
+                return Err(start.locate(refuse("storing the type \"char\"", alternative)));
+            }
             _ if is_absent_type(&key.1) || key.1 == "oidvector" => {
                 return Err(
                     start.locate(refuse(&format!("the type {}", key.1), "Use text or jsonb."))

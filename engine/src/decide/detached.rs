@@ -37,7 +37,7 @@ use proto::command::Op;
 use proto::{Command, Effect, Outcome, Refusal, outcome};
 
 use super::error::DecideError;
-use super::locks::CommandLocks;
+use super::locks::{CommandLocks, LockTable, RunSequence, is_failed_statement, is_migration_step};
 use super::overlay::{Overlay, StagedWrites};
 use super::sql::OverlaySql;
 use super::writer::{CommitStamp, OverlayWriter};
@@ -87,7 +87,11 @@ pub(super) struct DetachedState {
 }
 
 /// The result of running a command on the worker.
-pub struct DetachedRun(RunResult);
+pub struct DetachedRun {
+    result: Box<RunResult>,
+    /// The changes of sequences, which even a failed run can have.
+    sequences: Vec<RunSequence>,
+}
 
 enum RunResult {
     /// A refusal or a no-op. It needs no validation, because it is equivalent to a read at the
@@ -146,25 +150,34 @@ impl DetachedRun {
         engine: &Arc<Engine>,
         command: &Command,
         (now_ms, secret): (u64, [u8; 32]),
+        leader_locks: &LockTable,
         is_cancelled: Arc<AtomicBool>,
     ) -> Result<Self, Error> {
         let mut run = OpenRun::begin(engine, engine.view()?, now_ms, is_cancelled);
         run.set_secret(secret);
+        let overlay = run.overlay();
+        if overlay.feature_level() >= proto::FEATURE_LEVEL_10 {
+            overlay.locks.copy_allocator(leader_locks);
+            overlay.locks.sequences.is_transactional = is_migration_step(command);
+        }
         let result = run.authorize(command).and_then(|()| match &command.op {
             Some(Op::SqlTransaction(transaction)) => run.run_steps(command, transaction),
             _ => run.run_command(command),
         });
-        run.finish(result).map(Self)
+        let locks = &run.overlay().locks;
+        let is_undone = result.is_err() && locks.sequences.is_transactional;
+        let sequences = if is_undone { Vec::new() } else { locks.list_run_sequences() };
+        Ok(Self { result: Box::new(run.finish(result)?), sequences })
     }
 
     /// Whether it exceeds the limits of an ordinary write. It then needs a log entry of its own,
     /// and nothing else should be decided until that is applied.
     pub fn is_large(&self) -> bool {
-        matches!(&self.0, RunResult::Staged(run) if run.is_large)
+        matches!(&*self.result, RunResult::Staged(run) if run.is_large)
     }
 
     fn has_large_result(&self) -> bool {
-        match &self.0 {
+        match &*self.result {
             RunResult::Read(outcome) => outcome.result.as_ref().is_some_and(is_large_result),
             RunResult::Staged(run) => is_large_result(&run.result),
         }
@@ -222,13 +235,23 @@ impl Decider {
                           return less, retry later, or send the request without a key";
             return Ok(Ok(self.refuse(refusal("idempotency_full", detail))));
         }
-        let decided = match run.0 {
+        let sequences = run.sequences;
+        let decided = match *run.result {
             RunResult::Read(Outcome { result: Some(result), revision, .. })
                 if !matches!(result, outcome::Result::Refusal(_)) =>
             {
                 Ok(OperationDecision::Noop { revision, result })
             }
-            RunResult::Read(outcome) => return Ok(Ok(self.respond_as_read(outcome))),
+            RunResult::Read(outcome) => {
+                if let Some(outcome::Result::Refusal(refused)) = &outcome.result
+                    && is_failed_statement(command, refused)
+                    && self.overlay.catalog().revision <= outcome.revision
+                    && let Err(DecideError::Failed(error)) = self.overlay.adopt_sequences(sequences)
+                {
+                    return Err(error);
+                }
+                return Ok(Ok(self.respond_as_read(outcome)));
+            }
             RunResult::Staged(run) => {
                 let Some(journal) = journal else {
                     return Ok(Err(CommandDeferral::Conflict(WriteHold::All)));
@@ -237,7 +260,8 @@ impl Decider {
                 if hold != WriteHold::Nothing {
                     return Ok(Err(CommandDeferral::Conflict(hold)));
                 }
-                self.stage_run((command, principal), *run, time_ms)
+                let adopted = self.overlay.adopt_sequences(sequences);
+                adopted.and_then(|()| self.stage_run((command, principal), *run, time_ms))
             }
         };
         match decided {

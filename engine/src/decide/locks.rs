@@ -37,9 +37,11 @@ use std::sync::Arc;
 
 use aerodb_sql::{AdvisoryKey, LockMode};
 
-pub(super) use admission::{is_autocommit, require_transaction};
+pub(super) use admission::{
+    is_autocommit, is_failed_statement, is_migration_step, require_transaction,
+};
 pub(super) use requests::{CommandLocks, LockConflict, LockPurpose, LockRole, StatementSnapshot};
-pub(super) use sequences::UsedSequences;
+pub(super) use sequences::{DrawKind, PrivateChanges, RunSequence, UsedSequences};
 pub use table::LockTable;
 pub(super) use table::TransactionLocks;
 pub use wait::LockWait;

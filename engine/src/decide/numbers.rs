@@ -11,13 +11,14 @@ use proto::{
 };
 
 use super::error::DecideError;
+use super::locks::DrawKind;
 use super::refusal;
 use super::stored::parse_members;
 use super::target::TargetCollection;
 use super::writer::OverlayWriter;
 use crate::base::hash_maps::DocKey;
 use crate::catalog::credential::AccessOperation;
-use crate::catalog::is_system;
+use crate::catalog::{Catalog, is_system};
 use crate::document::ids::{INTEGER_ID_DIGITS, format_integer_id, parse_integer_id};
 use crate::document::json::{self, MemberNames, Value};
 use crate::document::order::list_sql_columns;
@@ -113,6 +114,12 @@ fn read_counter(counter: &DocumentRecord) -> Result<u64, DecideError> {
     Ok(parse_members(counter, &members)?.get(LAST).and_then(Value::as_u64).unwrap_or(0))
 }
 
+/// Whether SQL sees the counter of `target` as a sequence.
+fn is_sql_sequence(catalog: &Catalog, target: &TargetCollection) -> bool {
+    target.may_run_sql
+        && catalog.sql().table(target.id).is_some_and(|it| it.id_sequence().is_some())
+}
+
 impl OverlayWriter<'_> {
     /// Gives `document` the next number, if it has a placeholder ID and the collection has integer
     /// IDs.
@@ -134,7 +141,7 @@ impl OverlayWriter<'_> {
         let mut skips = 0;
         loop {
             next = self.advance_counter(target, next, 1 + skips / SKIPS_PER_STRIDE)?;
-            // Skip IDs that a user has inserted explicitly. A failed command rolls the counter
+            // Skip IDs that a user has inserted explicitly. A failed command can roll the counter
             // back, so every later insert would otherwise collide with the same ID.
             if !target.may_run_sql
                 || self.overlay.document(target.id, &format_counter_id(next))?.is_none()
@@ -154,9 +161,22 @@ impl OverlayWriter<'_> {
             return None;
         }
         let catalog = self.overlay.decided_catalog();
+        if !self.overlay.locks.sequences.shares_native_counters && !is_sql_sequence(catalog, target)
+        {
+            return None;
+        }
         let sequences = catalog.get(SEQUENCES)?.id;
         let id = catalog.by_id(target.id)?.id.to_string();
         self.overlay.is_shared_sequence(sequences, &id).then_some((sequences, id))
+    }
+
+    /// The document of a counter that is not shared, if savepoints must preserve its value.
+    pub(super) fn find_private_counter(&self, target: &TargetCollection) -> Option<DocKey> {
+        let catalog = self.overlay.catalog();
+        if !self.overlay.locks.sequences.is_shared || !is_sql_sequence(catalog, target) {
+            return None;
+        }
+        Some((catalog.get(SEQUENCES)?.id, target.id.to_string()))
     }
 
     /// The number that is `stride` above `last`, and above those that open transactions have taken.
@@ -172,10 +192,24 @@ impl OverlayWriter<'_> {
         };
         let next = match self.find_shared_counter(target) {
             Some(key) => {
-                let stored = self.read_stored_number(target)?.cast_signed();
-                self.overlay.locks.draw(&key, Some(stored), advance)?
+                let stored = self.overlay.read_shared_sequence(&key)?.unwrap_or(0);
+                let kind = if is_sql_sequence(self.overlay.decided_catalog(), target) {
+                    DrawKind::Nextval
+                } else {
+                    DrawKind::Provisional
+                };
+                self.overlay.locks.draw(&key, Some(stored), kind, advance)?
             }
-            None => advance(None),
+            None => {
+                let next = advance(None);
+                if next.is_some()
+                    && let Some(key) = self.find_private_counter(target)
+                {
+                    let value = StoredSequence { last: next, restarted_at: None };
+                    self.overlay.locks.sequences.private.record_value(key, value);
+                }
+                next
+            }
         };
         next.map(i64::cast_unsigned).ok_or_else(|| {
             let detail = format!("collection {:?} has run out of integer IDs", target.name);
@@ -279,8 +313,10 @@ impl OverlayWriter<'_> {
 
     /// The last integer ID that a collection has assigned, or 0.
     pub(super) fn last_number(&self, target: &TargetCollection) -> Result<u64, DecideError> {
-        let stored = self.read_stored_number(target)?;
-        let Some(key) = self.find_shared_counter(target) else { return Ok(stored) };
+        let Some(key) = self.find_shared_counter(target) else {
+            return self.read_stored_number(target);
+        };
+        let stored = self.overlay.read_shared_sequence(&key)?.unwrap_or(0).cast_unsigned();
         let locks = &self.overlay.locks;
         let current = locks.peek_after_setval(&key).map_or(stored, i64::cast_unsigned);
         let own = locks.find_counter_floor(&key).unwrap_or(0).cast_unsigned();

@@ -215,9 +215,12 @@ pub(super) fn finish(
         let Some(&saved) = job.sequences.get(&id) else { continue };
         let is_behind =
             |last: i64| if sequence.increment < 0 { last > saved } else { last < saved };
-        if read_last_value(writer.overlay, &id)?.is_none_or(is_behind) {
-            let target =
-                TargetCollection::find_any(writer.overlay, SQL_COLLECTION, "define a sequence")?;
+        let target =
+            TargetCollection::find_any(writer.overlay, SQL_COLLECTION, "define a sequence")?;
+        let stored = read_last_value(writer.overlay, &id)?;
+        // A `setval` that was not committed can have moved the sequence back in memory.
+        let unstored = writer.overlay.locks.peek_after_setval(&(target.id, id.clone()));
+        if stored.is_none_or(is_behind) || unstored.is_some_and(is_behind) {
             let existing = writer.overlay.document(target.id, &id)?;
             let fields =
                 Value::Object(vec![(LAST.to_owned(), Value::Int(saved))]).to_bytes().into();

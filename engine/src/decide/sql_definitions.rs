@@ -298,6 +298,14 @@ fn replace_definitions(
             overlay.stage_document(record.id, id, existing, None);
         }
     }
+    if overlay.locks.is_transaction() {
+        for sequence in &current.sequences {
+            let id = format!("{}.{}", sequence.schema, sequence.name);
+            if !definitions.sequences.contains(sequence) || recreated_sequences.contains(&id) {
+                overlay.locks.lock_altered_sequence((record.id, id));
+            }
+        }
+    }
     let sql_definitions = Some(Box::new(definitions.clone()));
     effects
         .push(store_record(overlay, Collection { sql_definitions, ..Collection::clone(&record) })?);

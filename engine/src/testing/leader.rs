@@ -77,7 +77,8 @@ impl TestLeader {
         self.append();
         self.apply();
         let inputs = (self.clock_ms, [self.log.len() as u8; 32]);
-        DetachedRun::run(self.node.engine(), command, inputs, Default::default()).unwrap()
+        let locks = self.decider.locks();
+        DetachedRun::run(self.node.engine(), command, inputs, locks, Default::default()).unwrap()
     }
 
     pub(crate) fn push(&mut self, payload: ApplyPayload) {

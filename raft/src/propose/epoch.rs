@@ -307,9 +307,11 @@ impl<'a> Epoch<'a> {
         // The secret seeds the random values of SQL.
         let mut secret = [0; 32];
         (self.context.random)(&mut secret);
+        let locks = self.decider.locks().clone();
         let run = move || {
+            let run = DetachedRun::run(&engine, &command, (now_ms, secret), &locks, is_cancelled);
             // Sending fails if the epoch has ended meanwhile.
-            drop(result.send(DetachedRun::run(&engine, &command, (now_ms, secret), is_cancelled)));
+            drop(result.send(run));
         };
         self.context.spawner.on_demand("detached", is_low_priority, Box::new(run));
     }

@@ -262,7 +262,7 @@ impl ActiveTransaction {
 
     /// Returns to the latest savepoint.
     fn roll_back(&mut self) {
-        self.savepoints.undo(&mut self.run);
+        self.savepoints.roll_back(&mut self.run);
         self.locks.roll_back(self.savepoints.count_locks());
     }
 
@@ -332,6 +332,8 @@ impl ActiveTransaction {
     }
 
     fn run_work(&mut self, work: StepWork<'_>) -> Result<SqlResults, DecideError> {
+        let undone = &self.savepoints.undone_sequences;
+        self.run.context.write(|writer| writer.restore_private_sequences(undone))?;
         match work {
             StepWork::Client(step) => {
                 // DDL discards the undo log, so undoing it needs a copy of the state.
@@ -369,6 +371,7 @@ impl ActiveTransaction {
             self.is_snapshot_fixed = step.was_snapshot_fixed;
         }
         locks.end_statement();
+        self.savepoints.record_sequences(std::mem::take(&mut locks.sequences.private));
         self.savepoints.release(self.savepoints.depth() - 1);
         self.release_snapshot();
     }

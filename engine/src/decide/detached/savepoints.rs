@@ -9,7 +9,7 @@ use aerodb_sql::SessionState;
 
 use super::definitions::DefinitionSteps;
 use super::open_run::OpenRun;
-use crate::decide::locks::UsedSequences;
+use crate::decide::locks::{PrivateChanges, UsedSequences};
 use crate::decide::overlay::{CatalogSavepoint, OverlayCheckpoint, OverlaySavepoint};
 use crate::decide::sql::{DeferredChecks, DeferredSavepoint};
 
@@ -32,6 +32,8 @@ struct RunSavepoint {
     deferred: DeferredSavepoint,
     session: SessionState,
     sequences: UsedSequences,
+    /// The changes of private sequences between this savepoint and the next.
+    private: PrivateChanges,
     lock_count: usize,
     /// The first checkpoint between this savepoint and the next.
     checkpoint: Option<Box<RunCheckpoint>>,
@@ -50,6 +52,8 @@ impl RunSavepoint {
 pub(super) struct SavepointStack {
     savepoints: Vec<RunSavepoint>,
     pub(super) bytes: usize,
+    /// The sequence values that a rollback has undone, and that the next step must stage again.
+    pub(super) undone_sequences: PrivateChanges,
 }
 
 impl SavepointStack {
@@ -71,6 +75,7 @@ impl SavepointStack {
             deferred: overlay.sql.deferred.create_savepoint(),
             session: run.connection.clone(),
             sequences: overlay.locks.sequences.used.clone(),
+            private: PrivateChanges::default(),
             lock_count,
             checkpoint: None,
         };
@@ -103,13 +108,36 @@ impl SavepointStack {
         // The enclosing savepoint inherits the earliest checkpoint, because a rollback to it must
         // now also undo the DDL of the released savepoints.
         let mut first_checkpoint = None;
+        let mut private = PrivateChanges::default();
         for savepoint in self.savepoints.drain(depth..) {
             self.bytes -= savepoint.measure_memory();
             first_checkpoint = first_checkpoint.or(savepoint.checkpoint);
+            private.append(savepoint.private);
+        }
+        if let Some(latest) = self.savepoints.last_mut() {
+            latest.private.append(private);
         }
         if let Some(checkpoint) = first_checkpoint {
             self.keep_checkpoint(checkpoint);
         }
+    }
+
+    /// Takes over the changes that a finished step has made to private sequences.
+    pub(super) fn record_sequences(&mut self, changes: PrivateChanges) {
+        self.undone_sequences.remove_superseded(&changes);
+        if let Some(latest) = self.savepoints.last_mut() {
+            latest.private.append(changes);
+        }
+    }
+
+    /// Like [`Self::undo`], but the work is not repeated, so its sequence values remain.
+    pub(super) fn roll_back(&mut self, run: &mut OpenRun) {
+        self.undo(run);
+        let Some(latest) = self.savepoints.last_mut() else { return };
+        let mut undone = std::mem::take(&mut latest.private);
+        undone.append(std::mem::take(&mut self.undone_sequences));
+        undone.roll_back(run.overlay().catalog());
+        self.undone_sequences = undone;
     }
 
     /// Undoes everything since the latest savepoint, except for taking locks.

@@ -14,8 +14,8 @@
 
 use aerodb_proto::command::Op;
 use aerodb_proto::effect::Kind;
-use aerodb_proto::{Command, Effect, Refusal, outcome};
-use aerodb_sql::{LockMode, sqlstate};
+use aerodb_proto::{Command, Effect, FEATURE_LEVEL_10, Refusal, outcome};
+use aerodb_sql::{LockMode, SqlState, sqlstate};
 
 use super::queues::LockState;
 use super::requests::CHEAP_RERUN_LOCKS_MAX;
@@ -23,7 +23,7 @@ use super::{
     FIRST_COMMAND_OWNER, LockRequest, LockRole, LockTable, LockTarget, LockWait, TransactionLocks,
     is_command,
 };
-use crate::catalog::sql::SQL_COLLECTION;
+use crate::catalog::sql::{MIGRATIONS, SQL_COLLECTION};
 use crate::decide::detached::can_detach;
 use crate::decide::error::refuse_with_sqlstate;
 use crate::decide::numbers::SEQUENCES;
@@ -39,13 +39,40 @@ pub(in crate::decide) fn require_transaction() -> Refusal {
     refuse_with_sqlstate(sqlstate::NO_ACTIVE_SQL_TRANSACTION, "the statement needs a transaction")
 }
 
-/// Whether `verdict` is the final error of an autocommit statement, and not a request to retry it
-/// in a transaction. As in PostgreSQL, a failed statement uses up its sequence values.
-fn is_failed_statement(command: &Command, verdict: &CommandVerdict) -> bool {
-    let CommandVerdict::Read { outcome, .. } = verdict else { return false };
-    let Some(outcome::Result::Refusal(refused)) = &outcome.result else { return false };
-    is_autocommit(command)
-        && refused.sql.as_ref().is_some_and(|it| it.sqlstate != sqlstate::NO_ACTIVE_SQL_TRANSACTION)
+/// Whether `command` is a migration or a batch of one. It can be resumed, and its calls of `setval`
+/// may stand for `RESTART`.
+pub(in crate::decide) fn is_migration_step(command: &Command) -> bool {
+    match &command.op {
+        Some(Op::ApplyMigration(_)) => true,
+        Some(Op::RunSql(_)) => {
+            let transactions = command.audit.iter().flat_map(|write| &write.transaction);
+            transactions.flat_map(|it| &it.operations).any(|it| it.collection == MIGRATIONS.name)
+        }
+        _ => false,
+    }
+}
+
+/// Whether `refused` is the final error of SQL or of a `/rest/v1` request, which uses up its
+/// sequence values as in PostgreSQL. After a conflict or an exceeded limit, the node may retry.
+pub(in crate::decide) fn is_failed_statement(command: &Command, refused: &Refusal) -> bool {
+    const RETRIED_CODES: [&str; 4] =
+        ["conflict", "rate_limited", "too_large", "query_too_expensive"];
+    const RETRIED_STATES: [SqlState; 3] = [
+        sqlstate::NO_ACTIVE_SQL_TRANSACTION,
+        sqlstate::PROGRAM_LIMIT_EXCEEDED,
+        sqlstate::OUT_OF_MEMORY,
+    ];
+    let state = refused.sql.as_ref().map(|it| SqlState::decode(&it.sqlstate));
+    let is_sql = match &command.op {
+        Some(Op::RunSql(_) | Op::SqlTransaction(_) | Op::Bulk(_)) => true,
+        Some(Op::Transaction(transaction)) => transaction.is_one_statement,
+        // A trigger has failed, such as one on `auth.users`.
+        Some(Op::System(_)) => state.is_some(),
+        _ => false,
+    };
+    is_sql
+        && !RETRIED_CODES.contains(&refused.code.as_str())
+        && state.is_none_or(|state| !RETRIED_STATES.contains(&state))
 }
 
 impl LockState {
@@ -96,6 +123,7 @@ impl Decider {
 
     /// Chooses whether `command` requests locks, and whether it uses the sequence allocator.
     pub(in crate::decide) fn begin_locking(&mut self, command: &Command) {
+        let has_level_10 = self.overlay.feature_level() >= FEATURE_LEVEL_10;
         let locks = &mut self.overlay.locks;
         let mut state = locks.table.state();
 
@@ -104,9 +132,12 @@ impl Decider {
         state.has_untracked_command = !is_tracked;
         locks.role = if is_tracked { LockRole::Inline } else { LockRole::Untracked };
         // Other operations, such as restores, do not store what they draw from the allocator.
-        let writes_rows = can_detach(command) || matches!(command.op, Some(Op::Expire(_)));
-        locks.sequences.is_shared =
-            writes_rows && (is_tracked || !state.sequences.is_empty() || is_autocommit(command));
+        let writes_rows = can_detach(command)
+            || matches!(command.op, Some(Op::Expire(_) | Op::ApplyMigration(_)));
+        // Older nodes send `RESTART` as an ordinary call of `setval`.
+        locks.sequences.is_shared = writes_rows && has_level_10;
+        locks.sequences.shares_native_counters = is_tracked || !state.sequences.is_empty();
+        locks.sequences.is_transactional = is_migration_step(command);
     }
 
     /// Gives unused sequence values back to the allocator, and frees the locks that a decided
@@ -117,12 +148,28 @@ impl Decider {
         verdict: Option<&CommandVerdict>,
     ) {
         let wait = self.lock_wait.take();
+        let catalog = self.overlay.catalog();
+        if matches!(verdict, Some(CommandVerdict::Proposed(_))) && catalog.revision == self.revision
+        {
+            self.locks().state().forget_dropped_sequences(catalog);
+        }
         let locks = &mut self.overlay.locks;
-        let uses_up_sequence_values = verdict.is_some_and(|verdict| {
-            matches!(verdict, CommandVerdict::Proposed(_)) || is_failed_statement(command, verdict)
-        });
-        if !uses_up_sequence_values {
-            locks.return_values();
+        match verdict {
+            Some(CommandVerdict::Proposed(_)) => {}
+            Some(CommandVerdict::Read { outcome, .. }) => {
+                let is_final = match &outcome.result {
+                    Some(outcome::Result::Refusal(refused)) => {
+                        is_failed_statement(command, refused)
+                    }
+                    // `setval` writes nothing if it returns to the stored value.
+                    _ => true,
+                };
+                if is_final {
+                    locks.use_up_values();
+                }
+                locks.return_values();
+            }
+            _ => locks.return_values(),
         }
         locks.sequences = Default::default();
         if locks.is_tracked() {

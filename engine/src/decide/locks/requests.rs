@@ -123,6 +123,7 @@ impl CommandLocks {
         locks.owner = held.owner;
         locks.transaction_number = held.table.allocate_number();
         locks.sequences.is_shared = true;
+        locks.sequences.shares_native_counters = true;
         locks
     }
 

@@ -1,12 +1,17 @@
 //! The leader's in-memory allocator for SQL sequences and the counters of integer IDs. To *draw* a
 //! value is to take the next one, as `nextval` does.
 //!
-//! Each is stored in a document, and locking that would serialize all inserts. While transactions
-//! are open, values therefore come from memory, under a shared lock on the document, and a commit
-//! stores the last value that anybody has drawn. A connection's `setval` works in the same way, so
-//! it does not roll back. Any other write of the document, such as `RESTART`, takes an ordinary row
-//! lock, whose commit resets the allocator.
+//! Each is stored in a document, and locking that would serialize all inserts. Values therefore
+//! come from memory, under a shared lock on the document, and a commit stores the last value that
+//! anybody has drawn. Neither a draw nor `setval` rolls back. Any other write of the document, such
+//! as `RESTART`, takes an ordinary row lock, whose commit resets the allocator.
+//!
+//! A new leader continues from the documents, so it can repeat only values that were not committed.
 
+mod detached;
+mod private;
+
+use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 
 use aerodb_proto::NewDocument;
@@ -17,14 +22,18 @@ use super::{
     CommandLocks, FIRST_COMMAND_OWNER, LockPurpose, LockRole, LockTarget, TransactionLocks,
 };
 use crate::base::hash_maps::DocKey;
+use crate::catalog::Catalog;
+use crate::catalog::sql::SQL_COLLECTION;
 use crate::decide::error::DecideError;
 use crate::decide::overlay::Overlay;
 use crate::decide::target::TargetCollection;
 use crate::decide::writer::OverlayWriter;
 use crate::query::sql::sequences::StoredSequence;
+pub(in crate::decide) use detached::RunSequence;
+pub(in crate::decide) use private::PrivateChanges;
 
 /// What `setval` has left in the allocator besides the value.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub(super) struct SetvalState {
     call_count: u64,
     /// See [`StoredSequence::restarted_at`].
@@ -42,6 +51,15 @@ pub(in crate::decide) struct CounterFloor {
 /// largest ID that the command has used.
 pub(in crate::decide) type UsedSequences = BTreeMap<DocKey, Option<CounterFloor>>;
 
+/// Why the allocator's value has changed.
+#[derive(Clone, Copy, PartialEq)]
+pub(in crate::decide) enum DrawKind {
+    Nextval,
+    Setval,
+    /// A failed command undoes it, as for a counter that is not a SQL sequence.
+    Provisional,
+}
+
 /// A value that the current attempt of a statement has drawn. Resetting the sequence to `previous`
 /// undoes the draw.
 struct DrawnValue {
@@ -49,7 +67,7 @@ struct DrawnValue {
     previous: Option<i64>,
     previous_setval: Option<SetvalState>,
     value: i64,
-    is_setval: bool,
+    kind: DrawKind,
 }
 
 /// What a command or transaction has taken from the allocator.
@@ -57,7 +75,16 @@ struct DrawnValue {
 pub(in crate::decide) struct SequenceDraws {
     /// Whether it uses the allocator. Otherwise it reads and writes the documents.
     pub(in crate::decide) is_shared: bool,
+    /// Whether that includes the counters that are not SQL sequences.
+    pub(in crate::decide) shares_native_counters: bool,
+    /// Whether `setval` writes the document, as `RESTART` needs, and a failure leaves no gap.
+    pub(in crate::decide) is_transactional: bool,
     pub(in crate::decide) used: UsedSequences,
+    pub(in crate::decide) private: PrivateChanges,
+    /// Caches the last values in the documents of shared sequences.
+    stored: RefCell<BTreeMap<DocKey, Option<i64>>>,
+    /// The sequences that others have drawn from during a detached run, with the run's values.
+    contended: Vec<(DocKey, StoredSequence)>,
     drawn: Vec<DrawnValue>,
     /// The values of a statement's earlier attempts. It uses them again, so a wait leaves no gap.
     reserved: BTreeMap<LockTarget, VecDeque<DrawnValue>>,
@@ -66,6 +93,8 @@ pub(in crate::decide) struct SequenceDraws {
 impl SequenceDraws {
     /// Reserves the values of the discarded attempt for the next one.
     pub(super) fn begin_attempt(&mut self) {
+        self.stored.get_mut().clear();
+        self.private = PrivateChanges::default();
         for drawn in self.drawn.drain(..).rev() {
             self.reserved.entry(drawn.sequence.clone()).or_default().push_front(drawn);
         }
@@ -98,7 +127,26 @@ fn to_lock_target((collection, id): &DocKey) -> LockTarget {
     LockTarget::Row(*collection, id.as_str().into())
 }
 
+/// Whether `catalog` has the sequence or counter that the document `id` of `collection` stores.
+fn has_sequence(catalog: &Catalog, collection: u32, id: &str) -> bool {
+    match catalog.by_id(collection) {
+        Some(found) if found.name == SQL_COLLECTION => catalog.sql().sequence(id).is_some(),
+        Some(_) => id.parse::<u32>().is_ok_and(|table| catalog.by_id(table).is_some()),
+        None => false,
+    }
+}
+
 impl LockState {
+    /// Frees the memory of the sequences that `catalog` no longer has.
+    pub(super) fn forget_dropped_sequences(&mut self, catalog: &Catalog) {
+        self.sequences.retain(|sequence, _| match sequence {
+            LockTarget::Row(collection, id) => has_sequence(catalog, *collection, id),
+            _ => false,
+        });
+        self.setval_states.retain(|sequence, _| self.sequences.contains_key(sequence));
+        self.unstored_sequences.retain(|key| self.sequences.contains_key(&to_lock_target(key)));
+    }
+
     /// Makes the allocator read the document of `sequence` again.
     pub(super) fn forget_sequence(&mut self, sequence: &LockTarget) {
         self.sequences.remove(sequence);
@@ -107,6 +155,21 @@ impl LockState {
 }
 
 impl CommandLocks {
+    /// Remembers how to undo `drawn`. Only transactions reuse single values, so a command needs one
+    /// entry for consecutive ones.
+    fn record_draw(&mut self, drawn: DrawnValue) {
+        if !self.is_transaction()
+            && let Some(last) =
+                self.sequences.drawn.iter_mut().rfind(|it| it.sequence == drawn.sequence)
+            && drawn.previous == Some(last.value)
+            && (last.kind == DrawKind::Provisional) == (drawn.kind == DrawKind::Provisional)
+        {
+            last.value = drawn.value;
+            return;
+        }
+        self.sequences.drawn.push(drawn);
+    }
+
     fn find_setval_state(&self, key: &DocKey) -> Option<SetvalState> {
         let state = self.table.state();
         if state.setval_states.is_empty() {
@@ -133,10 +196,15 @@ impl CommandLocks {
 
     /// Makes the commit store the sequence `key`, with at least the value `floor`.
     pub(in crate::decide) fn use_sequence(&mut self, key: &DocKey, floor: Option<i64>) {
-        self.request(to_lock_target(key).in_mode(LockMode::RowShare), LockPurpose::Guard);
+        if self.is_tracked() {
+            self.request(to_lock_target(key).in_mode(LockMode::RowShare), LockPurpose::Guard);
+        }
         let floor = floor.map(|id| CounterFloor { setval_count: self.count_setval_calls(key), id });
-        let known = self.sequences.used.entry(key.clone()).or_default();
-        *known = floor.max(*known);
+        if let Some(known) = self.sequences.used.get_mut(key) {
+            *known = floor.max(*known);
+        } else {
+            self.sequences.used.insert(key.clone(), floor);
+        }
     }
 
     /// Updates `stored` with the allocator's last value, or a larger ID that the command has used.
@@ -175,17 +243,30 @@ impl CommandLocks {
         let sequence = self.lock_sequence(key)?;
         self.sequences.used.insert(key.clone(), None);
         // Setting it again after a wait would repeat the values that others have drawn meanwhile.
-        if self.sequences.reuse(&sequence, |it| it.is_setval && it.value == value).is_some() {
+        let is_same_call = |it: &DrawnValue| it.kind == DrawKind::Setval && it.value == value;
+        if self.sequences.reuse(&sequence, is_same_call).is_some() {
             return Ok(());
         }
         let mut state = self.table.state();
+        // A command is atomic, which restores rely on for `setval(s, greatest(nextval(s), n))`. It
+        // must not give back the values that a transaction has drawn between these two calls.
+        if !self.is_transaction()
+            && let Some(own) = self.sequences.drawn.iter().rfind(|it| it.sequence == sequence)
+            && let Some(current) = state.sequences.get(&sequence).copied().flatten()
+            && current != own.value
+            && let start = own.previous.unwrap_or(own.value)
+            && (start.min(current)..=start.max(current)).contains(&value)
+        {
+            return Ok(());
+        }
         state.unstored_sequences.insert(key.clone());
         let previous = state.sequences.insert(sequence.clone(), Some(value)).unwrap_or(stored);
         let previous_setval = state.setval_states.get(&sequence).copied();
         let call_count = previous_setval.map_or(0, |it| it.call_count) + 1;
         state.setval_states.insert(sequence.clone(), SetvalState { call_count, restarted_at });
-        let drawn = DrawnValue { sequence, previous, previous_setval, value, is_setval: true };
-        self.sequences.drawn.push(drawn);
+        drop(state);
+        let kind = DrawKind::Setval;
+        self.record_draw(DrawnValue { sequence, previous, previous_setval, value, kind });
         Ok(())
     }
 
@@ -195,10 +276,11 @@ impl CommandLocks {
         &mut self,
         key: &DocKey,
         stored: Option<i64>,
+        kind: DrawKind,
         advance: impl FnOnce(Option<i64>) -> Option<i64>,
     ) -> Result<Option<i64>, DecideError> {
         let sequence = self.lock_sequence(key)?;
-        if let Some(value) = self.sequences.reuse(&sequence, |it| !it.is_setval) {
+        if let Some(value) = self.sequences.reuse(&sequence, |it| it.kind == kind) {
             return Ok(Some(value));
         }
 
@@ -216,8 +298,8 @@ impl CommandLocks {
         {
             setval.restarted_at = None;
         }
-        let drawn = DrawnValue { sequence, previous, previous_setval, value, is_setval: false };
-        self.sequences.drawn.push(drawn);
+        drop(state);
+        self.record_draw(DrawnValue { sequence, previous, previous_setval, value, kind });
         Ok(Some(value))
     }
 
@@ -245,6 +327,13 @@ impl CommandLocks {
         }
     }
 
+    /// Excludes the changes of SQL sequences from [`Self::return_values`].
+    pub(super) fn use_up_values(&mut self) {
+        if !self.sequences.is_transactional {
+            self.sequences.drawn.retain(|it| it.kind == DrawKind::Provisional);
+        }
+    }
+
     /// Gives the values of a discarded command back to the allocator, unless later ones have been
     /// drawn.
     pub(super) fn return_values(&mut self) {
@@ -265,6 +354,23 @@ impl CommandLocks {
 }
 
 impl Overlay {
+    /// The last value in the document of a sequence for which [`Self::is_shared_sequence`] holds.
+    pub(in crate::decide) fn read_shared_sequence(
+        &self,
+        key: &DocKey,
+    ) -> Result<Option<i64>, DecideError> {
+        let mut cache = self.locks.sequences.stored.borrow_mut();
+        if let Some(last) = cache.get(key) {
+            return Ok(*last);
+        }
+        let last = match self.document(key.0, &key.1)? {
+            Some(document) => StoredSequence::parse(&document.body)?.last,
+            None => None,
+        };
+        cache.insert(key.clone(), last);
+        Ok(last)
+    }
+
     /// Whether the values of the sequence in this document come from the allocator.
     #[inline]
     pub(in crate::decide) fn is_shared_sequence(&self, collection: u32, id: &str) -> bool {
@@ -275,8 +381,13 @@ impl Overlay {
 impl OverlayWriter<'_> {
     /// On the decide task, stages the last values of the sequences that the command has used.
     pub(in crate::decide) fn stage_used_sequences(&mut self) -> Result<(), DecideError> {
-        if self.overlay.locks.sequences.used.is_empty() {
+        if self.overlay.locks.sequences.used.is_empty() || self.overlay.detached.is_some() {
             return Ok(());
+        }
+        for (key, value) in std::mem::take(&mut self.overlay.locks.sequences.contended) {
+            if !self.overlay.is_staged(key.0, &key.1) {
+                self.write_sequence(&key, value)?;
+            }
         }
         // Turn off lock requests for these writes, which would otherwise lock the documents
         // exclusively. The shared locks that the command already has are enough.
@@ -286,6 +397,15 @@ impl OverlayWriter<'_> {
         self.overlay.locks.role = role;
         self.overlay.locks.sequences.used.clear();
         staged
+    }
+
+    /// Stages `value` in the document `key`.
+    fn write_sequence(&mut self, key: &DocKey, value: StoredSequence) -> Result<(), DecideError> {
+        let Some(collection) = self.overlay.catalog().by_id(key.0) else { return Ok(()) };
+        let target = TargetCollection::from(&**collection);
+        let existing = self.overlay.document(key.0, &key.1)?;
+        let document = NewDocument { id: key.1.clone(), fields: value.to_bytes().into() };
+        self.write(&target, &document, existing).map(drop)
     }
 
     /// Raises the allocator's value to its floor, and writes it unless the document already has it.
@@ -303,7 +423,10 @@ impl OverlayWriter<'_> {
         let floor = self.overlay.locks.find_counter_floor(&key);
 
         // This takes no new value: it only reads the allocator's last one, raised to `floor`.
-        let last = self.overlay.locks.draw(&key, stored.last, |last| last.max(floor))?;
+        let last = self
+            .overlay
+            .locks
+            .draw(&key, stored.last, DrawKind::Provisional, |last| last.max(floor))?;
         let restarted_at = self.overlay.locks.peek_sequence(&key, stored).restarted_at;
         let restarted_at = restarted_at.filter(|value| Some(*value) == last);
         if last.is_none() || (last == stored.last && restarted_at == stored.restarted_at) {

@@ -19,6 +19,7 @@ use crate::catalog::credential::Principal;
 use crate::catalog::sql::SqlSchema;
 use crate::decide::error::DecideError;
 use crate::decide::guard::PolicyGuard;
+use crate::decide::locks::UsedSequences;
 use crate::decide::overlay::OverlaySavepoint;
 use crate::decide::target::TargetCollection;
 use crate::decide::writer::OverlayWriter;
@@ -29,6 +30,14 @@ use crate::query::view::StateView;
 use crate::storage::error::Error;
 use crate::storage::state::record::DocumentRecord;
 pub(super) use failures::HostError;
+
+/// The state that a failed exception block restores.
+struct BlockSavepoint {
+    overlay: OverlaySavepoint,
+    request_count: usize,
+    modes: ConstraintModes,
+    sequences: UsedSequences,
+}
 
 /// A statement that is running.
 #[derive(Default)]
@@ -79,9 +88,7 @@ pub(super) struct OverlayHost<'h, 'w> {
     /// The innermost statement, and those that enclose it.
     pub(super) statement: RunningStatement,
     outer_statements: Vec<RunningStatement>,
-    /// The open savepoints, each with the number of queued requests and the constraint modes to
-    /// restore.
-    savepoints: Vec<(OverlaySavepoint, usize, ConstraintModes)>,
+    savepoints: Vec<BlockSavepoint>,
     /// The last values of the sequences that the run has changed.
     pub(super) sequences: BTreeMap<String, i64>,
     /// The entries of `sequences` that `setval(..., false)` has written last.

@@ -373,19 +373,24 @@ pub(super) fn run(
     let _settings = is_script(request, principal).then(crate::catalog::policy::SettingScope::begin);
     let mut notices = NoticeLog::default();
     let bytes_max = writer.overlay.result_bytes_max();
+    // The writes of a read-only caller are refused below, and must leave no trace in sequences.
+    let is_reader = is_read_only(principal, writer.overlay.catalog().sql());
+    writer.overlay.locks.sequences.is_transactional |= is_reader;
     let results = run_request(writer, request, principal, &mut notices, bytes_max, None)?;
     if request.connection.is_some() && writer.overlay.staged_count() > 0 {
         writer.overlay.locks.use_unstored_sequences(None);
     }
     writer.stage_used_sequences()?;
+    // A detached run stages its sequences only when it commits.
+    let has_writes =
+        writer.overlay.staged_count() > 0 || !writer.overlay.locks.sequences.used.is_empty();
     // Refuse any write by a read-only caller here. Table privileges are not enough, because they do
     // not cover sequences and HTTP requests.
-    if writer.overlay.staged_count() > 0 && is_read_only(principal, writer.overlay.catalog().sql())
-    {
+    if has_writes && is_reader {
         let message = "a read-only key or operator cannot change sequences or send HTTP requests";
         return Err(native::refuse_sql(SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message)));
     }
-    if let Some(entry) = command.audit.as_ref().filter(|_| writer.overlay.staged_count() > 0) {
+    if has_writes && let Some(entry) = &command.audit {
         effects.extend(stage_system_write(writer, entry)?);
     }
     // A deferred constraint can still fail the statement, which has then used up its serial values.

@@ -1,18 +1,18 @@
 //! Implements SQL sequences. The last value of each is stored in the system collection `_sql`, in a
 //! document whose ID is `schema.name`.
 //!
-//! As in PostgreSQL, catching an exception does not roll a sequence back. Unlike in PostgreSQL, a
-//! failed HTTP request does, because it writes nothing. Open transactions share an allocator
-//! (`locks/sequences.rs`).
+//! As in PostgreSQL, sequences do not roll back: all callers share the allocator in
+//! `locks/sequences.rs`. Below feature level 10, a command writes the documents instead.
 
 use aerodb_proto::{FEATURE_LEVEL_9, FEATURE_LEVEL_10, SqlSequenceBounds};
 use aerodb_sql::{SequenceRow, SqlError, sqlstate};
 
 use super::host::{HostError, OverlayHost, stage_system_document};
-use crate::catalog::credential::Principal;
+use crate::base::hash_maps::DocKey;
 use crate::catalog::sql::SQL_COLLECTION;
 use crate::decide::NUMBER_MAX;
 use crate::decide::error::DecideError;
+use crate::decide::locks::DrawKind;
 use crate::decide::target::TargetCollection;
 use crate::query::sql::sequences::{SequenceLayout, StoredSequence, find_counter_owner};
 
@@ -60,15 +60,17 @@ impl OverlayHost<'_, '_> {
         // A sequence that the transaction has created or altered rolls back with its value.
         let is_committed =
             || self.writer.overlay.decided_catalog().sql().sequence(name) == Some(sequence);
-        let is_shared = (restart.is_none() || (self.is_setval_lasting() && is_committed()))
+        let is_shared = (restart.is_none() || self.is_setval_lasting())
             && !self.sequences.contains_key(name)
-            && self.writer.overlay.is_shared_sequence(collection, name);
+            && self.writer.overlay.is_shared_sequence(collection, name)
+            && is_committed();
+        let key = (collection, name.to_owned());
         let last = match restart {
             Some((value, true)) => wrap(Some(value)),
             Some((value, false)) => wrap(value.checked_sub(sequence.increment)),
             None if is_shared => {
-                let stored = self.read_last_value(name)?;
-                self.writer.overlay.locks.draw(&(collection, name.to_owned()), stored, advance)?
+                let stored = self.writer.overlay.read_shared_sequence(&key)?;
+                self.writer.overlay.locks.draw(&key, stored, DrawKind::Nextval, advance)?
             }
             None => advance(self.read_last_value(name)?),
         };
@@ -80,9 +82,9 @@ impl OverlayHost<'_, '_> {
             } else {
                 self.restarts.remove(name);
             }
+            self.record_private_change(key, last, restart);
         } else if restart.is_some() {
-            let key = (collection, name.to_owned());
-            let stored = self.read_last_value(name)?;
+            let stored = self.writer.overlay.read_shared_sequence(&key)?;
             let restarted_at = self.is_stored_as_restart(restart).then_some(last);
             self.writer.overlay.locks.set_sequence(&key, stored, last, restarted_at)?;
         }
@@ -126,26 +128,47 @@ impl OverlayHost<'_, '_> {
         } else {
             self.writer
                 .store_counter(&target, StoredSequence { last: Some(last), restarted_at })?;
+            if let Some(key) = self.writer.find_private_counter(&target) {
+                self.record_private_change(key, last, restart);
+            }
         }
         Ok(last)
     }
 
-    /// Whether `setval` survives a rollback, as in a connection's statement. The calls that
-    /// implement `RESTART` do not. Nor do those of a read-only caller, which is refused afterwards.
+    /// Whether `setval` survives a rollback. The calls that implement `RESTART` do not.
     fn is_setval_lasting(&self) -> bool {
-        let caller = self.assumed.as_ref().map_or(self.writer.principal, |it| it.original);
-        self.request.is_some_and(|run| run.connection.is_some())
-            && caller.is_some_and(Principal::is_developer)
+        !self.writer.overlay.locks.sequences.is_transactional
+    }
+
+    /// Tells the savepoints about a change that has bypassed the allocator.
+    fn record_private_change(&mut self, key: DocKey, last: i64, restart: Option<(i64, bool)>) {
+        if restart.is_some() && !self.is_setval_lasting() {
+            self.writer.overlay.locks.sequences.private.record_reset(key);
+        } else {
+            let restarted_at = self.is_stored_as_restart(restart).then_some(last);
+            let value = StoredSequence { last: Some(last), restarted_at };
+            self.writer.overlay.locks.sequences.private.record_value(key, value);
+        }
     }
 
     pub(super) fn read_last_value(&self, name: &str) -> Result<Option<i64>, DecideError> {
         if let Some(last) = self.sequences.get(name) {
             return Ok(Some(*last));
         }
-        let Some(document) = self.writer.overlay.document(self.open_sequences()?.id, name)? else {
-            return Ok(None);
+        Ok(self.read_current(self.open_sequences()?.id, name)?.last)
+    }
+
+    /// Reads the document of a sequence, and adds the changes that only the allocator has.
+    fn read_current(&self, collection: u32, id: &str) -> Result<StoredSequence, DecideError> {
+        let overlay = &self.writer.overlay;
+        let stored = match overlay.document(collection, id)? {
+            Some(document) => StoredSequence::parse(&document.body)?,
+            None => StoredSequence::default(),
         };
-        Ok(StoredSequence::parse(&document.body)?.last)
+        if !overlay.is_shared_sequence(collection, id) {
+            return Ok(stored);
+        }
+        Ok(overlay.locks.peek_sequence(&(collection, id.to_owned()), stored))
     }
 
     /// Whether these arguments of `setval` set [`StoredSequence::restarted_at`].
@@ -165,13 +188,7 @@ impl OverlayHost<'_, '_> {
         if stored.last.is_none()
             && let Some(collection) = overlay.catalog().get(layout.collection)
         {
-            if let Some(document) = overlay.document(collection.id, &layout.document_id)? {
-                stored = StoredSequence::parse(&document.body)?;
-            }
-            if overlay.is_shared_sequence(collection.id, &layout.document_id) {
-                let key = (collection.id, layout.document_id.clone());
-                stored = overlay.locks.peek_sequence(&key, stored);
-            }
+            stored = self.read_current(collection.id, &layout.document_id)?;
         }
         Ok(layout.build_row(stored))
     }

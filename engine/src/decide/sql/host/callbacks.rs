@@ -484,19 +484,28 @@ impl SqlHost for OverlayHost<'_, '_> {
 
     fn open_savepoint(&mut self) {
         let modes = self.writer.overlay.sql.deferred.modes.clone();
-        self.savepoints.push((self.writer.overlay.create_savepoint(), self.requests.len(), modes));
+        self.savepoints.push(super::BlockSavepoint {
+            overlay: self.writer.overlay.create_savepoint(),
+            request_count: self.requests.len(),
+            modes,
+            sequences: self.writer.overlay.locks.sequences.used.clone(),
+        });
     }
 
     fn close_savepoint(&mut self, is_kept: bool) {
-        if let Some((savepoint, requests, modes)) = self.savepoints.pop().filter(|_| !is_kept) {
-            self.writer.overlay.roll_back_to(savepoint);
+        if let Some(savepoint) = self.savepoints.pop().filter(|_| !is_kept) {
+            let undone =
+                self.writer.overlay.roll_back_block(savepoint.overlay, &savepoint.sequences);
+            if let Err(failure) = undone {
+                self.failure = Some(failure);
+            }
             if let Some(guard) = self.guard()
                 && guard.principal().function_owner().is_some()
             {
                 guard.forget_access();
             }
-            self.requests.truncate(requests);
-            self.writer.overlay.sql.deferred.modes = modes;
+            self.requests.truncate(savepoint.request_count);
+            self.writer.overlay.sql.deferred.modes = savepoint.modes;
         }
     }
 

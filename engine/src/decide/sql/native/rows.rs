@@ -43,8 +43,12 @@ impl OverlayWriter<'_> {
                     .map_err(refuse_sql)?;
             }
             table.resolve_relative_times(&mut fields, self.stamp.time_ms);
-            let row = self.describe_write((target, table), (&sent.id, &fields), old, origin)?;
+            let row = self.describe_write((target, table), (&sent.id, &fields), old, origin);
+            // PostgreSQL rejects an invalid request before it draws any sequence value.
+            self.overlay.locks.sequences.is_transactional |= row.is_err();
+            let row = row?;
             let conflict = describe_conflict(table, &row, origin.insert_options());
+            self.overlay.locks.sequences.is_transactional |= conflict.is_err();
             let request = RequestedRow::new(self, target, sent.clone(), existing, origin);
             self.write_requested_row(request, row, conflict.map_err(refuse_sql)?)
         };

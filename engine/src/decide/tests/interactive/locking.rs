@@ -204,8 +204,7 @@ fn a_failed_step_releases_the_locks_since_its_savepoint() {
 
 #[test]
 fn sequences_neither_wait_nor_repeat_values() {
-    // `b` draws 6 before its update blocks and keeps it for the retry, so `a` draws 7. Only
-    // `setval` waits for the transactions that have drawn values.
+    // `b` draws 6 before its update blocks and keeps it for the retry, so `a` draws 7.
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     clients.play(
         "
@@ -222,9 +221,8 @@ fn sequences_neither_wait_nor_repeat_values() {
         a select nextval('tickets') => [[7]]
         a commit
         b resume => [[6]]
-        http select setval('tickets', 1) => waits
+        http select setval('tickets', 1) => [[1]]
         b commit
-        http resume
         a select nextval('tickets') => [[2]]
         a commit",
     );

@@ -3,8 +3,10 @@
 //! Hidden columns never reach this crate. Without these checks they would appear as null, and an
 //! update that matches no row would succeed.
 
+use aerodb_engine::Catalog;
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::json::Value;
+use aerodb_engine::sql::{check_service_id_sequence, has_service_columns};
 
 use super::embed::Embedder;
 use super::error::RestFailure;
@@ -14,6 +16,39 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::{SelectItem, TableSchema};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
+
+/// Whether `caller` is the service key, and can read only some columns of `collection`.
+pub(super) fn is_limited_service_read(
+    catalog: &Catalog,
+    caller: &Caller,
+    collection: &str,
+) -> bool {
+    caller.is_service() && has_service_columns(catalog, collection, AccessOperation::Select)
+}
+
+/// Whether `caller` is the service key, and its write depends on privileges that only SQL checks:
+/// those on columns, and on the sequence of a `serial` key.
+pub(super) fn is_limited_service_write(
+    catalog: &Catalog,
+    caller: &Caller,
+    collection: &str,
+    action: AccessOperation,
+) -> bool {
+    if !caller.is_service() || !catalog.has_postgres_rules() {
+        return false;
+    }
+    let has_columns = |operation| has_service_columns(catalog, collection, operation);
+    if has_columns(action) || has_columns(AccessOperation::Select) {
+        return true;
+    }
+    if action != AccessOperation::Insert {
+        return false;
+    }
+    let table = catalog.get(collection).and_then(|found| catalog.sql().table(found.id));
+    // An upsert also updates.
+    has_columns(AccessOperation::Update)
+        || table.is_some_and(|table| check_service_id_sequence(catalog, table).is_err())
+}
 
 /// Checks the columns that `patch` assigns with `$set`, and the primary key if it `assigns_id`.
 pub(super) fn check_assigned(

@@ -8,8 +8,9 @@ use std::borrow::Cow;
 use aerodb_api_core::request::path::CollectionPath;
 use aerodb_api_core::request::sql_settings::describe_request;
 use aerodb_engine::Catalog;
-use aerodb_engine::sql::TableKind;
+use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::{TableKind, has_service_columns};
 use aerodb_proto as proto;
 use http::Method;
 use http::request::Parts;
@@ -155,11 +156,16 @@ pub(super) async fn resolve_relation(
 
 fn check_service_privilege(catalog: &Catalog, name: &str, parts: &Parts) -> Result<(), RestError> {
     let operation = match parts.method.as_str() {
-        "POST" | "PUT" => "insert",
-        "PATCH" => "update",
-        "DELETE" => "delete",
-        _ => "select",
+        "POST" | "PUT" => AccessOperation::Insert,
+        "PATCH" => AccessOperation::Update,
+        "DELETE" => AccessOperation::Delete,
+        _ => AccessOperation::Select,
     };
+    // Such a request runs as SQL, which checks each column.
+    if has_service_columns(catalog, name, operation) {
+        return Ok(());
+    }
+    let operation = operation.name();
     if let Some(found) = catalog.get(name)
         && let Some(table) = &found.sql_table
         && (table.schema.is_empty() || table.schema == get_schema(parts))

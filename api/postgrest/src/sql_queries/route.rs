@@ -10,6 +10,7 @@ use super::clauses::name_output;
 use super::is_view;
 use super::links::{embeds_by_sql_key, find_computed_link};
 use super::source::RowSource;
+use crate::column_privileges::is_limited_service_read;
 use crate::profiles::split_name;
 use crate::relations::find_relation;
 use crate::request::{RowSelection, UrlQuery};
@@ -31,7 +32,7 @@ pub(crate) enum QueryRoute {
     Sql,
     /// It needs a feature of documents, or has an error that reading them reports.
     Documents,
-    /// It involves a view, or a relationship that only SQL knows.
+    /// It involves a view, or a relationship or privilege that only SQL knows.
     SqlOnly,
 }
 
@@ -58,6 +59,9 @@ fn route_relation(
     place: &str,
     is_parent_grouped: bool,
 ) -> QueryRoute {
+    if is_limited_service_read(catalog, caller, name) {
+        return QueryRoute::SqlOnly;
+    }
     let is_grouped = is_parent_grouped || has_aggregates(items);
     let Some(collection) = catalog.get(name) else {
         return if is_view(catalog, name) { QueryRoute::SqlOnly } else { QueryRoute::Documents };

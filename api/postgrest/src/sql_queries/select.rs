@@ -12,6 +12,7 @@ use aerodb_engine::sql::interpreter::{
 use super::clauses::{EmbeddedSelect, SelectClauses, name_output, render_cast};
 use super::links::{SourceLink, find_link};
 use super::source::{RowSource, find_source, quote_relation};
+use crate::column_privileges::is_limited_service_read;
 use crate::error::RestError;
 use crate::request::{ROWS_MAX, RowSelection, UrlQuery, not_embedded};
 use crate::settings::cap_rows;
@@ -212,7 +213,9 @@ impl<'a> QueryBuilder<'a> {
 
     fn break_ties(&self, clauses: &mut SelectClauses<'_>, source: &RowSource, alias: &str) {
         let table = self.catalog.get(&source.name);
-        if !clauses.is_grouped() && !table.is_some_and(|table| self.caller.is_key_hidden(table)) {
+        let may_lack_key = table.is_some_and(|table| self.caller.is_key_hidden(table))
+            || is_limited_service_read(self.catalog, self.caller, &source.name);
+        if !clauses.is_grouped() && !may_lack_key {
             let mut keys = source.list_tie_breakers(self.catalog, alias, !clauses.order.is_empty());
             keys.retain(|key| {
                 !clauses.order.iter().any(|it| it.starts_with(&format!("{key} ")) || it == key)

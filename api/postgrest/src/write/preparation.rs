@@ -11,6 +11,7 @@ use http::request::Parts;
 use super::json_columns::restore_json_text;
 use super::privileges::list_other_privileges;
 use super::{RowWrite, rules};
+use crate::column_privileges::is_limited_service_write;
 use crate::csv_bodies::convert_body;
 use crate::embed::Embedder;
 use crate::error::{RestError, RestFailure};
@@ -29,14 +30,17 @@ use aerodb_api_core::request::body;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
-/// Whether a write runs as a SQL statement: it is to a view, or to a table whose primary key the
-/// caller cannot read. One to a stored query is refused.
+/// Whether a write runs as a SQL statement: it is to a view, or needs privileges that only SQL
+/// checks, as when the caller cannot read the primary key. One to a stored query is refused.
 pub(super) async fn is_sql_write(
     state: &ApiState,
     caller: &Caller,
     name: &str,
     action: AccessOperation,
 ) -> Result<bool, RestFailure> {
+    if is_limited_service_write(&state.catalog(), caller, name, action) {
+        return Ok(true);
+    }
     if let Some(collection) = state.catalog().get(name) {
         return Ok(caller.is_key_hidden(collection));
     }

@@ -57,7 +57,8 @@ use crate::planning::{
     run_guarded,
 };
 use crate::rendering::{
-    quote_key, render_definitions, render_definitions_file, render_table, render_table_file,
+    quote_key, render_custom_defaults, render_definitions, render_definitions_file, render_table,
+    render_table_file,
 };
 use crate::syntax::cursor::refuse;
 use crate::syntax::names::ObjectKey;
@@ -474,7 +475,12 @@ impl AdoptionPlanner<'_> {
         let files: Vec<_> =
             contents.iter().map(|(name, content)| SqlFile { name, content }).collect();
         let (statements, mut script) = (order_statements(&files)?, String::new());
-        for at in apply_files(&mut DefinitionReader::new(load_native(catalog)), &statements)? {
+        let custom_defaults = render_custom_defaults(model, "grant");
+        let mut order = apply_files(&mut DefinitionReader::new(load_native(catalog)), &statements)?;
+        // These come last, so that they do not apply to the objects that are older than them.
+        order
+            .sort_by_cached_key(|at| custom_defaults.iter().any(|it| it == statements[*at].1.text));
+        for at in order {
             let text = statements[at].1.text;
             // The cluster can have a schema of the same name.
             match text.strip_prefix("create schema ") {

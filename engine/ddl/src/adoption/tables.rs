@@ -246,7 +246,9 @@ impl SourceDatabase {
             }
         }
         for (role, operation, column) in table.column_grants.list_entries() {
-            access.grant_column(role, operation, column);
+            if !is_server_role(role) {
+                access.grant_column(role, operation, column);
+            }
         }
     }
 }

@@ -342,6 +342,7 @@ impl DefinitionReader {
         self.model.schema_usage.retain(|(schema, _)| schema != name);
         self.model.default_privileges.retain(|(schema, ..)| schema != name);
         self.model.sequence_defaults.retain(|(schema, ..)| schema != name);
+        self.model.revoked_sequence_defaults.retain(|(schema, ..)| schema != name);
         Ok(())
     }
 }

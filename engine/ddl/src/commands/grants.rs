@@ -1,10 +1,11 @@
 //! `GRANT`, `REVOKE` and `ALTER DEFAULT PRIVILEGES`.
 //!
-//! Three cases differ from the ordinary grants on tables, views and sequences:
+//! Four cases differ from the ordinary grants on tables, views and sequences:
 //!
 //! - `service_role` needs no grant in `public`, on views or on sequences, so its revocations are
 //!   recorded.
 //! - Privileges on functions are passed to the interpreter's catalog.
+//! - Privileges on types and on the database are only recorded, for the system catalog.
 //! - Of Supabase's built-in tables, only `storage.objects` and `realtime.messages` have grants.
 //!
 //! A `REVOKE` that would not be enforced causes a warning or an error.
@@ -16,19 +17,22 @@ use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::reader::DefinitionReader;
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
-use crate::model::roles::is_internal_role;
+use crate::model::roles::{DEFAULT_GRANTEES, is_internal_role, is_server_role};
 use crate::model::sequence_grants::SEQUENCE_PRIVILEGES;
 use crate::model::service_revocations::change_revocations;
 use crate::model::table_parts::{COLUMN_OPERATIONS, ROW_OPERATIONS};
-use crate::model::{API_ROLES, CHANNEL_OPERATIONS, ModelTable, is_key, report_missing_relation};
+use crate::model::{
+    API_ROLES, AnnotationKind, CHANNEL_OPERATIONS, ModelTable, ObjectName, ObjectPart, is_key,
+    report_missing_relation,
+};
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
 use crate::syntax::names::ObjectKey;
 
 /// The maximum number of roles in one statement.
 const ROLES_MAX: usize = 64;
-const SERVICE_ROLE_WARNING: &str = "REVOKE from service_role is not enforced for \
-    columns, serial primary keys, future sequences and the schema public, or in SQL scripts and \
-    the native API; for tables, views, sequences and other schemas, it needs aerodb.postgres_rules";
+const SERVICE_ROLE_WARNING: &str = "REVOKE from service_role is not enforced for the schema \
+    public, or in SQL scripts and the native API; for tables, views, sequences and other schemas, \
+    it needs aerodb.postgres_rules";
 /// The internal roles that have every privilege wherever their grants are not stored.
 const PRIVILEGED_ROLES: [&str; 3] = ["postgres", "supabase_admin", AUTH_SERVICE_ROLE];
 const PRIVILEGES: [&str; 16] = [
@@ -50,6 +54,31 @@ const PRIVILEGES: [&str; 16] = [
     "temp",
 ];
 
+/// A kind of object whose privileges are recorded as an annotation, but not enforced.
+struct AnnotatedPrivileges {
+    kind: AnnotationKind,
+    /// All privileges, which the owner starts with.
+    all: &'static [&'static str],
+    /// The privileges that `public` starts with.
+    public: &'static [&'static str],
+    /// The warning for revoking one of those.
+    warning: &'static str,
+}
+
+const DATABASE_PRIVILEGES: AnnotatedPrivileges = AnnotatedPrivileges {
+    kind: AnnotationKind::DatabasePrivileges,
+    all: &["connect", "create", "temporary"],
+    public: &["connect", "temporary"],
+    warning: "REVOKE on the database is not enforced; keys can still connect, and functions can \
+              still create temporary tables",
+};
+const TYPE_PRIVILEGES: AnnotatedPrivileges = AnnotatedPrivileges {
+    kind: AnnotationKind::TypePrivileges,
+    all: &["usage"],
+    public: &["usage"],
+    warning: "REVOKE on types is not enforced; functions can still use them in temporary tables",
+};
+
 /// The privileges and roles of a statement.
 struct PrivilegeChange {
     privileges: Vec<&'static str>,
@@ -70,7 +99,7 @@ impl PrivilegeChange {
             let privilege = cursor.eat_any(&PRIVILEGES);
             let privilege = privilege.ok_or_else(|| cursor.refuse_next(alternative))?;
             if !cursor.is_at("(") {
-                return Ok(Some(privilege));
+                return Ok(Some(if privilege == "temp" { "temporary" } else { privilege }));
             }
             let is_known = COLUMN_OPERATIONS.contains(&privilege) || privilege == "references";
             if !is_known && !privilege.starts_with("all") {
@@ -88,16 +117,17 @@ impl PrivilegeChange {
         Ok(Self { privileges, columns, roles: Vec::new(), omitted_roles: Vec::new(), is_granted })
     }
 
-    /// Reads the roles and the rest of the statement. Supabase's internal roles never run SQL and
-    /// are omitted, except for that of the auth service if `keeps_auth_role` is set.
+    /// Reads the roles and the rest of the statement.
     fn read_grantees(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        keeps_auth_role: bool,
+        reader: &DefinitionReader,
     ) -> SqlResult<()> {
         cursor.expect(if self.is_granted { "to" } else { "from" })?;
         for role in read_roles(cursor)? {
-            if !is_internal_role(&role) || (keeps_auth_role && role == AUTH_SERVICE_ROLE) {
+            if role == DEFAULT_GRANTEES && !self.is_granted {
+                self.roles.extend(reader.list_default_grantees());
+            } else if reader.stores_grants_of(&role) {
                 self.roles.push(role);
             } else {
                 self.omitted_roles.push(role);
@@ -125,21 +155,12 @@ impl PrivilegeChange {
         operations.map(|operation| ("service_role".to_owned(), operation)).collect()
     }
 
-    /// The operations that `service_role` gains or loses. Its column privileges are not tracked, so
-    /// a grant on a column counts for the whole table.
-    fn list_service_operations(&self) -> Vec<&'static str> {
+    /// Those of `privileges` that `service_role` gains or loses on whole objects.
+    fn list_service_privileges(&self, privileges: &[&'static str]) -> Vec<&'static str> {
         if self.roles.iter().all(|role| role != "service_role") {
             return Vec::new();
         }
-        let is_granted_on_column = |operation: &str| {
-            self.is_granted
-                && COLUMN_OPERATIONS.contains(&operation)
-                && self.columns.iter().any(|it| it.0 == operation || it.0.starts_with("all"))
-        };
-        ROW_OPERATIONS
-            .into_iter()
-            .filter(|it| self.includes(it) || is_granted_on_column(it))
-            .collect()
+        privileges.iter().copied().filter(|it| self.includes(it)).collect()
     }
 
     fn list_sequence_grants(&self) -> Vec<(String, &'static str)> {
@@ -151,17 +172,19 @@ impl PrivilegeChange {
         entries
     }
 
-    /// Changes the privileges on the columns of `table`.
-    fn apply_to_columns(&self, table: &mut ModelTable) -> SqlResult<()> {
+    /// Changes the privileges of `roles` on the columns of `table`.
+    fn apply_to_columns(&self, table: &mut ModelTable, roles: &[String]) -> SqlResult<()> {
         if !self.is_granted {
-            table.column_grants.revoke_all(&self.list_table_grants());
+            // Revoking a privilege on a table also revokes it on each column.
+            let held = &mut table.column_grants.0;
+            held.retain(|(role, operation), _| !(roles.contains(role) && self.includes(operation)));
         }
         for (privilege, column) in &self.columns {
             table.require_column(column)?;
             let operations = COLUMN_OPERATIONS.into_iter();
             for operation in operations.filter(|it| it == privilege || privilege.starts_with("all"))
             {
-                for role in self.roles.iter().filter(|role| *role != "service_role") {
+                for role in roles {
                     table.column_grants.change((role.clone(), operation), column, self.is_granted);
                 }
             }
@@ -192,6 +215,41 @@ impl PrivilegeChange {
 }
 
 impl DefinitionReader {
+    /// Whether all internal roles can have grants, and all roles can have default privileges.
+    /// Older nodes would discard both.
+    pub(super) fn stores_all_grantees(&self) -> bool {
+        self.model.postgres_rules && !self.is_below_level_10
+    }
+
+    fn stores_grants_of(&self, role: &str) -> bool {
+        match role {
+            "postgres" => false,
+            AUTH_SERVICE_ROLE => self.model.postgres_rules,
+            _ => !is_internal_role(role) || self.stores_all_grantees(),
+        }
+    }
+
+    /// Whether a new object gets the default privileges of `role`. Project files and stored
+    /// definitions also create the objects that are older than the defaults, and reset only the
+    /// API's roles on them.
+    pub(super) fn applies_defaults_of(&self, role: &str) -> bool {
+        self.is_strict() || API_ROLES.contains(&role)
+    }
+
+    /// The roles and privileges that a table, view or function in `schema` starts with.
+    pub(super) fn list_initial_grants(&self, schema: &str) -> Vec<(String, &'static str)> {
+        let mut grants = self.model.list_defaults(schema);
+        grants.retain(|(role, _)| self.applies_defaults_of(role));
+        grants
+    }
+
+    /// The roles besides those of the API that have default privileges.
+    pub(super) fn list_default_grantees(&self) -> BTreeSet<String> {
+        let defaults = self.model.default_privileges.iter().chain(&self.model.sequence_defaults);
+        let roles = defaults.map(|(_, role, _)| role);
+        roles.filter(|role| !API_ROLES.contains(&role.as_str())).cloned().collect()
+    }
+
     /// Reads what follows `GRANT`, or `REVOKE` if `is_granted` is false.
     pub(super) fn change_privileges(
         &mut self,
@@ -235,13 +293,23 @@ impl DefinitionReader {
         }
         let kind = cursor.eat_any(&kinds).unwrap_or("table");
         let mut objects = cursor.read_list(StatementCursor::read_key)?;
-        change.read_grantees(cursor, self.model.postgres_rules)?;
+        change.read_grantees(cursor, self)?;
         if !["table", "all tables in schema"].contains(&kind) {
             change.refuse_columns()?;
         }
-        // Clients neither connect to a database nor create objects in it.
         if kind == "database" {
+            self.warn_of_annotated(&DATABASE_PRIVILEGES, &change);
+            if objects.iter().any(|(_, name)| name == "postgres") {
+                self.annotate_privileges(
+                    &ObjectName::of_database(),
+                    &DATABASE_PRIVILEGES,
+                    &change,
+                )?;
+            }
             return Ok(());
+        }
+        if matches!(kind, "type" | "domain") {
+            return self.change_type_privileges(objects, &change);
         }
         self.skip_service_objects(&mut objects, kind, &change)?;
         if kind.ends_with("schema") {
@@ -259,11 +327,6 @@ impl DefinitionReader {
             }
             // The statement names only Supabase's internal roles, and often its internal tables.
             "table" if change.roles.is_empty() => return Ok(()),
-            "table" => {
-                self.change_sequence_privileges(&change, |key| objects.contains(key))?;
-                objects.retain(|key| !self.model.sequences.contains_key(key));
-                objects.retain(|key| self.model.find_parent(key).is_none());
-            }
             "sequence" => {
                 if let Some(key) = objects.iter().find(|it| !self.model.sequences.contains_key(*it))
                 {
@@ -275,9 +338,19 @@ impl DefinitionReader {
                 let is_named = |key: &ObjectKey| objects.iter().any(|(_, schema)| *schema == key.0);
                 return self.change_sequence_privileges(&change, is_named);
             }
-            // `USAGE` on a type is needed only to define objects, which clients cannot do.
-            _ => return Ok(()),
+            _ => {
+                self.change_sequence_privileges(&change, |key| objects.contains(key))?;
+                objects.retain(|key| !self.model.sequences.contains_key(key));
+                objects.retain(|key| self.model.find_parent(key).is_none());
+            }
         }
+        // Dumps also grant the tables of extensions to the internal roles that never run SQL.
+        if change.roles.iter().all(|role| is_internal_role(role) && role != AUTH_SERVICE_ROLE) {
+            let model = &self.model;
+            objects.retain(|key| model.tables.contains_key(key) || model.views.contains_key(key));
+        }
+        let mut column_roles = change.roles.clone();
+        column_roles.retain(|role| self.model.postgres_rules || role != "service_role");
         let grants = change.list_table_grants();
         let entries = grants.len() + change.columns.len() * (1 + change.roles.len());
         self.spend(objects.len() * (1 + entries) / 8)?;
@@ -287,9 +360,65 @@ impl DefinitionReader {
             let table = self.edit_table(key, "Control access to it with `aerodb policy`.")?;
             change.apply(&mut table.grants, grants.iter().cloned());
             change.apply(&mut table.grants, change.list_service_grants(&key.0));
-            change.apply_to_columns(table)?;
+            change.apply_to_columns(table, &column_roles)?;
         }
         Ok(())
+    }
+
+    fn change_type_privileges(
+        &mut self,
+        types: Vec<ObjectKey>,
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        self.warn_of_annotated(&TYPE_PRIVILEGES, change);
+        for key in types {
+            if self.model.has_type(&key) {
+                self.annotate_privileges(&ObjectName::Type(key), &TYPE_PRIVILEGES, change)?;
+            } else if is_app_schema(&key.0) {
+                self.mark_privileges_unknown(&TYPE_PRIVILEGES);
+            }
+        }
+        Ok(())
+    }
+
+    /// Records the privileges on `object`, as strings such as `usage anon`.
+    fn annotate_privileges(
+        &mut self,
+        object: &ObjectName,
+        class: &AnnotatedPrivileges,
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        let known = self.model.identities.find_annotation(object, &ObjectPart::WHOLE, class.kind);
+        // Project files cannot set the values of an annotation.
+        if self.is_reading_files || known.is_some_and(<[String]>::is_empty) {
+            self.mark_privileges_unknown(class);
+            return Ok(());
+        }
+        let mut entries: BTreeSet<String> = known.unwrap_or_default().iter().cloned().collect();
+        if known.is_none() {
+            entries.extend(class.all.iter().map(|privilege| format!("{privilege} postgres")));
+            entries.extend(class.public.iter().map(|privilege| format!("{privilege} public")));
+        }
+        for role in change.roles.iter().chain(&change.omitted_roles) {
+            let privileges = class.all.iter().filter(|privilege| change.includes(privilege));
+            change.apply(&mut entries, privileges.map(|privilege| format!("{privilege} {role}")));
+        }
+        self.spend(entries.len())?;
+        let values = entries.into_iter().collect();
+        self.annotate_object(object, ObjectPart::WHOLE, class.kind, Some(values));
+        Ok(())
+    }
+
+    /// Makes the system catalog refuse to show the privileges of `class`.
+    fn mark_privileges_unknown(&mut self, class: &AnnotatedPrivileges) {
+        let database = ObjectName::of_database();
+        self.annotate_object(&database, ObjectPart::WHOLE, class.kind, Some(Vec::new()));
+    }
+
+    fn warn_of_annotated(&mut self, class: &AnnotatedPrivileges, change: &PrivilegeChange) {
+        if !change.is_granted && class.public.iter().any(|privilege| change.includes(privilege)) {
+            self.notify("warning", class.warning.to_owned());
+        }
     }
 
     /// Applies a statement about named functions. `routine` is at the first name.
@@ -318,7 +447,7 @@ impl DefinitionReader {
 
     /// Records what `service_role` loses or regains on tables and views.
     fn change_service_revocations(&mut self, objects: &[ObjectKey], change: &PrivilegeChange) {
-        let operations = change.list_service_operations();
+        let operations = change.list_service_privileges(&ROW_OPERATIONS);
         if !self.model.postgres_rules || operations.is_empty() {
             return;
         }
@@ -333,10 +462,6 @@ impl DefinitionReader {
                 change_revocations(&mut table.service_revocations, &operations, change.is_granted);
             }
         }
-        if change.is_granted && !change.columns.is_empty() {
-            let message = "a column privilege of service_role applies to the whole table";
-            self.notify("warning", message.to_owned());
-        }
     }
 
     /// Reports the parts of a `REVOKE` that are not enforced. `cursor` is at its objects.
@@ -345,9 +470,6 @@ impl DefinitionReader {
         mut cursor: StatementCursor<'_>,
         change: &PrivilegeChange,
     ) -> SqlResult<()> {
-        let is_enforced_for_service = self.model.postgres_rules
-            && change.columns.is_empty()
-            && !["schema", "sequence", "all sequences"].iter().any(|kind| cursor.is_at(kind));
         let kind = cursor.eat_any(&["schema", "all functions in schema", "all routines in schema"]);
         let mut schemas = Vec::new();
         if kind.is_some() {
@@ -358,7 +480,8 @@ impl DefinitionReader {
         cursor.expect("from")?;
         let roles = read_roles(&mut cursor)?;
         let names = |role: &str| roles.iter().any(|it| it == role);
-        if names("service_role") && !is_enforced_for_service {
+        let is_public_schema = kind == Some("schema") && schemas.iter().any(|it| it == "public");
+        if names("service_role") && (!self.model.postgres_rules || is_public_schema) {
             self.warn_of_service_role();
         }
         if !schemas.iter().any(|name| name == EXTENSIONS_SCHEMA || name == "net") {
@@ -387,11 +510,11 @@ impl DefinitionReader {
         is_named: impl Fn(&ObjectKey) -> bool,
     ) -> SqlResult<()> {
         let entries = change.list_sequence_grants();
-        let mut service_privileges = Vec::new();
-        if self.model.postgres_rules && change.roles.iter().any(|role| role == "service_role") {
-            service_privileges
-                .extend(SEQUENCE_PRIVILEGES.into_iter().filter(|it| change.includes(it)));
-        }
+        let service_privileges = if self.model.postgres_rules {
+            change.list_service_privileges(&SEQUENCE_PRIVILEGES)
+        } else {
+            Vec::new()
+        };
         let mut changed = 0;
         for (_, sequence) in self.model.sequences.iter_mut().filter(|(key, _)| is_named(key)) {
             sequence.change_grants(|grants| change.apply(grants, entries.iter().cloned()));
@@ -414,8 +537,7 @@ impl DefinitionReader {
         change: &PrivilegeChange,
     ) -> SqlResult<()> {
         let are_schemas = kind.ends_with("schema");
-        let names_callers =
-            change.roles.iter().any(|role| role != "service_role" && role != AUTH_SERVICE_ROLE);
+        let names_callers = change.roles.iter().any(|role| !is_server_role(role));
         let is_skipped = |key: &mut ObjectKey| match kind {
             "schema" => !is_app_schema(&key.1),
             _ if are_schemas => !is_app_schema(&key.1) && key.1 != EXTENSIONS_SCHEMA,
@@ -553,6 +675,24 @@ impl DefinitionReader {
         Ok(())
     }
 
+    /// Records what `service_role` loses or regains on the future sequences of `schema`.
+    fn change_service_sequence_defaults(&mut self, schema: &str, change: &PrivilegeChange) {
+        if !self.model.postgres_rules {
+            return;
+        }
+        for privilege in change.list_service_privileges(&SEQUENCE_PRIVILEGES) {
+            let entry = (schema.to_owned(), "service_role".to_owned(), privilege);
+            if schema != "public" {
+                change.apply(&mut self.model.sequence_defaults, [entry.clone()]);
+            }
+            if change.is_granted {
+                self.model.revoked_sequence_defaults.remove(&entry);
+            } else {
+                self.model.revoked_sequence_defaults.insert(entry);
+            }
+        }
+    }
+
     pub(super) fn alter_default_privileges(
         &mut self,
         cursor: &mut StatementCursor<'_>,
@@ -582,23 +722,29 @@ impl DefinitionReader {
         change.refuse_columns()?;
         let kind = cursor.eat_any(&["tables", "functions", "routines", "sequences", "types"]);
         let kind = kind.ok_or_else(|| cursor.refuse_next("Grant on each object."))?;
-        change.read_grantees(cursor, self.model.postgres_rules)?;
+        change.read_grantees(cursor, self)?;
         if verb == "revoke"
             && change.roles.iter().any(|role| role == "service_role")
-            && (!self.model.postgres_rules || kind == "sequences")
+            && !self.model.postgres_rules
         {
             self.warn_of_service_role();
         }
         if applies && schemas.iter().any(|schema| is_app_schema(schema)) {
             self.warn_of_omitted_roles(&change);
+            if kind == "types" {
+                self.warn_of_annotated(&TYPE_PRIVILEGES, &change);
+                self.mark_privileges_unknown(&TYPE_PRIVILEGES);
+            }
         }
-        // Project files reset only the API's roles on each object. Defaults for another role would
-        // add privileges whenever the files are applied.
-        let others = change.roles.extract_if(.., |role| !API_ROLES.contains(&role.as_str()));
-        for role in others.filter(|_| verb == "grant").collect::<Vec<_>>() {
-            let message =
-                format!("default privileges for {role} have no effect; grant each object");
-            self.notify("warning", message);
+        if !self.stores_all_grantees() {
+            let others = change.roles.extract_if(.., |role| !API_ROLES.contains(&role.as_str()));
+            for role in others.filter(|_| verb == "grant").collect::<Vec<_>>() {
+                let message = format!(
+                    "default privileges for {role} have no effect without aerodb.postgres_rules \
+                     and feature level 10; grant each object"
+                );
+                self.notify("warning", message);
+            }
         }
         let grants = match kind {
             "tables" => change.list_table_grants(),
@@ -616,12 +762,17 @@ impl DefinitionReader {
             let entries = grants.iter().map(|(role, it)| (schema.clone(), role.clone(), *it));
             if kind == "sequences" {
                 change.apply(&mut self.model.sequence_defaults, entries);
+                self.change_service_sequence_defaults(schema, &change);
                 continue;
             }
             change.apply(&mut self.model.default_privileges, entries);
             if kind == "tables" && schema == "public" && self.model.postgres_rules {
                 let revoked = &mut self.model.default_service_revocations;
-                change_revocations(revoked, &change.list_service_operations(), change.is_granted);
+                change_revocations(
+                    revoked,
+                    &change.list_service_privileges(&ROW_OPERATIONS),
+                    change.is_granted,
+                );
             }
             if kind == "tables" {
                 let grants = change.list_service_grants(schema).into_iter();

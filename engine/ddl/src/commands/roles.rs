@@ -5,7 +5,7 @@ use aerodb_sql::{SqlError, SqlResult, sqlstate};
 use super::grants::read_roles;
 use super::reader::{DefinitionReader, accept_setting};
 use crate::model::API_ROLES;
-use crate::model::roles::{is_built_in, is_internal_role};
+use crate::model::roles::{INHERITING_INTERNAL_ROLES, is_built_in, is_internal_role};
 use crate::rendering::settings::ROLE_SETTINGS;
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
 
@@ -118,7 +118,8 @@ impl DefinitionReader {
             });
             let owns_function =
                 self.model.functions.iter().any(|it| it.owner.as_ref() == Some(&name));
-            if user.is_some() || owns_function || is_built_in(&name) {
+            let has_defaults = self.list_default_grantees().contains(&name);
+            if user.is_some() || owns_function || has_defaults || is_built_in(&name) {
                 let message = format!("role \"{name}\" cannot be dropped: objects depend on it");
                 return Err(SqlError::new(sqlstate::DEPENDENT_OBJECTS_STILL_EXIST, message));
             }
@@ -183,9 +184,11 @@ impl DefinitionReader {
             }
         }
         if is_internal_role(member) {
-            return Ok(());
-        }
-        if is_built_in(member) || !is_for_clients {
+            let inherits = is_for_clients && INHERITING_INTERNAL_ROLES.contains(&member);
+            if !inherits || !self.stores_all_grantees() {
+                return Ok(());
+            }
+        } else if is_built_in(member) || !is_for_clients {
             let alternative = "Grant privileges on objects directly to each role.";
             return Err(refuse("this role membership", alternative));
         }

@@ -146,7 +146,7 @@ impl DefinitionReader {
             return Err(advise(error, hint).with_kind(ErrorKind::Unsupported));
         }
         // The new function gets the grants of `ALTER DEFAULT PRIVILEGES`.
-        let defaults = self.model.list_defaults(&schema).into_iter();
+        let defaults = self.list_initial_grants(&schema).into_iter();
         let roles = defaults.filter(|(_, privilege)| *privilege == "execute").map(|(role, _)| role);
         let grantees = roles.collect();
         // `lenient_helpers` lists the functions whose type errors an earlier release accepted.

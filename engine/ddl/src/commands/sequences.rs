@@ -270,7 +270,9 @@ impl DefinitionReader {
             return Err(exceed("sequences_max", SEQUENCES_MAX));
         }
         if !self.is_loading() {
-            let defaults = self.model.list_sequence_defaults(&key.0);
+            let mut defaults = self.model.list_sequence_defaults(&key.0);
+            defaults.retain(|(role, _)| self.applies_defaults_of(role));
+            sequence.service_revocations = self.model.list_sequence_revocations(&key.0);
             sequence.change_grants(|grants| *grants = defaults);
         }
         self.remove_implied_bounds(&mut sequence);

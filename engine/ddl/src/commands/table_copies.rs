@@ -20,6 +20,7 @@ use super::script::{classify_script, find_block_body};
 use super::tables::USE_COLLECTION_API;
 use crate::derivation::validate::run_probe;
 use crate::model::partitions::BOUNDS_CHECK;
+use crate::model::roles::DEFAULT_GRANTEES;
 use crate::model::{
     AnnotationKind, ModelColumn, ObjectName, ObjectPart, PartKind, ValueSource, is_key,
     report_missing_relation,
@@ -345,7 +346,7 @@ fn release_block_names(text: &str, temporary: &mut BTreeSet<String>) {
 
 /// Rewrites `CREATE TEMPORARY TABLE` or `CREATE TABLE AS`, or returns `None` to leave the statement
 /// alone. `temporary` has the tables to drop at the end of the script.
-fn expand_table(text: &str, temporary: &mut BTreeSet<String>) -> Option<String> {
+pub(crate) fn expand_table(text: &str, temporary: &mut BTreeSet<String>) -> Option<String> {
     let tokens = tokenize(text);
     let mut cursor = StatementCursor::new(text, &tokens);
     cursor.expect("create").ok()?;
@@ -378,7 +379,9 @@ fn expand_table(text: &str, temporary: &mut BTreeSet<String>) -> Option<String> 
     let condition = if is_optional { "if not exists " } else { "" };
     let mut expanded = format!("create table {condition}{name} {definition}");
     if is_temporary {
-        expanded += &format!("; revoke all on table {name} from public, anon, authenticated");
+        expanded += &format!(
+            "; revoke all on table {name} from public, anon, authenticated, {DEFAULT_GRANTEES}"
+        );
     }
     if let Some(query) = query
         && has_data

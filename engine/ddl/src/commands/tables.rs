@@ -85,7 +85,7 @@ impl DefinitionReader {
         }
         self.check_table_name(&key)?;
         let copied = self.read_copied_columns(cursor)?;
-        let defaults = self.model.list_defaults(&key.0).into_iter();
+        let defaults = self.list_initial_grants(&key.0).into_iter();
         let defaults = defaults.filter(|(role, _)| key.0 != "public" || role != "service_role");
         let grants = defaults.filter(|(_, privilege)| *privilege != "execute").collect();
         let table = ModelTable::from(TableDeclaration {

@@ -103,7 +103,7 @@ impl DefinitionReader {
             let added = self.list_added_columns(&key, &view)?;
             return self.add_objects(&added, |reader| reader.replace_view(&key, view));
         }
-        let mut defaults = self.model.list_defaults(&key.0);
+        let mut defaults = self.list_initial_grants(&key.0);
         defaults.retain(|(role, privilege)| role != "service_role" && *privilege != "execute");
         change_grants(&mut view, &defaults, true);
         view.service_revocations = self.model.list_default_revocations(&key.0);

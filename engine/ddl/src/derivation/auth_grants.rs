@@ -7,7 +7,6 @@ use aerodb_engine::sql::AUTH_SERVICE_ROLE;
 use aerodb_proto::SqlAuthGrant;
 
 use crate::model::table_parts::ROW_OPERATIONS;
-use crate::model::view_grants::change_grants;
 use crate::model::{DefinitionModel, ModelTable};
 use crate::translation::sql::is_literal_true;
 
@@ -44,24 +43,6 @@ pub(super) fn describe_auth_grants(model: &DefinitionModel) -> Vec<SqlAuthGrant>
         }
     }
     grants
-}
-
-/// Removes all grants to the role. Without `aerodb.postgres_rules`, such grants are skipped when
-/// definitions are loaded, so none may be stored.
-pub(crate) fn remove_auth_grants(model: &mut DefinitionModel) {
-    let all = ROW_OPERATIONS.map(|operation| (AUTH_SERVICE_ROLE.to_owned(), operation));
-    for table in model.tables.values_mut() {
-        table.grants.retain(|grant| !all.contains(grant));
-        table.column_grants.revoke_all(&all);
-    }
-    for view in model.views.values_mut() {
-        change_grants(view, &all, false);
-    }
-    for sequence in model.sequences.values_mut() {
-        sequence.change_grants(|grants| grants.retain(|(role, _)| role != AUTH_SERVICE_ROLE));
-    }
-    model.file_grants.retain(|grant| !all.contains(grant));
-    model.schema_usage.retain(|(_, role)| role != AUTH_SERVICE_ROLE);
 }
 
 /// Returns `Some(true)` if the policies admit all rows for the role, `Some(false)` if they admit

@@ -228,6 +228,7 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         lenient_helpers,
         assumable_roles,
         sequence_defaults,
+        revoked_sequence_defaults,
         revoked_roles,
         file_grants,
         channel_grants,
@@ -277,6 +278,7 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         && *lenient_helpers == after.lenient_helpers
         && *assumable_roles == after.assumable_roles
         && *sequence_defaults == after.sequence_defaults
+        && *revoked_sequence_defaults == after.revoked_sequence_defaults
         && *revoked_roles == after.revoked_roles
         && *file_grants == after.file_grants
         && *file_revocations == after.file_revocations

@@ -17,7 +17,7 @@ use crate::commands::script::classify_script;
 use crate::model::table_parts::ForeignKey;
 use crate::model::{DefinitionModel, describe_key};
 use crate::planning::{StoredCatalog, apply_plan, plan_statements};
-use crate::rendering::{quote_key, quote_name, quote_string};
+use crate::rendering::{quote_key, quote_name, quote_string, render_custom_defaults};
 use crate::syntax::names::ObjectKey;
 
 /// A migration, and what its author has to check.
@@ -79,6 +79,14 @@ pub fn diff_catalogs(from: &StoredCatalog, to: &StoredCatalog) -> SqlResult<Sche
     let new_objects = list_objects(new, compiled.catalog())?;
     statements.extend(pair.list_statements(&old_objects, &new_objects));
     statements.extend(diff_comments(old, new, compiled.catalog(), &pair.replaced)?);
+
+    // The script states the privileges of its new objects, to which defaults must add nothing.
+    let defaults = render_custom_defaults(new, "grant");
+    let creates_objects = statements.iter().any(|it| it.starts_with("create "))
+        || new.sequences.keys().any(|key| !old.sequences.contains_key(key));
+    if creates_objects || defaults != render_custom_defaults(old, "grant") {
+        statements = [render_custom_defaults(old, "revoke"), statements, defaults].concat();
+    }
 
     // A function's body can use objects that the script creates later.
     let mut functions = new_objects.iter().filter(|object| object.kind == ObjectKind::Function);

@@ -48,6 +48,11 @@ pub(crate) enum ObjectName {
 }
 
 impl ObjectName {
+    /// The object that holds the annotations of the database, which has no identity itself.
+    pub(crate) fn of_database() -> Self {
+        Self::Schema("public".to_owned())
+    }
+
     /// Whether project files and diffs lack the statement that creates it.
     pub(crate) fn is_omitted_from_exports(&self) -> bool {
         matches!(self, Self::ForeignServer(_) | Self::ForeignWrapper(_) | Self::Publication(_))

@@ -54,7 +54,7 @@ use crate::syntax::names::ObjectKey;
 use names::{EXTENSIONS_SCHEMA, free_name, is_app_schema};
 use table_parts::{ConstraintTiming, ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
 
-/// The roles that default privileges can name.
+/// The roles whose privileges generated SQL resets on each object.
 pub(crate) const API_ROLES: [&str; 4] = ["public", "anon", "authenticated", "service_role"];
 /// The operations on `realtime.messages` that stand for receiving and sending.
 pub(crate) const CHANNEL_OPERATIONS: [&str; 2] = ["select", "insert"];
@@ -78,7 +78,7 @@ pub(crate) struct DefinitionModel {
     /// The extensions and roles that statements have created.
     pub(crate) extensions: BTreeSet<String>,
     pub(crate) roles: BTreeSet<String>,
-    /// Pairs of a role and one of its members, which is a custom role.
+    /// Pairs of a role and one of its members, which is a custom or internal role.
     pub(crate) memberships: BTreeSet<(String, String)>,
     /// The roles with `NOINHERIT`.
     pub(crate) non_inheriting_roles: BTreeSet<String>,
@@ -92,6 +92,8 @@ pub(crate) struct DefinitionModel {
     pub(crate) assumable_roles: BTreeSet<String>,
     /// The privileges that new sequences get under PostgreSQL's rules.
     pub(crate) sequence_defaults: BTreeSet<DefaultPrivilege>,
+    /// The privileges on new sequences that were revoked from `service_role`.
+    pub(crate) revoked_sequence_defaults: BTreeSet<DefaultPrivilege>,
     /// Which of `anon` and `authenticated` were revoked from `authenticator`.
     pub(crate) revoked_roles: BTreeSet<String>,
     /// Pairs of a custom role and an operation on `storage.objects`.

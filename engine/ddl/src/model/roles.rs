@@ -2,6 +2,14 @@
 
 use super::API_ROLES;
 
+/// In a generated `REVOKE`, this stands for all roles besides [`API_ROLES`] that have default
+/// privileges. PostgreSQL reserves the prefix `pg_`.
+pub(crate) const DEFAULT_GRANTEES: &str = "pg_default_grantees";
+/// The internal role that can read all data.
+pub(crate) const READ_ONLY_ROLE: &str = "supabase_read_only_user";
+/// The internal roles that inherit the privileges of the roles that are granted to them.
+pub(crate) const INHERITING_INTERNAL_ROLES: [&str; 2] = ["dashboard_user", READ_ONLY_ROLE];
+
 /// Whether `role` is one of Supabase's administrative roles, which API requests never use.
 pub(crate) fn is_internal_role(role: &str) -> bool {
     role.starts_with("supabase_") || ["postgres", "authenticator", "dashboard_user"].contains(&role)

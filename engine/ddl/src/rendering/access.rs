@@ -11,7 +11,10 @@ impl ModelSequence {
     /// because creating the sequence applies the default privileges.
     pub(crate) fn render_grants(&self, model: &DefinitionModel, key: &ObjectKey) -> Vec<String> {
         let grants = self.list_grants();
+        let mut restored = model.list_sequence_revocations(&key.0);
+        restored.retain(|privilege| !self.service_revocations.contains(privilege));
         if self.grants.is_none()
+            && restored.is_empty()
             && self.service_revocations.is_empty()
             && model.list_sequence_defaults(&key.0) == grants
         {
@@ -23,6 +26,10 @@ impl ModelSequence {
         statements.extend(grants.iter().map(|(role, privilege)| {
             format!("grant {privilege} on sequence {name} to {}", quote_name(role))
         }));
+        if !restored.is_empty() {
+            let restored = restored.join(", ");
+            statements.push(format!("grant {restored} on sequence {name} to service_role"));
+        }
         if !self.service_revocations.is_empty() {
             let revoked = self.service_revocations.join(", ");
             statements.push(format!("revoke {revoked} on sequence {name} from service_role"));
@@ -38,6 +45,7 @@ impl DefinitionModel {
             return list_default_grants();
         }
         let own = self.sequence_defaults.iter().filter(|it| it.0.is_empty() || it.0 == schema);
+        let own = own.filter(|(_, role, _)| role != "service_role");
         own.map(|(_, role, privilege)| (role.clone(), *privilege)).collect()
     }
 }

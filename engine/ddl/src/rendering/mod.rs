@@ -21,8 +21,8 @@ use crate::model::publications::PUBLICATION;
 use crate::model::table_parts::{ForeignKey, IntegerForm, PolicyStatement, ROW_OPERATIONS};
 use crate::model::view_grants::list_view_grants;
 use crate::model::{
-    API_ROLES, ColumnType, DefinitionModel, ElementType, FORM_CLASSES, IndexKey, ModelCheck,
-    ModelColumn, ModelIndex, ModelSequence, ModelTable, ValueSource,
+    API_ROLES, ColumnType, DefaultPrivilege, DefinitionModel, ElementType, FORM_CLASSES, IndexKey,
+    ModelCheck, ModelColumn, ModelIndex, ModelSequence, ModelTable, ValueSource,
 };
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::find_signature;
@@ -427,11 +427,44 @@ pub(crate) fn render_definitions(model: &DefinitionModel) -> String {
     join_statements(&statements)
 }
 
-/// The statement that withholds privileges on new tables from `service_role`, if any.
-pub(crate) fn render_default_revocations(model: &DefinitionModel) -> Option<String> {
-    let revoked = model.default_service_revocations.join(", ");
-    let head = "alter default privileges in schema public";
-    (!revoked.is_empty()).then(|| format!("{head} revoke {revoked} on tables from service_role"))
+/// The statements that withhold privileges on new tables and sequences from `service_role`.
+pub(crate) fn render_default_revocations(model: &DefinitionModel) -> Vec<String> {
+    let mut statements = Vec::new();
+    if !model.default_service_revocations.is_empty() {
+        let revoked = model.default_service_revocations.join(", ");
+        let head = "alter default privileges in schema public";
+        statements.push(format!("{head} revoke {revoked} on tables from service_role"));
+    }
+    for default in &model.revoked_sequence_defaults {
+        statements.push(render_default("revoke", default, "sequences"));
+    }
+    statements
+}
+
+/// The statements that `grant` or `revoke` the default privileges of all roles besides those of
+/// the API. A script does not reset these roles on its objects, so it must create them while these
+/// defaults are not in force.
+pub(crate) fn render_custom_defaults(model: &DefinitionModel, verb: &str) -> Vec<String> {
+    let others = model.default_privileges.iter().map(|it| (it, name_default_objects(it)));
+    let defaults = others.chain(model.sequence_defaults.iter().map(|it| (it, "sequences")));
+    let custom = defaults.filter(|((_, role, _), _)| !API_ROLES.contains(&role.as_str()));
+    custom.map(|(default, objects)| render_default(verb, default, objects)).collect()
+}
+
+/// The objects to which an entry of `default_privileges` applies.
+fn name_default_objects((_, _, privilege): &DefaultPrivilege) -> &'static str {
+    if *privilege == "execute" { "functions" } else { "tables" }
+}
+
+fn render_default(verb: &str, default: &DefaultPrivilege, objects: &str) -> String {
+    let (schema, role, privilege) = default;
+    let scope = match schema.as_str() {
+        "" => String::new(),
+        schema => format!(" in schema {}", quote_name(schema)),
+    };
+    let preposition = if verb == "grant" { "to" } else { "from" };
+    let role = quote_name(role);
+    format!("alter default privileges{scope} {verb} {privilege} on {objects} {preposition} {role}")
 }
 
 pub(crate) fn render_check_option(view: &aerodb_proto::SqlViewSource) -> &'static str {
@@ -467,20 +500,9 @@ fn render_privileges(model: &DefinitionModel) -> Vec<String> {
                 .push(format!("{verb} {operation} on realtime.messages {preposition} {role}"));
         }
         let defaults = first.default_privileges.difference(&second.default_privileges);
-        let defaults =
-            defaults.map(|it| (it, if it.2 == "execute" { "functions" } else { "tables" }));
+        statements.extend(defaults.map(|it| render_default(verb, it, name_default_objects(it))));
         let sequences = first.sequence_defaults.difference(&second.sequence_defaults);
-        for ((schema, role, privilege), kind) in
-            defaults.chain(sequences.map(|it| (it, "sequences")))
-        {
-            let scope = match schema.as_str() {
-                "" => String::new(),
-                schema => format!(" in schema {}", quote_name(schema)),
-            };
-            statements.push(format!(
-                "alter default privileges{scope} {verb} {privilege} on {kind} {preposition} {role}"
-            ));
-        }
+        statements.extend(sequences.map(|it| render_default(verb, it, "sequences")));
     }
     statements
 }

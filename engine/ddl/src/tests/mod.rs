@@ -3,6 +3,7 @@
 mod alterations;
 mod channels;
 mod collection_names;
+mod default_privileges;
 mod deferrable_keys;
 mod dependencies;
 mod derivation;
@@ -499,6 +500,10 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
              begin return (select min(name) from pgsodium.key); end $$",
             "peek uses pgsodium.key",
         ),
+        ("revoke connect on database postgres from public", "database is not enforced"),
+        ("revoke temp on database postgres from public", "database is not enforced"),
+        ("revoke usage on type mood from public", "types is not enforced"),
+        ("alter default privileges revoke all on types from public", "types is not enforced"),
         ("revoke all on notes_position_seq from anon", "on sequences is not enforced"),
         ("revoke all on notes from service_role", "service_role is not enforced"),
         ("revoke all on function touch from service_role", "service_role is not enforced"),

@@ -59,7 +59,7 @@ pub(super) fn check_round_trip(stored: &StoredCatalog) {
     assert_eq!(decoded, imported);
 }
 
-fn render_files(stored: &StoredCatalog) -> String {
+pub(super) fn render_files(stored: &StoredCatalog) -> String {
     let tables = stored.collections.iter().flat_map(|it| &it.table).map(render_table_file);
     tables.chain([render_definitions_file(&stored.definitions)]).collect()
 }

@@ -401,7 +401,7 @@ impl ReadingHost<'_> {
     ) -> SqlResult<Rc<DocumentAccess>> {
         let view = self.view;
         if self.is_service_request() {
-            sql::check_service_revocation(&view.catalog, &table.collection, operation)?;
+            sql::check_service_scan(&view.catalog, &table.collection, operation)?;
         }
         let who = self.principal();
         if let Some(access) = sql::decide_access(table, who, operation, self.is_definer)? {

@@ -10,6 +10,8 @@ use aerodb_sql::{ObjectClass, SqlError, SqlResult, SqlValue, sqlstate};
 
 use super::names::report_missing;
 use super::{FunctionCall, FunctionTable};
+use crate::model::names::is_app_schema;
+use crate::model::roles::{READ_ONLY_ROLE, is_internal_role};
 use crate::syntax::cursor::refuse;
 use crate::system_catalog::objects::{Grant, OWNER, PRIVILEGE_LETTERS, is_superuser};
 use crate::system_catalog::row_set::CatalogCell;
@@ -33,6 +35,13 @@ const COLUMN_PRIVILEGES: &[&str] = &["select", "insert", "update", "references"]
 const SEQUENCE_PRIVILEGES: &[&str] = &["select", "update", "usage"];
 const FUNCTION_PRIVILEGES: &[&str] = &["execute"];
 const SCHEMA_PRIVILEGES: &[&str] = &["create", "usage"];
+
+/// The grants on the object that a function tests.
+struct TestedObject<'c> {
+    /// The schema that contains the object, or that is the object.
+    schema: &'c str,
+    grants: BTreeSet<Grant>,
+}
 
 fn report_unknown_privilege(name: &str) -> SqlError {
     SqlError::new(
@@ -61,17 +70,22 @@ impl FunctionCall<'_> {
     }
 
     /// Returns whether the role has any of the comma-separated privileges in the last argument.
-    /// `grants` is `None` if the object at `position` does not exist, and the result is then null.
+    /// `object` is `None` if the object at `position` does not exist, and the result is then null.
     /// A privilege that is not `applicable` to this kind of object is an error.
     fn test_grants(
         &self,
         position: usize,
         applicable: &[&str],
-        grants: Option<BTreeSet<Grant>>,
+        object: Option<TestedObject<'_>>,
     ) -> SqlResult<CatalogCell> {
         let role = self.find_tested_role(position)?;
-        let Some(grants) = grants else { return Ok(CatalogCell::default()) };
-        let role_privileges = self.catalog.list_held(role, &grants);
+        let Some(TestedObject { schema, grants }) = object else {
+            return Ok(CatalogCell::default());
+        };
+        let mut role_privileges = self.catalog.list_held(role, &grants);
+        if role == READ_ONLY_ROLE {
+            role_privileges.push(if applicable == SCHEMA_PRIVILEGES { "usage" } else { "select" });
+        }
         let mut is_allowed = is_superuser(role);
         for requested in
             self.text(self.arguments.len() - 1).to_lowercase().split(',').map(str::trim)
@@ -81,6 +95,14 @@ impl FunctionCall<'_> {
                 return Err(report_unknown_privilege(requested));
             }
             is_allowed |= role_privileges.contains(&requested);
+        }
+        // Internal roles own Supabase's schemas, and their other grants are not always stored.
+        let is_recorded = is_app_schema(schema)
+            && (self.catalog.model.postgres_rules || applicable == FUNCTION_PRIVILEGES);
+        if !is_allowed && !is_recorded && is_internal_role(role) {
+            let what = format!("testing this privilege of the internal role {role}");
+            let hint = "It is recorded only in your own schemas, with aerodb.postgres_rules.";
+            return Err(refuse(&what, hint));
         }
         Ok(is_allowed.into())
     }
@@ -98,16 +120,22 @@ fn test_relation(call: &FunctionCall<'_>, applicable: &[&str]) -> SqlResult<Cata
     let position = call.arguments.len() - 2;
     let oid = call.require_object(ObjectClass::Relation, position)?;
     let relation = call.catalog.relations().get(oid);
-    let grants = relation.map(|it| call.catalog.list_relation_grants(it));
-    call.test_grants(position, applicable, grants)
+    let object = relation.map(|it| TestedObject {
+        schema: it.schema(),
+        grants: call.catalog.list_relation_grants(it),
+    });
+    call.test_grants(position, applicable, object)
 }
 
 fn test_any_column(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let position = call.arguments.len() - 2;
     let oid = call.require_object(ObjectClass::Relation, position)?;
     let relation = call.catalog.relations().get(oid);
-    let grants = relation.map(|it| call.catalog.list_covering_grants(it, None));
-    call.test_grants(position, COLUMN_PRIVILEGES, grants)
+    let object = relation.map(|it| TestedObject {
+        schema: it.schema(),
+        grants: call.catalog.list_covering_grants(it, None),
+    });
+    call.test_grants(position, COLUMN_PRIVILEGES, object)
 }
 
 fn test_column(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
@@ -130,7 +158,10 @@ fn test_column(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     call.test_grants(
         position,
         COLUMN_PRIVILEGES,
-        column.map(|it| catalog.list_covering_grants(relation, Some(&it.name))),
+        column.map(|it| TestedObject {
+            schema: relation.schema(),
+            grants: catalog.list_covering_grants(relation, Some(&it.name)),
+        }),
     )
 }
 
@@ -138,8 +169,9 @@ fn test_function(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     let position = call.arguments.len() - 2;
     let oid = call.require_object(ObjectClass::Signature, position)?;
     let routine = call.catalog.routines().get(oid);
-    let grants = routine.map(|it| call.catalog.list_routine_grants(it));
-    call.test_grants(position, FUNCTION_PRIVILEGES, grants)
+    let object = routine
+        .map(|it| TestedObject { schema: &it.key.0, grants: call.catalog.list_routine_grants(it) });
+    call.test_grants(position, FUNCTION_PRIVILEGES, object)
 }
 
 fn test_schema(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
@@ -150,8 +182,9 @@ fn test_schema(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
         None if call.catalog.schemas().contains_key(name) => Some(name),
         None => return Err(report_missing(ObjectClass::Schema, name)),
     };
-    let grants = schema.map(|schema| call.catalog.list_schema_grants(schema));
-    call.test_grants(position, SCHEMA_PRIVILEGES, grants)
+    let object = schema
+        .map(|schema| TestedObject { schema, grants: call.catalog.list_schema_grants(schema) });
+    call.test_grants(position, SCHEMA_PRIVILEGES, object)
 }
 
 /// Implements `pg_has_role`. `USAGE` requires inherited privileges, while `MEMBER` and `SET` accept

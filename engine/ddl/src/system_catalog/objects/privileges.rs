@@ -7,10 +7,10 @@ use aerodb_sql::system::LISTED_TEMPORARY_SCHEMA;
 use super::namespaces::{CLOSED_SCHEMAS, OPEN_SCHEMAS, OWNER};
 use super::relations::{RelationEntry, RelationKind};
 use super::routines::RoutineEntry;
-use crate::model::is_key;
 use crate::model::sequence_grants::list_default_grants;
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::view_grants::list_view_grants;
+use crate::model::{AnnotationKind, ObjectName, ObjectPart, is_key};
 use crate::system_catalog::quoting::quote_name;
 use crate::system_catalog::row_set::RowSubject;
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -19,7 +19,7 @@ use crate::system_catalog::snapshot::CatalogSnapshot;
 pub(crate) type Grant = (String, &'static str);
 
 /// The privileges with their letters, in the order of an `aclitem`.
-pub(crate) const PRIVILEGE_LETTERS: [(&str, char); 10] = [
+pub(crate) const PRIVILEGE_LETTERS: [(&str, char); 12] = [
     ("insert", 'a'),
     ("select", 'r'),
     ("update", 'w'),
@@ -30,6 +30,8 @@ pub(crate) const PRIVILEGE_LETTERS: [(&str, char); 10] = [
     ("execute", 'X'),
     ("usage", 'U'),
     ("create", 'C'),
+    ("temporary", 'T'),
+    ("connect", 'c'),
 ];
 const TABLE_PRIVILEGES: [&str; 7] =
     ["insert", "select", "update", "delete", "truncate", "references", "trigger"];
@@ -163,6 +165,33 @@ impl CatalogSnapshot {
         let mut grants = grant_all(&roles, &["usage"]);
         grants.extend(grant_all(&[OWNER], &["usage", "create"]));
         grants
+    }
+
+    /// The recorded grants on a type or on the database. Empty if no statement has changed them.
+    pub(crate) fn list_annotated_grants(
+        &self,
+        object: &ObjectName,
+        kind: AnnotationKind,
+    ) -> BTreeSet<Grant> {
+        let entries = self.identities.find_annotation(object, &ObjectPart::WHOLE, kind);
+        let mut grants = BTreeSet::new();
+        for (name, role) in entries.unwrap_or_default().iter().filter_map(|it| it.split_once(' ')) {
+            let known = PRIVILEGE_LETTERS.into_iter().find(|(privilege, _)| *privilege == name);
+            grants.extend(known.map(|(privilege, _)| (role.to_owned(), privilege)));
+        }
+        grants
+    }
+
+    /// Whether `column` is an access control list with changes that could not be recorded.
+    pub(crate) fn is_unknown_acl(&self, column: &str) -> bool {
+        let kind = match column {
+            "datacl" => AnnotationKind::DatabasePrivileges,
+            "typacl" => AnnotationKind::TypePrivileges,
+            _ => return false,
+        };
+        let database = ObjectName::of_database();
+        let entries = self.identities.find_annotation(&database, &ObjectPart::WHOLE, kind);
+        entries.is_some_and(<[String]>::is_empty)
     }
 
     /// Pairs of a role and one of its members.

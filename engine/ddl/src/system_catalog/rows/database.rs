@@ -4,6 +4,7 @@ use super::inert_publications;
 use crate::model::extensions::QUEUE_EXTENSION;
 use crate::model::publications::PUBLICATION;
 use crate::model::{AnnotationKind, ObjectName};
+use crate::model::{AnnotationKind, ObjectName};
 use crate::system_catalog::declarations::{PG_CATALOG, SETTINGS, find_class_oid};
 use crate::system_catalog::objects::{
     RelationEntry, derive_oid, find_extension_oid, find_extension_version, find_publication_oid,
@@ -11,6 +12,13 @@ use crate::system_catalog::objects::{
 };
 use crate::system_catalog::row_set::{RowSet, RowSubject};
 use crate::system_catalog::snapshot::CatalogSnapshot;
+
+/// Fills `pg_database`.
+pub(super) fn add_database(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    let database = ObjectName::of_database();
+    let grants = catalog.list_annotated_grants(&database, AnnotationKind::DatabasePrivileges);
+    add_row!(rows, { datacl: print_acl(&grants) });
+}
 
 /// Fills `pg_namespace`.
 pub(super) fn add_namespaces(catalog: &CatalogSnapshot, rows: &mut RowSet) {

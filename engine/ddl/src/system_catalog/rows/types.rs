@@ -2,9 +2,10 @@
 
 use aerodb_sql::{ObjectClass, SqlValue};
 
+use crate::model::{AnnotationKind, ObjectName};
 use crate::rendering::render_type;
 use crate::system_catalog::declarations::{Oid, PG_CATALOG};
-use crate::system_catalog::objects::{TypeEntry, TypeUse, derive_oid};
+use crate::system_catalog::objects::{TypeEntry, TypeUse, derive_oid, print_acl};
 use crate::system_catalog::printing::TextKind;
 use crate::system_catalog::row_set::RowSet;
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -55,6 +56,11 @@ pub(super) fn add_types(catalog: &CatalogSnapshot, rows: &mut RowSet) {
             typstorage: base.storage,
             typcollation: base.collation,
         });
+        if catalog.model.has_type(&entry.key) {
+            let object = ObjectName::Type(entry.key.clone());
+            let grants = catalog.list_annotated_grants(&object, AnnotationKind::TypePrivileges);
+            set_columns!(rows, { typacl: print_acl(&grants) });
+        }
         if let Some(domain) = catalog.model.domains.get(&entry.key) {
             set_columns!(rows, {
                 typnotnull: domain.is_not_null,

@@ -250,7 +250,7 @@ impl SqlHost for OverlayHost<'_, '_> {
         if request.purpose.is_none() && self.is_service_request() {
             let collection = &self.schema.mapped(request.table)?.collection;
             let select = AccessOperation::Select;
-            sql::check_service_revocation(self.writer.overlay.catalog(), collection, select)?;
+            sql::check_service_scan(self.writer.overlay.catalog(), collection, select)?;
         }
         self.lock_for_scan(request);
         if let Some(accesses) = &mut self.writer.overlay.sql.accesses
@@ -298,6 +298,9 @@ impl SqlHost for OverlayHost<'_, '_> {
         // The writer has checked the permission of a native request, and assigned its ID.
         if self.statement.constraints.is_native {
             return Ok(());
+        }
+        if self.is_service_request() && table.id_column().is_some_and(|at| values[at].is_null()) {
+            sql::check_service_id_sequence(self.writer.overlay.catalog(), table)?;
         }
         self.attempt(|host| host.begin_insert(table, values, meter))
     }

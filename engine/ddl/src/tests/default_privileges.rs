@@ -1,0 +1,62 @@
+//! Default privileges must not reach the objects that generated SQL creates.
+
+use std::collections::BTreeSet;
+
+use super::exports::diff_change;
+use super::*;
+use crate::planning::load::load_stored;
+use crate::planning::{apply_plan, run_guarded};
+
+const SCHEMA: &str = r#"alter database postgres set aerodb.postgres_rules = on;
+    create role "Editor";
+    create table earlier (id serial primary key);
+    create view earlier_ids as select id from earlier;
+    create function one() returns int language sql as 'select 1';
+    alter default privileges grant select on tables to "Editor", dashboard_user;
+    alter default privileges grant usage on sequences to "Editor";
+    alter default privileges grant execute on functions to "Editor";
+    alter default privileges in schema public revoke all on sequences from service_role;
+    create table later (id serial primary key);
+    revoke select on later from service_role;
+    grant select (id) on later to service_role"#;
+
+#[test]
+fn project_files_keep_the_privileges_of_older_objects() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, SCHEMA);
+    let content = stored_records::render_files(&stored);
+    assert!(content.contains(r#"grant select on table public.later to "Editor""#), "{content}");
+    let empty = StoredCatalog::default();
+    let plan = plan_files(&empty, &[SqlFile { name: "_sql", content: &content }]).unwrap();
+    let pushed = apply_plan(&empty, &plan);
+    assert_eq!(stored_records::render_files(&pushed), content);
+}
+
+#[test]
+fn a_diff_creates_a_table_without_the_default_privileges() {
+    diff_change(SCHEMA, r#"create table closed (id int); revoke all on closed from "Editor""#);
+    diff_change(SCHEMA, r#"alter default privileges revoke all on tables from "Editor""#);
+}
+
+#[test]
+fn a_temporary_table_is_closed_to_custom_roles() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, SCHEMA);
+    let script = "create temporary table scratch (id int)";
+    let expanded =
+        crate::commands::table_copies::expand_table(script, &mut BTreeSet::new()).unwrap();
+    apply(&mut stored, &expanded);
+    let model = run_guarded(|| load_stored(&stored)).unwrap();
+    assert!(model.tables[&("public".to_owned(), "scratch".to_owned())].grants.is_empty());
+}
+
+#[test]
+fn defaults_of_custom_roles_need_the_rules_and_level_10() {
+    for is_below_level_10 in [false, true] {
+        let mut stored = StoredCatalog { is_below_level_10, ..StoredCatalog::default() };
+        apply(&mut stored, SCHEMA);
+        assert_eq!(stored.definitions.source.contains("default privileges"), !is_below_level_10);
+        apply(&mut stored, "alter database postgres reset aerodb.postgres_rules");
+        assert!(!stored.definitions.source.contains("default privileges"));
+    }
+}

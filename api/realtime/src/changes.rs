@@ -183,22 +183,24 @@ impl ChangeSubscription {
     ) -> Result<Option<(Vec<BindingChange>, EventBatch)>, Problem> {
         let Some(follower) = &mut self.follower else { return Ok(None) };
         let mut taken = follower.take(backlog);
+        let mut checked_rows = BTreeMap::new();
         if self.may_change
             && let Ok(Some(batch)) = &mut taken
         {
+            checked_rows = self.take_checked_rows(batch);
             let checked = Box::pin(retain_readable(state, caller, batch)).await;
             taken = checked.and(taken);
         }
         match taken {
             Ok(None) => Ok(None),
             Ok(Some(taken)) => {
-                if self.may_change && state.catalog().sql().can_reads_notify() {
-                    let rows = self.list_checked_rows(&taken);
-                    // The subscriber receives its changes even if the listeners cannot be notified.
-                    if let Err(problem) = Box::pin(notify_for_rows(state, caller, rows)).await {
-                        let code = problem.code().name();
-                        tracing::warn!(code, "cannot send the notifications of a policy");
-                    }
+                // The subscriber receives its changes even if the listeners cannot be notified.
+                if !checked_rows.is_empty()
+                    && let Err(problem) =
+                        Box::pin(notify_for_rows(state, caller, checked_rows)).await
+                {
+                    let code = problem.code().name();
+                    tracing::warn!(code, "cannot send the notifications of a policy");
                 }
                 (self.since, self.resume_at) = (taken.revision, taken.resume_at);
                 Ok(Some((self.render_events(&taken, state.now_ms()), taken)))
@@ -210,11 +212,13 @@ impl ChangeSubscription {
         }
     }
 
-    /// The keys of the subscribed rows that policies apply to, by collection ID.
-    fn list_checked_rows(&self, taken: &EventBatch) -> BTreeMap<u32, BTreeSet<String>> {
+    /// Removes the events that only serve the notifications of policies, and returns the keys of
+    /// their rows by collection ID. They include hidden rows, which Supabase also tests.
+    fn take_checked_rows(&self, batch: &mut EventBatch) -> BTreeMap<u32, BTreeSet<String>> {
         let mut rows = BTreeMap::<u32, BTreeSet<String>>::new();
-        for (position, event) in &taken.events {
-            let is_wanted = self.bindings.get(*position).is_some_and(|it| it.wants(event.kind));
+        let count = self.bindings.len();
+        for (group, event) in batch.events.extract_if(.., |(group, _)| *group >= count) {
+            let is_wanted = self.bindings.get(group - count).is_some_and(|it| it.wants(event.kind));
             if is_wanted && event.kind != ChangeKind::Delete {
                 rows.entry(event.collection.id).or_default().insert(event.change.id.clone());
             }

@@ -62,11 +62,16 @@ impl FileAccess {
             properties.check()?;
             properties.apply(&mut new);
         }
-        match self.transfer(&new, rules.upsert, ContentSource::Copied(source)).await? {
-            None => self.place(new, rules, ContentSource::Copied(source)).await,
+        // The leader sends the notifications of the destination's policies, if the write commits.
+        let mut writer = self.clone();
+        if let Some(caller) = &mut writer.caller {
+            caller.notifications = None;
+        }
+        match writer.transfer(&new, rules.upsert, ContentSource::Copied(source)).await? {
+            None => writer.place(new, rules, ContentSource::Copied(source)).await,
             Some((content, upload)) => {
                 let new = StoredObject { content, ..new };
-                self.place_or_abandon(new, rules, ContentSource::Upload(upload), upload).await
+                writer.place_or_abandon(new, rules, ContentSource::Upload(upload), upload).await
             }
         }
     }

@@ -13,7 +13,8 @@ use axum::response::{IntoResponse, Response};
 
 const PREFIX: &str = "/storage/v1";
 /// The operations whose reads Supabase commits. The leader sends the notifications of writes.
-const READ_OPERATIONS: [&str; 8] = [
+const READ_OPERATIONS: [&str; 9] = [
+    "object.copy",
     "object.get_authenticated",
     "object.get_authenticated_info",
     "object.head_authenticated_info",

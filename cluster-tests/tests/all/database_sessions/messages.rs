@@ -3,11 +3,15 @@
 use std::io::Cursor;
 use std::pin::pin;
 
-use anyhow::{Result, ensure};
-use futures::SinkExt;
+use anyhow::{Context, Result, ensure};
+use futures::{SinkExt, StreamExt};
+use serde_json::Value;
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_postgres::{AsyncMessage, Client, NoTls};
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::{WebSocketStream, client_async};
 
 use super::{OK, SOON, expect, start_cluster};
 
@@ -155,7 +159,64 @@ async fn file_policies_notify_in_storage_reads() -> Result<()> {
         ensure!(response.status.is_success() == (name == "shown"), "{name}: {response}");
     }
     expect_message(&mut messages, "hidden").await?;
+    expect_message(&mut messages, "shown").await?;
+
+    let policy = "create policy accept on storage.objects for insert with check (true)";
+    login.connect(cluster.node(1)).await?.batch_execute(policy).await?;
+    let copy =
+        serde_json::json!({ "bucketId": "files", "sourceKey": "shown", "destinationKey": "copy" });
+    anonymous.post("/storage/v1/object/copy", &copy).await?.ok()?;
     expect_message(&mut messages, "shown").await
+}
+
+/// Returns the payload of the next realtime message with this `event`.
+async fn receive_event(socket: &mut WebSocketStream<TcpStream>, event: &str) -> Result<Value> {
+    loop {
+        let frame = timeout(SOON, socket.next()).await?.context("the socket has closed")??;
+        let Message::Text(text) = frame else { continue };
+        let mut message: Value = serde_json::from_str(text.as_str())?;
+        if message["event"] == event {
+            return Ok(message["payload"].take());
+        }
+    }
+}
+
+#[tokio::test]
+async fn policies_notify_for_visible_and_hidden_realtime_changes() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let (_listener, mut messages) = listen(&login.url(cluster.node(1))).await?;
+    let owner = login.connect(cluster.node(1)).await?;
+    let definitions = "create function report(note text) returns bool language plpgsql as $$ begin
+          perform pg_notify('jobs', note); return note = 'shown'; end $$;
+        create table watched (id text primary key);
+        alter table watched enable row level security;
+        create policy watch on watched for select using (report(id));
+        alter publication supabase_realtime add table watched";
+    owner.batch_execute(definitions).await?;
+
+    let url = cluster.node(1).url();
+    let host = url.trim_start_matches("http://");
+    let endpoint = format!("ws://{host}/realtime/v1/websocket?vsn=1.0.0");
+    let (mut socket, _) = client_async(endpoint, TcpStream::connect(host).await?).await?;
+    let join = serde_json::json!({
+        "topic": "realtime:app", "event": "phx_join", "ref": "1", "join_ref": "1",
+        "payload": { "config": { "postgres_changes": [
+            { "event": "INSERT", "schema": "public", "table": "watched", "filter": "id=neq.other" },
+        ] } },
+    });
+    socket.send(Message::text(join.to_string())).await?;
+    let subscribed = receive_event(&mut socket, "system").await?;
+    ensure!(subscribed["status"] == "ok", "{subscribed}");
+
+    // A row that the filter excludes never reaches the policy.
+    owner.batch_execute("insert into watched values ('other')").await?;
+    for id in ["hidden", "shown"] {
+        owner.batch_execute(&format!("insert into watched values ('{id}')")).await?;
+        expect_message(&mut messages, id).await?;
+    }
+    let change = receive_event(&mut socket, "postgres_changes").await?;
+    ensure!(change["data"]["record"]["id"] == "shown", "{change}");
+    Ok(())
 }
 
 #[tokio::test]

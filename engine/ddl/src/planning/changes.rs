@@ -15,7 +15,6 @@ use aerodb_sql::SqlError;
 use super::index_forms::choose_forms;
 use super::load::{load_native, read_sources};
 use super::ownership::RecordedChange;
-use super::policy_notifications::list_notification_warnings;
 use super::policy_time_zones::list_time_zone_warnings;
 use super::stored_state::StoredState;
 use super::table_changes::{CollectionOrigins, TableComparison, WantedTable, list_renamed};
@@ -71,9 +70,7 @@ pub(crate) fn plan_changes(
     let mut wanted = describe_wanted(old, &mut reader)?;
     let derivation = wanted.derivation.clone();
     review_notes(old, &derivation, &mut reader)?;
-    let mut warnings = list_notification_warnings(old, &derivation);
-    warnings.extend(list_time_zone_warnings(old, &derivation));
-    for warning in warnings {
+    for warning in list_time_zone_warnings(old, &derivation) {
         reader.notify("warning", warning);
     }
     add_service_functions(&derivation, &mut wanted, &mut reader);

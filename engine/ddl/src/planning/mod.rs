@@ -14,7 +14,6 @@ pub(crate) mod lenient;
 pub(crate) mod load;
 pub(crate) mod local_times;
 mod ownership;
-mod policy_notifications;
 mod policy_time_zones;
 mod rebound_calls;
 pub(crate) mod restrictions;

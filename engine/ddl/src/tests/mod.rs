@@ -474,12 +474,6 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
         ("create table t (a int, check (a > 0) initially deferred)", "cannot be deferred"),
         ("create table t (a date); create policy p on t using (a > current_date)", "uses UTC"),
         ("revoke select (id) on boards from service_role", "service_role is not enforced"),
-        (
-            "create function tell() returns bool language sql
-             as $$ select pg_notify('a', 'b'); select true $$;
-             create table t (a int); create policy p on t using (tell())",
-            "sends nothing in native reads",
-        ),
         ("create table t (a time); create policy p on t using (a > now()::time)", "uses UTC"),
         (
             "create function is_due() returns bool language sql

@@ -41,6 +41,9 @@ pub struct ChangeFilter {
 /// it, now. `continued` are the collections that the caller was subscribed to at `since`. `woken`
 /// is notified when events may be available.
 ///
+/// If policies can call `pg_notify`, the group at `interests.len() + n` repeats interest `n` with
+/// its hidden rows. Its events are for [`notify_for_rows`], and must never reach the caller.
+///
 /// # Errors
 /// If the caller cannot read one of the collections, or a condition is invalid for it.
 pub async fn follow(
@@ -89,8 +92,21 @@ pub async fn follow(
             from_now_on(view.revision(), &reached.collect::<Vec<_>>())
         }
     };
+    if may_change && view.sql_schema().can_reads_notify() {
+        let unchecked: Vec<_> = seen
+            .iter()
+            .map(|(sights, form)| (remove_policies(&view, sights), form.clone()))
+            .collect();
+        seen.extend(unchecked);
+    }
     let follower = state.feed().follow(&view, seen, since, woken);
     Ok(FollowedChanges { follower, may_change, settled, collections, unpublished })
+}
+
+/// Copies those of `sights` whose policies run SQL, with all rows visible.
+fn remove_policies(view: &StateView, sights: &[CollectionAccess]) -> Vec<CollectionAccess> {
+    let guarded = sights.iter().filter(|sight| view.policies_run_sql(&sight.collection));
+    guarded.map(|sight| CollectionAccess { visible: None, ..sight.clone() }).collect()
 }
 
 /// Removes the events of published SQL tables whose rows `caller` can no longer read. A group's

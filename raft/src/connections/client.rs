@@ -6,6 +6,7 @@
 //! A *step* is a request that runs a statement. The leader keeps the connection's transaction and
 //! locks only while this node renews their *lease*.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use aerodb_proto::command::Op;
 use aerodb_proto::connection_request::Action;
 use aerodb_proto::{
     Command, CommitPreparation, ConnectionLock, ConnectionRequest, ConnectionResponse,
-    IsolationLevel, Outcome, TransactionEnd, TransactionStep,
+    IsolationLevel, Outcome, SqlConnectionState, TransactionEnd, TransactionStep,
 };
 use bytes::Bytes;
 use prost::Message;
@@ -102,6 +103,8 @@ pub struct LeaderConnection {
     stage: TransactionStage,
     /// Whether the client believes that it has session-level locks, even if the lease is lost.
     holds_session_locks: bool,
+    /// See [`Self::take_drawn_serials`].
+    drawn_serials: BTreeMap<i64, i64>,
 }
 
 impl Handle {
@@ -114,6 +117,7 @@ impl Handle {
             lease: None,
             stage: TransactionStage::Idle,
             holds_session_locks: false,
+            drawn_serials: BTreeMap::new(),
         }
     }
 
@@ -147,6 +151,12 @@ impl LeaderConnection {
     /// Whether the connection has acquired session-level locks and not released them.
     pub fn holds_session_locks(&self) -> bool {
         self.holds_session_locks
+    }
+
+    /// The last values that a step drew for temporary tables before its wait for a lock failed, by
+    /// counter ID.
+    pub fn take_drawn_serials(&mut self) -> BTreeMap<i64, i64> {
+        std::mem::take(&mut self.drawn_serials)
     }
 
     /// Completes if the session-level locks are lost. The connection must then close. Cancel-safe.
@@ -325,6 +335,11 @@ impl LeaderConnection {
             self.stage = TransactionStage::Open;
         } else if self.is_in_transaction() {
             self.stage = TransactionStage::Aborted;
+        }
+        if failure.is_some()
+            && let Ok(changes) = SqlConnectionState::decode(response.page.clone())
+        {
+            self.drawn_serials = changes.serial_values;
         }
         match failure {
             None => Ok(response),

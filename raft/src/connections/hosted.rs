@@ -19,7 +19,7 @@ use aerodb_proto::connection_request::Action;
 use aerodb_proto::outcome::Result as CommandResult;
 use aerodb_proto::{
     CommitPreparation, ConnectionFailure, ConnectionRequest, ConnectionResponse, IsolationLevel,
-    Outcome, Refusal, SqlResults, TransactionStep,
+    Outcome, Refusal, SqlConnectionState, SqlResults, TransactionStep,
 };
 use bytes::Bytes;
 use prost::Message;
@@ -319,6 +319,10 @@ impl HostedConnection {
             if waited.is_err()
                 && let Some(transaction) = &mut self.transaction
             {
+                // The page of a failure holds the serial values that the step has used up.
+                let serial_values = transaction.list_drawn_serials();
+                let changes = SqlConnectionState { serial_values, ..Default::default() };
+                self.unsent = changes.encode_to_vec().into();
                 transaction.cancel_step();
             }
             waited?;

@@ -93,6 +93,7 @@ impl DatabaseSession {
     /// Converts the failure of a transaction on the leader, and ends the session if it is fatal.
     pub(super) fn report_leader_error(&mut self, error: &TransactionError) -> SqlError {
         self.is_closed |= error.is_fatal();
+        self.variables.serial_values.extend(self.leader.take_drawn_serials());
         SqlError::new(error.sqlstate(), error.to_string())
     }
 }

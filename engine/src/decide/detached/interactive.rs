@@ -14,6 +14,7 @@
 //! A *step* is one request of the connection: a data statement (`Action::Run`), DDL
 //! (`Action::Define`), a request for the catalog lock, or only savepoint commands.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -71,6 +72,8 @@ struct ActiveTransaction {
     is_snapshot_fixed: bool,
     /// The step that has begun and not ended. The latest savepoint is its own.
     current_step: Option<CurrentStep>,
+    /// The counters of temporary tables that the blocked attempt at that step has advanced.
+    drawn_serials: BTreeMap<i64, i64>,
 }
 
 #[derive(Clone, Copy)]
@@ -105,6 +108,17 @@ fn to_refusal(error: DecideError, is_cancelled: &AtomicBool) -> Result<Refusal, 
     }
 }
 
+/// The last values of the counters of temporary tables that a statement has advanced.
+fn find_drawn_serials(result: &Result<SqlResults, DecideError>) -> Option<&BTreeMap<i64, i64>> {
+    match result {
+        Ok(done) => Some(&done.results.last()?.connection.as_ref()?.state.as_ref()?.serial_values),
+        Err(DecideError::Refused(refused)) => {
+            Some(&refused.sql.as_ref()?.connection_state.as_ref()?.serial_values)
+        }
+        Err(DecideError::Failed(_)) => None,
+    }
+}
+
 impl OpenTransaction {
     /// Opens a transaction in the epoch of `table`.
     ///
@@ -130,6 +144,7 @@ impl OpenTransaction {
                 savepoints: SavepointStack::default(),
                 is_snapshot_fixed: false,
                 current_step: None,
+                drawn_serials: BTreeMap::new(),
             })))
         }))
     }
@@ -158,6 +173,12 @@ impl OpenTransaction {
             result: Some(result),
             ..Outcome::default()
         }))
+    }
+
+    /// The last values that the blocked step has drawn for temporary tables, by counter ID. They
+    /// stay used if the step is cancelled.
+    pub fn list_drawn_serials(&self) -> BTreeMap<i64, i64> {
+        self.0.as_ref().map(|active| active.drawn_serials.clone()).unwrap_or_default()
     }
 
     /// Fails the current step. As in PostgreSQL, the transaction returns to its latest savepoint at
@@ -298,7 +319,11 @@ impl ActiveTransaction {
         overlay.locks.acquire_requested();
         let has_conflict = overlay.locks.conflict.is_some();
         self.check_fatal_conflict()?;
-        if has_conflict { Ok(None) } else { result.map(Some) }
+        if has_conflict {
+            self.drawn_serials = find_drawn_serials(&result).cloned().unwrap_or_default();
+            return Ok(None);
+        }
+        result.map(Some)
     }
 
     /// Chooses the snapshot of an attempt: the fixed one if there is one, or else the latest state.
@@ -366,6 +391,7 @@ impl ActiveTransaction {
     /// Releases the step's own savepoint, and the locks that it needed only temporarily.
     fn end_step(&mut self) {
         let Some(step) = self.current_step.take() else { return };
+        self.drawn_serials.clear();
         let locks = &mut self.run.overlay().locks;
         if locks.has_only_locked_tables() {
             self.is_snapshot_fixed = step.was_snapshot_fixed;

@@ -337,6 +337,10 @@ fn run_request(
     });
     if let Err(DecideError::Refused(refusal)) = &mut results {
         notices.attach_to(refusal, request);
+        // No client sees this refusal, but the changes are needed if the wait for the lock fails.
+        if changes.is_some() && writer.overlay.locks.must_stop() {
+            refusal.sql.get_or_insert_default();
+        }
         attach_lasting_changes(refusal, changes);
     }
     results.map_err(|error| match index {

@@ -5,12 +5,13 @@
 //! counter, so otherwise no number is assigned twice.
 
 use aerodb_proto as proto;
+use aerodb_sql::sqlstate;
 use proto::operation::Action;
 use proto::{
     NewDocument, Operation, SqlColumnSource, SystemCollection, SystemWrite, Transacted, Transaction,
 };
 
-use super::error::DecideError;
+use super::error::{DecideError, refuse_with_sqlstate};
 use super::locks::DrawKind;
 use super::refusal;
 use super::stored::parse_members;
@@ -18,6 +19,7 @@ use super::target::TargetCollection;
 use super::writer::OverlayWriter;
 use crate::base::hash_maps::DocKey;
 use crate::catalog::credential::AccessOperation;
+use crate::catalog::sql::sequence_limits::find_counter_maximum;
 use crate::catalog::{Catalog, is_system};
 use crate::document::ids::{INTEGER_ID_DIGITS, format_integer_id, parse_integer_id};
 use crate::document::json::{self, MemberNames, Value};
@@ -186,9 +188,10 @@ impl OverlayWriter<'_> {
         last: u64,
         stride: u64,
     ) -> Result<u64, DecideError> {
+        let sequence_maximum = self.find_sequence_maximum(target);
         let advance = |drawn: Option<i64>| {
             let next = last.max(drawn.unwrap_or(0).cast_unsigned()) + stride;
-            (next <= NUMBER_MAX).then_some(next.cast_signed())
+            (next <= sequence_maximum.unwrap_or(NUMBER_MAX)).then_some(next.cast_signed())
         };
         let next = match self.find_shared_counter(target) {
             Some(key) => {
@@ -212,9 +215,24 @@ impl OverlayWriter<'_> {
             }
         };
         next.map(i64::cast_unsigned).ok_or_else(|| {
+            if let Some(maximum) = sequence_maximum {
+                let code = sqlstate::SEQUENCE_GENERATOR_LIMIT_EXCEEDED;
+                let message = format!(
+                    "the key sequence of {:?} has reached its maximum ({maximum}): change the \
+                     column to bigint, and run ALTER SEQUENCE ... AS bigint",
+                    target.name
+                );
+                return refuse_with_sqlstate(code, message).into();
+            }
             let detail = format!("collection {:?} has run out of integer IDs", target.name);
             refusal("too_large", detail).into()
         })
+    }
+
+    /// The maximum of a counter that SQL sees as a `smallint` or `integer` sequence.
+    fn find_sequence_maximum(&self, target: &TargetCollection) -> Option<u64> {
+        let table = self.overlay.catalog().by_id(target.id)?.sql_table.as_deref()?;
+        find_counter_maximum(table).map(i64::cast_unsigned)
     }
 
     /// Records that the command uses `number`, which is above [`Self::last_number`].
@@ -308,7 +326,8 @@ impl OverlayWriter<'_> {
             );
             return Err(DecideError::from(refusal("invalid_id", detail)).with_document_id(id));
         }
-        if number > NUMBER_MAX { Ok(()) } else { self.raise_last_number(target, number) }
+        let maximum = self.find_sequence_maximum(target).unwrap_or(NUMBER_MAX);
+        if number > maximum { Ok(()) } else { self.raise_last_number(target, number) }
     }
 
     /// The last integer ID that a collection has assigned, or 0.

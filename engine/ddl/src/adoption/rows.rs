@@ -117,9 +117,14 @@ impl AdoptionPlanner<'_> {
             let (name, next) = (quote_string(&quoted), last.saturating_add(step));
             if next > start {
                 starts += &format!("alter sequence {quoted} start with {next};\n");
+                // The value before an unused one can be below the minimum.
+                let arguments = if is_used {
+                    format!("greatest(nextval({name}) - {step}, {last})")
+                } else {
+                    format!("greatest(nextval({name}), {next}), false")
+                };
                 updates.push(format!(
-                    "select setval({name}, greatest(nextval({name}) - {step}, {last})); \
-                     alter sequence {quoted} start with {start}"
+                    "select setval({name}, {arguments}); alter sequence {quoted} start with {start}"
                 ));
             }
         }

@@ -85,8 +85,13 @@ impl DefinitionReader {
         // Stored definitions and project files are SQL that AeroDB has rendered, and can spell a
         // value differently from the original statement. Keep the recorded value for them.
         // Project files can still set flags and remove annotations, which involves no spelling.
+        // Nor do the type and the minimum of a sequence.
+        let has_spelling =
+            !matches!(kind, AnnotationKind::SequenceType | AnnotationKind::SequenceMinimum);
         let keeps_recorded = self.is_loading()
-            || (self.is_reading_files && values.as_ref().is_some_and(|it| !it.is_empty()));
+            || (self.is_reading_files
+                && has_spelling
+                && values.as_ref().is_some_and(|it| !it.is_empty()));
         if keeps_recorded
             || self.model.identities.find_annotation(object, &part, kind) == values.as_deref()
         {

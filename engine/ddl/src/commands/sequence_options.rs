@@ -140,6 +140,21 @@ impl SequenceOptions {
         }
     }
 
+    /// Whether [`ModelSequence`] alone implies the stated minimum, by its bounds or its start.
+    pub(super) fn has_implied_minimum(&self) -> bool {
+        let has_bounds = match self.maximum {
+            // Bounds that end with a type may not be stored.
+            BoundOption::Value(maximum) if is_type_maximum(maximum) || maximum == i64::MAX => {
+                self.new_minimum() == Some(DEFAULT_MINIMUM)
+            }
+            BoundOption::Value(_) => true,
+            BoundOption::Omitted | BoundOption::Reset => false,
+        };
+        let is_low_start = self.start.is_some_and(|start| start < DEFAULT_MINIMUM);
+        self.integer_type.is_none()
+            && (has_bounds || (is_low_start && self.start == self.new_minimum()))
+    }
+
     /// Applies the options to `sequence`. Unless `is_strict`, this tolerates the contradictions
     /// that earlier releases accepted, because stored definitions and project files can have them.
     pub(super) fn apply(
@@ -179,8 +194,8 @@ impl SequenceOptions {
             (None, _) => sequence.start,
         };
 
-        // The importer, `aerodb move`, states the start and the maximum of a sequence, but not its
-        // minimum. Lower the minimum, so that a start below 1 stays valid.
+        // `aerodb move` of version 0.2.0 states the start and the maximum of a sequence, but not
+        // its minimum. Lower the minimum, so that a start below 1 stays valid.
         let states_minimum = matches!(self.minimum, BoundOption::Value(_));
         if !states_minimum && !bounds.cycles && is_type_maximum(bounds.maximum) {
             bounds.minimum = bounds.minimum.min(start);

@@ -1,7 +1,7 @@
 //! Creates, alters and drops sequences, including those of `serial` and identity columns.
 //!
 //! The model holds what `nextval` needs. The type, the cache size and the declared minimum are
-//! kept as annotations, for the system catalog and for later `ALTER SEQUENCE` statements.
+//! kept as annotations, which `model/sequence_types.rs` interprets.
 //!
 //! A statement is *strict* unless it comes from stored definitions or project files, which can
 //! contain what only an earlier release accepted. `aerodb move` imports a PostgreSQL database.
@@ -65,7 +65,7 @@ impl DefinitionReader {
         if self.model.has_relation(&key) {
             return self.fail_unless(is_optional, report_duplicate_relation(&key));
         }
-        // `aerodb move` states MAXVALUE without MINVALUE, even if the sequence starts below 1.
+        // `aerodb move` of version 0.2.0 states MAXVALUE without MINVALUE, whatever the start is.
         let may_omit_minimum = matches!(options.maximum, BoundOption::Value(_));
         if self.is_strict()
             && !may_omit_minimum
@@ -74,7 +74,9 @@ impl DefinitionReader {
             let message = format!("START {} is less than MINVALUE; lower that", sequence.start);
             return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
         }
-        options.integer_type.get_or_insert(SequenceType::BIGINT);
+        if self.is_strict() {
+            options.integer_type.get_or_insert(SequenceType::BIGINT);
+        }
         let key = self.add_sequence(key, sequence)?;
         self.annotate_sequence(&key, &options);
         Ok(())
@@ -120,10 +122,13 @@ impl DefinitionReader {
     }
 
     fn annotate_sequence(&mut self, key: &ObjectKey, options: &SequenceOptions) {
+        // Pushing the files that were pulled must change nothing.
+        let is_restated = !self.is_strict() && options.has_implied_minimum();
+        let minimum = if is_restated { None } else { options.new_minimum() };
         for (kind, value) in [
             (AnnotationKind::SequenceType, options.integer_type.map(|it| it.name.to_owned())),
             (AnnotationKind::SequenceCache, options.cache.map(|it| it.to_string())),
-            (AnnotationKind::SequenceMinimum, options.new_minimum().map(|it| it.to_string())),
+            (AnnotationKind::SequenceMinimum, minimum.map(|it| it.to_string())),
         ] {
             if let Some(value) = value {
                 self.annotate(key, ObjectPart::WHOLE, kind, vec![value]);
@@ -134,7 +139,7 @@ impl DefinitionReader {
     /// Reads back what [`Self::annotate_sequence`] has recorded.
     fn read_sequence_history(&self, key: &ObjectKey) -> SequenceHistory {
         let mut history = SequenceHistory { is_new: false, ..SequenceHistory::NEW };
-        // Stored definitions and project files do not update annotations, which may be outdated.
+        // Stored definitions and project files are read without the stored annotations.
         if !self.is_strict() {
             return history;
         }
@@ -188,11 +193,15 @@ impl DefinitionReader {
         let owner = Some((table.clone(), column.to_owned()));
         let key = self.name_sequence(table, column);
         let key = self.add_sequence(key, ModelSequence { owner, ..DEFAULT_SEQUENCE })?;
-        if self.is_strict() {
-            // Without a value, the annotation says that the sequence has the type of its column.
-            self.annotate(&key, ObjectPart::WHOLE, AnnotationKind::SequenceType, Vec::new());
-        }
+        self.record_column_type(&key);
         Ok(key)
+    }
+
+    /// Records that a new sequence has the type of its column, by an annotation without a value.
+    fn record_column_type(&mut self, key: &ObjectKey) {
+        if self.is_strict() {
+            self.annotate(key, ObjectPart::WHOLE, AnnotationKind::SequenceType, Vec::new());
+        }
     }
 
     /// Records the type of a `serial` column's sequence before the column's type changes. Only the
@@ -205,9 +214,7 @@ impl DefinitionReader {
         let kind = AnnotationKind::SequenceType;
         let mut serials = Vec::new();
         for (key, _) in self.model.sequences.iter().filter(|(_, it)| it.owner == owner) {
-            let object = ObjectName::Relation(key.clone());
-            let stated = self.model.identities.find_annotation(&object, &ObjectPart::WHOLE, kind);
-            if matches!(stated, Some([])) && !self.is_identity_sequence(key) {
+            if self.model.find_typing_column(key).is_some() && !self.is_identity_sequence(key) {
                 serials.push(key.clone());
             }
         }
@@ -228,7 +235,11 @@ impl DefinitionReader {
         let key = self.name_sequence(table, column);
         let copy =
             ModelSequence { owner, grants: None, service_revocations: Vec::new(), ..options };
-        self.add_sequence(key, copy)
+        let key = self.add_sequence(key, copy)?;
+        self.record_column_type(&key);
+        let minimum = self.model.find_sequence_range(original).start().to_string();
+        self.annotate(&key, ObjectPart::WHOLE, AnnotationKind::SequenceMinimum, vec![minimum]);
+        Ok(key)
     }
 
     /// Reads the options that can follow `AS IDENTITY`, and creates the sequence.
@@ -240,17 +251,19 @@ impl DefinitionReader {
     ) -> SqlResult<ObjectKey> {
         let mut key = self.name_sequence(table, column);
         let mut sequence = DEFAULT_SEQUENCE;
+        let mut options = SequenceOptions::default();
         if cursor.eat("(") {
             if cursor.eat("sequence name") {
                 key = (table.0.clone(), cursor.read_key()?.1);
             }
-            let options =
-                self.read_sequence_options(cursor, &mut sequence, SequenceHistory::NEW)?;
-            self.annotate_sequence(&key, &options);
+            options = self.read_sequence_options(cursor, &mut sequence, SequenceHistory::NEW)?;
             cursor.expect(")")?;
         }
         sequence.owner = Some((table.clone(), column.to_owned()));
-        self.add_sequence(key, sequence)
+        let key = self.add_sequence(key, sequence)?;
+        self.record_column_type(&key);
+        self.annotate_sequence(&key, &options);
+        Ok(key)
     }
 
     fn name_sequence(&self, table: &ObjectKey, column: &str) -> ObjectKey {

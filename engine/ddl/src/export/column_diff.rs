@@ -145,7 +145,7 @@ impl ColumnDiff {
             ValueSource::Sequence(key) => format!("set default {}", render_next_value(key)),
             ValueSource::Identity { sequence, is_always } => {
                 let when = if *is_always { "always" } else { "by default" };
-                let steps = model.sequences.get(sequence).map(render_steps).unwrap_or_default();
+                let steps = render_steps(model, sequence);
                 if keeps_identity {
                     format!("set generated {when}")
                 } else {

@@ -264,7 +264,17 @@ impl CatalogPair<'_> {
                 let name = quote_key(key);
                 let start = it.start;
                 let step = it.increment;
-                vec![format!("alter sequence {name} start with {start} increment by {step}")]
+                let mut statement =
+                    format!("alter sequence {name} start with {start} increment by {step}");
+                let type_name = self.new.find_sequence_type(key);
+                if type_name != self.old.find_sequence_type(key) {
+                    statement += &format!(" as {type_name}");
+                }
+                let minimum = *self.new.find_sequence_range(key).start();
+                if minimum != *self.old.find_sequence_range(key).start() {
+                    statement += &format!(" minvalue {minimum}");
+                }
+                vec![statement]
             }),
             ObjectKind::Type if self.old.composite_types.contains_key(key) => None,
             // An enum or a domain is never replaced, because that would drop its columns.

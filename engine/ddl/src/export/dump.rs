@@ -59,6 +59,8 @@ pub struct DumpedSequence {
     pub counter: Option<String>,
     /// The difference between two values.
     pub increment: i64,
+    /// The values that `setval` accepts after a restore.
+    pub range: std::ops::RangeInclusive<i64>,
 }
 
 /// A restrictive policy or a field policy that SQL did not define.
@@ -157,6 +159,7 @@ fn add_data_sources(model: &DefinitionModel, plan: &mut DumpPlan) {
             stored_name: format!("{}.{}", key.0, key.1),
             counter: owner.map(|(table, _)| model.name_collection(table)),
             increment: sequence.increment,
+            range: model.find_sequence_range(key),
         });
     }
     for (collection, has_integer_ids) in &model.native_collections {
@@ -166,6 +169,7 @@ fn add_data_sources(model: &DefinitionModel, plan: &mut DumpPlan) {
             stored_name: String::new(),
             counter: Some(collection.clone()),
             increment: 1,
+            range: 1..=i64::MAX,
         }));
         plan.tables.push(DumpedTable { collection: collection.clone(), name, is_schemaless: true });
     }

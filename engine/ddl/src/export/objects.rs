@@ -199,6 +199,34 @@ fn add_types(model: &DefinitionModel, objects: &mut Vec<SchemaObject>) {
     }
 }
 
+/// Unlike project files, which define it together with its column, a script must state the type of
+/// a sequence.
+fn render_sequence_options(model: &DefinitionModel, key: &ObjectKey) -> String {
+    let Some(sequence) = model.sequences.get(key) else { return String::new() };
+    let type_name = model.find_sequence_type(key);
+    let type_range = model.find_sequence_type_range(key);
+    let (minimum, maximum) = model.find_sequence_range(key).into_inner();
+    if type_name == "bigint" || !type_range.contains(&minimum) || !type_range.contains(&maximum) {
+        return render_steps(model, key);
+    }
+    // The result must not depend on whether the bounds are stored or implied.
+    let mut options = format!(" as {type_name}");
+    for (option, value, default) in [
+        ("start with", sequence.start, minimum),
+        ("increment by", sequence.increment, 1),
+        ("minvalue", minimum, 1),
+        ("maxvalue", maximum, *type_range.end()),
+    ] {
+        if value != default {
+            options += &format!(" {option} {value}");
+        }
+    }
+    if sequence.bounds.is_some_and(|it| it.cycles) {
+        options += " cycle";
+    }
+    options
+}
+
 fn add_sequences(model: &DefinitionModel, objects: &mut Vec<SchemaObject>) {
     let columns = model.tables.values().flat_map(|table| &table.columns);
     let identities = columns.filter(|it| matches!(it.source, ValueSource::Identity { .. }));
@@ -207,7 +235,7 @@ fn add_sequences(model: &DefinitionModel, objects: &mut Vec<SchemaObject>) {
         let name = quote_key(key);
         objects.push(SchemaObject::new(
             (ObjectKind::Sequence, key, ""),
-            format!("create sequence {name}{}", render_steps(sequence)),
+            format!("create sequence {name}{}", render_sequence_options(model, key)),
             format!("drop sequence {name}"),
         ));
         if let Some((table, column)) = &sequence.owner {

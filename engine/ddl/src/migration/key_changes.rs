@@ -100,14 +100,16 @@ impl KeyChange<'_> {
             let sequence = column.source.sequence();
             sequence.is_some_and(|it| is_id_counter(before, it) || is_id_counter(after, it))
         });
-        let updates = restarted.map(|column| {
+        let updates = restarted.filter_map(|column| {
+            let (minimum, maximum) =
+                after.find_sequence_range(column.source.sequence()?).into_inner();
             let names = [&table, &column.name];
             let name = quote_always(&column.name);
             let names = names.map(|it| quote_string(it)).join(", ");
-            format!(
+            Some(format!(
                 "select setval(pg_get_serial_sequence({names}), max({name})) from {table} \
-                 having max({name}) > 0"
-            )
+                 where {name} between {minimum} and {maximum} having max({name}) > 0"
+            ))
         });
         updates.collect()
     }

@@ -135,6 +135,20 @@ fn find_restarted<'m>(
     Err(SqlError::new(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
 }
 
+/// Fails if `value` is known to be outside the bounds of the sequence `key`.
+fn check_restart(model: &DefinitionModel, key: &ObjectKey, value: i64) -> SqlResult<()> {
+    let (minimum, maximum) = model.find_sequence_range(key).into_inner();
+    let is_declared = model.has_declared_range(key);
+    let message = if value < minimum && (is_declared || is_id_counter(model, key)) {
+        format!("RESTART value ({value}) cannot be less than MINVALUE ({minimum})")
+    } else if value > maximum && is_declared {
+        format!("RESTART value ({value}) cannot be greater than MAXVALUE ({maximum})")
+    } else {
+        return Ok(());
+    };
+    Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message))
+}
+
 impl MigrationPlanner<'_, '_> {
     /// Plans `TRUNCATE` or `RESTART`.
     pub(super) fn plan_truncate_or_restart(
@@ -152,7 +166,9 @@ impl MigrationPlanner<'_, '_> {
         }
         let key = find_restarted(model, &restart)?;
         let sequence = model.sequences.get(key).ok_or_else(|| report_missing_relation(key))?;
-        self.push_restart(key, restart.value.unwrap_or(sequence.start), statement.position);
+        let value = restart.value.unwrap_or(sequence.start);
+        check_restart(model, key, value)?;
+        self.push_restart(key, value, statement.position);
         Ok(())
     }
 

@@ -31,6 +31,7 @@ pub(crate) mod plan;
 pub(crate) mod publications;
 pub(crate) mod roles;
 pub(crate) mod sequence_grants;
+mod sequence_types;
 pub(crate) mod service_revocations;
 pub(crate) mod table_parts;
 pub(crate) mod view_grants;

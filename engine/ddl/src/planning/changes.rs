@@ -344,6 +344,7 @@ fn adapt_to_older_nodes(
         reader.collect_routines();
         refuse_level_10_forms(&reader.model)?;
         reader.reset_trigger_states();
+        reader.model.clear_sequence_minimums();
         if reader.model.identities.objects.values().any(|it| it.list_comments().next().is_some()) {
             let message =
                 "comments are not stored below feature level 10; add them after the upgrade";

@@ -216,6 +216,9 @@ fn plan_replacement(
                 reader.model.inherit_key_order(Some(&old.model));
                 reader.model.lenient_helpers.clone_from(&old.model.lenient_helpers);
                 reader.model.inherit_stored(&old.model, origins);
+                if revert_origins.is_none() {
+                    reader.model.record_new_sequence_types(&old.model);
+                }
                 ownership::accept_kept_policies(&old, &mut reader.model);
                 plan_changes(&old, reader, Some(origins))
             })

@@ -22,7 +22,7 @@ use crate::model::table_parts::{ForeignKey, IntegerForm, PolicyStatement, ROW_OP
 use crate::model::view_grants::list_view_grants;
 use crate::model::{
     API_ROLES, ColumnType, DefaultPrivilege, DefinitionModel, ElementType, FORM_CLASSES, IndexKey,
-    ModelCheck, ModelColumn, ModelIndex, ModelSequence, ModelTable, ValueSource,
+    ModelCheck, ModelColumn, ModelIndex, ModelTable, ValueSource,
 };
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::find_signature;
@@ -177,7 +177,10 @@ pub(crate) fn render_table(model: &DefinitionModel, key: &ObjectKey, table: &Mod
         if !is_identity {
             let sequence_name = quote_key(sequence_key);
             let column = quote_name(column);
-            statements.push(format!("create sequence {sequence_name}{}", render_steps(sequence)));
+            statements.push(format!(
+                "create sequence {sequence_name}{}",
+                render_steps(model, sequence_key)
+            ));
             ownerships.push(format!("alter sequence {sequence_name} owned by {name}.{column}"));
         }
     }
@@ -240,16 +243,18 @@ fn group_grants<'g>(
 }
 
 /// The options of a sequence, such as its start, increment and bounds.
-pub(crate) fn render_steps(sequence: &ModelSequence) -> String {
+pub(crate) fn render_steps(model: &DefinitionModel, key: &ObjectKey) -> String {
+    let Some(sequence) = model.sequences.get(key) else { return String::new() };
+    let minimum = *model.find_sequence_range(key).start();
+    // The default start is the minimum.
+    let states_all = sequence.bounds.is_some() || (sequence.start == 1 && minimum != 1);
     let options = [("start with", sequence.start), ("increment by", sequence.increment)];
-    let options = options.into_iter().filter(|(_, value)| *value != 1 || sequence.bounds.is_some());
+    let options = options.into_iter().filter(|(_, value)| *value != 1 || states_all);
     let bounds = sequence.bounds.map(|it| {
         let cycle = if it.cycles { " cycle" } else { "" };
         format!(" minvalue {} maxvalue {}{cycle}", it.minimum, it.maximum)
     });
-    // PostgreSQL rejects a start below the default minimum.
-    let bounds =
-        bounds.or_else(|| (sequence.start < 1).then(|| format!(" minvalue {}", sequence.start)));
+    let bounds = bounds.or_else(|| (minimum != 1).then(|| format!(" minvalue {minimum}")));
     options.map(|(option, value)| format!(" {option} {value}")).chain(bounds).collect()
 }
 
@@ -263,7 +268,7 @@ pub(crate) fn render_column(model: &DefinitionModel, column: &ModelColumn) -> St
             " generated {} as identity (sequence name {}{})",
             if *is_always { "always" } else { "by default" },
             quote_key(sequence),
-            model.sequences.get(sequence).map(render_steps).unwrap_or_default(),
+            render_steps(model, sequence),
         ),
     };
     let not_null = if column.is_not_null { " not null" } else { "" };
@@ -417,7 +422,7 @@ pub(crate) fn render_definitions(model: &DefinitionModel) -> String {
         statements.push(statement);
     }
     for (key, sequence) in model.sequences.iter().filter(|(_, it)| it.owner.is_none()) {
-        statements.push(format!("create sequence {}{}", quote_key(key), render_steps(sequence)));
+        statements.push(format!("create sequence {}{}", quote_key(key), render_steps(model, key)));
         statements.extend(sequence.render_grants(model, key));
     }
     statements.extend(model.file_policies.iter().map(|it| render_policy(it, "storage.objects")));

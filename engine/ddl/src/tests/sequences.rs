@@ -52,3 +52,25 @@ fn the_upgrade_lets_only_roles_with_select_read_a_sequence() {
         assert_eq!(readers.iter().any(|it| it == role), can_read, "{role}");
     }
 }
+
+#[test]
+fn the_minimum_is_stored_from_level_10() {
+    for is_below_level_10 in [false, true] {
+        let mut stored = StoredCatalog { is_below_level_10, ..StoredCatalog::default() };
+        apply(&mut stored, "create sequence s minvalue 0 start 1");
+        let is_stored =
+            stored.definitions.source.contains("start with 1 increment by 1 minvalue 0");
+        assert_eq!(is_stored, !is_below_level_10);
+    }
+}
+
+#[test]
+fn a_widened_serial_of_an_earlier_release_keeps_its_type() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, "create table t (n serial)");
+    let mut stored = stored_records::remove_typed_records(&stored);
+    apply(&mut stored, "alter table t alter n type bigint");
+    let identities = &stored.collections[0].table.as_ref().unwrap().identities;
+    let mut annotations = identities.iter().flat_map(|it| &it.parts).flat_map(|it| &it.annotations);
+    assert!(annotations.any(|it| it.values == ["integer"]));
+}

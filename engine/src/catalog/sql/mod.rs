@@ -12,7 +12,7 @@ pub(crate) mod request_use;
 pub(crate) mod row_layout;
 pub(crate) mod rows;
 pub(crate) mod schema;
-mod sequence_limits;
+pub(crate) mod sequence_limits;
 pub(crate) mod service_views;
 mod stored_trigger;
 mod system;

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use aerodb_proto::{
-    Collection, RunSql, SqlCall, SqlDefinitions, SqlFunctionSource, SqlSequence, SqlViewSource,
+    Collection, RunSql, SqlCall, SqlDefinitions, SqlFunctionSource, SqlSequence, SqlSequenceBounds,
+    SqlViewSource,
 };
 use aerodb_sql::{
     DefinitionName, JsonValue, RowOperation, SqlCatalog, SqlError, SqlFunction, SqlResult,
@@ -18,6 +19,7 @@ use aerodb_sql::{
 };
 
 use super::cache::is_same_input;
+use super::sequence_limits::{list_owned_bounds, list_standalone_bounds};
 use super::service_views::{SERVICE_VIEWS, describe_view};
 use super::stored_trigger::StoredTrigger;
 use super::tables::{MappedTable, TableDraft, TableKind};
@@ -73,8 +75,10 @@ pub struct SqlSchema {
     api_settings: aerodb_proto::SqlApiSettings,
     /// By `schema.name`.
     sequences: BTreeMap<String, SqlSequence>,
-    /// The maximums that column types give sequences, by `schema.name`. Computed at first use.
-    implied_maximums: OnceLock<BTreeMap<String, i64>>,
+    /// The implied bounds of the sequences that no column owns, by `schema.name`.
+    standalone_bounds: BTreeMap<String, SqlSequenceBounds>,
+    /// Those of the other sequences. Computed at first use.
+    owned_bounds: OnceLock<BTreeMap<String, SqlSequenceBounds>>,
     /// Parsed statements by their source, which the next compilation reuses.
     parsed: ParsedStatements,
     broken: Vec<BrokenStatement>,
@@ -167,6 +171,7 @@ impl SqlSchema {
     /// sequences.
     fn add_settings_and_basic_objects(&mut self, definitions: &SqlDefinitions) {
         self.api_settings = definitions.api_settings.clone().unwrap_or_default();
+        self.standalone_bounds = list_standalone_bounds(definitions).collect();
         self.stored = SqlDefinitions {
             enums: definitions.enums.clone(),
             statement_timeouts_ms: definitions.statement_timeouts_ms.clone(),
@@ -634,13 +639,18 @@ impl SqlSchema {
         self.owner_roles.get(name)
     }
 
-    /// The maximum of the sequence or ID counter `schema.name`, if its column's type implies one.
-    pub(crate) fn find_implied_maximum(&self, qualified: &str) -> Option<i64> {
-        let maximums = self.implied_maximums.get_or_init(|| {
+    /// The bounds of the sequence or ID counter `schema.name` that apply unless it stores any.
+    pub(crate) fn find_implied_bounds(&self, qualified: &str) -> Option<SqlSequenceBounds> {
+        let owned = self.owned_bounds.get_or_init(|| {
             let tables = self.table_inputs.values().filter_map(|it| it.sql_table.as_deref());
-            tables.flat_map(super::sequence_limits::list_implied_maximums).collect()
+            tables.flat_map(list_owned_bounds).collect()
         });
-        maximums.get(qualified).copied()
+        owned.get(qualified).or_else(|| self.standalone_bounds.get(qualified)).copied()
+    }
+
+    /// The maximum of those bounds, if it is below that of `bigint`.
+    pub(crate) fn find_implied_maximum(&self, qualified: &str) -> Option<i64> {
+        self.find_implied_bounds(qualified).map(|it| it.maximum).filter(|it| *it < i64::MAX)
     }
 
     /// The sequence `schema.name`.

@@ -4,7 +4,7 @@
 //! As in PostgreSQL, sequences do not roll back: all callers share the allocator in
 //! `locks/sequences.rs`. Below feature level 10, a command writes the documents instead.
 
-use aerodb_proto::{FEATURE_LEVEL_9, FEATURE_LEVEL_10, SqlSequenceBounds};
+use aerodb_proto::{FEATURE_LEVEL_9, FEATURE_LEVEL_10};
 use aerodb_sql::{SequenceRow, SqlError, sqlstate};
 
 use super::host::{HostError, OverlayHost, stage_system_document};
@@ -34,10 +34,7 @@ impl OverlayHost<'_, '_> {
             let collection = find_counter_owner(self.schema, name)?;
             return self.change_counter(collection, name, restart);
         };
-        let bounds = sequence.bounds.or_else(|| {
-            let maximum = self.schema.find_implied_maximum(name)?;
-            Some(SqlSequenceBounds { minimum: i64::MIN, maximum, cycles: false })
-        });
+        let bounds = sequence.bounds.or_else(|| self.schema.find_implied_bounds(name));
         if let Some(((value, _), bounds)) = restart.zip(bounds)
             && !(bounds.minimum..=bounds.maximum).contains(&value)
         {
@@ -111,8 +108,7 @@ impl OverlayHost<'_, '_> {
             TargetCollection::find_any(self.writer.overlay, collection, "nothing was written")?;
         let maximum = self.schema.find_implied_maximum(name).unwrap_or(NUMBER_MAX.cast_signed());
         let Some((value, is_called)) = restart else {
-            let next = self.writer.take_number(&target)?.cast_signed();
-            return if next <= maximum { Ok(next) } else { Err(report_exhausted(name).into()) };
+            return Ok(self.writer.take_number(&target)?.cast_signed());
         };
         if !(1..=maximum).contains(&value) {
             let message = format!("{value} is out of bounds for sequence {name} (1..{maximum})");

@@ -3,7 +3,6 @@
 use aerodb_sql::{ObjectClass, SqlValue};
 
 use crate::model::{AnnotationKind, ObjectPart, ValueSource};
-use crate::rendering::render_type;
 use crate::syntax::names::ObjectKey;
 use crate::system_catalog::declarations::Oid;
 use crate::system_catalog::objects::RelationEntry;
@@ -25,9 +24,7 @@ pub(super) struct SequenceOptions {
     pub(super) is_identity: bool,
 }
 
-/// The options of the sequence `key`, if there is one. The model has those that `nextval` enforces,
-/// and annotations have the others. Without `AS type`, a sequence has the type of the integer
-/// column that owns it, or `bigint`.
+/// The options of the sequence `key`, if there is one.
 pub(super) fn describe_sequence(
     catalog: &CatalogSnapshot,
     key: &ObjectKey,
@@ -37,24 +34,12 @@ pub(super) fn describe_sequence(
         .owner
         .as_ref()
         .and_then(|(table, column)| catalog.model.tables.get(table)?.find_column(column));
-    let integer = owner.map(|column| &column.column_type).filter(|it| it.is_integer());
     let read_clause = |kind| catalog.read_annotation(key, &ObjectPart::WHOLE, kind);
     let read_number = |kind| read_clause(kind).and_then(|number| number.parse::<i64>().ok());
-    let implied = integer.map_or("bigint".to_owned(), render_type);
-    let type_oid =
-        catalog.resolve_type(read_clause(AnnotationKind::SequenceType).unwrap_or(&implied)).oid;
-    let stated_minimum = read_number(AnnotationKind::SequenceMinimum);
+    let type_oid = catalog.resolve_type(catalog.model.find_sequence_type(key)).oid;
     let bits = catalog.describe_type(type_oid).length * 8;
     let type_max = i64::MAX >> (64 - bits);
-    // Without stored bounds, an ascending sequence ranges from 1 up, and a descending one from -1
-    // down. The range always includes the start value.
-    let (minimum, maximum) = match &sequence.bounds {
-        Some(bounds) => (bounds.minimum, bounds.maximum.min(type_max)),
-        None if sequence.increment > 0 => {
-            (sequence.start.min(stated_minimum.unwrap_or(1)), type_max)
-        }
-        None => (-type_max - 1, sequence.start.max(-1)),
-    };
+    let (minimum, maximum) = catalog.model.find_sequence_range(key).into_inner();
     Some(SequenceOptions {
         type_oid,
         bits,
@@ -62,7 +47,7 @@ pub(super) fn describe_sequence(
         start: sequence.start,
         increment: sequence.increment,
         minimum,
-        maximum,
+        maximum: maximum.min(type_max),
         cycles: sequence.bounds.as_ref().is_some_and(|bounds| bounds.cycles),
         is_identity: owner.is_some_and(|it| {
             matches!(it.source, ValueSource::Identity { .. }) && it.source.sequence() == Some(key)

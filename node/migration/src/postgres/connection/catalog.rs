@@ -80,8 +80,9 @@ const DEFINITIONS: [(&str, [&str; 3]); 24] = [
     ),
     (
         "SELECT 'sequence ' || c.relname, format(
-            'CREATE SEQUENCE %I.%I START WITH %s INCREMENT BY %s MAXVALUE %s%s', n.nspname,
-            c.relname, s.seqstart, s.seqincrement, s.seqmax, CASE WHEN s.seqcycle THEN ' CYCLE' END)
+            'CREATE SEQUENCE %I.%I START WITH %s INCREMENT BY %s MINVALUE %s MAXVALUE %s%s',
+            n.nspname, c.relname, s.seqstart, s.seqincrement, s.seqmin, s.seqmax,
+            CASE WHEN s.seqcycle THEN ' CYCLE' END)
          FROM pg_sequence s JOIN pg_class c ON c.oid = s.seqrelid
          JOIN pg_namespace n ON n.oid = c.relnamespace
          WHERE OWN AND NOT EXISTS (SELECT FROM pg_depend o
@@ -113,10 +114,10 @@ const DEFINITIONS: [(&str, [&str; 3]); 24] = [
     (
         "SELECT 'table ' || c.relname, format(
             'ALTER TABLE %I.%I ALTER COLUMN %I ADD GENERATED %s AS IDENTITY \
-                (SEQUENCE NAME %s START WITH %s INCREMENT BY %s)',
+                (SEQUENCE NAME %s START WITH %s INCREMENT BY %s MINVALUE %s)',
             n.nspname, c.relname, a.attname,
             CASE a.attidentity WHEN 'a' THEN 'ALWAYS' ELSE 'BY DEFAULT' END,
-            s.seqrelid::regclass, s.seqstart, s.seqincrement)
+            s.seqrelid::regclass, s.seqstart, s.seqincrement, s.seqmin)
          FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid
          JOIN pg_namespace n ON n.oid = c.relnamespace
          JOIN pg_depend o ON o.refobjid = c.oid AND o.refobjsubid = a.attnum AND o.deptype = 'i'

@@ -169,8 +169,11 @@ fn render_sequence_value(
     };
     let render = |last: i64| {
         // `setval` with `is_called = false` stores the value before the next one.
-        let value = if last > 0 { last } else { last.saturating_add(sequence.increment).max(1) };
-        let call = format!("setval({}, {value}, {})", sequence.expression, last > 0);
+        let is_called = last >= *sequence.range.start();
+        let value = if is_called { last } else { last.saturating_add(sequence.increment) };
+        // Version 0.2.0 accepted values outside the range.
+        let value = value.max(*sequence.range.start()).min(*sequence.range.end());
+        let call = format!("setval({}, {value}, {is_called})", sequence.expression);
         format!("do {}", quote_string(&format!("begin perform {call}; end")))
     };
     Ok(last.map(render))

@@ -282,6 +282,13 @@ fn note_dropped_sequences(
             && let Some(last) = stored["last"].as_i64()
         {
             let quoted = format!("{}.{}", quote_always(schema), quote_always(name));
+            if !run.dropped_sequences.contains_key(&quoted)
+                && let Some(sequence) = view.sql_schema().sequence(&format!("{schema}.{name}"))
+                && last < sequence.start
+            {
+                let next = last.saturating_add(sequence.increment);
+                run.restarted_sequences.insert(quoted.clone(), next);
+            }
             run.dropped_sequences.entry(quoted).or_insert(last);
             (run.progress.has_writes, run.only_drops_columns) = (true, false);
         }

@@ -105,6 +105,9 @@ pub(super) struct RunState {
     /// The last values of the earlier sequences that were dropped, by their quoted names.
     #[serde(default)]
     pub(super) dropped_sequences: BTreeMap<String, i64>,
+    /// The next values of those that had been restarted, whose last value can be out of bounds.
+    #[serde(default)]
+    pub(super) restarted_sequences: BTreeMap<String, i64>,
     /// The grantees of closed functions, by the checksum of their source.
     pub(super) withheld: BTreeMap<String, Vec<String>>,
     /// The `TimeZone` of the connection that has started the migration. Empty means UTC.

@@ -501,6 +501,7 @@ impl MigrationRunner<'_> {
             next.progress.phase = MigrationPhase::Reverting;
             next.withheld.clear();
             next.dropped_sequences.clear();
+            next.restarted_sequences.clear();
             let mut reverted = definitions::plan_revert(view, plan, run, has_writes)?;
             if has_writes {
                 next.withheld = definitions::close_functions(plan, &mut reverted);
@@ -510,7 +511,10 @@ impl MigrationRunner<'_> {
         let has_level_9 = current.view.feature_level() >= proto::FEATURE_LEVEL_9;
         let sequences = current.run.dropped_sequences.iter().filter(|_| has_level_9);
         let restarts =
-            sequences.map(|(name, last)| format!("select setval({}, {last})", quote_string(name)));
+            sequences.map(|(name, last)| match current.run.restarted_sequences.get(name) {
+                Some(next) => format!("select setval({}, {next}, false)", quote_string(name)),
+                None => format!("select setval({}, {last})", quote_string(name)),
+            });
         let (started, revision) =
             self.define(&current, "sql_defined", restarts.collect(), plan_revert).await?;
         started.wait(self.state, revision).await?;

@@ -11,6 +11,7 @@ use aerodb_sql::names::find_quoted_body;
 use super::database_settings::read_setting_name;
 use super::reader::DefinitionReader;
 use crate::model::{AnnotationKind, ObjectName, ObjectPart, PartKind};
+use crate::rendering::settings::TEMPORARY_MARK;
 use crate::syntax::cursor::StatementCursor;
 use crate::syntax::names::ObjectKey;
 
@@ -53,6 +54,8 @@ impl OptionChange {
                     "{name}={}",
                     written.trim_matches(['\'', '"']).to_ascii_lowercase()
                 ));
+            } else if change == OptionChange::Set && name == TEMPORARY_MARK {
+                options.push(name);
             }
             Ok(())
         })?;

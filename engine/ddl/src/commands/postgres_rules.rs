@@ -12,7 +12,7 @@ use crate::model::names::free_name;
 use crate::model::roles::is_internal_role;
 use crate::model::view_grants::{change_grants, list_view_grants};
 use crate::model::{API_ROLES, DefinitionModel, ModelTable, describe_key};
-use crate::rendering::settings::{CLIENT_HISTORY, COLLECTION};
+use crate::rendering::settings::{CLIENT_HISTORY, COLLECTION, TEMPORARY_MARK};
 use crate::syntax::cursor::{StatementCursor, refuse};
 
 const POSTGRES_RULES: &str = "aerodb.postgres_rules";
@@ -146,6 +146,8 @@ pub(super) fn read_storage_parameters(
                 return Err(invalid(format!("invalid collection name \"{collection}\"")));
             }
             parameters.collection = Some(collection);
+        } else if name == TEMPORARY_MARK {
+            // It is recorded as an annotation, for the system catalog.
         } else if name.starts_with("aerodb.") {
             return Err(invalid(format!("unrecognized parameter \"{name}\"")));
         } else {

@@ -25,6 +25,7 @@ use crate::model::{
     AnnotationKind, ModelColumn, ObjectName, ObjectPart, PartKind, ValueSource, is_key,
     report_missing_relation,
 };
+use crate::rendering::settings::TEMPORARY_MARK;
 use crate::rendering::{quote_key, quote_name, quote_string};
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;
@@ -379,6 +380,7 @@ pub(crate) fn expand_table(text: &str, temporary: &mut BTreeSet<String>) -> Opti
     let condition = if is_optional { "if not exists " } else { "" };
     let mut expanded = format!("create table {condition}{name} {definition}");
     if is_temporary {
+        expanded += &format!(" with ({TEMPORARY_MARK})");
         expanded += &format!(
             "; revoke all on table {name} from public, anon, authenticated, {DEFAULT_GRANTEES}"
         );

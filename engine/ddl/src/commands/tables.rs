@@ -104,6 +104,11 @@ impl DefinitionReader {
                 self.require_new_column(&key, &column.name)?;
                 self.edit_table(&key, USE_COLLECTION_API)?.columns.push(column);
             }
+            // `expand_script` appends this clause to every form of a temporary table.
+            if cursor.is_at("with ( aerodb . temporary )") {
+                cursor.expect("with")?;
+                self.apply_storage_parameters(cursor, &key, OptionChange::Set)?;
+            }
             return Ok(());
         }
         if !cursor.eat("(") {

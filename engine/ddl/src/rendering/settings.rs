@@ -8,6 +8,8 @@ use crate::model::DefinitionModel;
 /// The storage parameter that names the collection of a table.
 pub(crate) const COLLECTION: &str = "aerodb.collection";
 pub(crate) const CLIENT_HISTORY: &str = "aerodb.client_history";
+/// Marks the ordinary table that stands for a temporary table of a migration.
+pub(crate) const TEMPORARY_MARK: &str = "aerodb.temporary";
 /// The statement that turns PostgreSQL's rules on.
 pub const POSTGRES_RULES_ON: &str = "alter database postgres set aerodb.postgres_rules = on";
 

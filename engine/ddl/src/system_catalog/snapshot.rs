@@ -41,6 +41,8 @@ pub(crate) struct CatalogSnapshot {
     pub(super) version: CatalogVersion,
     /// In such a copy, the owner of each temporary table and sequence.
     pub(super) temporary_owners: BTreeMap<ObjectKey, String>,
+    /// The ordinary tables that stand for the temporary tables of a running migration.
+    pub(super) migration_tables: OnceLock<BTreeSet<ObjectKey>>,
     pub(super) schemas: OnceLock<BTreeMap<String, Oid>>,
     pub(super) roles: OnceLock<BTreeMap<String, Oid>>,
     pub(super) relations: OnceLock<ObjectDirectory<RelationEntry>>,

@@ -68,7 +68,10 @@ impl FunctionCall<'_> {
             (ObjectClass::Relation, Some(schema)) => {
                 let schema =
                     if schema == TEMPORARY_SCHEMA { LISTED_TEMPORARY_SCHEMA } else { schema };
-                catalog.relations().find(schema, &name).map(|it| it.oid)
+                let relations = catalog.relations();
+                let find_listed =
+                    || relations.list_named(&name).into_iter().find(|it| it.schema() == schema);
+                relations.find(schema, &name).or_else(find_listed).map(|it| it.oid)
             }
             (ObjectClass::Relation, None) => {
                 catalog.search_relation(&name, self.path).map(|it| it.oid)

@@ -25,12 +25,12 @@ fn measure_table(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
     if relation.kind == RelationKind::View {
         return Ok(0_i64.into());
     }
-    if relation.is_temporary() && relation.kind.is_table() {
+    if relation.is_temporary() && !relation.ends_with_migration && relation.kind.is_table() {
         let bytes = (call.measure_table)(relation.oid)?;
         call.printer_steps.set((bytes / MEASURED_BYTES_PER_STEP) as usize);
         return Ok(bytes.cast_signed().into());
     }
-    let table = call.catalog.compiled.table(relation.schema(), relation.name());
+    let table = call.catalog.compiled.table(&relation.key.0, relation.name());
     let bytes = table.map(|table| (call.measure_table)(table.definition.id)).transpose()?;
     Ok(bytes.map(u64::cast_signed).into())
 }

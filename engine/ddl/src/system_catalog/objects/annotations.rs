@@ -4,6 +4,7 @@
 use super::constraints::ConstraintEntry;
 use super::relations::RelationEntry;
 use crate::model::{AnnotationKind, ObjectName, ObjectPart, PartKind};
+use crate::rendering::settings::TEMPORARY_MARK;
 use crate::syntax::names::ObjectKey;
 use crate::syntax::options::parse_switch;
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -67,6 +68,7 @@ impl CatalogSnapshot {
         let recorded =
             self.find_annotation(key, &part, AnnotationKind::Options).unwrap_or_default();
         let mut options: Vec<_> = recorded.iter().map(String::as_str).collect();
+        options.retain(|option| *option != TEMPORARY_MARK);
         let Some(view) = self.model.views.get(&relation.key) else { return options };
 
         // For a view, the definition is authoritative, and the annotation only preserves the user's

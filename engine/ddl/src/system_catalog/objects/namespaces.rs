@@ -88,7 +88,7 @@ impl CatalogSnapshot {
             {
                 schemas.insert(name.to_owned(), derive_oid(&["schema", name]));
             }
-            if self.has_temporary_tables() {
+            if self.has_temporary_tables() || !self.migration_tables().is_empty() {
                 let name = LISTED_TEMPORARY_SCHEMA;
                 schemas.insert(name.to_owned(), derive_oid(&["schema", name]));
             }

@@ -63,6 +63,8 @@ pub(crate) struct RelationEntry {
     pub(crate) parent: Option<Oid>,
     pub(crate) has_row_security: bool,
     pub(crate) is_system: bool,
+    /// Whether it is a temporary table of a migration, or an index or a sequence of one.
+    pub(crate) ends_with_migration: bool,
     /// Its definition, if it is an index.
     pub(crate) index: Option<ModelIndex>,
     pub(crate) index_oids: Vec<Oid>,
@@ -76,8 +78,9 @@ impl RelationEntry {
         Self { oid, key: key.clone(), kind, row_type, ..Self::default() }
     }
 
+    /// The schema under which it is listed.
     pub(crate) fn schema(&self) -> &str {
-        &self.key.0
+        if self.ends_with_migration { LISTED_TEMPORARY_SCHEMA } else { &self.key.0 }
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -112,6 +115,7 @@ impl CatalogSnapshot {
                     indexes.push(RelationEntry {
                         parent: Some(table.oid),
                         index: Some(index),
+                        ends_with_migration: table.ends_with_migration,
                         ..RelationEntry::new(oid, &key, RelationKind::Index)
                     });
                 }
@@ -131,7 +135,12 @@ impl CatalogSnapshot {
     fn list_app_relations(&self) -> Vec<RelationEntry> {
         let model = &self.model;
         let describe = |key: &ObjectKey, kind| {
-            RelationEntry::new(self.find_part_oid(key, PartKind::Whole, ""), key, kind)
+            let owner = model.sequences.get(key).and_then(|it| it.owner.as_ref());
+            let table = owner.map_or(key, |(table, _)| table);
+            RelationEntry {
+                ends_with_migration: self.migration_tables().contains(table),
+                ..RelationEntry::new(self.find_part_oid(key, PartKind::Whole, ""), key, kind)
+            }
         };
         let mut entries = Vec::new();
         for (key, table) in &model.tables {

@@ -1,6 +1,9 @@
 //! Lists the temporary tables of a session. They are added to a private copy of the definitions, so
 //! every system relation and function describes them like other tables.
+//!
+//! Those of a migration are ordinary tables with a mark, and are only listed under another schema.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aerodb_sql::system::{
@@ -12,9 +15,10 @@ use super::indexes::describe_compiled_index;
 use super::namespaces::{OWNER, SearchPath, list_search_schemas};
 use super::relations::RelationEntry;
 use crate::model::{
-    ColumnType, ElementType, ModelCheck, ModelColumn, ModelSequence, ObjectName, ObjectPart,
-    PartKind, TableDeclaration, ValueSource, choose_name,
+    AnnotationKind, ColumnType, ElementType, ModelCheck, ModelColumn, ModelSequence, ObjectName,
+    ObjectPart, PartKind, TableDeclaration, ValueSource, choose_name,
 };
+use crate::rendering::settings::TEMPORARY_MARK;
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::TEMPORARY_SCHEMA;
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -137,6 +141,23 @@ impl CatalogSnapshot {
 
     pub(crate) fn has_temporary_tables(&self) -> bool {
         !self.temporary_owners.is_empty()
+    }
+
+    /// The temporary tables of a running migration.
+    pub(super) fn migration_tables(&self) -> &BTreeSet<ObjectKey> {
+        self.migration_tables.get_or_init(|| {
+            let marked = self.model.tables.keys().filter(|key| {
+                let options =
+                    self.find_annotation(key, &ObjectPart::WHOLE, AnnotationKind::Options);
+                options.unwrap_or_default().iter().any(|option| option == TEMPORARY_MARK)
+            });
+            marked.cloned().collect()
+        })
+    }
+
+    /// The schema under which the table or type `key` is listed.
+    pub(crate) fn find_listed_schema<'k>(&self, key: &'k ObjectKey) -> &'k str {
+        if self.migration_tables().contains(key) { LISTED_TEMPORARY_SCHEMA } else { &key.0 }
     }
 
     /// The role that owns `relation`. Only a temporary one can belong to a role other than `OWNER`.

@@ -62,7 +62,7 @@ fn add_constraint(catalog: &CatalogSnapshot, constraint: &ConstraintEntry, rows:
     add_row!(rows, {
         oid: constraint.oid,
         conname: &constraint.name,
-        connamespace: catalog.find_schema_oid(&constraint.parent.0),
+        connamespace: catalog.find_schema_oid(catalog.find_listed_schema(&constraint.parent)),
         contype: kind_letter,
         condeferrable: constraint.timing() != ConstraintTiming::Immediate,
         condeferred: constraint.timing() == ConstraintTiming::Deferred,
@@ -97,12 +97,17 @@ fn add_constraint(catalog: &CatalogSnapshot, constraint: &ConstraintEntry, rows:
 }
 
 /// Adds a row of `information_schema` that names a constraint and a table.
-fn add_named(constraint: &ConstraintEntry, (schema, table): &ObjectKey, rows: &mut RowSet) {
+fn add_named(
+    catalog: &CatalogSnapshot,
+    constraint: &ConstraintEntry,
+    table: &ObjectKey,
+    rows: &mut RowSet,
+) {
     add_row!(rows, {
-        constraint_schema: &constraint.parent.0,
+        constraint_schema: catalog.find_listed_schema(&constraint.parent),
         constraint_name: &constraint.name,
-        table_schema: schema,
-        table_name: table,
+        table_schema: catalog.find_listed_schema(table),
+        table_name: &table.1,
     });
 }
 
@@ -118,7 +123,7 @@ pub(super) fn add_standard_constraints(
     rows: &mut RowSet,
 ) {
     for constraint in list_standard(catalog, relation) {
-        add_named(&constraint, &relation.key, rows);
+        add_named(catalog, &constraint, &relation.key, rows);
         let (_, kind_name) = constraint.name_kind();
         set_columns!(rows, {
             constraint_type: kind_name,
@@ -162,7 +167,7 @@ pub(super) fn add_key_columns(
                 let (_, index) = catalog.find_referred_index(key)?;
                 index.keys.iter().position(|it| Some(&it.source) == key.referred.get(position))
             });
-            add_named(&constraint, &relation.key, rows);
+            add_named(catalog, &constraint, &relation.key, rows);
             set_columns!(rows, {
                 column_name: column,
                 ordinal_position: position + 1,
@@ -185,7 +190,7 @@ pub(super) fn add_used_columns(
             _ => (&relation.key, catalog.list_constrained(&constraint)),
         };
         for column in columns {
-            add_named(&constraint, table, rows);
+            add_named(catalog, &constraint, table, rows);
             set_columns!(rows, { column_name: column });
         }
     }
@@ -219,7 +224,7 @@ pub(super) fn add_checks(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for constraint in catalog.constraints().values() {
         if matches!(constraint.kind, ConstraintKind::Check(_)) {
             add_row!(rows, {
-                constraint_schema: &constraint.parent.0,
+                constraint_schema: catalog.find_listed_schema(&constraint.parent),
                 constraint_name: &constraint.name,
                 check_clause: TextKind::CheckCondition.of(constraint.oid),
             });

@@ -44,7 +44,7 @@ pub(super) fn add_types(catalog: &CatalogSnapshot, rows: &mut RowSet) {
         add_row!(rows, {
             oid: entry.oid,
             typname: &entry.key.1,
-            typnamespace: catalog.find_schema_oid(&entry.key.0),
+            typnamespace: catalog.find_schema_oid(catalog.find_listed_schema(&entry.key)),
             typlen: base.length,
             typtype: entry.kind,
             typcategory: base.category,

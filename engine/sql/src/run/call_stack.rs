@@ -7,12 +7,15 @@ use std::sync::Arc;
 
 use crate::syntax::definitions::FunctionSyntax;
 use crate::syntax::program::*;
+use crate::syntax::tree::TypeSyntax;
 use crate::{ErrorCause, SqlError, SqlResult, SqlSession, sqlstate};
 
 /// The steps for describing a call, and again for each of its parameters.
 const DESCRIPTION_STEPS: usize = 16;
 /// The bytes of a statement's source that are copied into a description in one step.
 const SOURCE_BYTES_PER_STEP: usize = 8;
+/// The activity of a declaration.
+const INITIALIZATION: &str = "statement block local variable initialization";
 
 /// One running function or `DO` block.
 pub(crate) struct CallFrame {
@@ -58,6 +61,12 @@ impl ActiveStatement {
             activity: sql.map_or_else(|| name_activity(&statement.kind), |sql| sql.activity),
             sql: sql.map(|sql| sql.source.clone()),
         }
+    }
+
+    /// The declaration of the variable at `slot`.
+    pub(super) fn for_declaration(program: &ProgramSyntax, slot: usize) -> Self {
+        let line = program.variables[slot].line.saturating_sub(program.lines_before);
+        Self { line, activity: INITIALIZATION, ..Self::default() }
     }
 }
 
@@ -126,12 +135,23 @@ impl SqlSession<'_> {
         error
     }
 
+    /// Formats the type of a parameter.
+    fn write_input_type(&self, written: &TypeSyntax) -> Option<String> {
+        let resolved = self.catalog.resolve_signature_type(written).ok()?;
+        let declared = self.catalog.resolve_declared(written, None);
+        let (name, is_array) = match (declared.domain.as_deref(), declared.string_type) {
+            (Some((_, name)), _) => (name.as_str(), declared.is_domain_array),
+            (None, Some(string)) => (string.sql_name(), resolved.element().is_some()),
+            (None, None) => return Some(resolved.to_string()),
+        };
+        Some(if is_array { format!("{name}[]") } else { name.to_owned() })
+    }
+
     /// Formats the name and input types of `function`, as in `pay(integer)`.
     fn write_signature(&self, function: &FunctionSyntax) -> String {
         let inputs = function.parameters.iter().filter(|parameter| parameter.is_input);
-        let types =
-            inputs.filter_map(|input| self.catalog.resolve_signature_type(&input.declared).ok());
-        let types: Vec<_> = types.map(|input| input.to_string()).collect();
+        let types: Vec<_> =
+            inputs.filter_map(|input| self.write_input_type(&input.declared)).collect();
         let name = function.name.to_string();
         format!("{}({})", name.strip_prefix("public.").unwrap_or(&name), types.join(","))
     }
@@ -156,7 +176,8 @@ impl SqlSession<'_> {
                 Some(function) => self.write_signature(function),
                 None => "inline_code_block".to_owned(),
             };
-            lines.push(format!("PL/pgSQL function {name} line {line} at {activity}"));
+            let preposition = if *activity == INITIALIZATION { "during" } else { "at" };
+            lines.push(format!("PL/pgSQL function {name} line {line} {preposition} {activity}"));
         }
         Ok(lines.join("\n"))
     }

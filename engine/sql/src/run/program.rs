@@ -406,12 +406,15 @@ impl SqlSession<'_> {
         block: &'p BlockSyntax,
     ) -> SqlResult<ControlFlow<'p>> {
         for slot in block.variables.clone() {
+            // An error leaves the declaration active, until `run_statements` has described it.
+            let enclosing = self.activate(ActiveStatement::for_declaration(run.program, slot));
             match run.program.variables[slot].initial {
                 Some(initial) => self.assign_query(run, &slot.into(), initial)?,
                 None => {
                     self.assign(run, &slot.into(), SqlValue::Null, &run.cache.variable_types[slot])?
                 }
             }
+            self.activate(enclosing);
         }
         let outcome = if block.handlers.is_empty() {
             self.run_statements(run, &block.body)

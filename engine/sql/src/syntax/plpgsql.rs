@@ -253,6 +253,7 @@ impl<'a> ProgramParser<'a> {
     }
 
     fn read_declaration(&mut self, label: Option<&String>) -> SqlResult<()> {
+        let line = self.cursor.position().line;
         let name = self.cursor.read_name()?;
         if self.cursor.eat_any(&["cursor", "scroll cursor", "no scroll cursor"]).is_some() {
             return self.read_cursor_declaration(&name);
@@ -279,6 +280,7 @@ impl<'a> ProgramParser<'a> {
             alias_of: None,
             declared,
             initial,
+            line,
             is_constant,
             is_not_null,
         })?;
@@ -356,8 +358,11 @@ impl<'a> ProgramParser<'a> {
             if !self.cursor.eat("null") {
                 self.record_start();
                 let start = self.cursor.clone();
-                let kind =
-                    with_stack(|| self.read_statement()).map_err(|error| error.at(position))?;
+                let label = self.read_label().map_err(|error| error.at(position))?;
+                // As in PostgreSQL, a statement starts after its label.
+                let position = self.cursor.position();
+                let kind = with_stack(|| self.read_statement(label))
+                    .map_err(|error| error.at(position))?;
                 self.record_end(&kind);
                 let sql = commands::describe_sql(&kind, start);
                 statements.push(ProgramStatement { kind, position, sql });
@@ -373,8 +378,7 @@ impl<'a> ProgramParser<'a> {
         read_variable_path(&mut ahead).is_ok() && ahead.eat_any(&[":=", "=", "["]).is_some()
     }
 
-    fn read_statement(&mut self) -> SqlResult<StatementKind> {
-        let label = self.read_label()?;
+    fn read_statement(&mut self, label: Option<String>) -> SqlResult<StatementKind> {
         if self.cursor.is_at("declare") || self.cursor.is_at("begin") {
             return self.read_block(label);
         }

@@ -120,6 +120,8 @@ pub(crate) struct VariableSyntax {
     /// The declared type. Without one, the variable takes the type of the assigned value.
     pub(crate) declared: Option<TypeSyntax>,
     pub(crate) initial: Option<QueryId>,
+    /// The line of its declaration in the source.
+    pub(crate) line: u64,
     /// The variable that the name stands for, if it was declared with `ALIAS FOR`.
     pub(crate) alias_of: Option<usize>,
     pub(crate) is_constant: bool,

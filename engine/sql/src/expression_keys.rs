@@ -7,7 +7,7 @@ use crate::names::quote_always;
 use crate::syntax::definitions::parse_standalone;
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tokens::tokenize;
-use crate::{SqlResult, TableDefinition};
+use crate::{DOCUMENT_ID_COLUMN, SqlResult, TableDefinition};
 
 /// A constraint that has an expression among its keys, a condition, or no index.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +54,8 @@ impl KeySearch {
             variables.push(variable);
         }
         let query = format!(
-            "(select ctid from {}.{} where {} limit 1)",
+            "(select {} from {}.{} where {} limit 1)",
+            quote_always(DOCUMENT_ID_COLUMN),
             quote_always(&table.schema),
             quote_always(&table.name),
             conditions.join(" and ")

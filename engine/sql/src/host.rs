@@ -104,6 +104,15 @@ pub struct SequenceRow {
     pub is_called: bool,
 }
 
+/// The revision at which a transaction commits.
+#[derive(Clone, Copy, Debug)]
+pub enum WriteRevision {
+    /// No other write can come first.
+    Final(u64),
+    /// It holds only if no other write commits first.
+    Expected(u64),
+}
+
 fn read_only() -> SqlError {
     error!(sqlstate::READ_ONLY_SQL_TRANSACTION, "cannot write in a read-only transaction")
 }
@@ -292,14 +301,19 @@ pub trait SqlHost {
         Ok(())
     }
 
-    /// The revision that last wrote a row which a scan has returned.
-    fn read_revision(
+    /// The version of the row `key` that the statement's scans see, if the host can tell.
+    fn read_scanned_version(
         &mut self,
         _table: &SqlTable,
         _key: &str,
         _meter: &mut SqlMeter,
-    ) -> SqlResult<Option<u64>> {
-        refuse!("xmin in this context", "Keep a version in a column.")
+    ) -> SqlResult<Option<crate::RowVersion>> {
+        Ok(None)
+    }
+
+    /// The revision of the transaction's writes, if it can write. All its calls have one result.
+    fn predict_revision(&mut self) -> Option<WriteRevision> {
+        None
     }
 
     /// Switches to the caller with these JWT claims. `None` restores the original caller.

@@ -62,7 +62,7 @@ pub use connection::{
 };
 pub use error::{ErrorCause, ErrorKind, ErrorReport, SourcePosition, SqlError, SqlResult};
 pub use expression_keys::ExpressionKey;
-pub use host::{AccessCounts, AccessedObject, RetainedSnapshot, RowVisibility};
+pub use host::{AccessCounts, AccessedObject, RetainedSnapshot, RowVisibility, WriteRevision};
 pub use host::{
     CascadeAction, HttpRequest, RowOperation, ScanCondition, ScanOperator, ScanOrder, ScanPage,
     ScanRequest, ScanSearch, SearchKind, SequenceRow, SqlCaller, SqlHost, StoredRow, TableField,

@@ -33,8 +33,10 @@ pub(crate) const COLUMNS_MAX: usize = 1_600;
 pub(crate) const ROW_TYPE_WEIGHT_MAX: usize = 10_000;
 /// Nesting of JSON values, arrays and rows.
 pub(crate) const VALUE_DEPTH_MAX: usize = 100;
-/// Digits of a `numeric` on each side of the decimal point.
+/// Digits of a `numeric` before the decimal point, and after it in an inexact result.
 pub(crate) const NUMERIC_DIGITS_MAX: u32 = 1_000;
+/// Digits of a `numeric` after the decimal point, as in PostgreSQL.
+pub(crate) const NUMERIC_SCALE_MAX: u32 = 16_383;
 /// The length of a regular expression.
 pub(crate) const PATTERN_BYTES_MAX: usize = 2_048;
 /// Nesting of parentheses in a regular expression.
@@ -315,6 +317,11 @@ impl SqlMeter {
                 self.limits.read_rows_max,
             ));
         }
+        self.charge_read(bytes)
+    }
+
+    /// Charges for reading a row of this size, without counting it as another row.
+    pub fn charge_read(&mut self, bytes: usize) -> SqlResult<()> {
         self.spend(4 + bytes / BYTES_PER_STEP)
     }
 

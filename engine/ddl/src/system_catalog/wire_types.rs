@@ -17,6 +17,7 @@ fn find_reported_name(resolved: &SqlType, declared: &DeclaredType) -> Option<Str
         }
         SqlType::Array(element) => Some(format!("_{}", find_reported_name(element, declared)?)),
         SqlType::Text => Some(declared.string_type?.catalog_name().to_owned()),
+        SqlType::Int8 if declared.is_transaction_id => Some("xid".to_owned()),
         _ => None,
     }
 }
@@ -48,6 +49,10 @@ impl CatalogSnapshot {
             return Ok(self.find_compiled_type(entry.element)?.to_array());
         }
         if entry.key.0 == PG_CATALOG {
+            // An `xid` has the formats of an `oid`, which can be compared with `xmin`.
+            if entry.key.1 == "xid" {
+                return Ok(SqlType::OID);
+            }
             // Without quotes, `char` would be another type.
             return self.compiled.parse_type(&format!("{PG_CATALOG}.\"{}\"", entry.key.1));
         }

@@ -252,8 +252,24 @@ impl QueryBinder<'_> {
             CallTarget::Defined(function) => !function.syntax.options.is_stable,
         });
         let (bound, returns_set) = candidate.apply(arguments)?;
+        if name == "pg_column_size"
+            && matches!(bound.kind, ExprKind::BuiltIn(_))
+            && self.is_table_column(&bound.operands[0])
+        {
+            return Ok((
+                self.call_built_in(builtins::STORED_SIZE_FUNCTION, bound.operands)?,
+                false,
+            ));
+        }
         let bound = super::type_names::check_populated_domain(name, bound);
         Ok((self.declare_result(name, bound), returns_set))
+    }
+
+    /// Whether `value` is a column of a table in scope.
+    fn is_table_column(&self, value: &BoundExpr) -> bool {
+        let Some(slot) = value.as_slot() else { return false };
+        let mut relations = self.scopes.iter().flat_map(|scope| &scope.relations);
+        relations.any(|it| it.table.is_some() && (it.base..it.marker).contains(&slot))
     }
 
     /// Applies `to_tsvector` to a string that is ranked or weighted. PostgreSQL rejects such calls,

@@ -56,7 +56,7 @@ pub(super) fn convert(mut expr: BoundExpr, target: &SqlType) -> SqlResult<BoundE
 fn convert_declared(expr: BoundExpr, target: &SqlType) -> SqlResult<BoundExpr> {
     if let (SqlType::Row(from), SqlType::Row(to)) = (&expr.result, target)
         && from == to
-        && to.truncates_fields_of(from)
+        && to.changes_strings_of(from)
     {
         let kind = ExprKind::Cast(expr.result.clone(), target.clone());
         return Ok(BoundExpr::new(kind, vec![expr], target.clone()));

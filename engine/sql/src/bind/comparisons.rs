@@ -220,6 +220,8 @@ impl QueryBinder<'_> {
                 let mut sides = self.encode_compared_names(sides)?;
                 left = sides.remove(0);
                 subquery.output = sides.remove(0);
+            } else if is_comparison {
+                self.resolve_compared_ctids(&mut left, std::slice::from_mut(&mut subquery.output))?;
             }
             let (test, [left_type, common]) =
                 choose_test(&left, &subquery.output, &subquery.output.result)?;
@@ -257,7 +259,10 @@ impl QueryBinder<'_> {
                     )
                 })?,
             )?;
-            let array = convert(array, &common.to_array())?;
+            let mut array = convert(array, &common.to_array())?;
+            if is_comparison && !is_inequality {
+                self.resolve_compared_ctids(&mut left, std::slice::from_mut(&mut array))?;
+            }
             (test, left_type, array)
         };
         if is_comparison

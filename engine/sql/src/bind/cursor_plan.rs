@@ -351,11 +351,11 @@ impl PlanSplitter<'_> {
             kind.is_volatile() || matches!(kind, ExprKind::Subject | ExprKind::Store(_))
         };
         // A conditional part could fail for a row that never reaches it.
-        if reachability == StageReachability::Always
+        let can_run_early = reachability == StageReachability::Always
             && expr.any(&mut needs_statement)
             && !expr.any(&mut &is_fixed)
-            && !self.must_wait(expr)
-        {
+            && !self.must_wait(expr);
+        if can_run_early || super::system_columns::is_row_version(expr) {
             let slot = self.allocate_slot();
             let saved = BoundExpr::slot(slot, expr.result.clone());
             self.plan.saved.insert(slot, std::mem::replace(expr, saved));

@@ -445,6 +445,7 @@ impl QueryBinder<'_> {
             || ValueComparison::from_symbol(symbol).is_some()
         {
             self.check_system_comparison(&operands)?;
+            self.resolve_row_versions(symbol, &mut operands)?;
             operands = self.share_name_type(operands)?;
         }
         if matches!(symbol, "<" | "<=" | ">" | ">=" | "between") {

@@ -110,6 +110,10 @@ impl QueryBinder<'_> {
             let marker = target.relation.marker;
             self.system_columns.retain(|(slot, _)| *slot != marker);
             self.system_columns.push((marker, SystemColumn::WasUpdated));
+            if matches!(&written, PlanNode::Modify(plan) if plan.operation != RowOperation::Delete)
+            {
+                self.system_columns.push((marker, SystemColumn::NewVersion));
+            }
         } else if modify.returning.is_some() {
             written = target.project_written(written);
         }

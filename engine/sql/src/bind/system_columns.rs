@@ -1,14 +1,23 @@
-//! PostgreSQL's system columns, in the idioms that applications use: `ctid` tells duplicate rows
-//! apart, `xmin` changes with each version of a row, and `RETURNING xmax = 0` tells whether an
-//! upsert inserted its row.
+//! PostgreSQL's system columns: `ctid` identifies a version of a row, `xmin` the transaction that
+//! wrote it, and `RETURNING xmax = 0` tells whether an upsert inserted its row.
+//!
+//! A scan provides only the row's key, so `ctid` and `xmin` are calls that look up the version.
+//! Comparisons of `ctid` use the key where they can, which saves a lookup for each scanned row.
 
 use super::QueryBinder;
+use super::casts::convert;
 use crate::builtins::find_overloads;
-use crate::plan::{BoundExpr, ExprKind};
+use crate::builtins::relations::{
+    CTID_FUNCTION, RESOLVE_CTID_FUNCTION, RESOLVE_XMIN_FUNCTION, WRITTEN_XMIN_FUNCTION,
+    XMIN_FUNCTION,
+};
+use crate::plan::{BoundExpr, ExprKind, ValueComparison};
 use crate::syntax::program::TRANSITION_TABLES;
 use crate::syntax::tree::SyntaxExpr;
 use crate::system::RELATION_OID_FUNCTION;
-use crate::{DOCUMENT_ID_COLUMN, IndexKind, SqlResult, SqlType, SqlValue, TableField};
+use crate::{
+    DOCUMENT_ID_COLUMN, DeclaredType, IndexKind, SqlResult, SqlType, SqlValue, TableField,
+};
 
 /// What a table's marker slot holds. That is the extra slot after its columns.
 #[derive(Clone, Copy, PartialEq)]
@@ -17,6 +26,42 @@ pub(super) enum SystemColumn {
     RowKey,
     /// In `RETURNING`, 0 unless the row was deleted, or updated by `ON CONFLICT`.
     WasUpdated,
+    /// Accompanies `WasUpdated` if every returned row is a new version.
+    NewVersion,
+}
+
+/// The position of the row's key in a call for `ctid` or `xmin`, after the schema and the table.
+const KEY_OPERAND: usize = 2;
+
+fn is_call(expression: &BoundExpr, name: &str) -> bool {
+    let ExprKind::BuiltIn(function) = expression.kind else { return false };
+    find_overloads(name).contains(function)
+}
+
+/// Whether `expression` is the `ctid` or `xmin` of a scanned row, which needs the scan's snapshot.
+pub(super) fn is_row_version(expression: &BoundExpr) -> bool {
+    is_call(expression, CTID_FUNCTION) || is_call(expression, XMIN_FUNCTION)
+}
+
+/// The call for `xmin`, if `expression` is that column or a cast of it.
+fn find_xmin(mut expression: &BoundExpr) -> Option<&BoundExpr> {
+    while matches!(expression.kind, ExprKind::Cast(..)) {
+        expression = &expression.operands[0];
+    }
+    is_call(expression, XMIN_FUNCTION).then_some(expression)
+}
+
+/// If `column` is `xmin`, makes the value that it is compared with account for a commit.
+fn resolve_compared_xmin(column: &BoundExpr, value: &mut BoundExpr) -> SqlResult<()> {
+    let (Some(xmin), None) = (find_xmin(column), find_xmin(value)) else { return Ok(()) };
+    if value.result == SqlType::Unknown {
+        *value = convert(value.clone(), &column.result.base())?;
+    }
+    let mut operands = xmin.operands.clone();
+    operands.push(value.clone());
+    let kind = ExprKind::BuiltIn(&find_overloads(RESOLVE_XMIN_FUNCTION)[0]);
+    *value = BoundExpr::new(kind, operands, value.result.clone());
+    Ok(())
 }
 
 /// Whether `expression` contains a call of the built-in function `name`.
@@ -37,18 +82,90 @@ fn is_row_location(expression: &BoundExpr) -> bool {
 
 impl QueryBinder<'_> {
     /// Refuses a comparison that takes `ctid` for a physical location, or `xmin` for a transaction
-    /// ID. They are a document ID and a revision, so the result would be meaningless.
+    /// ID. They are derived from a revision, so the result would be meaningless.
     pub(super) fn check_system_comparison(&self, operands: &[BoundExpr]) -> SqlResult<()> {
         let mut slots = operands.iter().filter_map(BoundExpr::as_slot);
         if operands.iter().any(is_row_location)
-            && slots.any(|slot| self.system_columns.contains(&(slot, SystemColumn::RowKey)))
+            && (operands.iter().any(|it| is_call(it, CTID_FUNCTION))
+                || slots.any(|slot| self.system_columns.contains(&(slot, SystemColumn::RowKey))))
         {
             refuse!("comparing ctid with a physical location", "Use the primary key.");
         }
         let calls = |name: &str| operands.iter().any(|it| calls_built_in(it, name));
-        if calls("pg_catalog.xmin") && (calls("txid_current") || calls("pg_current_xact_id")) {
+        if (calls(XMIN_FUNCTION) || calls(WRITTEN_XMIN_FUNCTION))
+            && (calls("txid_current") || calls("pg_current_xact_id"))
+        {
             refuse!("comparing xmin with a transaction ID", "Store txid_current() in a column.");
         }
+        Ok(())
+    }
+
+    /// Rewrites the operands of a comparison or an `IN` list that tests `ctid` or `xmin`.
+    pub(super) fn resolve_row_versions(
+        &mut self,
+        symbol: &str,
+        operands: &mut [BoundExpr],
+    ) -> SqlResult<()> {
+        match operands {
+            [column, values @ ..] if symbol == "in" => {
+                values.iter_mut().try_for_each(|value| resolve_compared_xmin(column, value))?;
+                self.resolve_compared_ctids(column, values)?;
+            }
+            [left, right] if ValueComparison::from_symbol(symbol).is_some() => {
+                resolve_compared_xmin(left, right)?;
+                resolve_compared_xmin(right, left)?;
+                if self.can_compare_keys(left, right) {
+                    *left = left.operands.remove(KEY_OPERAND);
+                    *right = right.operands.remove(KEY_OPERAND);
+                } else if !matches!(symbol, "<" | "<=" | ">" | ">=") {
+                    self.resolve_compared_ctids(left, std::slice::from_mut(right))?;
+                    self.resolve_compared_ctids(right, std::slice::from_mut(left))?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Whether both are the `ctid` of one table, and are ordered like their keys. Text keys are
+    /// not: the collation weighs the version before the case of the key.
+    fn can_compare_keys(&self, left: &BoundExpr, right: &BoundExpr) -> bool {
+        if !is_call(left, CTID_FUNCTION)
+            || !is_call(right, CTID_FUNCTION)
+            || left.operands[..KEY_OPERAND] != right.operands[..KEY_OPERAND]
+        {
+            return false;
+        }
+        let marker = left.operands[KEY_OPERAND].as_slot();
+        let mut relations = self.scopes.iter().flat_map(|scope| &scope.relations);
+        let relation = relations.find(|it| Some(it.marker) == marker);
+        let Some(table) = relation.and_then(|it| it.table.as_ref()) else { return false };
+        let primary = table.definition.indexes.iter().filter(|it| it.kind == IndexKind::Primary);
+        primary.flat_map(|index| &index.fields).all(|field| {
+            let TableField::Column(at) = *field else { return false };
+            table.field_types[at].base() != SqlType::Text
+        })
+    }
+
+    /// If `column` is `ctid`, replaces it and the `values` that it may equal by row keys.
+    pub(super) fn resolve_compared_ctids(
+        &mut self,
+        column: &mut BoundExpr,
+        values: &mut [BoundExpr],
+    ) -> SqlResult<()> {
+        let has_strings = |value: &BoundExpr| {
+            let element = value.result.element().unwrap_or(&value.result);
+            matches!(element, SqlType::Text | SqlType::Varchar(_) | SqlType::Unknown)
+        };
+        if !is_call(column, CTID_FUNCTION) || !values.iter().all(has_strings) {
+            return Ok(());
+        }
+        for value in values {
+            let mut arguments = column.operands[..KEY_OPERAND].to_vec();
+            arguments.push(convert(value.clone(), &value.result.or_text())?);
+            *value = self.call_built_in(RESOLVE_CTID_FUNCTION, arguments)?;
+        }
+        *column = column.operands.remove(KEY_OPERAND);
         Ok(())
     }
 
@@ -61,9 +178,9 @@ impl QueryBinder<'_> {
         let SyntaxExpr::Name(path, _) = written else { return None };
         let is_marker = self.system_columns.iter().any(|(slot, _)| bound.as_slot() == Some(*slot));
         match path.last()?.as_str() {
-            "ctid" if is_marker => Some("tid"),
+            "ctid" if is_marker || is_call(bound, CTID_FUNCTION) => Some("tid"),
             "xmax" if is_marker => Some("xid"),
-            "xmin" if calls_built_in(bound, "pg_catalog.xmin") => Some("xid"),
+            _ if bound.declared.is_transaction_id => Some("xid"),
             _ => None,
         }
     }
@@ -98,12 +215,18 @@ impl QueryBinder<'_> {
             [rest @ .., name] if name == "xmax" => (SystemColumn::WasUpdated, SqlType::Int4, rest),
             _ => return Ok(None),
         };
+        let is_xmin = path.last().is_some_and(|name| name == "xmin");
+        let is_returned_xmin = |marker: usize| {
+            is_xmin && self.system_columns.contains(&(marker, SystemColumn::NewVersion))
+        };
         let mut relations = self.scopes.iter().rev().flat_map(|scope| &scope.relations);
         let relation = relations.find(|relation| {
             qualifier.last().is_none_or(|name| *name == relation.name)
-                && self.system_columns.contains(&(relation.marker, column))
+                && (self.system_columns.contains(&(relation.marker, column))
+                    || is_returned_xmin(relation.marker))
         });
         let Some(relation) = relation.cloned() else { return Ok(None) };
+        let is_new_version = is_returned_xmin(relation.marker);
         if path.last().is_some_and(|name| name == DOCUMENT_ID_COLUMN) {
             let indexes = relation.table.iter().flat_map(|table| &table.definition.indexes);
             for field in
@@ -118,14 +241,29 @@ impl QueryBinder<'_> {
             self.record_reads(&relation.build_row());
         }
         let marker = self.record_use(BoundExpr::slot(relation.marker, result))?;
-        if path.last().is_none_or(|name| name != "xmin") {
+        if !is_xmin && path.last().is_none_or(|name| name != "ctid") {
             return Ok(Some(marker));
         }
-        let Some(table) = relation.table.filter(|it| !self.is_written(it)) else {
-            refuse!("xmin of a table that a WITH clause modifies", "Use two statements.")
+        let Some(table) = relation.table.filter(|it| !it.is_temporary) else {
+            if is_xmin {
+                refuse!("xmin of a temporary table", "Keep a version in a column.");
+            }
+            // Each version of a temporary row has its own key.
+            return Ok(Some(marker));
         };
         let text = |it: &str| BoundExpr::constant(SqlValue::text(it), SqlType::Text);
         let arguments = vec![text(&table.definition.schema), text(&table.definition.name), marker];
-        self.call_built_in("pg_catalog.xmin", arguments).map(Some)
+        if !is_xmin {
+            return self.call_built_in(CTID_FUNCTION, arguments).map(Some);
+        }
+        let xmin = if is_new_version {
+            self.call_built_in(WRITTEN_XMIN_FUNCTION, Vec::new())?
+        } else if self.is_written(&table) {
+            refuse!("xmin of a table that a WITH clause modifies", "Use two statements.")
+        } else {
+            self.call_built_in(XMIN_FUNCTION, arguments)?
+        };
+        let declared = DeclaredType { is_transaction_id: true, ..DeclaredType::default() };
+        Ok(Some(xmin.declared_as(declared)))
     }
 }

@@ -4,7 +4,6 @@ use std::cmp::Ordering;
 
 use super::{AggregateKind, FunctionBody, FunctionRegistry, WindowKind};
 use crate::SqlValue::{self, *};
-use crate::limits::NUMERIC_DIGITS_MAX;
 use crate::value::cast::{check_integer, narrow_float};
 use crate::value::decimal::{RoundingMode, division_by_zero};
 use crate::{ExactDecimal, SqlResult, SqlType, sqlstate};
@@ -71,16 +70,7 @@ fn round(
     match &arguments[0] {
         Numeric(number) => {
             let scale = arguments.get(1).map_or(0, SqlValue::int);
-            let rounded = number.round(scale, mode)?;
-            // A capped negative scale makes no difference if the result is already zero.
-            let is_capped = scale.unsigned_abs() > u64::from(NUMERIC_DIGITS_MAX);
-            if is_capped && rounded.is_finite() && (scale > 0 || !rounded.is_zero()) {
-                refuse!(
-                    format!("rounding to more than {NUMERIC_DIGITS_MAX} digits"),
-                    "Use a smaller scale."
-                );
-            }
-            Ok(Numeric(rounded))
+            number.round(scale, mode).map(Numeric)
         }
         other => Ok(Float(round_float(other.float()))),
     }

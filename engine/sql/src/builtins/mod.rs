@@ -50,7 +50,7 @@ mod realtime;
 mod regex_calls;
 mod regex_functions;
 mod regression;
-mod relations;
+pub(crate) mod relations;
 mod sequences;
 mod series;
 mod server;
@@ -82,6 +82,7 @@ pub(crate) use sequences::{READ_SEQUENCE, SequenceValues, build_sequence_row_typ
 pub use settings::STORAGE_OPERATION_SETTING;
 pub(crate) use settings::SessionSettings;
 pub use signatures::{BuiltInSignature, list_built_in_signatures};
+pub(crate) use sizes::STORED_SIZE_FUNCTION;
 
 use crate::catalog::SearchPath;
 use crate::plan::ValueComparison;

@@ -1,18 +1,133 @@
-//! The built-in function that implements the system column `xmin`.
+//! The built-in functions behind the system columns `xmin` and `ctid`. SQL cannot call them by
+//! name.
+//!
+//! `xmin` is the revision that wrote the row, in 31 bits. An open transaction does not know its
+//! revision yet, so its rows have a *provisional* `xmin`: the expected revision with the top bit
+//! set.
+//!
+//! `ctid` is `KEY XMIN`, or `KEY XMIN.N` for the running transaction's `N`th write of the row.
+//!
+//! Both can therefore change at the commit. A comparison with a value from before the commit fails
+//! if it cannot tell whether the version is the same.
 
-use super::FunctionRegistry;
-use crate::SqlValue;
+use super::{CallContext, FunctionRegistry};
+use crate::{RowVersion, SqlResult, SqlSession, SqlValue, WriteRevision, sqlstate};
+
+/// `(schema, table, key)`: the `xmin` of a scanned row.
+pub(crate) const XMIN_FUNCTION: &str = "pg_catalog.xmin";
+/// The `xmin` of the rows that the transaction writes.
+pub(crate) const WRITTEN_XMIN_FUNCTION: &str = "pg_catalog.written_xmin";
+/// `(schema, table, key, value)`: the value to compare with the `xmin` of a row.
+pub(crate) const RESOLVE_XMIN_FUNCTION: &str = "pg_catalog.resolve_xmin";
+/// `(schema, table, key)`: the `ctid` of a scanned row.
+pub(crate) const CTID_FUNCTION: &str = "pg_catalog.ctid";
+/// `(schema, table, value)`: the row key for a `ctid`, or for each in an array.
+pub(crate) const RESOLVE_CTID_FUNCTION: &str = "pg_catalog.resolve_ctid";
+
+/// Marks a provisional `xmin`.
+const PROVISIONAL_BIT: u64 = 1 << 31;
+
+/// Looks up the version of the row `key`, in the table that the first two `arguments` name.
+fn read_version(
+    session: &mut SqlSession<'_>,
+    arguments: &[SqlValue],
+    key: &str,
+) -> SqlResult<Option<RowVersion>> {
+    let Some(table) = session.catalog.table(arguments[0].str(), arguments[1].str()) else {
+        return Ok(None);
+    };
+    session.late_reads.record_row(table, key);
+    session.host.read_scanned_version(table, key, &mut session.meter)
+}
+
+fn find_written_xmin(session: &mut SqlSession<'_>) -> Option<u64> {
+    session.host.predict_revision().map(|revision| match revision {
+        WriteRevision::Final(revision) => revision % PROVISIONAL_BIT,
+        WriteRevision::Expected(revision) => PROVISIONAL_BIT + revision % PROVISIONAL_BIT,
+    })
+}
+
+fn read_xmin(session: &mut SqlSession<'_>, arguments: &[SqlValue]) -> SqlResult<Option<u64>> {
+    Ok(match read_version(session, arguments, arguments[2].str())? {
+        Some(RowVersion::Committed { revision, .. }) => Some(revision % PROVISIONAL_BIT),
+        Some(RowVersion::Uncommitted { .. }) => find_written_xmin(session),
+        None => None,
+    })
+}
+
+fn require_xmin(xmin: Option<u64>) -> SqlResult<SqlValue> {
+    let Some(xmin) = xmin else { refuse!("xmin in this context", "Keep a version in a column.") };
+    Ok(SqlValue::Int(xmin as i64))
+}
+
+/// Replaces the provisional `xmin` of an earlier transaction by its final one.
+fn resolve_xmin(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+    let compared = &arguments[3];
+    let number: u64 = context.format(compared)?.parse().unwrap_or(0);
+    let is_provisional = number > PROVISIONAL_BIT && number < u64::from(u32::MAX);
+    if !is_provisional || find_written_xmin(context.session) == Some(number) {
+        return Ok(compared.clone());
+    }
+    let expected = number - PROVISIONAL_BIT;
+    if read_xmin(context.session, arguments)? != Some(expected) {
+        bail!(
+            sqlstate::SERIALIZATION_FAILURE,
+            "xmin {number} was read before its transaction committed, and other writes have \
+             followed: read the row again"
+        );
+    }
+    SqlValue::parse(&expected.to_string(), context.result)
+}
+
+fn read_ctid(session: &mut SqlSession<'_>, arguments: &[SqlValue], key: &str) -> SqlResult<String> {
+    Ok(match read_version(session, arguments, key)? {
+        Some(RowVersion::Committed { revision, .. }) => {
+            format!("{key} {}", revision % PROVISIONAL_BIT)
+        }
+        Some(RowVersion::Uncommitted { write_count }) => {
+            format!("{key} {}.{write_count}", find_written_xmin(session).unwrap_or(0))
+        }
+        None => format!("{key} 0"),
+    })
+}
+
+/// Returns the key of the row whose visible version is `ctid`, or else an empty string.
+fn resolve_ctid(
+    session: &mut SqlSession<'_>,
+    arguments: &[SqlValue],
+    ctid: &SqlValue,
+) -> SqlResult<SqlValue> {
+    if ctid.is_null() {
+        return Ok(SqlValue::Null);
+    }
+    let Some((key, version)) = ctid.str().rsplit_once(' ') else {
+        if ctid.str().starts_with('(') {
+            refuse!("comparing ctid with a physical location", "Use the primary key.");
+        }
+        return Ok(SqlValue::text(""));
+    };
+    if let Some((xmin, _)) = version.split_once('.')
+        && xmin.parse::<u64>().ok() != find_written_xmin(session)
+    {
+        refuse!("a ctid that was read before its row was committed", "Read the row again.");
+    }
+    let is_visible = read_ctid(session, arguments, key)? == ctid.str();
+    Ok(SqlValue::text(if is_visible { key } else { "" }))
+}
 
 pub(super) fn register(r: &mut FunctionRegistry) {
-    // The binder rewrites the column `xmin` into a call with `(schema, table, row key)`, which
-    // returns the row's revision. SQL cannot call this function by name.
-    r.add("pg_catalog.xmin", "text, text, text -> int8", |c, a| {
-        let session = &mut *c.session;
-        let Some(table) = session.catalog.table(a[0].str(), a[1].str()) else {
-            return Ok(SqlValue::Null);
-        };
-        session.late_reads.record_row(table, a[2].str());
-        let revision = session.host.read_revision(table, a[2].str(), &mut session.meter)?;
-        Ok(revision.map_or(SqlValue::Null, |it| SqlValue::Int(it as i64)))
+    r.add(XMIN_FUNCTION, "text, text, text -> int8", |c, a| require_xmin(read_xmin(c.session, a)?));
+    r.add(WRITTEN_XMIN_FUNCTION, "-> int8", |c, _| require_xmin(find_written_xmin(c.session)));
+    r.add(RESOLVE_XMIN_FUNCTION, "text, text, text, T -> T", resolve_xmin);
+    r.add(CTID_FUNCTION, "text, text, text -> text", |c, a| {
+        Ok(SqlValue::text(read_ctid(c.session, a, a[2].str())?))
+    });
+    r.add(RESOLVE_CTID_FUNCTION, "text, text, text -> text", |c, a| {
+        resolve_ctid(c.session, a, &a[2])
+    });
+    r.add(RESOLVE_CTID_FUNCTION, "text, text, text[] -> text[]", |c, a| {
+        let ctids = a[2].clone().flatten();
+        let keys = ctids.items().iter().map(|ctid| resolve_ctid(c.session, a, ctid));
+        Ok(SqlValue::array(keys.collect::<SqlResult<Vec<_>>>()?))
     });
 }

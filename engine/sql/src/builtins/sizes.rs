@@ -1,11 +1,19 @@
 //! `pg_column_size`, which check constraints use to limit the size of a value.
 //!
 //! AeroDB stores values differently, so this module computes the size that the value has in
-//! PostgreSQL's uncompressed binary format, which is what a check sees on insert. Every value
-//! starts with a 4-byte length. For `text` and `bytea`, the plain bytes follow.
+//! PostgreSQL's uncompressed binary format. A computed value starts with a 4-byte length. For
+//! `text` and `bytea`, the plain bytes follow. A table's column has the header that it would have
+//! under `STORAGE EXTERNAL`.
 
-use super::FunctionRegistry;
-use crate::{JsonValue, SqlValue};
+use super::{CallContext, FunctionRegistry};
+use crate::{JsonValue, SqlResult, SqlValue};
+
+/// The function that replaces `pg_column_size` if its argument is a table's column.
+pub(crate) const STORED_SIZE_FUNCTION: &str = "pg_catalog.stored_column_size";
+/// The largest content that is stored with a header of one byte.
+const SHORT_BYTES_MAX: usize = 126;
+/// The largest content that stays in its row. A TOAST table stores larger ones without a header.
+const INLINE_BYTES_MAX: usize = 2_004;
 
 /// The size of a length word, of a container's header, and of each entry of a container.
 const WORD_BYTES: usize = 4;
@@ -57,18 +65,34 @@ pub(super) fn lay_out_jsonb(
     }
 }
 
+/// The size of `value` without its header.
+fn measure_content(context: &mut CallContext<'_, '_>, value: &SqlValue) -> SqlResult<usize> {
+    crate::value::cast::charge_formatting(value, context.meter())?;
+    Ok(match value {
+        SqlValue::Json(all @ (JsonValue::Array(_) | JsonValue::Object(_))) => {
+            lay_out_jsonb(0, all, &mut |_, _| {})
+        }
+        // A scalar is an array of one element.
+        SqlValue::Json(scalar) => lay_out_jsonb(2 * WORD_BYTES, scalar, &mut |_, _| {}),
+        SqlValue::Bytes(bytes) => bytes.len(),
+        text => text.str().len(),
+    })
+}
+
 pub(super) fn register(r: &mut FunctionRegistry) {
-    r.add("pg_column_size", "jsonb -> int4; text -> int4; bytea -> int4", |c, a| {
-        crate::value::cast::charge_formatting(&a[0], c.meter())?;
-        let bytes = match &a[0] {
-            SqlValue::Json(all @ (JsonValue::Array(_) | JsonValue::Object(_))) => {
-                lay_out_jsonb(0, all, &mut |_, _| {})
-            }
-            // A scalar is an array of one element.
-            SqlValue::Json(scalar) => lay_out_jsonb(2 * WORD_BYTES, scalar, &mut |_, _| {}),
-            SqlValue::Bytes(bytes) => bytes.len(),
-            text => text.str().len(),
+    const SIGNATURES: &str = "jsonb -> int4; text -> int4; bytea -> int4";
+    r.add("pg_column_size", SIGNATURES, |c, a| {
+        Ok(SqlValue::Int((WORD_BYTES + measure_content(c, &a[0])?) as i64))
+    });
+    r.add(STORED_SIZE_FUNCTION, SIGNATURES, |c, a| {
+        let bytes = measure_content(c, &a[0])?;
+        let header_bytes = if bytes <= SHORT_BYTES_MAX {
+            1
+        } else if bytes <= INLINE_BYTES_MAX {
+            WORD_BYTES
+        } else {
+            0
         };
-        Ok(SqlValue::Int((WORD_BYTES + bytes) as i64))
+        Ok(SqlValue::Int((header_bytes + bytes) as i64))
     });
 }

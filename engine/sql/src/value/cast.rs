@@ -83,7 +83,7 @@ impl SqlValue {
         if source == target {
             // Equal row types can still differ in their declared types.
             if let (Self::Row(from, values), SqlType::Row(to)) = (&self, target)
-                && to.truncates_fields_of(from)
+                && to.changes_strings_of(from)
             {
                 return Ok(Self::row(to, to.truncate_fields(values.to_vec())));
             }

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use icu_collator::{Collator, CollatorBorrowed};
 use unicode_normalization::char::is_combining_mark;
 
-use crate::{SqlType, SqlValue};
+use crate::{SqlType, SqlValue, TextOrder};
 
 /// The leading bytes of a string that an index from before feature level 10 collates.
 const PREFIX_KEY_BYTES: usize = 128;
@@ -166,6 +166,10 @@ impl SqlValue {
                     || self.lower_bound() != other.lower_bound() =>
             {
                 self.compare_arrays(other, &|a, b| a.collate_with(b, json_order))
+            }
+            // The binder cannot see the names in a `record`, but each value has its row type.
+            (Self::Row(a, _), Self::Row(b, _)) if a.shares_byte_order(b) => {
+                TextOrder::Fields.compare(self, other, json_order)
             }
             (Self::Array(a), Self::Array(b)) | (Self::Row(_, a), Self::Row(_, b)) => {
                 Self::collate_lists(a, b, json_order)

@@ -13,7 +13,7 @@ use num_bigint::BigInt;
 use num_traits::{Signed, ToPrimitive, Zero};
 
 use self::DecimalForm::{Big, NotFinite, Small};
-use crate::limits::NUMERIC_DIGITS_MAX;
+use crate::limits::{NUMERIC_DIGITS_MAX, NUMERIC_SCALE_MAX};
 use crate::{SqlError, SqlResult, sqlstate};
 
 /// The minimum number of significant digits in an inexact result.
@@ -114,7 +114,7 @@ impl ExactDecimal {
     pub(crate) fn new(units: impl Into<BigInt>, scale: i64) -> SqlResult<Self> {
         let mut units: BigInt = units.into();
         // Limit the digits on each side of the decimal point. A bit is about 0.3 digits.
-        if scale.unsigned_abs() > u64::from(NUMERIC_DIGITS_MAX)
+        if scale.unsigned_abs() > u64::from(NUMERIC_SCALE_MAX)
             || units.bits() as i64 * 3 / 10 - scale > i64::from(NUMERIC_DIGITS_MAX)
         {
             return Err(overflow());
@@ -136,7 +136,7 @@ impl ExactDecimal {
     #[inline]
     pub(crate) fn from_wide(units: i128, scale: i64) -> SqlResult<Self> {
         match (i64::try_from(units), u32::try_from(scale)) {
-            (Ok(units), Ok(scale @ 0..=NUMERIC_DIGITS_MAX)) => Ok(Self(Small { units, scale })),
+            (Ok(units), Ok(scale @ 0..=NUMERIC_SCALE_MAX)) => Ok(Self(Small { units, scale })),
             _ => Self::new(units, scale),
         }
     }
@@ -243,7 +243,9 @@ impl ExactDecimal {
             let units = digits.fold(0_i64, |sum, digit| sum * 10 + i64::from(digit - b'0'));
             return Self::from_wide(i128::from(units * sign), scale);
         }
-        if count > 2 * NUMERIC_DIGITS_MAX as usize {
+        if whole.len() > 2 * NUMERIC_DIGITS_MAX as usize
+            || fraction.len() > NUMERIC_SCALE_MAX as usize
+        {
             return Err(overflow());
         }
         let units: BigInt = [whole, fraction].concat().parse().map_err(|_| invalid())?;
@@ -465,7 +467,8 @@ impl ExactDecimal {
     }
 
     pub(crate) fn round(&self, scale: i64, mode: RoundingMode) -> SqlResult<Self> {
-        let scale = scale.clamp(-i64::from(NUMERIC_DIGITS_MAX), NUMERIC_DIGITS_MAX.into());
+        // Every number rounds to zero at the lower bound. PostgreSQL has the same upper bound.
+        let scale = scale.clamp(-2 * i64::from(NUMERIC_DIGITS_MAX), NUMERIC_SCALE_MAX.into());
         let dropped = self.scale() - scale;
         if dropped == 0 || !self.is_finite() {
             return Ok(self.clone());
@@ -480,7 +483,8 @@ impl ExactDecimal {
             return Self::from_wide(i128::from(divide_rounding(*units, factor, mode)), scale);
         }
         let factor = power_of_ten(dropped as u32);
-        Self::new(divide_rounding(self.units().into_owned(), factor, mode), scale)
+        let units = divide_rounding(self.units().into_owned(), factor, mode);
+        if units.is_zero() { Self::from_wide(0, scale.max(0)) } else { Self::new(units, scale) }
     }
 
     /// Rounds to `numeric(precision, scale)`.
@@ -510,7 +514,9 @@ impl ExactDecimal {
         let scale = (SIGNIFICANT_DIGITS_MIN - 2 * self.leading_group().0 - 1).max(self.scale());
         // Compute one extra digit for rounding.
         let root = self.widen(2 * (scale + 1)).sqrt();
-        Self::new(divide_rounding(root, BigInt::from(10), RoundingMode::HalfAwayFromZero), scale)
+        let kept_scale = scale.min(NUMERIC_DIGITS_MAX.into());
+        let factor = power_of_ten((scale + 1 - kept_scale) as u32);
+        Self::new(divide_rounding(root, factor, RoundingMode::HalfAwayFromZero), kept_scale)
     }
 }
 
@@ -562,7 +568,7 @@ mod tests {
     #[test]
     fn size_is_bounded() {
         let parse = |text: &str| ExactDecimal::parse(text).map_err(|error| error.code.to_string());
-        for text in ["1e1001", "1e-1001", "1e2147483647", &"9".repeat(2_001)] {
+        for text in ["1e1001", "1e-16384", "1e2147483647", &"9".repeat(2_001)] {
             assert_eq!(parse(text), Err("22003".to_owned()));
         }
         let large = parse("1e900").unwrap();

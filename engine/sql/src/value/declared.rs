@@ -40,9 +40,10 @@ impl TextOrder {
         matches!(self, Self::Database | Self::Explicit)
     }
 
-    /// Whether `value_type` is a row, or an array of rows, with a field that is ordered by bytes.
+    /// Whether `value_type` is a row, or an array of rows, whose fields can be ordered by bytes.
     pub(crate) fn varies_by_field(value_type: &SqlType) -> bool {
-        let SqlType::Row(row) = value_type.element().unwrap_or(value_type) else { return false };
+        let element = value_type.element().unwrap_or(value_type);
+        let SqlType::Row(row) = element else { return *element == SqlType::Record };
         row.declared.iter().any(|declared| Self::of_field(declared) != Self::Fields)
             || row.fields.iter().any(|(_, field)| Self::varies_by_field(field))
     }
@@ -161,6 +162,8 @@ pub struct DeclaredType {
     pub is_domain_array: bool,
     /// Whether the array type is `int2vector` or `oidvector`.
     pub is_catalog_vector: bool,
+    /// Whether the `bigint` values are of the type `xid`, as those of `xmin` are.
+    pub is_transaction_id: bool,
     /// The collation that a string has from its operands or from a `COLLATE` clause.
     pub collation: TextOrder,
 }
@@ -180,11 +183,19 @@ impl RowType {
         values
     }
 
-    /// Whether it has a `name` or `"char"` field for which `source` has another type.
-    pub(crate) fn truncates_fields_of(&self, source: &Self) -> bool {
+    /// Whether it has a field that is ordered by bytes, and `other` orders all fields alike.
+    pub(crate) fn shares_byte_order(&self, other: &Self) -> bool {
+        let orders = self.declared.iter().map(TextOrder::of_field);
+        orders.clone().any(|order| order != TextOrder::Fields)
+            && orders.eq(other.declared.iter().map(TextOrder::of_field))
+    }
+
+    /// Whether it truncates a field of `source`, or orders one differently.
+    pub(crate) fn changes_strings_of(&self, source: &Self) -> bool {
         let mut pairs = self.declared.iter().zip(&source.declared);
         pairs.any(|(own, other)| {
-            own.truncating_type().is_some() && own.string_type != other.string_type
+            (own.truncating_type().is_some() && own.string_type != other.string_type)
+                || TextOrder::of_field(own) != TextOrder::of_field(other)
         })
     }
 }
@@ -202,8 +213,9 @@ impl DeclaredType {
         }
     }
 
-    /// Makes `string_type` agree with `resolved`.
+    /// Drops the details that do not apply to `resolved`.
     pub(crate) fn fit(mut self, resolved: &SqlType) -> Self {
+        self.is_transaction_id &= *resolved == SqlType::Int8;
         match resolved.element().unwrap_or(resolved) {
             SqlType::Text => {}
             SqlType::Varchar(_) => self.string_type = Some(StringType::Varchar),

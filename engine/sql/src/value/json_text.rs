@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::ITEM_BYTES;
 use super::json::JsonReader;
-use crate::limits::{NUMERIC_DIGITS_MAX, check_value_depth};
+use crate::limits::{NUMERIC_DIGITS_MAX, NUMERIC_SCALE_MAX, check_value_depth};
 use crate::{ConversionCharge, ExactDecimal, JsonValue, SqlResult};
 
 /// A value of the type `json`. Clones are cheap.
@@ -189,7 +189,9 @@ impl<'a> TextScanner<'a> {
         let Some((_, exponent)) = self.reader.read_number()?.split_once(['e', 'E']) else {
             return Ok(());
         };
-        let digits = exponent.parse().map_or(u32::MAX, i32::unsigned_abs).min(NUMERIC_DIGITS_MAX);
+        let digits_max =
+            if exponent.starts_with('-') { NUMERIC_SCALE_MAX } else { NUMERIC_DIGITS_MAX };
+        let digits = exponent.parse().map_or(u32::MAX, i32::unsigned_abs).min(digits_max);
         self.count(ExactDecimal::weigh_digits(digits as usize))
     }
 

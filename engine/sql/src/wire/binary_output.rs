@@ -31,6 +31,9 @@ impl ValueEncoder<'_> {
             SqlValue::Int(number) => match self.value_type {
                 SqlType::Int2 => output.extend((*number as i16).to_be_bytes()),
                 SqlType::Int4 => output.extend((*number as i32).to_be_bytes()),
+                _ if self.declared.is_transaction_id => {
+                    output.extend((*number as u32).to_be_bytes())
+                }
                 _ => output.extend(number.to_be_bytes()),
             },
             SqlValue::Real(number) => output.extend(number.to_be_bytes()),

@@ -212,6 +212,7 @@ impl ValuePacker<'_> {
                     let position = STRING_TYPES.iter().position(|it| *it == declared.string_type);
                     packer.output.push(position.unwrap_or(0) as u8);
                     packer.output.push(u8::from(declared.is_catalog_vector));
+                    packer.output.push(u8::from(declared.is_transaction_id));
                 });
                 self.known.push(written.clone());
             }
@@ -334,6 +335,7 @@ impl<'a> ValueUnpacker<'a> {
         Ok(DeclaredType {
             string_type: *string_type.ok_or_else(report_invalid_format)?,
             is_catalog_vector: self.reader.read_u8()? != 0,
+            is_transaction_id: self.reader.read_u8()? != 0,
             ..DeclaredType::default()
         })
     }

@@ -104,6 +104,7 @@ impl OverlayHost<'_, '_> {
         }
     }
 
+    /// Like [`Self::find_exact_version`], but only as exact as a lock needs it.
     pub(super) fn find_row_version(
         &self,
         table: &SqlTable,
@@ -113,20 +114,38 @@ impl OverlayHost<'_, '_> {
     ) -> Result<Option<RowVersion>, HostError> {
         let overlay = &*self.writer.overlay;
         let name = &self.schema.mapped(table)?.collection;
+        // A command never sees the writes of others, so it need not read the revision.
+        if !overlay.locks.is_transaction()
+            && let Some(collection) = overlay.catalog().get(name)
+            && overlay.count_own_writes(collection.id, key, visibility) == 0
+        {
+            meter.spend(1)?;
+            return Ok(Some(RowVersion::Committed { revision: 0, created_ms: 0 }));
+        }
+        self.find_exact_version(table, key, visibility, meter)
+    }
+
+    /// The version of the row `key`.
+    pub(super) fn find_exact_version(
+        &self,
+        table: &SqlTable,
+        key: &str,
+        visibility: RowVisibility,
+        meter: &mut SqlMeter,
+    ) -> Result<Option<RowVersion>, HostError> {
+        let overlay = &*self.writer.overlay;
+        let name = &self.schema.mapped(table)?.collection;
         let Some(collection) = overlay.catalog().get(name) else { return Ok(None) };
-        meter.spend(1)?;
         let write_count = overlay.count_own_writes(collection.id, key, visibility);
         if write_count > 0 {
+            meter.spend(1)?;
             return Ok(Some(RowVersion::Uncommitted { write_count }));
-        }
-        // A command never sees the writes of others, so it need not read the revision.
-        if !overlay.locks.is_transaction() {
-            return Ok(Some(RowVersion::Committed { revision: 0, created_ms: 0 }));
         }
         let document = match visibility {
             RowVisibility::Snapshot => overlay.before_statement(collection.id, key)?,
             RowVisibility::Latest => overlay.document(collection.id, key)?,
         };
+        meter.charge_read(document.as_ref().map_or(0, |it| it.body.len()))?;
         Ok(document
             .map(|it| RowVersion::Committed { revision: it.revision, created_ms: it.created_ms }))
     }

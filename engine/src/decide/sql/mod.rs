@@ -109,6 +109,8 @@ pub(super) struct OverlaySql {
     clock_micros: i64,
     /// The value of `txid_current()`, once SQL has asked for it. No savepoint resets this.
     transaction_id: Option<i64>,
+    /// The revision from which a detached run derives `xmin`, once SQL has asked for it.
+    expected_revision: Option<u64>,
     /// The HTTP requests that were queued.
     request_count: usize,
     /// The command has encrypted or decrypted a Vault secret. No savepoint resets this.
@@ -131,6 +133,7 @@ impl OverlaySql {
         self.native = native::NativeState::default();
         self.budget.rows = 0;
         self.transaction_id = None;
+        self.expected_revision = None;
         self.has_secrets.set(false);
         self.skips_triggers = command.skips_triggers;
         self.request_settings = match &command.op {

@@ -21,7 +21,7 @@ use super::parse::number;
 const FLOAT_DIGITS_MAX: usize = 17;
 /// Floats from this magnitude on are written with an exponent.
 const EXPONENT_FLOAT_MIN: f64 = 1e16;
-/// The maximum number of fractional digits, as for `numeric`.
+/// The maximum number of fractional digits in a stored number.
 const SCALE_MAX: usize = 1_000;
 /// Appended to a decimal that would otherwise be parsed as a float.
 const DECIMAL_SUFFIX: &str = "e0";

@@ -514,17 +514,19 @@ impl SqlHost for ReadingHost<'_> {
         &self.caller
     }
 
-    fn read_revision(
+    fn read_scanned_version(
         &mut self,
         table: &aerodb_sql::SqlTable,
         key: &str,
         meter: &mut SqlMeter,
-    ) -> SqlResult<Option<u64>> {
+    ) -> SqlResult<Option<aerodb_sql::RowVersion>> {
         let name = &self.schema.mapped(table)?.collection;
         let Some(collection) = self.view.catalog.get(name) else { return Ok(None) };
         let found = self.view.get(collection, key).map_err(|cause| self.fail(cause))?;
-        meter.count_read(found.as_ref().map_or(0, |it| it.body.len()))?;
-        Ok(found.map(|it| it.revision))
+        meter.charge_read(found.as_ref().map_or(0, |it| it.body.len()))?;
+        // Only locks need the creation time.
+        Ok(found
+            .map(|it| aerodb_sql::RowVersion::Committed { revision: it.revision, created_ms: 0 }))
     }
 
     fn read_sequence(&mut self, name: &str) -> SqlResult<aerodb_sql::SequenceRow> {

@@ -9,7 +9,8 @@ use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
     AccessCounts, AccessedObject, CascadeAction, ErrorKind, HttpRequest, LockCall, LockMode,
     LockPolicy, RetainedSnapshot, RowOperation, RowVisibility, ScanPage, ScanRequest, SqlCaller,
-    SqlError, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow, TriggerMode, sqlstate,
+    SqlError, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow, TriggerMode,
+    WriteRevision, sqlstate,
 };
 
 use super::{OverlayHost, RunningStatement, stage_system_document};
@@ -146,16 +147,24 @@ impl SqlHost for OverlayHost<'_, '_> {
         sql::authorize_fields(self.writer.overlay.catalog(), self.schema, principal, uses)
     }
 
-    fn read_revision(
+    fn read_scanned_version(
         &mut self,
         table: &SqlTable,
         key: &str,
         meter: &mut SqlMeter,
-    ) -> SqlResult<Option<u64>> {
-        let name = &self.schema.mapped(table)?.collection;
-        let found = self.attempt(|host| host.find_system_document(name, key))?;
-        meter.count_read(found.as_ref().map_or(0, |it| it.body.len()))?;
-        Ok(found.map(|it| it.revision))
+    ) -> SqlResult<Option<aerodb_sql::RowVersion>> {
+        let visibility = self.statement.cursor_rows.unwrap_or(RowVisibility::Snapshot);
+        self.attempt(|host| host.find_exact_version(table, key, visibility, meter))
+    }
+
+    fn predict_revision(&mut self) -> Option<WriteRevision> {
+        let revision = self.writer.stamp.revision;
+        let overlay = &mut *self.writer.overlay;
+        Some(if overlay.detached.is_some() {
+            WriteRevision::Expected(*overlay.sql.expected_revision.get_or_insert(revision))
+        } else {
+            WriteRevision::Final(revision)
+        })
     }
 
     fn assume_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {

@@ -267,6 +267,12 @@ pub trait SqlHost {
         refuse!("reading the system catalog in this context", "Read it in a query or a function.")
     }
 
+    /// Whether the running code never uses `pg_sequences.last_value`. A host without sequence
+    /// values can then still run `SELECT *` on that view.
+    fn ignores_last_values(&self) -> bool {
+        false
+    }
+
     /// Fails with `reason` if the call must not see a definition that PostgreSQL prints
     /// differently, because a migration could branch on that text.
     fn accept_inexact_definition(&mut self, _reason: &SqlError) -> SqlResult<()> {

@@ -162,6 +162,16 @@ impl SystemContext<'_, '_> {
         self.session.host.count_committed_rows(id)
     }
 
+    /// The last value of the sequence `schema.name`, or null if it is unused or hidden.
+    pub fn read_last_value(&mut self, name: &str) -> SqlResult<SqlValue> {
+        self.session.read_last_sequence_value(name)
+    }
+
+    /// The last value that a `serial` or identity column of a temporary table has drawn.
+    pub fn read_temporary_serial(&self, table: &str, column: &str) -> Option<i64> {
+        self.session.temporary.find_last_serial(table, column)
+    }
+
     /// Charges for building something that the catalog then caches. A call pays once for each
     /// `key`, which the catalog chooses to identify the cached part.
     pub fn charge_build(&mut self, key: (u32, u32), steps: usize) -> SqlResult<()> {

@@ -59,8 +59,6 @@ enum QueryEffect {
     /// It reads one row by a unique key, and calls no functions.
     PointLookup,
     Read,
-    /// It selects from a sequence. Only the leader knows the values of open transactions.
-    ReadSequence,
     /// It is a read in parts that can notify or change settings. Only the leader can suspend it.
     Fetch,
     Lock,
@@ -172,10 +170,6 @@ impl DatabaseSession {
                     QueryEffect::Fetch
                 } else if prepared.is_point_lookup() {
                     QueryEffect::PointLookup
-                } else if self.can_read_on_leader()
-                    && catalog.can_read_sequence(prepared.statement())
-                {
-                    QueryEffect::ReadSequence
                 } else {
                     QueryEffect::Read
                 };

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aerodb_api_core::sql::note_collection_reads;
+use aerodb_api_core::sql::{note_collection_reads, open_leader_sequences};
 use aerodb_api_core::state::choose_read_priority;
 use aerodb_engine::StateView;
 use aerodb_engine::sql::{
@@ -104,13 +104,14 @@ impl DatabaseSession {
         let state = self.state.clone();
         let caller = self.caller.clone();
         let activity = self.activity.clone();
+        let sequences = Some(open_leader_sequences(&self.state));
 
         // The outcome is `None` if the query times out.
         let work = move |is_cancelled: &(dyn Fn() -> bool + Sync)| {
             // Set the scheduling priority that this thread has if the query runs for long.
             choose_read_priority(&view.choose_read_limits(&who));
             let context = SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled };
-            let inspection = SqlInspection { explain, ..SqlInspection::default() };
+            let inspection = SqlInspection { explain, sequences, ..SqlInspection::default() };
             let mut forwarder = ForwardingSink(if has_rows { Some(&mut sink) } else { None });
             let mut read = ConnectionRead {
                 sink: Some(&mut forwarder),

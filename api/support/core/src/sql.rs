@@ -1,5 +1,7 @@
 //! Runs SQL for a caller: on this node if it cannot write, and otherwise on the leader.
 
+mod sequences;
+
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -23,6 +25,7 @@ use crate::state::{ApiState, Freshness, FreshnessMode, choose_read_priority};
 use aerodb_api_http::error::convert::refusal_problem;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::headers::ReadRevision;
+pub use sequences::open_leader_sequences;
 
 /// The schema that `/rest/v1` always exposes, and uses unless a request selects another one.
 pub const EXPOSED_SCHEMA: &str = "public";
@@ -133,6 +136,10 @@ pub async fn run_sql(
         revision: view.revision(),
         age: request.freshness.shows_age().then_some(age),
     };
+    // A stale read must work without a leader.
+    if !matches!(request.freshness.mode, FreshnessMode::Stale { .. }) {
+        request.inspection.sequences = Some(open_leader_sequences(state));
+    }
     let mut sql = Arc::new(std::mem::take(&mut request.sql));
     let budgets = state.front().budgets();
     // Set once the read has been given the locks of connections.
@@ -283,13 +290,15 @@ pub async fn run_as_owner(
     let (now_ms, revision) = (state.now_ms(), view.revision());
     let sql = proto::RunSql { statements: vec![statement], ..Default::default() };
     let read = sql.clone();
+    let sequences = Some(open_leader_sequences(state));
+    let inspection = SqlInspection { sequences, ..SqlInspection::default() };
     let run = move |is_cancelled: &(dyn Fn() -> bool + Sync)| {
         if view.sql_schema().can_write(&read) == Ok(true) {
             return Ok(None);
         }
         let who = Principal::Service;
         let context = SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled };
-        view.run_sql(&read, &context).map(Some)
+        view.inspect_sql(&read, &context, &inspection).map(Some)
     };
     if let Some(outcome) = state.blocking_of(None, run).await?
         && outcome.notifying_statement.is_none()

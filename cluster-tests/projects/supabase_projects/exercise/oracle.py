@@ -142,6 +142,9 @@ class PostgresOracle:
             for value in find_fresh_values(runs, result.collect_values()):
                 if self.recording.fresh_values.setdefault(value, index) != index:
                     self.recording.recurring_values.add(value)
+        elif self._counter_sequences and not is_repeatable:
+            # A request that fails or changes no row can still use up sequence values.
+            result = self.run(request, commit=True)
         changed = {name: rows for name, rows in result.tables.items() if rows != self.rows[name]}
         self.coverage.observe(request, result.outcome, self.rows, result.events)
         self.coverage.observe_triggers(
@@ -203,8 +206,8 @@ class PostgresOracle:
                 result.written_rows += [row for row in rows if id(row) not in unchanged]
             if USERS_TABLE in result.events:
                 result.user_times = self._read_user_times()
-        if commit and not result.outcome.code:
-            self.connection.execute("commit")
+        if commit:
+            self.connection.execute("rollback" if result.outcome.code else "commit")
             self._sequence_reset = build_sequence_reset(self.connection, self._counter_sequences)
         else:
             self._roll_back()

@@ -1,4 +1,4 @@
-"""Keeps the gaps that failed statements leave in PostgreSQL's sequences out of the comparison."""
+"""Keeps the gaps that trial runs leave in PostgreSQL's sequences out of the comparison."""
 
 from .catalog import PLATFORM_SCHEMAS, Connection, ProjectCatalog
 from .translation import quote_literal

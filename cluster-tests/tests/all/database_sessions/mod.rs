@@ -6,6 +6,7 @@ mod failover;
 mod messages;
 mod point_lookups;
 mod scenarios;
+mod sequences;
 mod sleeps;
 
 use std::time::Duration;

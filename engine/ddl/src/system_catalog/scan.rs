@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::{Arc, PoisonError};
 
-use aerodb_sql::system::{SourceAccess, SystemContext};
+use aerodb_sql::system::{LISTED_TEMPORARY_SCHEMA, SourceAccess, SystemContext};
 use aerodb_sql::{
     ScanCondition, ScanOperator, ScanPage, ScanPath, ScanRequest, ScanTest, SqlResult, SqlValue,
     StoredRow, TableField,
@@ -34,6 +34,8 @@ const REDACTED_BYTES_PER_STEP: usize = 2;
 const TIME_ZONES: &str = "pg_timezone_names";
 /// The steps for computing those columns of one row.
 const TIME_ZONE_STEPS: usize = 64;
+/// The column of `pg_sequences` that is not cached.
+const LAST_VALUE: &str = "last_value";
 /// The column of `pg_class` that depends on the stored rows, and is not cached.
 const ROW_COUNT: &str = "reltuples";
 /// The steps for reading it for one relation.
@@ -93,7 +95,7 @@ fn list_key_tests<'r>(request: &'r ScanRequest<'_>) -> Vec<KeyTest<'r>> {
         };
         // Of a time zone, only the name in column 0 is cached and can be looked up.
         let is_cached = (relation.name != TIME_ZONES || *column == 0)
-            && relation.columns[*column].name != ROW_COUNT;
+            && ![ROW_COUNT, LAST_VALUE].contains(&relation.columns[*column].name);
         if is_cached && !relation.columns[*column].is_source && values.iter().all(is_key) {
             tests.push(KeyTest { column: *column, values });
         }
@@ -286,6 +288,24 @@ fn count_rows(
     if is_visible { context.count_committed_rows(table.definition.id) } else { Ok(None) }
 }
 
+/// The last value of the sequence that a row of `pg_sequences` describes.
+fn read_last_value(
+    catalog: &CatalogSnapshot,
+    row: &CatalogRow,
+    context: &mut SystemContext<'_, '_>,
+) -> SqlResult<SqlValue> {
+    let key = (row.values[0].to_string(), row.values[1].to_string());
+    if key.0 == LISTED_TEMPORARY_SCHEMA
+        && let Some(sequence) = catalog.model.sequences.get(&key)
+        && let Some(((_, table), column)) = &sequence.owner
+    {
+        return Ok(context
+            .read_temporary_serial(table, column)
+            .map_or(SqlValue::Null, SqlValue::Int));
+    }
+    context.read_last_value(&format!("{}.{}", key.0, key.1))
+}
+
 /// Copies the columns that the query reads, and redacts SQL source unless the caller has full
 /// access. Unread columns stay null, because `authorize_scan` has not checked them.
 fn copy_row(
@@ -312,6 +332,8 @@ fn copy_row(
             let bytes = SqlValue::count_bytes(std::slice::from_ref(value));
             context.meter().spend(bytes / REDACTED_BYTES_PER_STEP)?;
             redact_value(column.name, value)
+        } else if column.name == LAST_VALUE {
+            read_last_value(catalog, row, context)?
         } else if column.name == ROW_COUNT
             && let Some(count) = count_rows(catalog, row, context)?
         {

@@ -51,6 +51,23 @@ impl SqlSession<'_> {
         Ok(())
     }
 
+    /// The value of `pg_sequences.last_value`. It is null if the sequence is unused, or if the
+    /// caller has neither `SELECT` nor `USAGE` on it.
+    pub(crate) fn read_last_sequence_value(&mut self, name: &str) -> SqlResult<SqlValue> {
+        let usage = (name.to_owned(), "currval".to_owned());
+        let can_use =
+            self.catalog.sequence_grantees.get(&usage).is_some_and(|it| self.is_granted(it))
+                && !is_denied_to_service(self, &usage);
+        let is_visible = can_use || can_select(self, name);
+        if !is_visible || self.host.ignores_last_values() {
+            return Ok(SqlValue::Null);
+        }
+        self.refuse_after_sleep("reading a sequence")?;
+        self.meter.count_read(name.len())?;
+        let row = self.host.read_sequence(name)?;
+        Ok(if row.is_called { Int(row.last_value) } else { SqlValue::Null })
+    }
+
     /// Makes `id` the current value of the sequence of the table's serial key, if it has one.
     pub(crate) fn record_generated_id(&mut self, table: &SqlTable, id: i64) {
         let definition = &table.definition;

@@ -94,16 +94,6 @@ impl SqlCatalog {
         }
     }
 
-    /// Whether `statement` can select from a sequence, judging by the names of its relations.
-    pub fn can_read_sequence(&self, statement: &SqlStatement) -> bool {
-        let (TopLevelSyntax::Query(program) | TopLevelSyntax::Do(program)) = &statement.0 else {
-            return false;
-        };
-        let is_sequence =
-            |relation: &QualifiedName| self.sequences.iter().any(|key| key.1 == relation.name);
-        self.reaches(vec![&program.summary], |summary| summary.relations.iter().any(is_sequence))
-    }
-
     /// Whether `statement` inspects connections, and cannot read a table.
     pub fn only_inspects_connections(&self, statement: &SqlStatement) -> bool {
         let TopLevelSyntax::Query(program) = &statement.0 else { return false };

@@ -56,6 +56,14 @@ impl SerialCounters {
 }
 
 impl TemporaryTables {
+    /// The last value of a column's counter, unless it is unused.
+    pub(crate) fn find_last_serial(&self, table: &str, column: &str) -> Option<i64> {
+        let rows = self.tables.iter().find(|it| it.table.definition.name == table)?;
+        let position = rows.table.definition.columns.iter().position(|it| it.name == column)?;
+        let serial = rows.properties.serials.get(&position)?;
+        self.counters.values.get(&serial.counter_id).copied().filter(|last| *last > 0)
+    }
+
     /// Returns the counters, except those that this statement has both created and discarded.
     pub(crate) fn save_counters(&self) -> BTreeMap<i64, i64> {
         let serials = self.tables.iter().flat_map(|rows| rows.properties.serials.values());

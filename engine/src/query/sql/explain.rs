@@ -33,6 +33,8 @@ pub struct SqlInspection {
     pub explain: Option<ExplainMode>,
     /// The advisory locks that the statements cannot get.
     pub held_locks: super::HeldAdvisoryLocks,
+    /// Without it, the statements see the sequence values that their snapshot stores.
+    pub sequences: Option<std::sync::Arc<dyn super::SequenceSource>>,
 }
 
 impl SqlInspection {

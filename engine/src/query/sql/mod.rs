@@ -50,6 +50,7 @@ pub(crate) use scan::{
     ScanError, ScanSource, count_applied_rows, decode_row, describe_access, estimate_rows,
     sample_rows, scan_page,
 };
+pub use sequences::SequenceSource;
 pub(crate) use service_privileges::{authorize_service_uses, check_service_scan};
 pub use service_privileges::{
     check_service_id_sequence, check_service_revocation, has_service_columns,

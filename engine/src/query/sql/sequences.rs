@@ -12,6 +12,15 @@ pub(crate) const COUNTER_COLLECTION: &str = "_sequences";
 const LAST: &str = "last";
 const RESTARTED_AT: &str = "restarted_at";
 
+/// Gives a read the current state of sequences. A snapshot lacks the uncommitted values.
+pub trait SequenceSource: std::fmt::Debug + Send + Sync {
+    /// Reads a sequence, and may block. Returns `None` if it no longer exists.
+    ///
+    /// # Errors
+    /// If the leader is unavailable.
+    fn read_sequence(&self, schema: &str, name: &str) -> SqlResult<Option<SequenceRow>>;
+}
+
 /// The fields of a sequence's document.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct StoredSequence {

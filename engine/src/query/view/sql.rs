@@ -26,7 +26,7 @@ use crate::catalog::sql::errors::unsupported;
 use crate::catalog::sql::{MappedTable, SQL_COLLECTION, SqlSchema};
 use crate::query::index_usage::IndexUsage;
 use crate::query::predicates::{PolicyMessages, PolicySession, read_zone};
-use crate::query::sql::sequences::{SequenceLayout, StoredSequence};
+use crate::query::sql::sequences::{SequenceLayout, SequenceSource, StoredSequence};
 use crate::query::sql::{self, NoticeLog, READ_RESULT_BYTES_MAX, ScanError, ScanSource, SqlRandom};
 use crate::query::sql::{AdvisoryLockUse, HeldAdvisoryLocks};
 use crate::query::sql::{ScanReport, SqlInspection, SqlOrigin, SqlTrace};
@@ -221,6 +221,7 @@ impl StateView {
             notifications: sql::PendingNotifications::default(),
             needs_transaction_id: false,
             held_locks: &inspection.held_locks,
+            sequences: inspection.sequences.as_deref(),
             lock_use: AdvisoryLockUse::Unused,
             locked_collections: BTreeSet::new(),
             failure: None,
@@ -367,6 +368,7 @@ struct ReadingHost<'a> {
     /// The scans so far, for `EXPLAIN`.
     report: Option<ScanReport>,
     held_locks: &'a HeldAdvisoryLocks,
+    sequences: Option<&'a dyn SequenceSource>,
     lock_use: AdvisoryLockUse,
     locked_collections: BTreeSet<u32>,
 }
@@ -532,6 +534,13 @@ impl SqlHost for ReadingHost<'_> {
     fn read_sequence(&mut self, name: &str) -> SqlResult<aerodb_sql::SequenceRow> {
         let view = self.view;
         let layout = SequenceLayout::find(&view.catalog, self.schema, name)?;
+        if let Some(source) = self.sequences
+            && view.feature_level() >= aerodb_proto::FEATURE_LEVEL_10
+            && let Some((schema, sequence)) = name.split_once('.')
+            && let Some(row) = source.read_sequence(schema, sequence)?
+        {
+            return Ok(row);
+        }
         let stored = view.read_stored_sequence(layout.collection, &layout.document_id);
         Ok(layout.build_row(stored.map_err(|cause| self.fail(cause))?))
     }

@@ -547,6 +547,15 @@ impl SqlHost for BlockHost<'_> {
         Ok(snapshot)
     }
 
+    fn ignores_last_values(&self) -> bool {
+        let names_column = |source: &str| source.to_ascii_lowercase().contains("last_value");
+        let mut parts = self.blocks.iter().flat_map(|block| block.parts.iter().flatten());
+        let mut functions = self.reader.model.functions.iter();
+        !(self.blocks.iter().any(|block| names_column(&block.body))
+            || parts.any(|part| names_column(part))
+            || functions.any(|it| it.source.contains("pg_sequences") && names_column(&it.source)))
+    }
+
     fn accept_inexact_definition(&mut self, reason: &SqlError) -> SqlResult<()> {
         self.inexact_definition = Some(reason.clone());
         Ok(())

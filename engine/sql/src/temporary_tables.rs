@@ -50,6 +50,8 @@ pub(crate) struct TableProperties {
 }
 
 struct RowVersion {
+    /// Its key and `ctid`. Unlike its position, this stays the same between statements.
+    number: usize,
     values: Vec<SqlValue>,
     /// The logical times at which it is visible. The end is `STILL_CURRENT` while the version is
     /// current, and 0 once its insert has been rolled back.
@@ -58,8 +60,10 @@ struct RowVersion {
 
 struct TableRows {
     table: Arc<SqlTable>,
-    /// The position of a version is its key.
+    /// In the order of their numbers.
     versions: Vec<RowVersion>,
+    /// The number of the next version.
+    next_number: usize,
     /// For each index, the indexed values and the position of every version.
     indexes: Vec<BTreeSet<(Vec<SqlValue>, usize)>>,
     properties: TableProperties,
@@ -108,6 +112,7 @@ impl TableRows {
             indexes: vec![BTreeSet::new(); table.definition.indexes.len()],
             table,
             versions: Vec::new(),
+            next_number: 0,
             properties,
             unloaded: None,
             lost_versions: 0,
@@ -141,7 +146,7 @@ impl TableRows {
         if version < self.lost_versions {
             values.resize(self.table.width(), SqlValue::Null);
         }
-        Some(StoredRow { key: format!("{version:010}").into(), values })
+        Some(StoredRow { key: format!("{:010}", row.number).into(), values })
     }
 
     /// Finds a row that is visible at `time` and has the same key in `index` as `values`.
@@ -189,7 +194,12 @@ impl TableRows {
         for (index, key) in self.indexes.iter_mut().zip(keys) {
             index.insert((key, self.versions.len()));
         }
-        self.versions.push(RowVersion { values, lifetime: time..STILL_CURRENT });
+        self.versions.push(RowVersion {
+            number: self.next_number,
+            values,
+            lifetime: time..STILL_CURRENT,
+        });
+        self.next_number += 1;
         Ok(())
     }
 
@@ -346,7 +356,8 @@ impl TemporaryTables {
         let rows = &mut self.tables[table];
         meter.hold_for_session(2 * size_of::<TableChange>())?;
         if let Some(old) = old {
-            let version: usize = old.key.parse().unwrap_or(usize::MAX);
+            let number: usize = old.key.parse().unwrap_or(usize::MAX);
+            let version = rows.versions.partition_point(|row| row.number < number);
             let Some(row) =
                 rows.versions.get_mut(version).filter(|it| it.lifetime.end == STILL_CURRENT)
             else {

@@ -69,7 +69,8 @@ pub struct SavedTable {
     pub on_commit: CommitAction,
     /// Its packed owner, columns, constraints and counter IDs.
     pub definition: Arc<[u8]>,
-    /// Its packed rows.
+    /// Its packed rows, and then one with the number of the next version. After a gap in the
+    /// numbers, a row has its own number as an extra value.
     pub rows: Arc<[u8]>,
     /// The number of its rows, if they were too large to keep.
     pub lost_rows: usize,
@@ -185,7 +186,8 @@ impl TableRows {
     /// Adds the rows of `saved`, which are visible in every snapshot.
     fn load(&mut self, saved: &SavedTable, meter: &mut SqlMeter) -> SqlResult<()> {
         let (former, _) = unpack_definition(saved)?;
-        let rows = unpack_rows(&saved.rows)?;
+        let mut rows = unpack_rows(&saved.rows)?;
+        let trailer = rows.pop().unwrap_or_default();
         let convert_row = |row: &Vec<SqlValue>| -> Option<Vec<SqlValue>> {
             let fields = row.iter().zip(&former.columns).zip(&self.table.field_types);
             fields.map(|((value, from), to)| convert_value(value, &from.column_type, to)).collect()
@@ -195,11 +197,25 @@ impl TableRows {
         let lost_rows = if converted.is_some() { saved.lost_rows } else { rows.len() };
         meter.spend(lost_rows / VERSIONS_PER_STEP)?;
         meter.hold_for_session(lost_rows * size_of::<RowVersion>())?;
-        let build_lost = || RowVersion { values: Vec::new(), lifetime: 0..STILL_CURRENT };
-        self.versions.resize_with(lost_rows, build_lost);
+        let build_lost =
+            |number| RowVersion { number, values: Vec::new(), lifetime: 0..STILL_CURRENT };
+        self.versions.extend((0..lost_rows).map(build_lost));
+        self.next_number = lost_rows;
         self.lost_versions = lost_rows;
         self.lost_rows = lost_rows;
-        converted.into_iter().flatten().try_for_each(|values| self.append(values, 0, meter))
+        for (values, packed) in converted.into_iter().flatten().zip(&rows) {
+            self.skip_to_number(packed.get(former.columns.len()));
+            self.append(values, 0, meter)?;
+        }
+        self.skip_to_number(trailer.first());
+        Ok(())
+    }
+
+    /// Gives the next version a saved number, if there is one.
+    fn skip_to_number(&mut self, saved: Option<&SqlValue>) {
+        if let Some(SqlValue::Int(number)) = saved {
+            self.next_number = *number as usize;
+        }
     }
 
     /// Packs the current rows, unless some are lost or they exceed `bytes_max`.
@@ -208,7 +224,17 @@ impl TableRows {
         if self.lost_rows > 0 || bytes > UNPACKED_BYTES_MAX {
             return None;
         }
-        let rows: Vec<_> = self.list_current().map(|row| row.values.clone()).collect();
+        let mut rows = Vec::new();
+        let mut implied_number = 0;
+        for row in self.list_current() {
+            let mut values = row.values.clone();
+            if row.number != implied_number {
+                values.push(SqlValue::Int(row.number as i64));
+            }
+            implied_number = row.number + 1;
+            rows.push(values);
+        }
+        rows.push(vec![SqlValue::Int(self.next_number as i64)]);
         let mut packed = Vec::new();
         pack_rows(&rows, &mut packed);
         (packed.len() <= bytes_max).then(|| packed.into())

@@ -92,8 +92,9 @@ impl TemporaryTables {
             bytes += SqlValue::count_bytes(&row.values);
         }
         if let Some(saved) = &rows.unloaded {
-            for row in unpack_rows(&saved.rows)? {
-                bytes += SqlValue::count_bytes(&row);
+            // The last row and any extra values are version numbers.
+            for row in unpack_rows(&saved.rows)?.iter().rev().skip(1) {
+                bytes += SqlValue::count_bytes(&row[..rows.table.width()]);
             }
         }
         Ok(Some(bytes as u64))

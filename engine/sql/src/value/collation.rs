@@ -14,6 +14,8 @@ use crate::{SqlType, SqlValue, TextOrder};
 const PREFIX_KEY_BYTES: usize = 128;
 /// The size of the blocks that [`cut_excessive_marks`] tests. Stored sort keys depend on it.
 const MARK_BLOCK_BYTES: usize = 256;
+/// A string of this size, which is that of an index entry, is always collated in full.
+const UNCUT_BYTES_MAX: usize = 1_024;
 /// The bytes of each string in which [`estimate_collated_bytes`] first looks for different letters.
 const FIRST_WINDOW_BYTES: usize = 128;
 /// The factor by which that window grows.
@@ -59,9 +61,10 @@ fn has_only_marks(block: &str) -> bool {
 
 /// Returns `text` up to the end of its first block of marks or ignorable characters. No language
 /// has such a run. ICU would read all of it in each comparison, and marks in quadratic time.
+/// The first tested block ends at [`UNCUT_BYTES_MAX`].
 fn cut_excessive_marks(text: &str) -> &str {
-    let mut start = 0;
-    while start + MARK_BLOCK_BYTES < text.len() {
+    let mut start = text.floor_char_boundary(UNCUT_BYTES_MAX - MARK_BLOCK_BYTES);
+    while text.len() > UNCUT_BYTES_MAX && start + MARK_BLOCK_BYTES < text.len() {
         let end = text.floor_char_boundary(start + MARK_BLOCK_BYTES);
         if has_only_marks(&text[start..end]) {
             return &text[..end];
@@ -246,12 +249,21 @@ mod tests {
     }
 
     #[test]
+    fn an_indexable_string_is_collated_beyond_a_run_of_marks() {
+        for run in ["\u{1}".repeat(1_000), "\u{301}".repeat(500)] {
+            let [first, second] = ["a", "B"].map(|end| format!("{run}{end}"));
+            assert!(collate_text(&first, &second).is_lt());
+            assert!(build_sort_key(&first) < build_sort_key(&second));
+        }
+    }
+
+    #[test]
     fn only_an_excessive_run_of_marks_is_cut() {
         let accented = "e\u{301}".repeat(1_000);
         assert_eq!(cut_excessive_marks(&accented), accented);
         let run = format!("e{}", "\u{301}".repeat(1_000));
-        assert!(cut_excessive_marks(&run).len() <= 2 * MARK_BLOCK_BYTES);
-        assert_eq!(cut_excessive_marks(&"\u{1}".repeat(1_000)).len(), MARK_BLOCK_BYTES);
+        assert!(cut_excessive_marks(&run).len() <= UNCUT_BYTES_MAX);
+        assert_eq!(cut_excessive_marks(&"\u{1}".repeat(2_000)).len(), UNCUT_BYTES_MAX);
     }
 
     #[test]

@@ -10,6 +10,8 @@ use crate::{JsonValue, SqlResult, SqlType, sqlstate};
 
 /// The keys of a `json` object that are compared in one step.
 const KEYS_PER_STEP: usize = 8;
+/// The setting in which the HTTP APIs pass the rows of a request to the SQL that they generate.
+const WRITTEN_ROWS_SETTING: &str = "request.written_rows";
 
 /// The member that a string selects, or the element that an integer selects.
 fn find_child(
@@ -125,7 +127,7 @@ fn populate_rows(
     // A `timestamptz` string without an offset is in the session's zone. Parsing assumes UTC, so
     // such strings are resolved first.
     let reads_local_times = !zone.is_utc() && target.has_time_zone();
-    let rows: Vec<SqlValue> = context.meter().convert(0, |charge| {
+    context.meter().convert(0, |charge| {
         let rows = objects.iter().map(|object| {
             if reads_local_times {
                 let resolved = Json(zone.resolve_json(&object.to_json()?, target)?);
@@ -135,9 +137,41 @@ fn populate_rows(
             }
         });
         rows.collect()
-    })?;
-    rows.iter().try_for_each(|row| context.session.check_field_domains(row))?;
-    Ok(rows)
+    })
+}
+
+/// Checks the domains of all fields in `value`, which was populated from `json`. As in PostgreSQL,
+/// only the fields that were copied from the row `base` are exempt.
+pub(super) fn check_populated_fields(
+    context: &mut CallContext<'_, '_>,
+    value: &SqlValue,
+    base: &SqlValue,
+    json: &SqlValue,
+) -> SqlResult<()> {
+    if context.session.catalog.domains.is_empty() {
+        return Ok(());
+    }
+    if matches!(value, SqlValue::Array(_)) {
+        let mut items = value.items().iter();
+        return items.try_for_each(|item| check_populated_fields(context, item, &Null, &Null));
+    }
+    let SqlValue::Row(row_type, _) = value else { return Ok(()) };
+    for (at, (declared, field)) in row_type.declared.iter().zip(value.items()).enumerate() {
+        if matches!(base, SqlValue::Row(..)) {
+            let member =
+                find_child(context, json, &SqlValue::text(row_type.fields[at].0.as_str()))?;
+            if member.is_null() {
+                continue;
+            }
+            check_populated_fields(context, field, base.items().get(at).unwrap_or(&Null), &member)?;
+        } else {
+            check_populated_fields(context, field, &Null, &Null)?;
+        }
+        if let Some(domain) = &declared.domain {
+            context.session.check_named_domain(domain, declared.is_domain_array, field)?;
+        }
+    }
+    Ok(())
 }
 
 fn populate_record(
@@ -150,7 +184,9 @@ fn populate_record(
         return base.clone().cast(&base.natural_type(), target, context.meter());
     }
     let mut rows = populate_rows(context, target, base, std::slice::from_ref(json))?;
-    Ok(rows.pop().unwrap_or_default())
+    let row = rows.pop().unwrap_or_default();
+    check_populated_fields(context, &row, base, json)?;
+    Ok(row)
 }
 
 fn populate_records(
@@ -163,7 +199,19 @@ fn populate_records(
     }
     json.require_json_type("array")?;
     let objects: Vec<_> = json.list_json_entries()?.into_iter().map(|(_, item)| item).collect();
-    populate_rows(context, context.result, base, &objects).map(SqlValue::array)
+    let rows = populate_rows(context, context.result, base, &objects)?;
+    // The rows of an API request can omit columns, which its generated statement does not read.
+    let are_partial = !context.session.catalog.domains.is_empty()
+        && context.session.call_depth == 0
+        && context.session.host.read_setting(WRITTEN_ROWS_SETTING).is_some();
+    for (row, object) in rows.iter().zip(&objects) {
+        if are_partial {
+            context.session.check_field_domains(row)?;
+        } else {
+            check_populated_fields(context, row, base, object)?;
+        }
+    }
+    Ok(SqlValue::array(rows))
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {

@@ -4,6 +4,7 @@
 
 use super::json_build::{BuildOptions, build_array, build_object};
 use super::json_path::{PathItem, PathQuery, suppress};
+use super::json_read::check_populated_fields;
 use super::{CallContext, FunctionRegistry};
 use crate::SqlValue::{self, Bool, Int, Json, Null};
 use crate::{ErrorKind, JsonText, JsonValue, SqlResult, SqlType, sqlstate};
@@ -122,7 +123,10 @@ fn find_json(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<Sql
             ("array" | "object", SqlType::Array(_) | SqlType::Row(_)) => {
                 context.meter().reserve(json.measure().0)?;
                 let json = Json(context.zone().resolve_json(json.json(), result)?);
-                context.meter().convert(0, |charge| json.populate(result, &Null, charge))
+                let value =
+                    context.meter().convert(0, |charge| json.populate(result, &Null, charge))?;
+                check_populated_fields(context, &value, &Null, &json)?;
+                Ok(value)
             }
             _ => convert_text(context, &json),
         }

@@ -126,7 +126,7 @@ impl SqlSession<'_> {
         Ok(())
     }
 
-    fn check_named_domain(
+    pub(crate) fn check_named_domain(
         &mut self,
         domain: &(String, String),
         is_array: bool,

@@ -1,7 +1,7 @@
 //! Types and functions of PostgreSQL that AeroDB does not have. Using one fails with `0A000`, so
 //! that it is not mistaken for a misspelled name. An app can define its own with the same name.
 
-use crate::{ErrorKind, SqlError, SqlType, StructuredType, sqlstate};
+use crate::{SqlError, SqlType, StructuredType, sqlstate};
 
 const TYPES: &str = "box cid circle datemultirange int4multirange int8multirange line lseg \
     macaddr8 nummultirange path pg_lsn pg_snapshot polygon tid tsmultirange tstzmultirange varbit \
@@ -17,10 +17,9 @@ pub fn is_absent_type(name: &str) -> bool {
     TYPES.split(' ').any(|absent| absent == name)
 }
 
-/// Builds the "not supported" error. It is marked as ordinary so that a PL/pgSQL `WHEN OTHERS`
-/// handler catches it, as it catches the error for an unknown name.
+/// Builds the "not supported" error. It is raised when that for an unknown name would be.
 pub(crate) fn report_absent(what: &str, alternative: &str) -> SqlError {
-    SqlError::unsupported(what, alternative).with_kind(ErrorKind::Ordinary)
+    SqlError::unsupported(what, alternative).restricted()
 }
 
 /// Replaces the `error` of a call that matches no overload, if PostgreSQL has such a function.

@@ -59,6 +59,9 @@ pub enum ErrorCause {
 pub enum ErrorKind {
     /// An exception block can catch it.
     Ordinary,
+    /// A value or name that only AeroDB rejects, such as a number beyond its smaller range. SQL
+    /// cannot catch it, because the handler would not run in PostgreSQL.
+    Restricted,
     /// The SQL needs a feature that the interpreter lacks. The call fails.
     Unsupported,
     /// A limit was exceeded. The call fails.
@@ -101,6 +104,24 @@ impl SqlError {
     pub fn with_kind(mut self, kind: ErrorKind) -> Self {
         self.kind = kind;
         self
+    }
+
+    /// Marks an error that PostgreSQL would not raise, so that SQL cannot catch it.
+    #[must_use]
+    pub fn restricted(self) -> Self {
+        self.with_kind(ErrorKind::Restricted)
+    }
+
+    /// Like [`Self::restricted`], for an error that PostgreSQL raises in some cases too.
+    #[must_use]
+    pub fn restricted_if(self, succeeds_in_postgres: bool) -> Self {
+        if succeeds_in_postgres { self.restricted() } else { self }
+    }
+
+    /// Whether the error concerns only the failed expression or statement. If that was evaluated
+    /// ahead of time, the error can wait until its result is needed.
+    pub(crate) fn is_local(&self) -> bool {
+        matches!(self.kind, ErrorKind::Ordinary | ErrorKind::Restricted)
     }
 
     /// Sets the format string of the message.

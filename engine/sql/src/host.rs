@@ -552,7 +552,8 @@ pub trait SqlHost {
         Err(error!(
             sqlstate::FEATURE_NOT_SUPPORTED,
             "sequence \"{name}\" cannot be read in a policy or definition"
-        ))
+        )
+        .restricted())
     }
 
     /// Changes a scheduled job, and returns its ID. The interpreter has checked the privilege.

@@ -34,6 +34,8 @@ pub(crate) struct BoundQuery {
     pub(crate) is_write: bool,
     /// Whether an upsert can find a row that another part of the statement has written.
     pub(crate) tracks_written_rows: bool,
+    /// The IDs of the tables that the statement and its CTEs write, once for each write.
+    pub(crate) written_tables: Vec<u32>,
     /// Whether a function or CTE can write while a scan is open.
     pub(crate) writes_while_reading: bool,
     /// Whether a locking clause covers one of its tables.

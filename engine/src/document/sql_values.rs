@@ -135,7 +135,7 @@ fn write_json(json: &JsonValue, precision: NumberPrecision) -> SqlResult<Value> 
 fn write_json_text(text: &JsonText, precision: NumberPrecision) -> SqlResult<Value> {
     let mut value = json::parse(text.to_compact()?.as_bytes(), &json::EXACT).map_err(|error| {
         let message = format!("the JSON cannot be stored in a document: {}", error.message);
-        SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, message)
+        SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, message).restricted()
     })?;
     if precision == NumberPrecision::Rounded {
         round_numbers(&mut value);
@@ -195,6 +195,7 @@ fn write_digits(number: &ExactDecimal) -> SqlResult<Value> {
             sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
             "a number is too large to be stored in a document",
         )
+        .restricted()
     })
 }
 

@@ -5,11 +5,14 @@ use aerodb_sql::names::apply_edits;
 use aerodb_sql::{SqlError, SqlResult, SqlStatement, TriggerState, sqlstate};
 
 use super::reader::DefinitionReader;
-use crate::model::{ObjectName, PartKind, report_missing_relation};
+use crate::model::{AnnotationKind, ObjectName, ObjectPart, PartKind, report_missing_relation};
 use crate::rendering::quote_name;
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::triggers::{RULE_PREFIX, TriggerParts, switch_trigger};
+
+/// Precedes `USER` where a migration has substituted it for `ALL`. Older nodes ignore it.
+pub(crate) const REPLACED_ALL_COMMENT: &str = "/* instead of all */";
 
 fn report_missing_trigger(name: &str, table: &ObjectKey) -> SqlError {
     SqlError::new(
@@ -123,6 +126,14 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         if state == TriggerState::Disabled && cursor.is_at("all") {
             self.check_no_key_actions(key)?;
+        }
+        let includes_keys = cursor.is_at("all") || cursor.is_after_comment(REPLACED_ALL_COMMENT);
+        if includes_keys && self.model.tables.contains_key(key) {
+            if state == TriggerState::Disabled {
+                self.annotate(key, ObjectPart::WHOLE, AnnotationKind::DisabledKeys, Vec::new());
+            } else {
+                self.remove_annotation(key, ObjectPart::WHOLE, AnnotationKind::DisabledKeys);
+            }
         }
         let is_all = cursor.eat_any(&["all", "user"]).is_some();
         let name = (!is_all).then(|| cursor.read_name()).transpose()?;

@@ -12,7 +12,7 @@ use aerodb_sql::{CodeFacts, CodeFeature, SourcePosition, SqlResult};
 use super::MigrationPlanner;
 use super::dumps::read_altered_table;
 use crate::commands::script::ScriptStatement;
-use crate::commands::triggers::{is_writing_action, refuse_suspension};
+use crate::commands::triggers::{REPLACED_ALL_COMMENT, is_writing_action, refuse_suspension};
 use crate::model::DefinitionModel;
 use crate::model::table_parts::ForeignKey;
 use crate::planning::stored_state::StoredState;
@@ -39,8 +39,10 @@ pub(super) fn list_suspensions(statements: &[ScriptStatement<'_>]) -> Vec<KeySus
             && let Some(statement_index) = disabled.remove(&table)
         {
             // If the table is missing but required, the `ENABLE` statement reports that.
-            let replacement =
-                format!("alter table if exists {} disable trigger user", quote_key(&table));
+            let replacement = format!(
+                "alter table if exists {} disable trigger {REPLACED_ALL_COMMENT} user",
+                quote_key(&table)
+            );
             let span = statements[statement_index].position..statement.position;
             suspensions.push(KeySuspension { table, span, statement_index, replacement });
         }

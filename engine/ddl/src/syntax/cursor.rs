@@ -68,6 +68,11 @@ impl<'t> StatementCursor<'t> {
         self.tokens.0.first().map_or(self.text.len(), |token| token.offset)
     }
 
+    /// Whether `comment` directly precedes the next token.
+    pub(crate) fn is_after_comment(&self, comment: &str) -> bool {
+        self.text.get(..self.offset()).is_some_and(|before| before.trim_end().ends_with(comment))
+    }
+
     /// Places an error at the next token.
     pub(crate) fn locate(&self, mut error: SqlError) -> SqlError {
         error.position = Some(advance_position(START, &self.text[..self.offset()]));

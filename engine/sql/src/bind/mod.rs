@@ -250,6 +250,7 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
             _ => true,
         },
         is_write: !binder.written_tables.is_empty(),
+        written_tables: binder.written_tables.clone(),
         tracks_written_rows: binder.has_upsert && binder.has_writing_cte,
         writes_while_reading: binder.writing_calls > 0,
         locks_rows: binder.locks_rows,

@@ -6,7 +6,11 @@ use num_traits::{Signed, ToPrimitive, Zero};
 use super::{CallContext, FunctionRegistry};
 use crate::SqlValue::{self, Int, Numeric};
 use crate::value::cast::check_integer;
+use crate::value::decimal::overflow;
 use crate::{ExactDecimal, SqlResult, SqlType, sqlstate};
+
+/// The largest argument of `factorial` in PostgreSQL.
+const POSTGRES_FACTORIAL_MAX: i64 = 32_177;
 
 fn find_common_divisor<T: Signed + Clone>(mut a: T, mut b: T) -> T {
     while !b.is_zero() {
@@ -46,6 +50,9 @@ fn combine_decimals(
 fn compute_factorial(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     if a[0].int() < 0 {
         bail!(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, "factorial of a negative number is undefined");
+    }
+    if a[0].int() > POSTGRES_FACTORIAL_MAX {
+        return Err(overflow());
     }
     let mut product = ExactDecimal::from(1);
     for factor in 2..=a[0].int() {

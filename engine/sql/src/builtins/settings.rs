@@ -112,7 +112,12 @@ fn change_setting(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResul
         return context.session.change_connection_setting(&name, value, lifetime);
     }
     if name == "timezone" {
-        context.session.set_zone(SessionZone::find(&value)?);
+        let zone = SessionZone::find(&value);
+        let is_valid_on_connection = || {
+            let mut settings = ConnectionSettings(Arc::default());
+            settings.set(&name, Some(&*value), SettingLifetime::Session).is_ok()
+        };
+        context.session.set_zone(zone.map_err(|it| it.restricted_if(is_valid_on_connection()))?);
         return Ok(SqlValue::text(context.zone().name()));
     }
     let session = &mut *context.session;

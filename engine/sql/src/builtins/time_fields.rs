@@ -12,8 +12,8 @@ use crate::value::calendar::{
 };
 use crate::value::structured::build_zoned_time;
 use crate::value::time::{
-    DAY, HOUR, INFINITY, MINUTE, SECOND, check_timestamp, join_date, join_timestamp, map_finite,
-    out_of_range, round_micros, round_timestamp,
+    DAY, HOUR, INFINITY, MINUTE, SECOND, add_micros, check_timestamp, join_date, join_timestamp,
+    map_finite, out_of_range, round_micros, round_timestamp,
 };
 use crate::value::time_units::TimeUnit::{self, *};
 use crate::value::zone_names::WrittenZone;
@@ -245,7 +245,7 @@ fn convert_epoch(seconds: f64) -> SqlResult<i64> {
         return Ok(seconds.signum() as i64 * INFINITY);
     }
     let micros = ((seconds - YEAR_2000 as f64) * 1e6).round_ties_even() as i64;
-    check_timestamp(micros.saturating_add(YEAR_2000 * SECOND))
+    add_micros(YEAR_2000 * SECOND, micros)
 }
 
 fn register_constructors(r: &mut FunctionRegistry) {

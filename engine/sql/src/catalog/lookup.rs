@@ -57,13 +57,25 @@ impl SqlCatalog {
             return Ok(table);
         }
         if expand_search_path(name, path).any(|key| self.sequences.contains(&key)) {
-            bail!(
+            return Err(error!(
                 sqlstate::FEATURE_NOT_SUPPORTED,
                 "sequence \"{name}\" cannot be used as a table in a write or definition"
-            );
+            )
+            .restricted());
         }
         let table = system::find_relation(name, path)?;
-        table.ok_or_else(|| error!(sqlstate::UNDEFINED_TABLE, "relation \"{name}\" does not exist"))
+        table.ok_or_else(|| {
+            error!(sqlstate::UNDEFINED_TABLE, "relation \"{name}\" does not exist")
+                .restricted_if(self.has_partition(name, path))
+        })
+    }
+
+    /// Whether `name` is a partition, whose rows are reachable only through its table.
+    fn has_partition(&self, name: &QualifiedName, path: SearchPath<'_>) -> bool {
+        self.all_tables().flat_map(|table| &table.definition.partitions).any(|partition| {
+            partition.name == name.name
+                && expand_search_path(name, path).any(|key| key.0 == partition.schema)
+        })
     }
 
     /// The sequence `name`, unless a table on the path has that name.

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use crate::wire::{pack_rows, unpack_rows};
 use crate::{
-    ConnectionSettings, ErrorCause, ErrorKind, ScanCondition, ScanOperator, ScanRequest, ScanTest,
-    SqlError, SqlResult, SqlSession, SqlTable, SqlValue, TableField, sqlstate,
+    ConnectionSettings, ErrorCause, ScanCondition, ScanOperator, ScanRequest, ScanTest, SqlError,
+    SqlResult, SqlSession, SqlTable, SqlValue, TableField, sqlstate,
 };
 
 /// The size of one statement's records. Further reads count as reads of their whole table.
@@ -180,7 +180,7 @@ impl SqlSession<'_> {
     /// Replaces a statement's error if a commit during its sleeps could have prevented it. A failed
     /// statement does not wait, so nothing validates its late reads.
     pub fn replace_late_error(&self, error: SqlError) -> SqlError {
-        if error.kind != ErrorKind::Ordinary {
+        if !error.is_local() {
             return error;
         }
         let checked = if self.can_miss_commits() && can_depend_on_values(&error) {

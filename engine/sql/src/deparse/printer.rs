@@ -15,7 +15,7 @@ use crate::catalog::ObjectKey;
 use crate::limits::{BYTES_PER_STEP, too_complex};
 use crate::names::quote_printed;
 use crate::syntax::tokens::{parse_tree, tokenize};
-use crate::{ErrorKind, ObjectClass, QualifiedName, SessionZone, SqlError, SqlResult};
+use crate::{ObjectClass, QualifiedName, SessionZone, SqlError, SqlResult};
 
 /// The maximum work of one printer. `BETWEEN` prints its operand twice, so nested expressions can
 /// grow exponentially.
@@ -124,7 +124,7 @@ impl<'p> DefinitionPrinter<'p> {
             Ok(printed) => return Some(printed),
             // Replace an ordinary error: it could reveal a literal, and `WHEN OTHERS` could catch
             // it.
-            Err(error) if error.kind == ErrorKind::Ordinary => self.record_deviation("this syntax"),
+            Err(error) if error.is_local() => self.record_deviation("this syntax"),
             Err(error) => {
                 self.deviation.get_or_insert(error);
             }

@@ -247,7 +247,9 @@ impl RegexParser<'_> {
 
     fn read_group_body(&mut self) -> SqlResult<RegexNode> {
         if self.depth == REGEX_DEPTH_MAX {
-            return Err(reject(&format!("more than {REGEX_DEPTH_MAX} levels of parentheses")));
+            return Err(
+                reject(&format!("more than {REGEX_DEPTH_MAX} levels of parentheses")).restricted()
+            );
         }
         self.depth += 1;
         let body = self.read_alternatives()?;

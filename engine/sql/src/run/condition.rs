@@ -18,8 +18,8 @@ use crate::plan::{BoundExpr, BoundQuery, ExprKind, PlanNode};
 use crate::syntax::definitions::{TopLevelSyntax, parse_standalone};
 use crate::syntax::tokens::{TokenCursor, tokenize, with_parser_stack};
 use crate::{
-    ErrorKind, SqlCatalog, SqlResult, SqlSession, SqlStatement, SqlTable, SqlType, SqlValue,
-    TableField, contain_panics, sqlstate,
+    SqlCatalog, SqlResult, SqlSession, SqlStatement, SqlTable, SqlType, SqlValue, TableField,
+    contain_panics, sqlstate,
 };
 
 /// A condition whose names are resolved in one catalog.
@@ -258,7 +258,7 @@ impl SqlSession<'_> {
             match self.eval(frame, expr) {
                 Ok(value) => *expr = BoundExpr::constant(value, expr.result.clone()),
                 // Keep the expression, so that it fails only for the rows that reach it.
-                Err(error) if error.kind == ErrorKind::Ordinary => {}
+                Err(error) if error.is_local() => {}
                 Err(error) => return Err(error),
             }
             return Ok(());

@@ -253,6 +253,7 @@ impl SqlSession<'_> {
             slots: vec![SqlValue::Null; query.slot_count],
             used_slots: &query.used_slots,
             buffers: vec![None; query.buffer_count],
+            events: write::StatementEvents::new(&query.written_tables),
             tracks_written_rows: query.tracks_written_rows,
             drains_scans: query.writes_while_reading,
             allows_batches: !(query.is_write || query.writes_while_reading || query.is_volatile),

@@ -14,7 +14,7 @@
 use super::batch_eval::{BatchValues, can_eval_batch};
 use super::{QueryFrame, RowSink};
 use crate::plan::{BoundExpr, PlanNode};
-use crate::{ErrorKind, SqlError, SqlResult, SqlSession, SqlValue};
+use crate::{SqlError, SqlResult, SqlSession, SqlValue};
 
 /// The minimum size of a page that is sent as a batch. Fewer rows do not repay the setup.
 pub(super) const BATCH_ROWS_MIN: usize = 16;
@@ -67,7 +67,7 @@ impl RowBatch {
     /// Records that the row at `position` failed, and deselects it and all later rows. An error
     /// that ends the whole call, such as an exceeded limit, is returned at once.
     pub(super) fn defer_error(&mut self, position: usize, error: SqlError) -> SqlResult<()> {
-        if error.kind != ErrorKind::Ordinary {
+        if !error.is_local() {
             return Err(error);
         }
         self.selected.truncate(position);

@@ -12,8 +12,8 @@ use super::{QueryFrame, count_row_bytes};
 use crate::limits::{PAGE_ROWS_MAX, with_stack};
 use crate::plan::{ConditionPlan, ScanPlan, TestPlan};
 use crate::{
-    ErrorKind, OperatorWork, ScanCondition, ScanOperator, ScanPage, ScanPath, ScanRequest,
-    ScanTest, SearchKind, SqlResult, SqlSession, SqlValue, StoredRow,
+    OperatorWork, ScanCondition, ScanOperator, ScanPage, ScanPath, ScanRequest, ScanTest,
+    SearchKind, SqlResult, SqlSession, SqlValue, StoredRow,
 };
 
 /// The conditions of one run of a scan.
@@ -64,8 +64,8 @@ fn swap_columns(batch: &mut RowBatch, rows: &mut [StoredRow], base: usize) {
 }
 
 impl<'a> SqlSession<'a> {
-    /// Calls `run` for work that the statement may never need. If it fails with an error that SQL
-    /// can catch, returns `None`: normal evaluation raises the same error if a row needs the value.
+    /// Calls `run` for work that the statement may never need. If it fails with a local error,
+    /// returns `None`: normal evaluation raises the same error if a row needs the value.
     pub(super) fn speculate<T>(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -81,7 +81,7 @@ impl<'a> SqlSession<'a> {
         };
         frame.subject = subject;
         match result {
-            Err(error) if error.kind == ErrorKind::Ordinary => Ok(None),
+            Err(error) if error.is_local() => Ok(None),
             other => other.map(Some),
         }
     }

@@ -431,17 +431,23 @@ impl SqlSession<'_> {
         if write.table.is_temporary {
             let new = write.new.as_deref();
             self.authorize_temporary(write.table)?;
-            self.temporary.write_row(write.table, write.old.as_ref(), new, &mut self.meter)?;
+            let written =
+                self.temporary.write_row(write.table, write.old.as_ref(), new, &mut self.meter);
+            written.map_err(|error| {
+                let is_repeated = error.code == sqlstate::TRIGGERED_DATA_CHANGE_VIOLATION;
+                error.restricted_if(is_repeated && events.has_several_writers(write.table))
+            })?;
             return Ok(write.new.or(write.old.map(|old| old.values)).unwrap_or_default());
         }
         if let Some(old) = &write.old
             && *expected_writes != self.write_count
             && self.host.read_row(write.table, &old.key)?.as_ref() != Some(old)
         {
-            bail!(
+            let error = error!(
                 sqlstate::TRIGGERED_DATA_CHANGE_VIOLATION,
                 "the row was already modified by an operation triggered by the current command; use an AFTER trigger"
             );
+            return Err(error.restricted_if(events.has_several_writers(write.table)));
         }
         if write.cause != WriteCause::Host {
             let rows = write.new.iter().chain(write.old.as_ref().map(|old| &old.values));
@@ -502,10 +508,11 @@ impl SqlSession<'_> {
             (Some(_), None) => None,
             (Some(existing), Some(assignments)) => {
                 if frame.events.written_rows(table).contains(&existing.values) {
-                    bail!(
+                    return Err(error!(
                         sqlstate::CARDINALITY_VIOLATION,
                         "ON CONFLICT DO UPDATE command cannot affect row a second time"
-                    );
+                    )
+                    .restricted_if(frame.events.has_several_writers(table)));
                 }
                 if !table.is_temporary {
                     self.host.authorize_conflict(

@@ -14,7 +14,7 @@ use super::rewrite::ALL_FIELDS;
 use super::tokens::locate;
 use super::tree::*;
 use crate::limits::{RELATIONS_MAX, too_complex};
-use crate::{ErrorKind, SqlResult, sqlstate};
+use crate::{SqlResult, sqlstate};
 
 /// Refuses clauses of other dialects, given as optional or repeated fields.
 macro_rules! refuse_foreign {
@@ -69,7 +69,7 @@ impl TreeLowering<'_> {
         match self.lower_statement(statement).map_err(|error| error.at(self.position)) {
             Err(error)
                 if self.summary.is_resolved_late
-                    && error.kind == ErrorKind::Ordinary
+                    && error.is_local()
                     && error.code != sqlstate::SYNTAX_ERROR =>
             {
                 Ok(QueryBody::Invalid(error).into())

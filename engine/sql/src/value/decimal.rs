@@ -18,6 +18,8 @@ use crate::{SqlError, SqlResult, sqlstate};
 
 /// The minimum number of significant digits in an inexact result.
 pub(super) const SIGNIFICANT_DIGITS_MIN: i64 = 16;
+/// The digits that PostgreSQL allows before the point.
+pub(super) const POSTGRES_WHOLE_DIGITS_MAX: i64 = 131_072;
 /// Every number with this many digits fits into an `i64`.
 const SMALL_DIGITS_MAX: usize = 18;
 /// The powers of ten that fit into an `i64`.
@@ -99,6 +101,14 @@ pub(crate) fn overflow() -> SqlError {
     )
 }
 
+/// The overflow of a number that has at least `digits` significant digits at this `scale`.
+pub(super) fn report_excess_digits(digits: usize, scale: i64) -> SqlError {
+    let whole_digits = if digits == 0 { 0 } else { (digits as i64).saturating_sub(scale) };
+    overflow().restricted_if(
+        whole_digits <= POSTGRES_WHOLE_DIGITS_MAX && scale <= i64::from(NUMERIC_SCALE_MAX),
+    )
+}
+
 pub(crate) fn division_by_zero() -> SqlError {
     error!(sqlstate::DIVISION_BY_ZERO, "division by zero")
 }
@@ -117,7 +127,7 @@ impl ExactDecimal {
         if scale.unsigned_abs() > u64::from(NUMERIC_SCALE_MAX)
             || units.bits() as i64 * 3 / 10 - scale > i64::from(NUMERIC_DIGITS_MAX)
         {
-            return Err(overflow());
+            return Err(report_excess_digits((units.bits() as usize * 3 + 7) / 10, scale));
         }
         if scale < 0 {
             units *= power_of_ten(-scale as u32);
@@ -246,7 +256,8 @@ impl ExactDecimal {
         if whole.len() > 2 * NUMERIC_DIGITS_MAX as usize
             || fraction.len() > NUMERIC_SCALE_MAX as usize
         {
-            return Err(overflow());
+            let significant = digits.skip_while(|digit| *digit == b'0');
+            return Err(report_excess_digits(significant.count(), scale));
         }
         let units: BigInt = [whole, fraction].concat().parse().map_err(|_| invalid())?;
         Self::new(units * sign, scale)
@@ -384,14 +395,18 @@ impl ExactDecimal {
         }
     }
 
+    /// The exact product. PostgreSQL has room for its whole part, and rounds an excessive fraction.
     pub(crate) fn multiply(&self, other: &Self) -> SqlResult<Self> {
         let scale = self.scale() + other.scale();
         if let (Small { units: a, .. }, Small { units: b, .. }) = (&self.0, &other.0) {
-            return Self::from_wide(i128::from(*a) * i128::from(*b), scale);
+            return Self::from_wide(i128::from(*a) * i128::from(*b), scale)
+                .map_err(SqlError::restricted);
         }
         match self.combine_limits(other, |a, b| a * b) {
             Some(limit) => Ok(limit),
-            None => Self::new(&*self.units() * &*other.units(), scale),
+            None => {
+                Self::new(&*self.units() * &*other.units(), scale).map_err(SqlError::restricted)
+            }
         }
     }
 

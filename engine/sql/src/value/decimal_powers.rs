@@ -13,13 +13,16 @@ use num_bigint::BigInt;
 use num_traits::{Signed, ToPrimitive, Zero};
 
 use super::decimal::{
-    RoundingMode, SIGNIFICANT_DIGITS_MIN, divide_rounding, division_by_zero, overflow, power_of_ten,
+    POSTGRES_WHOLE_DIGITS_MAX, RoundingMode, SIGNIFICANT_DIGITS_MIN, divide_rounding,
+    division_by_zero, overflow, power_of_ten,
 };
 use crate::limits::NUMERIC_DIGITS_MAX;
 use crate::{ExactDecimal, SqlError, SqlMeter, SqlResult, sqlstate};
 
 /// Extra precision that absorbs the rounding errors of a series.
 const GUARD_BITS: u64 = 80;
+/// The decimal exponent of `exp(6000)`, above which PostgreSQL computes only integer powers.
+const POSTGRES_EXP_MAGNITUDE_MAX: f64 = 6_000.0 * LOG10_E;
 /// An integer power with at most this many digits is computed exactly.
 const EXACT_DIGITS_MAX: u64 = 4 * NUMERIC_DIGITS_MAX as u64;
 
@@ -136,11 +139,11 @@ fn choose_scale(exponent: i64, operand_scale: i64) -> i64 {
 }
 
 /// For a result near `10^exponent`, returns an error if it overflows, zero if it underflows, and
-/// `None` if it must be computed.
-fn check_magnitude(exponent: f64) -> Option<SqlResult<ExactDecimal>> {
+/// `None` if it must be computed. PostgreSQL overflows above `postgres_max`.
+fn check_magnitude(exponent: f64, postgres_max: f64) -> Option<SqlResult<ExactDecimal>> {
     let bound = f64::from(NUMERIC_DIGITS_MAX + 2);
     if exponent > bound {
-        return Some(Err(overflow()));
+        return Some(Err(overflow().restricted_if(exponent <= postgres_max)));
     }
     (exponent < -bound).then(|| ExactDecimal::new(0, NUMERIC_DIGITS_MAX.into()))
 }
@@ -165,7 +168,7 @@ impl ExactDecimal {
             return Ok(Self::from_limit(self.to_limit().exp()));
         }
         let magnitude = self.to_float() * LOG10_E;
-        check_magnitude(magnitude).unwrap_or_else(|| {
+        check_magnitude(magnitude, POSTGRES_EXP_MAGNITUDE_MAX).unwrap_or_else(|| {
             let scale = choose_scale(magnitude as i64, self.scale());
             let fixed = FixedPoint::with_digits(scale + magnitude.max(0.0) as i64, meter)?;
             fixed.exp(&multiply_fixed(fixed.one(), self)).round(scale)
@@ -240,7 +243,12 @@ impl ExactDecimal {
             Some(times) => f64::from(times) * estimate_ln(self) * LOG10_E * (1.0 + 1e-13),
             None => self.estimate_power(exponent, meter)?,
         };
-        if let Some(outcome) = check_magnitude(magnitude) {
+        let postgres_max = if integer_exponent.is_some() {
+            POSTGRES_WHOLE_DIGITS_MAX as f64
+        } else {
+            POSTGRES_EXP_MAGNITUDE_MAX
+        };
+        if let Some(outcome) = check_magnitude(magnitude, postgres_max) {
             return outcome;
         }
         let scale = choose_scale(magnitude as i64, self.scale().max(exponent.scale()));

@@ -3,9 +3,9 @@
 
 use num_bigint::BigInt;
 
-use super::decimal::overflow;
+use super::decimal::report_excess_digits;
 use crate::limits::NUMERIC_DIGITS_MAX;
-use crate::{ExactDecimal, SqlResult};
+use crate::{ErrorKind, ExactDecimal, SqlResult};
 
 /// Removes underscores, each of which must be between two digits.
 fn remove_separators(text: &str, radix: u32) -> Option<String> {
@@ -32,7 +32,8 @@ pub(crate) fn parse_integer(text: &str) -> Option<SqlResult<ExactDecimal>> {
         return None;
     }
     if digits.len() > NUMERIC_DIGITS_MAX as usize {
-        return Some(Err(overflow()));
+        let length = digits.trim_start_matches('0').len() as f64;
+        return Some(Err(report_excess_digits((length * f64::from(radix).log10()) as usize, 0)));
     }
     let units = BigInt::parse_bytes(digits.as_bytes(), radix)?;
     Some(ExactDecimal::new(if text.starts_with('-') { -units } else { units }, 0))
@@ -48,8 +49,11 @@ pub(crate) fn parse_numeric(text: &str) -> SqlResult<ExactDecimal> {
             "-inf" | "-infinity" => f64::NEG_INFINITY,
             _ => {
                 // Try `0xff` or `1_000`, and then `1_000.5`. If both fail, keep the first error.
-                let parse_plain = || ExactDecimal::parse(&remove_separators(&word, 10)?).ok();
-                return parse_integer(&word).unwrap_or_else(|| parse_plain().ok_or(error));
+                let parse_plain = || match ExactDecimal::parse(&remove_separators(&word, 10)?) {
+                    Err(cause) if cause.kind == ErrorKind::Ordinary => None,
+                    parsed => Some(parsed),
+                };
+                return parse_integer(&word).or_else(parse_plain).unwrap_or(Err(error));
             }
         };
         Ok(ExactDecimal::from_limit(nonfinite))

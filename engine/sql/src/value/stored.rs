@@ -47,18 +47,20 @@ impl SqlValue {
             Self::Numeric(number) if !number.is_integer() || number.to_integer().is_none() => {
                 let rounded = ExactDecimal::from_float(number.to_float(), STORED_DIGITS_MAX)?;
                 if rounded != *number && *column != SqlType::NUMERIC {
-                    bail!(
+                    return Err(error!(
                         sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
                         "{number} has more than {STORED_DIGITS_MAX} significant digits"
-                    );
+                    )
+                    .restricted());
                 }
                 JsonValue::Number(rounded)
             }
             Self::Real(_) | Self::Float(_) if !self.float().is_finite() => {
-                bail!(
+                return Err(error!(
                     sqlstate::NUMERIC_VALUE_OUT_OF_RANGE,
                     "{self} cannot be stored in a document; store NULL instead"
                 )
+                .restricted());
             }
             Self::Vector(parts) => {
                 Self::array(parts.iter().map(|x| Self::Real(*x)).collect()).to_json()?

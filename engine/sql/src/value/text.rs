@@ -356,8 +356,8 @@ impl SqlValue {
                 let number = match trimmed.parse::<i64>() {
                     Ok(number) => number,
                     Err(_) => {
-                        let wide = parse_integer(trimmed).ok_or_else(invalid)??;
-                        wide.to_integer().ok_or_else(too_large)?
+                        let wide = parse_integer(trimmed).ok_or_else(invalid)?;
+                        wide.map_err(|_| too_large())?.to_integer().ok_or_else(too_large)?
                     }
                 };
                 check_integer(Some(number), target)?

@@ -21,7 +21,8 @@ pub(crate) fn report_query_error(cause: SearchError) -> SqlError {
     let code = SqlState::decode(cause.sqlstate());
     match cause {
         SearchError::Syntax(_) => error!(code, "syntax error in tsquery: {cause}"),
-        _ => error!(code, "{cause}"),
+        SearchError::InvalidDistance => error!(code, "{cause}"),
+        SearchError::TooManyWords | SearchError::TooComplex => error!(code, "{cause}").restricted(),
     }
 }
 

@@ -17,6 +17,8 @@ pub(crate) const INFINITY: i64 = i64::MAX - 1;
 const DATE_DAYS: Range<i64> = -JULIAN_DAY_OF_1970..count_days(5_874_898, 1, 1);
 /// This ends 30 years before PostgreSQL's range, whose microseconds count from 2000.
 const TIMESTAMP_DAYS: Range<i64> = -JULIAN_DAY_OF_1970..count_days(294_247, 1, 1);
+/// The first day after PostgreSQL's range of timestamps.
+const POSTGRES_TIMESTAMP_END: i64 = count_days(294_277, 1, 1);
 /// The days whose ISO 8601 strings sort chronologically, as indexes and filters require.
 const STORED_DAYS: Range<i64> = count_days(1, 1, 1)..count_days(10_000, 1, 1);
 
@@ -50,7 +52,19 @@ pub(crate) fn check_date(days: i64) -> SqlResult<i64> {
 }
 
 pub(crate) fn check_timestamp(micros: i64) -> SqlResult<i64> {
-    if TIMESTAMP_DAYS.contains(&micros.div_euclid(DAY)) { Ok(micros) } else { Err(out_of_range()) }
+    let days = micros.div_euclid(DAY);
+    if TIMESTAMP_DAYS.contains(&days) { Ok(micros) } else { Err(reject_timestamp(days)) }
+}
+
+/// The error for a timestamp on a day that is out of range.
+fn reject_timestamp(days: i64) -> SqlError {
+    out_of_range().restricted_if((TIMESTAMP_DAYS.end..POSTGRES_TIMESTAMP_END).contains(&days))
+}
+
+/// Adds `micros` to a finite timestamp.
+pub(crate) fn add_micros(timestamp: i64, micros: i64) -> SqlResult<i64> {
+    let sum = timestamp.checked_add(micros);
+    check_timestamp(sum.ok_or_else(|| reject_timestamp(timestamp / DAY + micros / DAY))?)
 }
 
 /// Validates a calendar date, and converts it to days since 1970.
@@ -64,8 +78,8 @@ pub(crate) fn join_date(year: i64, month: i64, day: i64) -> SqlResult<i64> {
 /// The timestamp `micros` after the start of a date.
 pub(crate) fn join_timestamp(days: i64, micros: i64) -> SqlResult<i64> {
     map_finite(days, |days| {
-        let start = days.checked_mul(DAY).ok_or_else(out_of_range)?;
-        check_timestamp(start.saturating_add(micros))
+        let start = days.checked_mul(DAY).ok_or_else(|| reject_timestamp(days))?;
+        add_micros(start, micros)
     })
 }
 
@@ -101,7 +115,7 @@ pub(crate) fn add_interval(timestamp: i64, interval: TimeInterval) -> SqlResult<
         days = count_days(year, month, day).min(count_days(year, month + 1, 0));
     }
     let start = join_timestamp(days + i64::from(interval.days), timestamp.rem_euclid(DAY))?;
-    check_timestamp(start.saturating_add(interval.micros))
+    add_micros(start, interval.micros)
 }
 
 /// Writes a date, and `time` between it and its era.
@@ -163,10 +177,13 @@ impl SqlValue {
     /// Fails for a scalar or range that SQL can compute, but a document cannot hold.
     pub fn check_storable(&self) -> SqlResult<()> {
         let days = match self {
-            Self::Numeric(number) if !number.is_finite() => bail!(
-                sqlstate::FEATURE_NOT_SUPPORTED,
-                "{self} cannot be stored in a document; store NULL instead"
-            ),
+            Self::Numeric(number) if !number.is_finite() => {
+                return Err(error!(
+                    sqlstate::FEATURE_NOT_SUPPORTED,
+                    "{self} cannot be stored in a document; store NULL instead"
+                )
+                .restricted());
+            }
             Self::Structured(range) => {
                 let mut bounds = range.parts.iter().filter(|it| !matches!(it, Self::Numeric(_)));
                 return bounds.try_for_each(Self::check_storable);
@@ -176,10 +193,11 @@ impl SqlValue {
             _ => return Ok(()),
         };
         if !STORED_DAYS.contains(&days) && !self.is_infinite() {
-            bail!(
+            return Err(error!(
                 sqlstate::DATETIME_FIELD_OVERFLOW,
                 "{self} cannot be stored: use a year from 1 to 9999, or infinity"
-            );
+            )
+            .restricted());
         }
         Ok(())
     }

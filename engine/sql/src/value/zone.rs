@@ -15,8 +15,8 @@ use super::date_input::DateTimeInput;
 use super::range::ValueRange;
 use super::structured::build_zoned_time;
 use super::time::{
-    DAY, SECOND, add_interval, check_timestamp, format_time, format_timestamp, join_timestamp,
-    map_finite,
+    DAY, SECOND, add_interval, add_micros, check_timestamp, format_time, format_timestamp,
+    join_timestamp, map_finite,
 };
 use crate::{
     JsonValue, SqlMeter, SqlResult, SqlType, SqlValue, StructuredType, TimeInterval, sqlstate,
@@ -237,7 +237,7 @@ impl SessionZone {
                 micros = self.to_utc(add_interval(self.to_local(micros)?, step)?)?;
             }
         }
-        map_finite(micros, |it| check_timestamp(it.saturating_add(interval.micros)))
+        map_finite(micros, |it| add_micros(it, interval.micros))
     }
 
     /// Interprets the local times in a literal of type `target` in this zone, and rewrites them in

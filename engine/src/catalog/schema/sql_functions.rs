@@ -31,6 +31,8 @@ const SCHEMA_BYTES_MAX: usize = 1 << 20;
 /// The memory of the compiled schemas that a process keeps.
 const CACHED_BYTES_MAX: usize = 16 << 20;
 const CACHED_SCHEMAS_MAX: usize = 256;
+/// How lookaround and back references start, which the patterns of `pg_jsonschema` can have.
+const BACKTRACKING_SYNTAX: [&str; 7] = ["(?=", "(?!", "(?<=", "(?<!", r"\1", r"\2", r"\k<"];
 
 /// Compiled schemas by their source. A call is charged alike whether or not it finds one here.
 static CACHE: Mutex<BTreeMap<String, Arc<FunctionSchema>>> = Mutex::new(BTreeMap::new());
@@ -118,7 +120,9 @@ fn build_validator(schema: &Value) -> SqlResult<BoundedValidator> {
     // Earlier AeroDB releases accepted a list as `items` in any draft. Retry with 2019-09, the last
     // draft that allows this.
     BoundedValidator::compile(schema, || options().with_draft(Draft::Draft201909)).map_err(|_| {
+        let source = schema.to_string();
         SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, format!("invalid JSON schema: {error}"))
+            .restricted_if(BACKTRACKING_SYNTAX.iter().any(|syntax| source.contains(*syntax)))
     })
 }
 

@@ -50,6 +50,7 @@ pub fn to_failure(error: &SqlError) -> SqlFailure {
         is_constraint_declared: error.constraint.is_some() && error.cause != ErrorCause::Raised,
         audited_collections: Vec::new(),
         may_quote_secret: false,
+        is_restricted: matches!(error.kind, ErrorKind::Restricted | ErrorKind::Unsupported),
         notices: Vec::new(),
         connection_state: None,
         object_names: names.collect(),
@@ -86,7 +87,7 @@ pub fn from_refusal(refusal: &Refusal) -> SqlError {
         }
         let position = SourcePosition { line: failure.line, column: failure.column };
         error.position = Some(position).filter(|position| position.line > 0);
-        return error;
+        return error.restricted_if(failure.is_restricted);
     }
     let (sqlstate, kind) = match refusal.code.as_str() {
         "unique_violation" | "already_exists" => (sqlstate::UNIQUE_VIOLATION, ErrorKind::Ordinary),

@@ -215,6 +215,7 @@ impl MappedTable {
                 sqlstate::INVALID_PARAMETER_VALUE,
                 format!("invalid primary key for \"{table}\": {error}"),
             )
+            .restricted_if(is_typed)
         })?;
         Ok(Some(id))
     }

@@ -104,13 +104,14 @@ fn encode_metadata(column: &str, value: &SqlValue) -> SqlResult<Value> {
             return Err(SqlError::new(
                 sqlstate::INVALID_PARAMETER_VALUE,
                 format!("{column} must be a JSON object"),
-            ));
+            )
+            .restricted());
         }
     };
     let bytes = metadata.to_bytes().len();
     if bytes > METADATA_BYTES_MAX {
         let message = format!("{column} is {bytes} bytes, but the limit is {METADATA_BYTES_MAX}");
-        return Err(SqlError::new(sqlstate::STRING_DATA_RIGHT_TRUNCATION, message));
+        return Err(SqlError::new(sqlstate::STRING_DATA_RIGHT_TRUNCATION, message).restricted());
     }
     Ok(metadata)
 }
@@ -142,7 +143,8 @@ fn encode_email(email: &str) -> SqlResult<Value> {
         return Err(SqlError::new(
             sqlstate::INVALID_PARAMETER_VALUE,
             format!("invalid email address {email:?}"),
-        ));
+        )
+        .restricted());
     }
     Ok(Value::from(email.to_lowercase()))
 }
@@ -288,7 +290,7 @@ fn encode_identity(values: &mut [SqlValue], now_ms: u64) -> SqlResult<Value> {
         let message = format!(
             "provider and provider_id can have {NAME_BYTES_MAX} bytes, and provider no colon"
         );
-        return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
+        return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message).restricted());
     }
     let data = encode_metadata("identity_data", &values[2])?;
     values[2] = SqlValue::Json(to_sql_json(&data));
@@ -330,7 +332,7 @@ pub(crate) fn write_identities(
         }
         if identities.len() >= IDENTITIES_MAX {
             let message = format!("a user can have at most {IDENTITIES_MAX} identities");
-            return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message));
+            return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message).restricted());
         }
         identities.push(added);
     }

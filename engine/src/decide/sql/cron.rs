@@ -32,7 +32,8 @@ fn check_size(what: &str, text: &str, bytes_max: usize) -> Result<(), SqlError> 
         return Err(SqlError::new(
             sqlstate::PROGRAM_LIMIT_EXCEEDED,
             format!("a job's {what} can have {bytes_max} bytes"),
-        ));
+        )
+        .restricted());
     }
     Ok(())
 }
@@ -152,7 +153,9 @@ impl OverlayHost<'_, '_> {
     fn take_job_id(&mut self, job_count: usize) -> Result<String, HostError> {
         if job_count >= CRON_JOBS_MAX {
             let message = format!("there can be {CRON_JOBS_MAX} scheduled jobs: unschedule one");
-            return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message).into());
+            return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message)
+                .restricted()
+                .into());
         }
         self.ensure_collection(&SEQUENCES)?;
         let id = self.read_last_value(JOB_IDS)?.unwrap_or(0) + 1;

@@ -10,7 +10,7 @@ mod sides;
 
 use std::sync::Arc;
 
-use aerodb_proto::{Refusal, SqlKeyAction};
+use aerodb_proto::{Refusal, SqlAnnotationKind, SqlKeyAction};
 use aerodb_sql::{LockMode, RowOperation, SqlError, SqlMeter, sqlstate};
 
 pub(super) use actions::ActionState;
@@ -185,6 +185,20 @@ impl OverlayHost<'_, '_> {
         Some(references::refuse_reference(self.writer, collection, id, index, message))
     }
 
+    /// Whether PostgreSQL would leave the reference dangling: a trigger has defeated the key's
+    /// action, or `DISABLE TRIGGER ALL` applies to the written table.
+    fn is_unchecked_in_postgres(&self, task: &KeyTask) -> bool {
+        if task.direction == KeyDirection::Incoming
+            && matches!(task.action(), SqlKeyAction::Cascade | SqlKeyAction::SetNull)
+        {
+            return true;
+        }
+        let catalog = self.writer.overlay.catalog();
+        let table = catalog.by_id(task.change.collection).and_then(|it| it.sql_table.as_deref());
+        let parts = table.into_iter().flat_map(|it| &it.identities).flat_map(|it| &it.parts);
+        parts.flat_map(|it| &it.annotations).any(|it| it.kind() == SqlAnnotationKind::DisabledKeys)
+    }
+
     /// As in PostgreSQL with row-level security, the error reveals no other row.
     fn report_violation(&self, task: &KeyTask) -> Result<SqlError, HostError> {
         let KeyTask { change, key, .. } = task;
@@ -215,7 +229,8 @@ impl OverlayHost<'_, '_> {
             message = format!("insert or update on table \"{referrer}\" {violates}");
             detail = format!("{value} is not present in table \"{target}\".");
         }
-        let mut error = SqlError::new(sqlstate::FOREIGN_KEY_VIOLATION, message);
+        let mut error = SqlError::new(sqlstate::FOREIGN_KEY_VIOLATION, message)
+            .restricted_if(self.is_unchecked_in_postgres(task));
         error.detail = Some(detail);
         Ok(self.attach_table(error.with_constraint(&key.name), key.referencing.collection()))
     }

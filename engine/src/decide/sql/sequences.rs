@@ -112,7 +112,9 @@ impl OverlayHost<'_, '_> {
         };
         if !(1..=maximum).contains(&value) {
             let message = format!("{value} is out of bounds for sequence {name} (1..{maximum})");
-            return Err(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, message).into());
+            return Err(SqlError::new(sqlstate::NUMERIC_VALUE_OUT_OF_RANGE, message)
+                .restricted_if(value > maximum && maximum == NUMBER_MAX.cast_signed())
+                .into());
         }
         let last = value - i64::from(!is_called);
         let restarted_at = self.is_stored_as_restart(restart).then_some(last);

@@ -162,7 +162,9 @@ impl OverlayHost<'_, '_> {
                 return refusal(error.code, error.message).into();
             }
             let message = format!("the row cannot be stored in {:?}: {error}", table.collection);
-            SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message).into()
+            SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message)
+                .restricted_if(!table.table.definition.is_schemaless)
+                .into()
         })
     }
 

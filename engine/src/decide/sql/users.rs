@@ -138,7 +138,9 @@ impl OverlayHost<'_, '_> {
         if hash.as_ref().is_some_and(|hash| !hash.is_empty() && !is_bcrypt_hash(hash)) {
             let message = "encrypted_password must be empty or a bcrypt hash, such as \
                            crypt(password, gen_salt('bf'))";
-            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message).into());
+            return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message)
+                .restricted()
+                .into());
         }
         if old.is_some() && hash.is_some() {
             self.revoke_sessions(&id, meter)?;
@@ -238,7 +240,9 @@ impl OverlayHost<'_, '_> {
         let owners = (old.map(|old| &old.values[1]), new.as_deref().map(|new| &new[1]));
         if owners.0.zip(owners.1).is_some_and(|(before, after)| before != after) {
             let message = "an identity cannot move to another user: delete it and insert it again";
-            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message).into());
+            return Err(SqlError::new(sqlstate::FEATURE_NOT_SUPPORTED, message)
+                .restricted()
+                .into());
         }
         let id = owners.0.or(owners.1).map(ToString::to_string).unwrap_or_default();
         let Some((existing, user)) = self.load_document((USERS.name, &id), meter)? else {

@@ -38,7 +38,8 @@ fn check_change(change: &SecretChange<'_>) -> Result<(), SqlError> {
             return Err(SqlError::new(
                 sqlstate::PROGRAM_LIMIT_EXCEEDED,
                 format!("a secret's {what} can have at most {bytes_max} bytes"),
-            ));
+            )
+            .restricted());
         }
     }
     Ok(())

@@ -23,7 +23,7 @@ impl PendingNotifications {
                 "the query exceeds notification_bytes_max ({NOTIFICATION_BYTES_MAX}): send the \
                  notifications with several queries"
             );
-            return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message));
+            return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message).restricted());
         }
         self.rows.push_str(&row);
         Ok(())

@@ -1,5 +1,6 @@
 //! The items of a JSON path: how they compare, and the methods that convert one to another.
 
+use super::suppress;
 use super::times::{PathTime, PathZone};
 use crate::value::decimal::RoundingMode;
 use crate::{ExactDecimal, JsonValue, SqlResult, SqlType, SqlValue, sqlstate};
@@ -92,6 +93,7 @@ impl PathItem {
             "decimal" if !arguments.is_empty() => {
                 self.read_decimal(arguments)?.map(JsonValue::Number)
             }
+            "number" | "decimal" => self.read_exact()?.map(JsonValue::Number),
             _ => self.read_number(method).map(JsonValue::Number),
         };
         result.map(Self::from).ok_or_else(|| {
@@ -147,11 +149,19 @@ impl PathItem {
                 "the precision or scale of decimal() is out of range"
             );
         }
-        let Some(number) = self.read_number("number") else { return Ok(None) };
+        let Some(number) = self.read_exact()? else { return Ok(None) };
         let rounded = number.round(scale.into(), RoundingMode::HalfAwayFromZero)?;
         // The magnitude must be below 10^(precision - scale), such as 1000 for `decimal(5, 2)`.
         let end = ExactDecimal::parse(&format!("1e{}", precision - scale)).ok();
         Ok(end.is_none_or(|end| rounded < end && rounded.negate() < end).then_some(rounded))
+    }
+
+    /// `number()`. Returns `None` if the item cannot be converted.
+    fn read_exact(&self) -> SqlResult<Option<ExactDecimal>> {
+        match self.as_string() {
+            Some(text) => suppress(ExactDecimal::parse(text)),
+            None => Ok(self.read_number("number")),
+        }
     }
 
     /// Applies a numeric method. Returns `None` if the item cannot be converted.
@@ -168,7 +178,6 @@ impl PathItem {
             return match method {
                 "integer" | "bigint" => parse_integer(text),
                 "double" => ExactDecimal::from_float(parse_float(text)?, f64::DIGITS as usize).ok(),
-                "number" | "decimal" => ExactDecimal::parse(text).ok(),
                 _ => None,
             };
         };

@@ -94,7 +94,7 @@ impl NumberTemplate {
             template.add(pattern, case);
         }
         if template.fraction_digits.max(template.shifted_digits) > NUMERIC_DIGITS_MAX as usize {
-            return Err(crate::value::decimal::overflow());
+            return Err(crate::value::decimal::overflow().restricted());
         }
         Ok(template)
     }

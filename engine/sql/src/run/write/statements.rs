@@ -51,9 +51,22 @@ pub(crate) struct StatementEvents {
     targets: Vec<TargetEvent>,
     /// Keyed by the table's memory address, because temporary tables share one ID.
     written: BTreeMap<usize, BTreeSet<Vec<SqlValue>>>,
+    /// The IDs of the written tables, once for each write. Empty unless there are several writes.
+    table_ids: Vec<u32>,
 }
 
 impl StatementEvents {
+    pub(in crate::run) fn new(written_tables: &[u32]) -> Self {
+        let table_ids = if written_tables.len() > 1 { written_tables.to_vec() } else { Vec::new() };
+        Self { table_ids, ..Self::default() }
+    }
+
+    /// Whether several parts of the statement write `table`. If they change the same row,
+    /// PostgreSQL keeps one of the changes instead of failing.
+    pub(super) fn has_several_writers(&self, table: &SqlTable) -> bool {
+        self.table_ids.iter().filter(|id| **id == table.definition.id).count() > 1
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.rows.is_empty() && self.targets.is_empty()
     }

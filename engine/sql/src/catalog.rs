@@ -14,6 +14,7 @@ mod lookup;
 mod own_writes;
 mod reachable_code;
 pub(crate) mod temporary_definitions;
+mod type_variant;
 mod vector_trigger;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,7 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 pub use condition_inputs::ConditionInputs;
 pub use function::SqlFunction;
 
+pub(crate) use self::type_variant::TypeVariant;
 pub(crate) use self::vector_trigger::VectorTrigger;
 use crate::builtins::RegexCache;
 use crate::names::{BoundNames, CatalogObject};

@@ -213,7 +213,8 @@ fn refuse_body() -> RestError {
 
 fn refuse_ambiguous(candidates: &[&Arc<SqlFunction>]) -> RestError {
     let signatures = candidates.iter().map(|function| {
-        let inputs = function.inputs().map(|(name, input, _)| format!("{name} => {input}"));
+        let inputs = function.inputs().zip(function.name_input_types());
+        let inputs = inputs.map(|((name, ..), input)| format!("{name} => {input}"));
         let (schema, name) = function.name();
         format!("{schema}.{name}({})", inputs.collect::<Vec<_>>().join(", "))
     });

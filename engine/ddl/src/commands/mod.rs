@@ -29,7 +29,7 @@ mod queues;
 pub(crate) mod reader;
 mod renames;
 mod roles;
-mod routines;
+pub(crate) mod routines;
 mod rules;
 pub(crate) mod script;
 mod sequence_options;

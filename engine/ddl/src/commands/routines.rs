@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use aerodb_engine::sql::{SqlSchema, StoredTrigger};
 use aerodb_sql::names::{CatalogObject, ObjectRename};
-use aerodb_sql::{ErrorKind, SqlError, SqlFunction, SqlResult, SqlStatement, sqlstate};
+use aerodb_sql::{ErrorKind, SqlCatalog, SqlError, SqlFunction, SqlResult, SqlStatement, sqlstate};
 
 use super::database_settings::read_setting_name;
 use super::reader::{DefinitionReader, read_owner};
@@ -295,6 +295,20 @@ impl DefinitionReader {
             )
         })
     }
+}
+
+/// Refuses overloads such as `f(text)` and `f(varchar)`, which nodes below feature level 10 would
+/// load as one function.
+pub(crate) fn refuse_variant_overloads(catalog: &SqlCatalog) -> SqlResult<()> {
+    for function in catalog.functions() {
+        let (schema, name) = function.name();
+        if catalog.list_overloads(schema, name).iter().any(|it| it.is_variant_of(function)) {
+            let what = format!("this overload of {schema}.{name} below feature level 10");
+            let hint = "Drop the other function first, or finish the upgrade of all nodes.";
+            return Err(refuse(&what, hint));
+        }
+    }
+    Ok(())
 }
 
 /// Reads an option that `ALTER FUNCTION` can change, and returns its kind and its source.

@@ -352,6 +352,7 @@ fn adapt_to_older_nodes(
         }
         let (model, compiled) = reader.compile_model()?;
         refuse_catalog_uses(model, compiled.catalog())?;
+        crate::commands::routines::refuse_variant_overloads(compiled.catalog())?;
     }
     if old.stored.is_below_level_9 {
         reader.collect_routines();

@@ -8,6 +8,7 @@ use super::casts::{convert, unify};
 use super::comparisons::compare;
 use super::expr::{build_row, evaluate_once, read_field};
 use super::name_order::{find_nullif_type, truncate_branch, truncate_compared};
+use super::overload_variants::{find_variant, keep_best_variants};
 use super::overloads::{
     CallCandidate, CallForm, CallTarget, choose_candidate, list_types, match_built_in,
     match_polymorphic, resolve_built_in,
@@ -169,7 +170,8 @@ impl QueryBinder<'_> {
         let QualifiedName { schema, name } = &call.name;
         let types = list_types(&arguments);
         let names = &call.argument_names;
-        let candidates = self.list_candidates(call, &types);
+        let mut candidates = self.list_candidates(call, &types);
+        keep_best_variants(&mut candidates, &arguments);
         if candidates.is_empty()
             && call.argument_names == [VARIADIC_ARGUMENT]
             && !builtins::find_function(&call.name).is_empty()
@@ -227,7 +229,7 @@ impl QueryBinder<'_> {
             },
             Ok(candidate) => candidate,
         };
-        self.note_call(call, &candidate, &types);
+        self.note_call(call, &candidate, &arguments);
         if let CallTarget::Defined(function) = &candidate.target {
             if let Some(schema) = schema
                 && self.view.depth == 0
@@ -342,8 +344,8 @@ impl QueryBinder<'_> {
         choose_candidate(candidates.collect(), types, CallForm::Function, &call.name.name).ok()
     }
 
-    /// Records the overload that was chosen for arguments of `types`.
-    fn note_call(&mut self, call: &CallSyntax, chosen: &CallCandidate, types: &[&SqlType]) {
+    /// Records the overload that was chosen for `arguments`.
+    fn note_call(&mut self, call: &CallSyntax, chosen: &CallCandidate, arguments: &[BoundExpr]) {
         if self.recorder.is_none() {
             return;
         }
@@ -371,12 +373,13 @@ impl QueryBinder<'_> {
                 schema = Some(if is_extension { "extensions" } else { "pg_catalog" });
             }
         }
-        let casts = chosen.parameters.iter().zip(types).map(|(parameter, given)| {
+        let casts = chosen.parameters.iter().zip(arguments).map(|(parameter, given)| {
             let declared = &parameter.sql_type;
-            if schema.is_some() || given.base() == *declared {
+            let has_variant = !parameter.is_exact || find_variant(given) == parameter.variant;
+            if schema.is_some() || (given.result.base() == *declared && has_variant) {
                 None
             } else {
-                self.write_type(declared)
+                parameter.variant.write(declared).or_else(|| self.write_type(declared))
             }
         });
         let pin = NamePin::Call { schema, casts: casts.collect() };

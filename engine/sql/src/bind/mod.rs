@@ -40,6 +40,7 @@ mod narrow;
 mod operators;
 mod optimize;
 mod order;
+mod overload_variants;
 mod overloads;
 mod parameters;
 mod parts;

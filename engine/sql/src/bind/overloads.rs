@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::casts::convert;
 use super::type_names::find_polymorphic_result;
 use crate::builtins::{self, BuiltInFunction, TypePattern};
+use crate::catalog::TypeVariant;
 use crate::plan::*;
 use crate::syntax::rewrite::VARIADIC_ARGUMENT;
 use crate::value::types::CastContext;
@@ -34,7 +35,9 @@ pub(super) struct MatchedParameter {
     /// The type to which the argument is cast.
     pub(super) sql_type: SqlType,
     /// Whether the signature names that type. This is false for a polymorphic parameter.
-    is_exact: bool,
+    pub(super) is_exact: bool,
+    /// The variant of `sql_type` that the signature declares.
+    pub(super) variant: TypeVariant,
 }
 
 /// How a call is written. Operators have additional rules for untyped operands.
@@ -113,6 +116,7 @@ pub(super) fn match_built_in(
         position: at,
         sql_type: instantiate(pattern_at(at), given),
         is_exact: matches!(pattern_at(at), TypePattern::Exact(_)),
+        variant: TypeVariant::default(),
     };
     let parameters = positions.iter().zip(types).map(describe).collect();
     Some(CallCandidate {
@@ -138,6 +142,11 @@ fn match_defined(
         position,
         sql_type: sql_type.clone(),
         is_exact: true,
+        variant: if sql_type == input_type(position) {
+            function.input_variants[position].clone()
+        } else {
+            function.input_variants[position].element()
+        },
     };
     let parameters = match variadic {
         Some(last) if names.is_empty() && count > last => {
@@ -180,7 +189,10 @@ pub(super) fn match_polymorphic(
     Some(candidate)
 }
 
-fn keep_best(candidates: &mut Vec<CallCandidate>, score: impl Fn(&CallCandidate) -> usize) {
+pub(super) fn keep_best(
+    candidates: &mut Vec<CallCandidate>,
+    score: impl Fn(&CallCandidate) -> usize,
+) {
     let best = candidates.iter().map(&score).max();
     candidates.retain(|candidate| Some(score(candidate)) == best);
 }

@@ -90,9 +90,10 @@ impl SqlCatalog {
         if let Some(inputs) = inputs {
             let types = inputs
                 .iter()
-                .map(|it| self.resolve_signature_type(it))
+                .map(|it| self.resolve_signature_type(&it.declared))
                 .collect::<SqlResult<Vec<_>>>()?;
-            overloads.retain(|function| function.has_input_types(&types));
+            let variants: Vec<_> = inputs.iter().map(|it| self.resolve_variant(it)).collect();
+            overloads.retain(|function| function.has_signature(&types, &variants));
         }
         match overloads[..] {
             [function] => Ok(function.clone()),
@@ -180,6 +181,8 @@ impl SqlCatalog {
         };
         let input_types: Vec<_> =
             inputs.iter().map(|&slot| parameter_types[slot].clone()).collect();
+        let input_variants =
+            inputs.iter().map(|&slot| self.resolve_variant(&parameters[slot])).collect();
         // `anyelement` and `anyarray` resolve to `Unknown` and an array of it.
         let is_generic = |it: &SqlType| *it.element().unwrap_or(it) == SqlType::Unknown;
         let is_polymorphic = input_types.iter().any(is_generic);
@@ -197,6 +200,7 @@ impl SqlCatalog {
             syntax: syntax.clone(),
             parameter_types,
             inputs,
+            input_variants,
             outputs,
             result,
             is_polymorphic,
@@ -220,7 +224,19 @@ impl SqlCatalog {
             return Err(error);
         }
         let overloads = self.functions.entry((schema.to_owned(), name.to_owned())).or_default();
-        match overloads.iter_mut().find(|existing| existing.has_input_types(&input_types)) {
+        for existing in overloads.iter().filter(|it| it.is_variant_of(&function)) {
+            let mut pairs = existing.input_variants.iter().zip(&function.input_variants);
+            if pairs.any(|(old, new)| old.search_type != new.search_type) {
+                refuse!(
+                    "an overload that differs only in regconfig, regdictionary or a string type",
+                    "Drop the other function first."
+                );
+            }
+        }
+        match overloads
+            .iter_mut()
+            .find(|it| it.has_signature(&input_types, &function.input_variants))
+        {
             None => overloads.push(Arc::new(function)),
             Some(_) if !replaces => bail!(
                 sqlstate::DUPLICATE_FUNCTION,

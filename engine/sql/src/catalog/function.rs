@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::SqlCatalog;
+use super::{SqlCatalog, TypeVariant};
 use crate::syntax::definitions::FunctionSyntax;
 use crate::syntax::tree::{QueryBody, TypeSyntax};
 use crate::{RowType, SqlResult, SqlType, sqlstate};
@@ -16,6 +16,8 @@ pub struct SqlFunction {
     pub(crate) parameter_types: Vec<SqlType>,
     /// The positions of the input parameters.
     pub(crate) inputs: Vec<usize>,
+    /// The variant of each input's type.
+    pub(crate) input_variants: Vec<TypeVariant>,
     pub(crate) outputs: Vec<usize>,
     pub(crate) result: SqlType,
     /// Whether an input is declared as `anyelement` or `anyarray`.
@@ -60,6 +62,16 @@ impl SqlFunction {
             let parameter = &self.syntax.parameters[slot];
             (parameter.name.as_str(), &self.parameter_types[slot], parameter.default.is_some())
         })
+    }
+
+    /// The name of each input's declared type, such as `character varying` or a domain.
+    pub fn name_input_types(&self) -> Vec<String> {
+        let inputs = self.inputs().zip(&self.input_variants);
+        inputs
+            .map(|((_, input, _), variant)| {
+                variant.write(input).unwrap_or_else(|| input.to_string())
+            })
+            .collect()
     }
 
     /// For each input whose type is not built in, the schema and name that it is declared with,
@@ -186,7 +198,18 @@ impl SqlFunction {
         &self.grantees
     }
 
-    pub(super) fn has_input_types(&self, types: &[SqlType]) -> bool {
+    /// Whether the inputs of `other` differ from its own only in types that have the same
+    /// representation, such as `text` and `varchar`.
+    pub fn is_variant_of(&self, other: &Self) -> bool {
+        let types: Vec<_> = other.inputs().map(|(_, input, _)| input.clone()).collect();
+        self.input_variants != other.input_variants && self.has_input_types(&types)
+    }
+
+    pub(super) fn has_signature(&self, types: &[SqlType], variants: &[TypeVariant]) -> bool {
+        self.input_variants == variants && self.has_input_types(types)
+    }
+
+    fn has_input_types(&self, types: &[SqlType]) -> bool {
         self.inputs.len() == types.len()
             && self.inputs().zip(types).all(|((_, input, _), given)| match (input, given) {
                 // Two relations with the same columns are different types.

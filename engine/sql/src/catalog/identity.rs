@@ -46,10 +46,14 @@ impl SqlCatalog {
             };
             InputType { element, is_array: input.element().is_some() }
         };
+        let inputs = function.inputs().zip(&function.input_variants);
+        let inputs = inputs.map(|((_, input, _), variant)| {
+            variant.identify(input).unwrap_or_else(|| describe(input))
+        });
         let (schema, name) = function.name();
         CatalogObject::Function {
             key: (schema.to_owned(), name.to_owned()),
-            inputs: function.inputs().map(|(_, input, _)| describe(input)).collect(),
+            inputs: inputs.collect(),
         }
     }
 }

@@ -174,7 +174,10 @@ impl SqlCatalog {
             expand_search_path(name, path).filter_map(|key| self.functions.get(&key)).flatten()
         {
             let inputs: Vec<_> = function.inputs().map(|(_, input, _)| input.clone()).collect();
-            if !visible.iter().any(|earlier| earlier.has_input_types(&inputs)) {
+            if !visible
+                .iter()
+                .any(|earlier| earlier.has_signature(&inputs, &function.input_variants))
+            {
                 visible.push(function);
             }
         }

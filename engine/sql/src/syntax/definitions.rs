@@ -107,7 +107,7 @@ impl DefinitionName {
 }
 
 /// A function's name, and the types of its inputs if they are given.
-pub(crate) type FunctionSelector = (QualifiedName, Option<Vec<TypeSyntax>>);
+pub(crate) type FunctionSelector = (QualifiedName, Option<Vec<ParameterSyntax>>);
 
 #[derive(Debug)]
 pub(crate) struct ParameterSyntax {
@@ -351,9 +351,7 @@ fn read_grant(cursor: &mut TokenCursor<'_>, is_granted: bool) -> SqlResult<TopLe
 fn read_selector(cursor: &mut TokenCursor<'_>) -> SqlResult<FunctionSelector> {
     let name = cursor.read_qualified()?;
     let parameters = cursor.is_at("(").then(|| cursor.read_group(read_parameter)).transpose()?;
-    let inputs = |all: Vec<ParameterSyntax>| {
-        all.into_iter().filter(|it| it.is_input).map(|it| it.declared).collect()
-    };
+    let inputs = |all: Vec<ParameterSyntax>| all.into_iter().filter(|it| it.is_input).collect();
     Ok((name, parameters.map(inputs)))
 }
 

@@ -423,7 +423,7 @@ fn compare_lines(from: &str, to: &str) -> Vec<MemberChange> {
 
 fn name_function(function: &SqlFunction) -> String {
     let (schema, name) = function.name();
-    let types: Vec<_> = function.inputs().map(|(_, input, _)| input.to_string()).collect();
+    let types = function.name_input_types();
     format!("{schema}.{name}({})", types.join(", "))
 }
 

@@ -1,0 +1,76 @@
+//! Tells apart the types that share a [`SqlType`], such as `text` and `varchar`, or a domain and
+//! its base type. They are different types in the signature of a function.
+
+use std::sync::Arc;
+
+use super::{ObjectKey, SqlCatalog};
+use crate::names::{InputType, quote_key};
+use crate::syntax::definitions::ParameterSyntax;
+use crate::{DeclaredType, SqlType, StringType};
+
+/// The types of text search objects. Their values cannot be told from `text`.
+const SEARCH_TYPES: [&str; 2] = ["regconfig", "regdictionary"];
+
+/// One of the types that resolve to the same [`SqlType`]. The default is that type itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TypeVariant {
+    /// The string type of the value or of its elements. For a domain, that of its base type.
+    pub(crate) string_type: Option<StringType>,
+    /// The schema and name of the domain.
+    domain: Option<Arc<ObjectKey>>,
+    /// Whether the type is an array of `domain`.
+    is_domain_array: bool,
+    /// One of [`SEARCH_TYPES`].
+    pub(super) search_type: Option<&'static str>,
+}
+
+impl From<DeclaredType> for TypeVariant {
+    fn from(declared: DeclaredType) -> Self {
+        let DeclaredType { string_type, domain, is_domain_array, .. } = declared;
+        Self { string_type, domain, is_domain_array, search_type: None }
+    }
+}
+
+impl TypeVariant {
+    /// Whether this is the resolved type itself.
+    pub(crate) fn is_plain(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// The base type of a domain. Any other type, even an array of a domain, is its own base.
+    pub(crate) fn base(&self) -> Self {
+        if self.is_domain_array { self.clone() } else { Self { domain: None, ..self.clone() } }
+    }
+
+    /// The type of an array's elements.
+    pub(crate) fn element(&self) -> Self {
+        Self { is_domain_array: false, ..self.base() }
+    }
+
+    /// The name of this variant of `resolved`, unless it is plain.
+    pub(super) fn identify(&self, resolved: &SqlType) -> Option<InputType> {
+        if let Some(domain) = self.domain.as_deref() {
+            return Some(InputType { element: domain.clone(), is_array: self.is_domain_array });
+        }
+        let name = self.string_type.map(StringType::sql_name).or(self.search_type)?;
+        let element = ("pg_catalog".to_owned(), name.to_owned());
+        Some(InputType { element, is_array: resolved.element().is_some() })
+    }
+
+    /// Like [`Self::identify`], as SQL.
+    pub(crate) fn write(&self, resolved: &SqlType) -> Option<String> {
+        let InputType { element, is_array } = self.identify(resolved)?;
+        let name = if self.domain.is_some() { quote_key(&element) } else { element.1 };
+        Some(if is_array { name + "[]" } else { name })
+    }
+}
+
+impl SqlCatalog {
+    /// The variant that `parameter` is declared with.
+    pub(super) fn resolve_variant(&self, parameter: &ParameterSyntax) -> TypeVariant {
+        let written = parameter.type_name.as_ref().map(|it| it.name.as_str());
+        let search_type = SEARCH_TYPES.into_iter().find(|name| written == Some(*name));
+        let declared = self.resolve_declared(&parameter.declared, None);
+        TypeVariant { search_type, ..TypeVariant::from(declared) }
+    }
+}

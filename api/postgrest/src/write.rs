@@ -12,6 +12,7 @@ mod filtered;
 mod inserts;
 mod json_columns;
 mod key_updates;
+mod null_keys;
 mod preparation;
 mod privileges;
 mod refusals;

@@ -360,11 +360,12 @@ pub trait SqlHost {
     }
 
     /// Receives a new row with its defaults, before its BEFORE triggers. Fails with `42501` if the
-    /// caller cannot insert into the table at all. Fills in an ID that the host assigns.
+    /// caller cannot insert into the table at all. Fills in an ID that the host assigns. The row
+    /// is `None` if the statement gives its serial key a value, even `NULL`.
     fn prepare_insert(
         &mut self,
         _table: &SqlTable,
-        _values: &mut [SqlValue],
+        _values: Option<&mut [SqlValue]>,
         _meter: &mut SqlMeter,
     ) -> SqlResult<()> {
         Ok(())

@@ -58,6 +58,15 @@ pub struct TablePartition {
 }
 
 impl TableDefinition {
+    /// The position of the key column whose default is the host's counter. That column is declared
+    /// nullable, because it has no default expression.
+    pub(crate) fn find_serial_key(&self) -> Option<usize> {
+        self.id_sequence.as_ref()?;
+        let key = self.indexes.iter().find(|index| index.kind == IndexKind::Primary)?;
+        let [TableField::Column(at)] = key.fields[..] else { return None };
+        Some(at)
+    }
+
     fn parse_expression(&self, source: &str, columns: &[&str]) -> SqlResult<ProgramSyntax> {
         let mut program = parse_standalone(&tokenize(source)?, columns)?;
         // Columns are the expression's variables. The label lets it write `table.column`.

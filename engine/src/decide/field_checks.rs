@@ -102,6 +102,7 @@ impl OverlayWriter<'_> {
             && self.overlay.catalog().sql().table(target.id).is_some_and(|table| {
                 !table.table.definition.is_schemaless && table.id_column().is_some()
             });
+        let names_key = names_key || options.is_key_null;
         let sent = self.parse_submitted_fields(document)?;
         for name in sent.iter().map(|(name, _)| name.as_str()).chain(names_key.then_some("id")) {
             required.iter().try_for_each(|access| access.check(name))?;

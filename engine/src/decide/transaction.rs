@@ -99,8 +99,10 @@ pub(super) fn stage(
         writer.detect_file_move(operation, &transaction.operations[index + 1..])?;
         let target = find_collection(writer.overlay, &operation.collection, CREATE_ADVICE)
             .map_err(DecideError::from);
+        let is_id_generated = is_listed(&transaction.generated_ids, index);
         let options = InsertOptions {
-            is_id_generated: is_listed(&transaction.generated_ids, index),
+            is_id_generated,
+            is_key_null: is_id_generated && operation.id.is_empty(),
             on_conflict: transaction.on_conflict.as_ref(),
             has_only_inserts: transaction.is_one_statement,
             is_sql_insert: transaction.is_one_statement,

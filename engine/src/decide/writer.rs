@@ -129,7 +129,7 @@ impl OverlayWriter<'_> {
             let options = InsertOptions { is_id_free: !exists, ..options };
             return self.write_sql_row(destination, document, None, WriteOrigin::Insert(options));
         }
-        if options.on_conflict.is_some() {
+        if options.on_conflict.is_some() || options.is_key_null {
             let detail = "the table's definition changed after the request was prepared: retry it";
             return Err(refusal("prepared_too_early", detail).into());
         }

@@ -28,8 +28,7 @@ impl RowWrite<'_> {
             row => vec![row],
         };
         let rows = rows.into_iter().map(|row| self.named(row));
-        let is_sql_table = self.sql_key.is_some();
-        let rows = rows.map(|row| with_text_id(self.types.row_to_document(row), is_sql_table));
+        let rows = rows.map(|row| self.build_document(row));
         let rows: Vec<Value> = rows.collect::<Result<_, _>>()?;
         let Some(resolution) = self.preferences.resolution else {
             self.check(rows.len())?;
@@ -97,6 +96,17 @@ impl RowWrite<'_> {
             }
         }
         Err(Problem::internal("the retry loop of an insert exited unexpectedly").into())
+    }
+
+    /// The document for `row`. Its ID is absent if the default applies.
+    fn build_document(&self, row: Value) -> Result<Value, RestFailure> {
+        let document = self.types.row_to_document(row);
+        let has_null_key = self.has_null_key(&document);
+        let mut document = with_text_id(document, self.sql_key.is_some())?;
+        if has_null_key && let Value::Object(members) = &mut document {
+            members.push(("id".to_owned(), Value::Null));
+        }
+        Ok(document)
     }
 
     /// The columns of the primary key, also if a unique index stands for it.

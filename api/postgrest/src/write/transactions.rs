@@ -9,6 +9,7 @@ use aerodb_engine::prepare;
 use aerodb_proto as proto;
 
 use super::RowWrite;
+use super::null_keys::take_null_id;
 use crate::embed::FETCHED_MAX;
 use crate::error::RestFailure;
 use crate::rows::DocumentRow;
@@ -31,10 +32,11 @@ impl RowWrite<'_> {
     /// Like [`Self::transact`]. With `on_conflict`, the leader resolves the inserts' conflicts.
     pub(super) async fn transact_on_conflict(
         &self,
-        operations: Vec<Value>,
+        mut operations: Vec<Value>,
         read_revision: u64,
         on_conflict: Option<proto::OnConflict>,
     ) -> Result<WrittenRows, RestFailure> {
+        let null_keys: Vec<bool> = operations.iter_mut().map(take_null_id).collect();
         let mut members = vec![("operations".to_owned(), Value::Array(operations))];
         if read_revision > 0 {
             members.push(("read_revision".to_owned(), Value::UInt(read_revision)));
@@ -42,7 +44,11 @@ impl RowWrite<'_> {
         let asked = Value::Object(members).to_bytes();
         let mut transaction = prepare::transaction(&asked, &mut new_id, &self.build_limits())
             .map_err(Problem::from)?;
-        for operation in &mut transaction.operations {
+        for (operation, has_null_key) in transaction.operations.iter_mut().zip(null_keys) {
+            if has_null_key && self.sql_key.is_some() {
+                // The leader reads a generated ID that is empty as `NULL`.
+                operation.id.clear();
+            }
             if let Some(proto::operation::Action::Patch(patch)) = &mut operation.action
                 && (self.assigned_id.as_ref() != Some(&operation.id) || *patch == "{}")
             {

@@ -42,7 +42,7 @@ impl SqlSession<'_> {
             |at: &usize| row[*at].is_null() && definition.columns[*at].column_type.is_integer();
         let unassigned_columns: Vec<usize> =
             (0..definition.columns.len()).filter(is_null_integer).collect();
-        self.host.prepare_insert(table, row, &mut self.meter)?;
+        self.host.prepare_insert(table, Some(&mut *row), &mut self.meter)?;
         for at in unassigned_columns {
             if let Int(id) = row[at] {
                 self.record_generated_id(table, id);
@@ -66,6 +66,16 @@ impl SqlSession<'_> {
         self.meter.count_read(name.len())?;
         let row = self.host.read_sequence(name)?;
         Ok(if row.is_called { Int(row.last_value) } else { SqlValue::Null })
+    }
+
+    /// The value of `DEFAULT` in an update of the table's serial key.
+    pub(crate) fn draw_serial_key(&mut self, table: &SqlTable) -> SqlResult<SqlValue> {
+        let definition = &table.definition;
+        let Some(name) = &definition.id_sequence else { return Ok(SqlValue::Null) };
+        self.effect_count += 1;
+        let id = self.host.advance_sequence(&format!("{}.{name}", definition.schema), None)?;
+        self.record_generated_id(table, id);
+        Ok(Int(id))
     }
 
     /// Makes `id` the current value of the sequence of the table's serial key, if it has one.

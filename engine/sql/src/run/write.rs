@@ -54,6 +54,8 @@ struct PendingWrite<'w> {
     is_returned: bool,
     /// Whether it is, or is half of, an update that changes the partition of the row.
     is_move: bool,
+    /// Whether the serial key has a value other than its default, even `NULL`.
+    has_explicit_key: bool,
     cause: WriteCause,
 }
 
@@ -146,6 +148,7 @@ impl SqlSession<'_> {
             assigned: Vec::new(),
             is_returned: false,
             is_move: false,
+            has_explicit_key: false,
             cause: WriteCause::Statement,
         };
         let Some(fields) = fields else { return Ok(write) };
@@ -184,11 +187,16 @@ impl SqlSession<'_> {
         needs_default: &[bool],
     ) -> SqlResult<()> {
         let table = write.table;
+        let serial_key = table.definition.find_serial_key();
+        write.has_explicit_key = serial_key.is_some_and(|at| !needs_default[at]);
         for (at, column) in table.definition.columns.iter().enumerate() {
             match (&column.source, &table.sources[at]) {
                 (ColumnSource::Generated(_), _) => row[at] = SqlValue::Null,
                 (_, None) if table.is_temporary && needs_default[at] => {
                     row[at] = self.draw_serial(table, at)?;
+                }
+                (_, None) if serial_key == Some(at) && needs_default[at] && write.old.is_some() => {
+                    row[at] = self.draw_serial_key(table)?;
                 }
                 (_, Some(default)) if needs_default[at] => {
                     row[at] = self.evaluate_standalone(default, &[], &[], &column.column_type)?
@@ -320,7 +328,11 @@ impl SqlSession<'_> {
         if let (None, Some(row)) = (&write.old, &mut write.new)
             && !table.is_temporary
         {
-            self.prepare_insert(table, row)?;
+            if write.has_explicit_key {
+                self.host.prepare_insert(table, None, &mut self.meter)?;
+            } else {
+                self.prepare_insert(table, row)?;
+            }
         }
         if let Some(row) = &mut write.new {
             truncation::truncate_names(table, row, write.old.as_ref());
@@ -390,9 +402,10 @@ impl SqlSession<'_> {
     /// Checks `NOT NULL` and the check constraints.
     fn check_row(&mut self, table: &SqlTable, row: &[SqlValue]) -> SqlResult<()> {
         let (columns, name) = (&table.definition.columns, &table.definition.name);
-        if let Some((column, _)) =
-            columns.iter().zip(row).find(|(column, value)| column.is_not_null && value.is_null())
-        {
+        let serial_key = table.definition.find_serial_key();
+        if let Some((_, column)) = columns.iter().enumerate().find(|&(at, column)| {
+            (column.is_not_null || serial_key == Some(at)) && row[at].is_null()
+        }) {
             let mut error = error!(
                 sqlstate::NOT_NULL_VIOLATION,
                 "null value in column \"{}\" of relation \"{name}\" violates not-null constraint",

@@ -62,6 +62,9 @@ impl NativeState {
 pub(in crate::decide) struct InsertOptions<'a> {
     /// The request had no ID, and the API generated one.
     pub(in crate::decide) is_id_generated: bool,
+    /// The request has sent `NULL` for the key, so its default does not apply. From feature level
+    /// 10, a transaction encodes this as a generated ID that is empty.
+    pub(in crate::decide) is_key_null: bool,
     pub(in crate::decide) on_conflict: Option<&'a OnConflict>,
     /// The ID was looked up before any SQL ran for the row, and no document had it.
     pub(in crate::decide) is_id_free: bool,

@@ -167,7 +167,7 @@ impl OverlayHost<'_, '_> {
     pub(super) fn begin_insert(
         &mut self,
         table: &MappedTable,
-        values: &mut [SqlValue],
+        values: Option<&mut [SqlValue]>,
         meter: &mut SqlMeter,
     ) -> Result<(), HostError> {
         check_operation(table, RowOperation::Insert)?;
@@ -177,6 +177,7 @@ impl OverlayHost<'_, '_> {
         if table.kind == TableKind::AuthUsers {
             self.ensure_collection(&crate::catalog::credential::USERS)?;
         }
+        let Some(values) = values else { return Ok(()) };
         // An ID column is nullable only if the host assigns it.
         let columns = &table.table.definition.columns;
         if table.id_column().is_some_and(|at| values[at].is_null() && !columns[at].is_not_null) {

@@ -20,6 +20,7 @@ use crate::decide::error::{DecideError, already_exists};
 use crate::decide::refusal;
 use crate::decide::target::TargetCollection;
 use crate::document::body;
+use crate::document::ids::format_integer_id;
 use crate::document::json::Value;
 use crate::storage::state::record::DocumentRecord;
 
@@ -99,8 +100,10 @@ impl OverlayHost<'_, '_> {
             }
             (Some(id), ..) => return Ok(id),
             (None, Some(old), _) => old.key.to_string(),
-            (None, None, Some(request)) => request.sent.id.clone(),
-            (None, None, None) => self.generate_id(&self.open_table(table)?)?,
+            (None, None, Some(request)) if !request.sent.id.is_empty() => request.sent.id.clone(),
+            // A null serial key fails `NOT NULL` after the policies, and must not use up a number.
+            (None, None, _) if table.id_sequence().is_some() => format_integer_id(0),
+            (None, None, _) => self.generate_id(&self.open_table(table)?)?,
         };
         // Show the chosen ID in a nullable key column. A `NOT NULL` key stays null, so that the row
         // fails that constraint.

@@ -95,6 +95,7 @@ impl<'w> PendingWrite<'w> {
             assigned: row.assigned.iter().collect(),
             is_returned: false,
             is_move: false,
+            has_explicit_key: false,
             cause: WriteCause::Host,
         }
     }

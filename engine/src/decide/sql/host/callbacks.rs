@@ -300,7 +300,7 @@ impl SqlHost for OverlayHost<'_, '_> {
     fn prepare_insert(
         &mut self,
         table: &SqlTable,
-        values: &mut [SqlValue],
+        values: Option<&mut [SqlValue]>,
         meter: &mut SqlMeter,
     ) -> SqlResult<()> {
         let table = self.schema.mapped(table)?;

@@ -122,8 +122,15 @@ impl OverlayWriter<'_> {
         let definition = &table.table.definition;
         let options = origin.insert_options();
         let key = table.id_column().map(|at| &definition.columns[at]);
+        if options.is_key_null
+            && let Some(key) = key
+            && matches!(key.source, ColumnSource::Identity(_) | ColumnSource::Generated(_))
+        {
+            return Err(refuse_sql(report_generated(&key.name)));
+        }
         // The document API also numbers the rows of a key without a default.
         let uses_id_counter = target.integer_ids
+            && !options.is_key_null
             && key.is_none_or(|key| {
                 !key.is_not_null || (key.source == ColumnSource::Plain && !options.is_sql_insert)
             });
@@ -162,7 +169,8 @@ impl OverlayWriter<'_> {
         if let (WriteOrigin::Replace | WriteOrigin::Internal, Some(old)) = (origin, &old) {
             table.keep_unchanged_json(&old.values, &mut new, fields);
         }
-        let sent_id = table.id_column().filter(|_| has_id && old.is_none()).map(TableField::Column);
+        let assigns_key = (has_id && old.is_none()) || options.is_key_null;
+        let sent_id = if assigns_key { table.id_column().map(TableField::Column) } else { None };
         if !self.overlay.sql.skips_triggers {
             let mut checked: Vec<_> = assigned.iter().chain(&sent_id).collect();
             for (at, column) in definition.columns.iter().enumerate() {
@@ -218,6 +226,10 @@ impl OverlayWriter<'_> {
     }
 }
 
+fn report_generated(column: &str) -> SqlError {
+    SqlError::new(sqlstate::GENERATED_ALWAYS, format!("column \"{column}\" is generated: omit it"))
+}
+
 /// The `ON CONFLICT` clause of an upsert. Its target is the primary key or, if the request names
 /// columns, a unique index on exactly those. It updates the columns that were sent.
 fn describe_conflict(
@@ -257,7 +269,8 @@ fn describe_conflict(
             "there is no unique or exclusion constraint matching the ON CONFLICT specification";
         return Err(SqlError::new(sqlstate::INVALID_COLUMN_REFERENCE, message));
     };
-    let generated_key = if options.is_id_generated { table.id_column() } else { None };
+    let generated_key =
+        if options.is_id_generated && !options.is_key_null { table.id_column() } else { None };
     let sent = row.assigned.iter().filter_map(|field| match field {
         TableField::Column(at) if Some(*at) != generated_key => Some(*at),
         _ => None,
@@ -328,8 +341,7 @@ fn check_assignable<'f>(
         if matches!(column.source, ColumnSource::Generated(_) | ColumnSource::Identity(_))
             && new[at] != *old.map_or(&SqlValue::Null, |old| &old.values[at])
         {
-            let message = format!("column \"{}\" is generated: omit it", column.name);
-            return Err(SqlError::new(sqlstate::GENERATED_ALWAYS, message));
+            return Err(report_generated(&column.name));
         }
     }
     Ok(())

@@ -143,6 +143,8 @@ pub(crate) fn classify_statement(text: &str) -> (StatementKind, String) {
             cursor.eat_any(&["unique", "recursive", "unlogged", "temporary", "temp"]);
             let object = if cursor.eat("default privileges") {
                 "default privileges"
+            } else if cursor.eat("constraint trigger") {
+                "trigger"
             } else if cursor.eat("event trigger") {
                 "event trigger"
             } else if cursor.eat("materialized view") {

@@ -10,7 +10,7 @@ pub(crate) enum LoginRights {
     ReadOnly,
 }
 
-/// The maximum number of authenticated connections on one node.
+/// The maximum number of authenticated connections on one node. `max_connections` repeats it.
 pub(crate) const CONNECTIONS_MAX: usize = 1_000;
 /// The last connections of a node, which read-only logins cannot take.
 pub(crate) const RESERVED_CONNECTIONS: usize = 100;

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::builtins::{BuiltInFunction, FunctionRegistry};
 use crate::catalog::{SearchPath, expand_search_path};
+pub use crate::connection::listed_settings::ListedSetting;
 use crate::syntax::tree::QualifiedName;
 pub use crate::temporary_tables::listing::{
     CatalogVersion, IndexOptions, LISTED_TEMPORARY_SCHEMA, TemporaryRelation,
@@ -195,6 +196,11 @@ impl SystemContext<'_, '_> {
         let message = format!("a definition is shown as it was written: {}", reason.message);
         self.session.host.report_notice("warning", &message);
         Ok(())
+    }
+
+    /// The rows of `pg_settings`. `constants` names the settings of the [`SystemLibrary`].
+    pub fn list_settings(&mut self, constants: &[&str]) -> SqlResult<Vec<ListedSetting>> {
+        self.session.list_settings(constants)
     }
 
     /// The session's time zone.

@@ -63,6 +63,10 @@ impl OptionChange {
     }
 }
 
+fn read_version(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
+    cursor.read_string().or_else(|_| cursor.read_name())
+}
+
 impl DefinitionReader {
     /// Marks the table whose record holds the annotations of `object` as changed, so that it is
     /// stored again.
@@ -223,8 +227,33 @@ impl DefinitionReader {
         Ok(())
     }
 
+    /// Records the options of `CREATE EXTENSION`, which do not affect built-in functions.
+    pub(super) fn annotate_new_extension(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        name: String,
+    ) -> SqlResult<()> {
+        let object = ObjectName::Extension(name);
+        // Rendered SQL omits the schema, and must keep the recorded one.
+        if self.is_strict() {
+            let mut path = self.search_path.iter().flatten().map(String::as_str);
+            let current = path.find(|schema| self.require_known_schema(schema).is_ok());
+            let schema = current.unwrap_or("public").to_owned();
+            self.model.identities.annotate(&object, AnnotationKind::Schemas, vec![schema]);
+        }
+        while let Some(option) = cursor.eat_any(&["with", "cascade", "schema", "version"]) {
+            let (kind, value) = match option {
+                "schema" => (AnnotationKind::Schemas, cursor.read_name()?),
+                "version" => (AnnotationKind::Version, read_version(cursor)?),
+                _ => continue,
+            };
+            self.model.identities.annotate(&object, kind, vec![value]);
+        }
+        Ok(())
+    }
+
     /// Reads what follows `ALTER EXTENSION`. Built-in functions have one version and do not move,
-    /// so only `pg_extension` shows a new schema.
+    /// so only `pg_extension` shows a change.
     pub(super) fn alter_extension(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let object = ObjectName::Extension(cursor.read_name()?);
         if cursor.eat("set schema") {
@@ -233,6 +262,9 @@ impl DefinitionReader {
                 self.require_known_schema(&schema)?;
             }
             self.model.identities.annotate(&object, AnnotationKind::Schemas, vec![schema]);
+        } else if cursor.eat("update") {
+            let version = if cursor.eat("to") { vec![read_version(cursor)?] } else { Vec::new() };
+            self.model.identities.annotate(&object, AnnotationKind::Version, version);
         }
         cursor.take_until(&[]);
         Ok(())

@@ -237,6 +237,14 @@ impl DefinitionReader {
         {
             return Ok(true);
         }
+        // Project files also omit the policies of partitions.
+        if self.is_reading_files
+            && let ObjectName::Relation(key) = object
+            && let Some(stored) = &self.earlier
+            && stored.model.list_inert_parts(key).iter().any(|it| it.part == *part)
+        {
+            return Ok(true);
+        }
         // Try the model alone first, because compiling the catalog is slow.
         let no_catalog = None;
         if !self.model.has_object(object, no_catalog) {

@@ -133,6 +133,9 @@ impl DefinitionReader {
         if index.keys.len().max(included.len()) > KEY_COLUMNS_MAX {
             return Err(exceed("key_columns_max", KEY_COLUMNS_MAX));
         }
+        if self.model.find_parent(key).is_some() {
+            return self.add_partition_index(key, name, index, clauses);
+        }
         index.name = match name {
             Some(name) => self.claim_index_name(key, name)?,
             None => self.name_index(key, &index, included),
@@ -142,7 +145,11 @@ impl DefinitionReader {
         index.included.iter().try_for_each(|column| table.require_column(column).map(drop))?;
         let origin = table.origin;
         let name = index.name.clone();
-        table.indexes.push(ModelIndex { origin, ..index });
+        let partitions: Vec<_> = table.list_partitions().cloned().collect();
+        for partition in &partitions {
+            self.attach_equivalent_index(partition, &index);
+        }
+        self.edit_table(key, USE_INDEX_API)?.indexes.push(ModelIndex { origin, ..index });
         self.annotate_index(key, &name, clauses)
     }
 
@@ -496,7 +503,15 @@ impl DefinitionReader {
         let name = (!cursor.is_at("on")).then(|| cursor.read_name()).transpose()?;
         cursor.expect("on")?;
         let key = cursor.read_table()?;
-        self.check_constraint_count(&key)?;
+        if self.model.find_parent(&key).is_none() {
+            self.check_constraint_count(&key)?;
+        } else if is_optional
+            && let Some(name) = &name
+            && self.model.has_relation(&(key.0.clone(), name.clone()))
+        {
+            cursor.take_until(&[]);
+            return Ok(());
+        }
         let method = cursor.eat("using").then(|| cursor.read_name()).transpose()?;
         let mut clauses = IndexClauses::default();
         let keys = cursor.read_group(|cursor| clauses.read_key(cursor))?;
@@ -521,6 +536,10 @@ impl DefinitionReader {
         is_optional: bool,
         cascades: bool,
     ) -> SqlResult<()> {
+        if let Some((partition, part)) = self.model.find_inert_index(key) {
+            self.drop_inert_part(&partition, &part);
+            return Ok(());
+        }
         let mut tables = self.model.tables.iter_mut();
         let Some((owner, table)) = tables.find(|(at, it)| at.0 == key.0 && it.has_index(&key.1))
         else {

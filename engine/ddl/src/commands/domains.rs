@@ -7,7 +7,10 @@ use super::constraints::CONSTRAINTS_MAX;
 use super::reader::DefinitionReader;
 use super::tables::{read_default_expression, read_row_expression};
 use super::types::report_missing_type;
-use crate::model::{ModelCheck, ModelDomain, ObjectName, PartKind, choose_name, describe_key};
+use crate::model::{
+    AnnotationKind, ModelCheck, ModelDomain, ObjectName, ObjectPart, PartKind, choose_name,
+    describe_key,
+};
 use crate::syntax::cursor::{StatementCursor, exceed};
 use crate::syntax::names::ObjectKey;
 
@@ -76,9 +79,13 @@ impl DefinitionReader {
             }
             cursor.expect("check")?;
             domain.add_check(cursor, &key, name)?;
-            if cursor.eat("not valid") {
-                let message = "NOT VALID has no effect on a domain: existing rows are validated";
-                self.notify("warning", message.to_owned());
+            // `NOT VALID` is only recorded. Existing rows are checked anyway.
+            if cursor.eat("not valid")
+                && let Some(added) = domain.checks.last()
+            {
+                let object = ObjectName::Type(key.clone());
+                let part = ObjectPart::new(PartKind::Constraint, &added.name);
+                self.annotate_object(&object, part, AnnotationKind::NotValid, Some(Vec::new()));
             }
         } else if cursor.eat("drop constraint") {
             let is_optional = cursor.eat("if exists");
@@ -102,8 +109,11 @@ impl DefinitionReader {
             );
             domain.checks[position].name = name;
         } else if cursor.eat("validate constraint") {
-            // Domain checks are always validated, so only the name is checked.
-            domain.find_check(&key, &cursor.read_name()?)?;
+            let name = cursor.read_name()?;
+            domain.find_check(&key, &name)?;
+            let object = ObjectName::Type(key.clone());
+            let part = ObjectPart::new(PartKind::Constraint, &name);
+            self.annotate_object(&object, part, AnnotationKind::NotValid, None);
         } else {
             return self.change_type(cursor, &key);
         }

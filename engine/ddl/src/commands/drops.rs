@@ -32,10 +32,8 @@ impl DefinitionReader {
         if cursor.eat("event trigger") {
             return self.drop_event_triggers(cursor);
         }
-        // Statistics are not stored.
         if cursor.eat("statistics") {
-            cursor.take_until(&[]);
-            return Ok(());
+            return self.drop_statistics(cursor);
         }
         if cursor.eat_any(&["function", "procedure"]).is_some() {
             let cascades = cursor.tokens.0.last().is_some_and(|last| last.is("cascade"));

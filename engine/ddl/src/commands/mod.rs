@@ -17,6 +17,7 @@ pub(crate) mod event_triggers;
 mod foreign_tables;
 pub(crate) mod grants;
 mod index_clauses;
+mod inert_parts;
 mod inert_publications;
 mod local_times;
 mod materialized_views;

@@ -10,8 +10,8 @@ use super::tables::USE_COLLECTION_API;
 use crate::derivation::partitions::{USE_PARENT, report_overlap};
 use crate::model::partitions::{BOUNDS_CHECK, PartitionBound, TablePartitioning};
 use crate::model::{
-    DefinitionModel, ModelCheck, ModelTable, describe_key, report_duplicate_relation,
-    report_missing_relation,
+    AnnotationKind, DefinitionModel, ModelCheck, ModelTable, ObjectPart, describe_key,
+    report_duplicate_relation, report_missing_relation,
 };
 use crate::rendering::quote_key;
 use crate::syntax::cursor::{StatementCursor, exceed, refuse};
@@ -20,12 +20,7 @@ use crate::syntax::names::ObjectKey;
 /// The maximum number of partitions of one table.
 const PARTITIONS_MAX: usize = 1_024;
 /// The actions of `ALTER TABLE` that concern only the direct use of a partition.
-const INERT_ACTIONS: [&str; 4] = [
-    "enable row level security",
-    "disable row level security",
-    "replica identity full",
-    "replica identity default",
-];
+const INERT_ACTIONS: [&str; 2] = ["replica identity full", "replica identity default"];
 
 impl ModelTable {
     /// Regenerates the check that some partition accepts each row. It keeps its position among the
@@ -105,9 +100,14 @@ impl DefinitionReader {
             Some("create table" | "create unlogged table") => self.create_partition(&mut ahead)?,
             Some("alter table") => self.alter_partitions(&mut ahead)?,
             Some("alter index") => {
-                ahead.read_key().is_ok()
+                if let Ok((_, parent_index)) = ahead.read_key()
                     && ahead.eat("attach partition")
-                    && ahead.read_key().is_ok()
+                {
+                    self.attach_index(&parent_index, &ahead.read_key()?);
+                    true
+                } else {
+                    false
+                }
             }
             Some(verb) => self.accept_partition_object(&mut ahead, verb)?,
             None => false,
@@ -180,6 +180,10 @@ impl DefinitionReader {
         let Some(parent) = self.model.find_parent(&key) else { return Ok(false) };
         if cursor.is_at("owner to") {
             read_owner(cursor)?;
+        } else if cursor.eat("enable row level security") {
+            self.annotate(&key, ObjectPart::WHOLE, AnnotationKind::RowSecurity, Vec::new());
+        } else if cursor.eat("disable row level security") {
+            self.remove_annotation(&key, ObjectPart::WHOLE, AnnotationKind::RowSecurity);
         } else if cursor.eat_any(&INERT_ACTIONS).is_none()
             && !self.apply_inert_action(cursor, &key)?
         {
@@ -243,32 +247,39 @@ impl DefinitionReader {
         let mut keys: Vec<Vec<String>> =
             unique.map(|index| index.list_columns().map(str::to_owned).collect()).collect();
         keys.extend((!attached.primary_key.is_empty()).then(|| attached.primary_key.clone()));
+        let former = attached.clone();
         self.apply_plain(&format!("drop table {}", quote_key(&key)))?;
         self.edit_partitioning(parent)?.unique_keys.extend(keys);
-        self.add_partition(cursor, parent, key)
+        self.add_partition(cursor, parent, key.clone())?;
+        self.keep_attached_parts(parent, &key, &former);
+        Ok(())
     }
 
     /// Handles an index, policy or trigger on a partition, and returns whether it is on one.
-    /// Policies and non-unique indexes are ignored.
+    /// Policies and non-unique indexes are only recorded.
     fn accept_partition_object(
         &mut self,
         cursor: &mut StatementCursor<'_>,
         verb: &str,
     ) -> SqlResult<bool> {
-        if !cursor.is_at("on") {
-            cursor.take_until(&["on"]);
+        let mut ahead = *cursor;
+        if !ahead.is_at("on") {
+            ahead.take_until(&["on"]);
         }
-        cursor.eat_any(&["on only", "on"]);
-        let parent = cursor.read_key().ok().and_then(|key| self.model.find_parent(&key));
+        ahead.eat_any(&["on only", "on"]);
+        let parent = ahead.read_key().ok().and_then(|key| self.model.find_parent(&key));
         let Some(parent) = parent else { return Ok(false) };
+        let is_unique = verb == "create unique index";
+        if is_unique {
+            ahead.eat("using btree");
+            let columns = ahead.read_group(StatementCursor::read_name)?;
+            ahead.expect_end()?;
+            self.edit_partitioning(&parent)?.unique_keys.push(columns);
+        }
         match verb {
             "create trigger" => return Err(refuse("a trigger of only one partition", USE_PARENT)),
-            "create unique index" => {
-                cursor.eat("using btree");
-                let columns = cursor.read_group(StatementCursor::read_name)?;
-                self.edit_partitioning(&parent)?.unique_keys.push(columns);
-            }
-            _ => drop(cursor.take_until(&[])),
+            "create index" | "create unique index" => self.create_index(cursor, is_unique)?,
+            _ => self.change_partition_policy(cursor, verb)?,
         }
         Ok(true)
     }

@@ -31,21 +31,9 @@ impl DefinitionReader {
 
     pub(super) fn create_policy(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let (name, key) = read_policy_name(cursor)?;
-        let kind = cursor.eat_any(&["as permissive", "as restrictive"]);
-        let operation = if cursor.eat("for") {
-            let operation = cursor.eat_any(&["all", "select", "insert", "update", "delete"]);
-            operation.ok_or_else(|| cursor.reject("ALL, SELECT, INSERT, UPDATE or DELETE"))?
-        } else {
-            "all"
-        };
-        let mut policy = PolicyStatement {
-            name,
-            operation: operation.to_owned(),
-            restrictive: kind == Some("as restrictive"),
-            place: format_origin(self.origin),
-            ..PolicyStatement::default()
-        };
-        read_policy_clauses(cursor, &mut policy)?;
+        let mut policy = read_new_policy(cursor, name)?;
+        policy.place = format_origin(self.origin);
+        let is_for_select = policy.operation == "select";
         let policies = self.edit_policies(&key)?;
         require_free_name(policies, &policy.name, &key)?;
         if policies.len() >= TABLE_POLICIES_MAX {
@@ -53,7 +41,7 @@ impl DefinitionReader {
         }
         policies.push(policy);
         let is_for_channels = is_key(&key, "realtime", "messages");
-        let lists_buckets = is_key(&key, "storage", "buckets") && operation == "select";
+        let lists_buckets = is_key(&key, "storage", "buckets") && is_for_select;
         let is_applied = (is_for_channels || lists_buckets) && self.model.postgres_rules;
         if self.model.service_policies.contains_key(&key) && !is_applied {
             let alternative = if is_for_channels {
@@ -102,13 +90,35 @@ impl DefinitionReader {
     }
 }
 
-fn read_policy_name(cursor: &mut StatementCursor<'_>) -> SqlResult<(String, ObjectKey)> {
+pub(super) fn read_policy_name(cursor: &mut StatementCursor<'_>) -> SqlResult<(String, ObjectKey)> {
     let name = cursor.read_label()?;
     cursor.expect("on")?;
     Ok((name, cursor.read_key()?))
 }
 
-fn read_policy_clauses(
+/// Reads what follows the table in `CREATE POLICY`.
+pub(super) fn read_new_policy(
+    cursor: &mut StatementCursor<'_>,
+    name: String,
+) -> SqlResult<PolicyStatement> {
+    let kind = cursor.eat_any(&["as permissive", "as restrictive"]);
+    let operation = if cursor.eat("for") {
+        let operation = cursor.eat_any(&["all", "select", "insert", "update", "delete"]);
+        operation.ok_or_else(|| cursor.reject("ALL, SELECT, INSERT, UPDATE or DELETE"))?
+    } else {
+        "all"
+    };
+    let mut policy = PolicyStatement {
+        name,
+        operation: operation.to_owned(),
+        restrictive: kind == Some("as restrictive"),
+        ..PolicyStatement::default()
+    };
+    read_policy_clauses(cursor, &mut policy)?;
+    Ok(policy)
+}
+
+pub(super) fn read_policy_clauses(
     cursor: &mut StatementCursor<'_>,
     policy: &mut PolicyStatement,
 ) -> SqlResult<()> {

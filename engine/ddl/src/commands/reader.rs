@@ -14,7 +14,7 @@ use aerodb_sql::{SessionZone, SqlError, SqlResult, is_tuning_setting, sqlstate};
 use super::database_settings::read_setting_name;
 use super::script::{clears_search_path, find_definition_block, shift_error};
 use crate::derivation::CatalogDerivation;
-use crate::model::extensions::{BUILT_IN_EXTENSIONS, QUEUE_EXTENSION};
+use crate::model::extensions::{BUILT_IN_EXTENSIONS, DEFAULT_EXTENSIONS, QUEUE_EXTENSION};
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
 use crate::model::{
     CopyOnWrite, DefinitionModel, ModelIndex, ModelTable, StatementOrigin, describe_key, is_key,
@@ -93,8 +93,8 @@ pub(crate) struct DefinitionReader {
     pub(crate) firing_command: Option<super::event_commands::TableCreation>,
     /// One entry for each `LIKE` clause of the current statement.
     pub(crate) copied_parts: Vec<super::event_commands::CopiedParts>,
-    /// The `search_path` that an earlier statement has set, for `FROM CURRENT`.
-    search_path: Option<Vec<String>>,
+    /// The `search_path` that an earlier statement has set.
+    pub(super) search_path: Option<Vec<String>>,
     /// The work so far, which counts against [`DEFINITION_STEPS_MAX`].
     pub(crate) steps: usize,
 }
@@ -339,11 +339,7 @@ impl DefinitionReader {
             Some("role" | "user") => self.create_role(cursor),
             Some("event trigger") => self.create_event_trigger(cursor),
             Some("publication") => self.create_publication(cursor),
-            Some("statistics") => {
-                self.notify("warning", "extended statistics are not created".to_owned());
-                cursor.take_until(&[]);
-                Ok(())
-            }
+            Some("statistics") => self.create_statistics(cursor),
             Some(kind) => self.create_index(cursor, kind != "index"),
             None => Err(refuse_object(cursor)),
         }
@@ -506,8 +502,11 @@ impl DefinitionReader {
                 format!("Remove it. Built in are {}.", BUILT_IN_EXTENSIONS.join(", "));
             return Err(refuse(&format!("extension \"{name}\""), &alternative));
         }
-        self.model.extensions.insert(name);
-        // The schema and the version do not matter for built-in functions.
+        if self.model.extensions.insert(name.clone())
+            && !DEFAULT_EXTENSIONS.contains(&name.as_str())
+        {
+            self.annotate_new_extension(cursor, name)?;
+        }
         cursor.take_until(&[]);
         Ok(())
     }

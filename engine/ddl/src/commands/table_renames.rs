@@ -157,6 +157,8 @@ impl DefinitionReader {
         if let Some(change) = super::annotations::OptionChange::read(cursor) {
             if let Some((ObjectName::Relation(table), part)) = self.identify_index(key) {
                 self.annotate_options(*cursor, &table, part, change)?;
+            } else if let Some((partition, part)) = self.model.find_inert_index(key) {
+                self.annotate_options(*cursor, &partition, part, change)?;
             }
             return cursor.take_group().map(drop);
         }
@@ -166,6 +168,10 @@ impl DefinitionReader {
         let to = (key.0.clone(), cursor.read_name()?);
         if self.model.has_relation(&to) {
             return Err(report_duplicate_relation(&to));
+        }
+        if let Some((partition, part)) = self.model.find_inert_index(key) {
+            self.rename_inert_part(partition, &part, &to.1);
+            return Ok(());
         }
         let mut tables = self.model.tables.iter_mut();
         let Some((parent, table)) = tables.find(|(at, it)| at.0 == key.0 && it.has_index(&key.1))

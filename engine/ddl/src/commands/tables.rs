@@ -12,8 +12,8 @@ use crate::derivation::records::describe_column;
 use crate::model::column_edits::ColumnEdit;
 use crate::model::names::is_app_schema;
 use crate::model::{
-    AnnotationKind, ColumnType, ElementType, ModelColumn, ModelTable, ObjectPart, TableDeclaration,
-    ValueSource, describe_key, imply_collection, report_duplicate_relation,
+    AnnotationKind, ColumnType, ElementType, ModelColumn, ModelTable, ObjectPart, PartKind,
+    TableDeclaration, ValueSource, describe_key, imply_collection, report_duplicate_relation,
     report_missing_relation,
 };
 use crate::rendering::settings::COLLECTION;
@@ -476,12 +476,17 @@ impl DefinitionReader {
         }
     }
 
-    /// Fails if a definition was bound to the column's current type. As in PostgreSQL, only checks
-    /// and indexes are bound again for the new one.
+    /// Fails if a definition was bound to the column's current type. As in PostgreSQL, only checks,
+    /// indexes and statistics are bound again for the new one.
     pub(super) fn check_retype(&mut self, key: &ObjectKey, name: &str) -> SqlResult<()> {
         let column = CatalogObject::column(key, name);
         for dependent in self.list_dependents(&column, &[])? {
-            if !matches!(dependent.kind, DefinitionKind::Check | DefinitionKind::Index) {
+            let is_rebound = match dependent.kind {
+                DefinitionKind::Check | DefinitionKind::Index => true,
+                DefinitionKind::Inert(kind) => kind != PartKind::Policy,
+                _ => false,
+            };
+            if !is_rebound {
                 let message = format!(
                     "cannot alter the type of {column} because {} uses it",
                     dependent.describe()

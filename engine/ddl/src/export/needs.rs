@@ -135,9 +135,10 @@ fn identify_owner(
             let index = table.and_then(|table| table.indexes.iter().find(|it| it.name == name));
             (index.map_or(ObjectKind::Index, classify_index), parent, name)
         }
-        DefinitionKind::Default | DefinitionKind::Generated | DefinitionKind::PartitionKey => {
-            (ObjectKind::Table, parent, String::new())
-        }
+        DefinitionKind::Default
+        | DefinitionKind::Generated
+        | DefinitionKind::PartitionKey
+        | DefinitionKind::Inert(_) => (ObjectKind::Table, parent, String::new()),
         DefinitionKind::DomainDefault | DefinitionKind::DomainCheck => {
             (ObjectKind::Type, parent, String::new())
         }

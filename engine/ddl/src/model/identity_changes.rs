@@ -134,7 +134,7 @@ impl DefinitionModel {
             let is_type = matches!(object, ObjectName::Type(_));
             // Table columns are handled by `forget_column`.
             let can_prune = |part: &ObjectPart| match part.kind {
-                PartKind::Whole => false,
+                PartKind::Whole | PartKind::Statistics => false,
                 PartKind::Column => is_type,
                 PartKind::Trigger => catalog.is_some(),
                 PartKind::Constraint | PartKind::Index | PartKind::Policy => true,

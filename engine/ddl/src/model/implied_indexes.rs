@@ -2,6 +2,7 @@
 //! copies of a table's indexes in its partitions.
 
 use aerodb_sql::IndexKind;
+use aerodb_sql::names::quote_key;
 
 use super::{
     AnnotationKind, DefinitionModel, IndexKey, ModelIndex, ModelTable, ObjectName, ObjectPart,
@@ -62,10 +63,13 @@ impl DefinitionModel {
         let parent = self.tables.iter().find(|(_, table)| table.has_partition(partition));
         let Some((key, table)) = parent else { return Vec::new() };
         let object = ObjectName::Relation(key.clone());
-        let mut indexes = Vec::new();
+        // The partition's own indexes are listed only to reserve their names.
+        let mut indexes = self.list_inert_indexes(partition);
+        let own_count = indexes.len();
+        let partition_name = quote_key(partition);
         for mut index in table.list_declared_indexes() {
+            let part = ObjectPart::new(PartKind::Index, &index.name);
             if index.is_constraint {
-                let part = ObjectPart::new(PartKind::Index, &index.name);
                 let included = self.identities.find_annotation(
                     &object,
                     &part,
@@ -73,9 +77,15 @@ impl DefinitionModel {
                 );
                 index.included = included.unwrap_or_default().to_vec();
             }
-            index.name = name_inherited(&partition.1, &index, &indexes);
+            let attached =
+                self.identities.find_annotation(&object, &part, AnnotationKind::AttachedIndexes);
+            let (pairs, _) = attached.unwrap_or_default().as_chunks::<2>();
+            index.name = match pairs.iter().find(|[holder, _]| *holder == partition_name) {
+                Some([_, name]) => name.clone(),
+                None => name_inherited(&partition.1, &index, &indexes),
+            };
             indexes.push(index);
         }
-        indexes
+        indexes.split_off(own_count)
     }
 }

@@ -21,6 +21,7 @@ mod identities;
 mod identity_changes;
 pub(crate) mod implied_indexes;
 mod index_names;
+pub(crate) mod inert_parts;
 pub(crate) mod inert_publications;
 mod key_order;
 pub(crate) mod materialized_views;
@@ -374,6 +375,7 @@ impl DefinitionModel {
             || self.is_native(key)
             || self.tables.values().any(|table| table.has_partition(key))
             || self.tables.iter().any(|(table, it)| table.0 == key.0 && it.has_index(&key.1))
+            || self.find_inert_index(key).is_some()
     }
 
     pub(crate) fn has_type(&self, key: &ObjectKey) -> bool {

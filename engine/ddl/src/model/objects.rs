@@ -108,6 +108,7 @@ impl DefinitionModel {
         match object {
             ObjectName::Relation(key) => {
                 parts.extend(self.list_table_parts(key));
+                parts.extend(self.list_inert_parts(key).into_iter().map(|it| it.part));
                 let policies = self.list_policies_on(key).iter();
                 parts.extend(policies.map(|it| ObjectPart::new(PartKind::Policy, &it.name)));
                 parts.extend(catalog.into_iter().flat_map(|it| list_compiled_parts(it, key)));

@@ -56,6 +56,7 @@ pub(crate) fn render_comment_target(
         PartKind::Index => format!("index {}.{name}", quote_name(&key.0)),
         PartKind::Constraint if is_type => format!("constraint {name} on domain {parent}"),
         PartKind::Constraint => format!("constraint {name} on {parent}"),
+        PartKind::Statistics => format!("statistics {}", part.name),
         PartKind::Policy => format!("policy {name} on {parent}"),
         PartKind::Trigger => match part.name.strip_prefix(RULE_PREFIX) {
             Some(rule) => format!("rule {} on {parent}", quote_name(rule)),

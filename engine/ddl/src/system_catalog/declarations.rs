@@ -109,13 +109,15 @@ fn parse_type(name: &str) -> (SqlType, DeclaredType) {
     let element = name.trim_end_matches("[]");
     let mut strings = [StringType::Char, StringType::Name, StringType::Varchar].into_iter();
     let string_type = strings.find(|it| it.catalog_name() == element);
-    let stored = if string_type.is_some() {
+    let is_acl_item = element == "aclitem";
+    let stored = if string_type.is_some() || is_acl_item {
         name.replace(element, "text")
     } else {
         name.replace("vector", "[]")
     };
     let is_catalog_vector = name.ends_with("vector");
-    let declared = DeclaredType { string_type, is_catalog_vector, ..DeclaredType::default() };
+    let declared =
+        DeclaredType { string_type, is_catalog_vector, is_acl_item, ..DeclaredType::default() };
     (ScalarExpression::parse_type(&stored).expect("a built-in type"), declared)
 }
 

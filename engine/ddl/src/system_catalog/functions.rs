@@ -78,6 +78,14 @@ impl FunctionCall<'_> {
     ) -> SqlResult<CatalogCell> {
         let is_pretty = matches!(self.arguments.last(), Some(SqlValue::Bool(true)));
         let style = if is_pretty { TextStyle::Pretty } else { TextStyle::Plain };
+        self.print_in_style(style, print)
+    }
+
+    fn print_in_style(
+        &self,
+        style: TextStyle,
+        print: impl FnOnce(&mut CatalogPrinter<'_>) -> Option<String>,
+    ) -> SqlResult<CatalogCell> {
         let schema = VisibleSchema { catalog: self.catalog, path: self.path };
         let sql = DefinitionPrinter::new(&schema, style, self.zone.clone());
         let mut printer = CatalogPrinter { catalog: self.catalog, path: self.path, style, sql };

@@ -13,6 +13,7 @@ mod privileges;
 mod relations;
 mod routine_headers;
 mod routines;
+mod statistics;
 mod temporary_tables;
 mod triggers;
 mod type_names;
@@ -27,8 +28,8 @@ pub(super) use columns::ColumnEntry;
 pub(super) use constraints::{ConstraintEntry, ConstraintKind};
 pub(super) use indexes::{KeyOptions, OperatorClass};
 pub(super) use namespaces::{
-    OWNER, SearchPath, find_event_trigger_oid, find_extension_oid, find_extension_version,
-    find_publication_oid, list_search_schemas, print_name,
+    OWNER, SearchPath, find_bundled_version, find_event_trigger_oid, find_extension_oid,
+    find_extension_version, find_publication_oid, list_search_schemas, print_name,
 };
 pub(super) use privileges::{Grant, PRIVILEGE_LETTERS, is_superuser, print_acl};
 pub(super) use relations::{RelationEntry, RelationKind};

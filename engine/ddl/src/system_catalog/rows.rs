@@ -29,7 +29,10 @@ mod servers;
 mod triggers;
 mod types;
 
-use super::declarations::SystemRelation;
+use aerodb_sql::SqlResult;
+use aerodb_sql::system::SystemContext;
+
+use super::declarations::{SETTINGS, SystemRelation};
 use super::functions::connections::CONNECTION_RELATIONS;
 use super::objects::RelationEntry;
 use super::row_set::{RowSet, RowSubject};
@@ -80,7 +83,6 @@ fn find_builder(name: &str) -> RowBuilder {
         "pg_roles" => Whole(access::add_roles),
         "pg_sequence" => PerRelation(sequences::add_sequence),
         "pg_sequences" => PerRelation(sequences::add_named_sequence),
-        "pg_settings" => Whole(database::add_settings),
         "pg_shdescription" => Whole(database::add_role_comments),
         "pg_stat_user_indexes" => PerRelation(indexes::add_index_names),
         "pg_tables" => PerRelation(relations::add_table),
@@ -111,11 +113,24 @@ fn find_builder(name: &str) -> RowBuilder {
         "pg_foreign_server" => Whole(servers::add_servers),
         "foreign_data_wrappers" => Whole(servers::add_standard_wrappers),
         "foreign_servers" => Whole(servers::add_standard_servers),
-        // `CREATE STATISTICS` is skipped with a warning.
-        "pg_statistic_ext" => Whole(|_, _| {}),
+        "pg_statistic_ext" => Whole(relations::add_statistics),
+        // Each scan calls `build_settings` instead.
+        "pg_settings" => Whole(|_, _| {}),
         _ if CONNECTION_RELATIONS.contains(&name) => Whole(|_, _| {}),
         other => unreachable!("the system relation {other} has no rows"),
     }
+}
+
+/// The rows of `pg_settings`. They depend on the session, so they must not be cached.
+pub(super) fn build_settings(
+    relation: &'static SystemRelation,
+    context: &mut SystemContext<'_, '_>,
+) -> SqlResult<RowSet> {
+    let mut rows = RowSet::new(relation);
+    for setting in context.list_settings(&SETTINGS.map(|(name, _)| name))? {
+        add_row!(rows, { name: setting.name, setting: setting.value, unit: setting.unit });
+    }
+    Ok(rows)
 }
 
 /// The rows that describe `subject`, or all rows.

@@ -20,7 +20,7 @@ use super::functions::connections::{CONNECTION_RELATIONS, refuse_connection_stat
 use super::objects::RelationEntry;
 use super::printing::REDACTED_MARK;
 use super::row_set::{CatalogRow, RowSet};
-use super::rows::build_rows;
+use super::rows::{build_rows, build_settings};
 use super::snapshot::CatalogSnapshot;
 use super::source_access::{authorize_source, redact_value};
 use crate::syntax::cursor::refuse;
@@ -231,7 +231,11 @@ pub(super) fn read_page(
         position.clone()
     } else {
         catalog.charge_loading(context)?;
-        let sets = select_sets(catalog, relation, &tests);
+        let sets = if relation.name == "pg_settings" {
+            vec![Arc::new(build_settings(relation, context)?)]
+        } else {
+            select_sets(catalog, relation, &tests)
+        };
         for set in &sets {
             context.charge_build((relation.oid, set.described), set.build_steps)?;
         }

@@ -148,6 +148,10 @@ impl QueryBinder<'_> {
         let (name, is_array) = match (&declared.domain, declared.string_type) {
             (Some(domain), _) => (self.print_type_key(domain), declared.is_domain_array),
             (None, Some(string)) => (string.sql_name().to_owned(), resolved.element().is_some()),
+            (None, None) if declared.is_full_transaction_id => return "xid8".to_owned(),
+            (None, None) if declared.is_acl_item => {
+                ("aclitem".to_owned(), resolved.element().is_some())
+            }
             (None, None) => return self.print_type(resolved),
         };
         if is_array { name + "[]" } else { name }
@@ -163,6 +167,9 @@ impl QueryBinder<'_> {
     pub(super) fn declare_result(&self, name: &str, call: BoundExpr) -> BoundExpr {
         let declared = match &call.kind {
             ExprKind::BuiltIn(_) if NAME_FUNCTIONS.contains(&name) => StringType::Name.into(),
+            ExprKind::BuiltIn(_) if name == "pg_current_xact_id" => {
+                DeclaredType { is_full_transaction_id: true, ..DeclaredType::default() }
+            }
             ExprKind::Call(function, _) => {
                 let syntax = &function.0.syntax;
                 // A single `OUT` parameter gives the result type. Otherwise `RETURNS` does.

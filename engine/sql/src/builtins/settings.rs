@@ -32,6 +32,39 @@ impl crate::SqlSession<'_> {
         RESPONSE_SETTINGS.into_iter().filter_map(read).collect()
     }
 
+    /// The value of the parameter with this lowercase name, if it is known.
+    pub(crate) fn look_up_setting(&self, name: &str) -> SqlResult<Option<Arc<str>>> {
+        if let Some(value) = self.settings.get(name) {
+            return Ok(Some(value.clone()));
+        }
+        // The setting has a database-wide value that AeroDB does not store. Refuse to read it,
+        // because null or a catchable error would silently differ from PostgreSQL's result.
+        if self.catalog.database_settings.contains(name) {
+            refuse!(
+                format!("reading the database setting \"{name}\""),
+                "Its value is not stored. Keep it in a table, or call set_config first."
+            );
+        }
+        let is_connected = self.connection.is_some();
+        let value = match name {
+            other if is_connected && !["aerodb.postgres_rules", "timezone"].contains(&other) => {
+                ConnectionSettings(self.settings.clone()).show(other)
+            }
+            "request.jwt.claims" => self.host.caller().claims.as_ref().map(JsonValue::to_string),
+            "role" => Some(self.host.caller().role.clone()),
+            "aerodb.postgres_rules" => {
+                Some(if self.catalog.has_postgres_rules { "on" } else { "off" }.to_owned())
+            }
+            "timezone" => Some(self.meter.zone.name().to_owned()),
+            "session_replication_role" => {
+                let is_replica = self.host.trigger_mode() == crate::TriggerMode::Replica;
+                Some(if is_replica { "replica" } else { "origin" }.to_owned())
+            }
+            other => self.host.read_setting(other).or_else(|| crate::system::read_setting(other)),
+        };
+        Ok(value.map(Arc::from))
+    }
+
     /// `set_config` on a PostgreSQL connection, where it is equivalent to `SET`.
     fn change_connection_setting(
         &mut self,
@@ -60,40 +93,12 @@ impl crate::SqlSession<'_> {
 
 /// `current_setting(name, missing_ok)`.
 fn read_setting(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
-    let (name, host) = (arguments[0].str().to_ascii_lowercase(), &context.session.host);
-    if let Some(value) = context.session.settings.get(&*name) {
-        return Ok(Text(value.clone()));
-    }
-    // The setting has a database-wide value that AeroDB does not store. Refuse to read it, because
-    // null or a catchable error would silently give a different result than in PostgreSQL.
-    if context.session.catalog.database_settings.contains(&name) {
-        refuse!(
-            format!("reading the database setting \"{name}\""),
-            "Its value is not stored. Keep it in a table, or call set_config first."
-        );
-    }
-    let is_connected = context.session.connection.is_some();
-    let value = match name.as_str() {
-        other if is_connected && !["aerodb.postgres_rules", "timezone"].contains(&other) => {
-            ConnectionSettings(context.session.settings.clone()).show(other)
-        }
-        "request.jwt.claims" => host.caller().claims.as_ref().map(JsonValue::to_string),
-        "role" => Some(host.caller().role.clone()),
-        "aerodb.postgres_rules" => {
-            Some(if context.session.catalog.has_postgres_rules { "on" } else { "off" }.to_owned())
-        }
-        "timezone" => Some(context.zone().name().to_owned()),
-        "session_replication_role" => {
-            let is_replica = host.trigger_mode() == crate::TriggerMode::Replica;
-            Some(if is_replica { "replica" } else { "origin" }.to_owned())
-        }
-        other => host.read_setting(other).or_else(|| crate::system::read_setting(other)),
-    };
-    match value {
+    let name = arguments[0].str().to_ascii_lowercase();
+    match context.session.look_up_setting(&name)? {
         None if !arguments[1].is_true() => {
             bail!(sqlstate::UNDEFINED_OBJECT, "unrecognized configuration parameter \"{name}\"")
         }
-        value => Ok(value.map_or(Null, SqlValue::text)),
+        value => Ok(value.map_or(Null, Text)),
     }
 }
 

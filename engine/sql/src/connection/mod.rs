@@ -2,6 +2,7 @@
 //! new [`SqlSession`], possibly on another node, so the connection passes its state in and out.
 
 mod late_reads;
+pub(crate) mod listed_settings;
 mod parameters;
 mod settings;
 

@@ -76,6 +76,7 @@ pub(super) const PARAMETERS: &[KnownParameter] = {
         declare("lc_ctype", "en_US.UTF-8", ReadOnly),
         declare("lc_messages", "C", Text),
         declare("lock_timeout", "0", Timeout),
+        declare("max_connections", "1000", ReadOnly),
         declare("max_prepared_transactions", "0", ReadOnly),
         declare("password_encryption", "scram-sha-256", Fixed(&["scramsha256"])),
         declare("role", "none", Text),

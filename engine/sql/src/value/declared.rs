@@ -164,6 +164,10 @@ pub struct DeclaredType {
     pub is_catalog_vector: bool,
     /// Whether the `bigint` values are of the type `xid`, as those of `xmin` are.
     pub is_transaction_id: bool,
+    /// Whether the `bigint` values are of the type `xid8`.
+    pub is_full_transaction_id: bool,
+    /// Whether the `text` values or elements are of the type `aclitem`.
+    pub is_acl_item: bool,
     /// The collation that a string has from its operands or from a `COLLATE` clause.
     pub collation: TextOrder,
 }
@@ -216,6 +220,8 @@ impl DeclaredType {
     /// Drops the details that do not apply to `resolved`.
     pub(crate) fn fit(mut self, resolved: &SqlType) -> Self {
         self.is_transaction_id &= *resolved == SqlType::Int8;
+        self.is_full_transaction_id &= *resolved == SqlType::Int8;
+        self.is_acl_item &= *resolved.element().unwrap_or(resolved) == SqlType::Text;
         match resolved.element().unwrap_or(resolved) {
             SqlType::Text => {}
             SqlType::Varchar(_) => self.string_type = Some(StringType::Varchar),
@@ -225,7 +231,12 @@ impl DeclaredType {
     }
 
     pub(crate) fn without_domain(&self) -> Self {
-        Self { string_type: self.string_type, collation: self.collation, ..Self::default() }
+        Self {
+            string_type: self.string_type,
+            is_acl_item: self.is_acl_item,
+            collation: self.collation,
+            ..Self::default()
+        }
     }
 
     /// The collation that a string passes on to the strings that are computed from it.

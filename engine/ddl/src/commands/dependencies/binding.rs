@@ -65,6 +65,7 @@ impl Definition {
             DefinitionKind::Policy
             | DefinitionKind::Check
             | DefinitionKind::Index
+            | DefinitionKind::Inert(_)
             | DefinitionKind::PartitionKey => context.table = Some(self.parent.clone()),
         }
         catalog.bind_expression_names(&self.source, &context)
@@ -235,7 +236,7 @@ impl DefinitionReader {
             unrelated_functions.extend(functions.map(|function| function.source()));
         }
         let mut searched_bytes = 0;
-        let mut definitions = self.model.list_definitions(|kind, source| {
+        let mut definitions = self.model.list_all_definitions(|kind, source| {
             if kind == DefinitionKind::Function && unrelated_functions.contains(source) {
                 return false;
             }

@@ -8,7 +8,7 @@ use aerodb_sql::names::CatalogObject;
 
 use super::definitions::{Definition, DefinitionKind};
 use crate::commands::reader::DefinitionReader;
-use crate::model::describe_key;
+use crate::model::{ObjectName, PartKind, describe_key};
 use crate::syntax::names::ObjectKey;
 
 /// Everything that one `DROP` removes.
@@ -57,12 +57,20 @@ impl DefinitionReader {
         self.report_dependents(subject, set.blockers, false)?;
         for definition in &set.definitions {
             self.model.remove_definition(definition);
+            self.touch_inert_definition(definition);
             self.is_stale = true;
         }
         let mut dependents = self.remove_objects(&set.objects, cascades)?;
         dependents.extend(set.cascaded);
         // Without `CASCADE`, this fails, and the changed model is discarded.
         self.report_dependents(subject, dependents, cascades)
+    }
+
+    /// An inert definition is an annotation, so changing it does not mark its table as changed.
+    pub(super) fn touch_inert_definition(&mut self, definition: &Definition) {
+        if matches!(definition.kind, DefinitionKind::Inert(_)) {
+            self.touch_record(&ObjectName::Relation(definition.parent.clone()));
+        }
     }
 
     /// Adds the columns and domains that have the type `key`.
@@ -95,6 +103,7 @@ impl DefinitionReader {
         match definition.kind {
             // As in PostgreSQL, a column takes its table's checks and indexes with it.
             DefinitionKind::Check | DefinitionKind::Index if is_own_column => {}
+            DefinitionKind::Inert(PartKind::Index | PartKind::Statistics) if is_own_column => {}
             DefinitionKind::PartitionKey | DefinitionKind::DomainDefault => {
                 set.blockers.push(description);
             }

@@ -5,7 +5,9 @@ use aerodb_sql::CodeFacts;
 use aerodb_sql::names::{CatalogObject, ObjectRename};
 
 use crate::model::table_parts::PolicyStatement;
-use crate::model::{DefinitionModel, ModelCheck, ValueSource, describe_key, is_key};
+use crate::model::{
+    DefinitionModel, ModelCheck, ObjectPart, PartKind, ValueSource, describe_key, is_key,
+};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::signatures::find_signature;
 use crate::syntax::triggers::TriggerParts;
@@ -23,6 +25,8 @@ pub(crate) enum DefinitionKind {
     View,
     Function,
     Trigger,
+    /// Statistics, or an index or policy of a partition, whose table is then the parent.
+    Inert(PartKind),
 }
 
 /// One stored expression, query or statement. A policy or an index can have several.
@@ -46,7 +50,13 @@ impl Definition {
             DefinitionKind::Default => format!("the default of column {name} of table {parent}"),
             DefinitionKind::Generated => format!("column {name} of table {parent}"),
             DefinitionKind::Check => format!("constraint {name} on table {parent}"),
-            DefinitionKind::Index => format!("index {name}"),
+            DefinitionKind::Index | DefinitionKind::Inert(PartKind::Index) => {
+                format!("index {name}")
+            }
+            DefinitionKind::Inert(PartKind::Policy) => {
+                format!("policy \"{name}\" on a partition of table {parent}")
+            }
+            DefinitionKind::Inert(_) => format!("statistics object {name}"),
             DefinitionKind::PartitionKey => format!("the partition key of table {parent}"),
             DefinitionKind::DomainDefault => format!("the default of domain {parent}"),
             DefinitionKind::DomainCheck => format!("constraint {name} of domain {parent}"),
@@ -126,6 +136,12 @@ impl DefinitionModel {
                     visit(DefinitionKind::Index, key, &index.name, source);
                 }
             }
+            let holders = table.list_partitions().chain([key]);
+            for inert in holders.flat_map(|holder| self.list_inert_parts(holder)) {
+                for source in inert.expressions.iter().filter(|source| !source.is_empty()) {
+                    visit(DefinitionKind::Inert(inert.part.kind), key, &inert.part.name, source);
+                }
+            }
             if let Some(partitioning) = &table.partitioning {
                 visit(DefinitionKind::PartitionKey, key, "", &partitioning.key);
             }
@@ -179,6 +195,9 @@ impl DefinitionModel {
             DefinitionKind::DomainCheck => {
                 edit_checks(&mut self.domains.get_mut(parent)?.checks, name)
             }
+            DefinitionKind::Inert(kind) => {
+                self.edit_inert_sources(parent, &ObjectPart::new(*kind, name))
+            }
             DefinitionKind::View => vec![&mut self.views.get_mut(parent)?.query],
             DefinitionKind::Function => {
                 self.functions.iter_mut().map(|it| &mut it.source).collect()
@@ -190,8 +209,18 @@ impl DefinitionModel {
         })
     }
 
-    /// The definitions whose kind and source pass `is_wanted`.
+    /// The definitions that have an effect, and whose kind and source pass `is_wanted`.
     pub(crate) fn list_definitions(
+        &self,
+        mut is_wanted: impl FnMut(DefinitionKind, &str) -> bool,
+    ) -> Vec<Definition> {
+        self.list_all_definitions(|kind, source| {
+            !matches!(kind, DefinitionKind::Inert(_)) && is_wanted(kind, source)
+        })
+    }
+
+    /// Like [`Self::list_definitions`], but includes the inert ones.
+    pub(super) fn list_all_definitions(
         &self,
         mut is_wanted: impl FnMut(DefinitionKind, &str) -> bool,
     ) -> Vec<Definition> {
@@ -240,6 +269,9 @@ impl DefinitionModel {
                 for triggers in self.triggers.values_mut().chain([&mut self.service_triggers]) {
                     triggers.retain(|trigger| trigger.source != *source);
                 }
+            }
+            DefinitionKind::Inert(kind) => {
+                self.remove_inert_uses(parent, &ObjectPart::new(*kind, name), source);
             }
             // These go only together with their column, table, domain or view.
             DefinitionKind::Generated

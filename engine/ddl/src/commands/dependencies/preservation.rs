@@ -209,6 +209,7 @@ impl DefinitionReader {
             let source = choose(&entry);
             if source != entry.definition.source {
                 self.is_stale = true;
+                self.touch_inert_definition(&entry.definition);
                 if renamed_table != Some(&entry.definition.parent) {
                     self.record_rewording(&entry.definition, &source);
                 }

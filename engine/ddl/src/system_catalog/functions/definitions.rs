@@ -1,6 +1,7 @@
 //! Implements the catalog functions that return an object's SQL definition or comment, such as
 //! `pg_get_indexdef` and `obj_description`. They return null for an unknown OID.
 
+use aerodb_sql::deparse::TextStyle;
 use aerodb_sql::system::PRINT_FUNCTION;
 use aerodb_sql::{ObjectClass, SqlResult, SqlValue};
 
@@ -49,6 +50,21 @@ fn print_index(call: &FunctionCall<'_>, printer: &mut CatalogPrinter<'_>) -> Opt
     }
     let included = index.included.get(position - index.keys.len());
     Some(included.map(|name| quote_name(name)).unwrap_or_default())
+}
+
+/// Prints the columns of extended statistics, followed by their expressions.
+fn print_statistics_targets(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
+    let printed = call.print_in_style(TextStyle::Pretty, |printer| {
+        let entry = call.catalog.list_statistics().into_iter().find(|it| it.oid == call.oid(0))?;
+        let mut targets: Vec<_> = entry.columns.iter().map(|it| quote_name(&it.name)).collect();
+        for target in entry.definition.targets.iter().filter(|it| it.is_expression) {
+            targets.push(printer.print_index_key(entry.table, target));
+        }
+        Some(targets.join(", "))
+    });
+    // The search has visited every relation.
+    call.printer_steps.set(call.printer_steps.get() + call.catalog.relations().iter().len());
+    printed
 }
 
 fn print_view(call: &FunctionCall<'_>) -> SqlResult<CatalogCell> {
@@ -127,6 +143,7 @@ fn register_sources(table: &mut FunctionTable) {
         "oid -> text; oid, bool -> text; text -> text; text, bool -> text",
         print_view,
     );
+    add("pg_get_statisticsobjdef_columns", BY_OID, print_statistics_targets);
     add("pg_get_function_sqlbody", BY_OID, print_standard_body);
     add("pg_get_functiondef", BY_OID, |call| {
         let routine = call.catalog.routines().get(call.oid(0));
@@ -153,8 +170,6 @@ pub(super) fn register(table: &mut FunctionTable) {
         let routine = call.catalog.routines().get(call.oid(0));
         call.print(|printer| printer.print_result(routine?))
     });
-    // No OID belongs to a statistics object.
-    table.add("pg_get_statisticsobjdef_columns", BY_OID, |_| Ok(CatalogCell::default()));
     table.add("pg_partition_ancestors", "regclass -> setof regclass", list_partition_ancestors);
     table.add("pg_relation_is_publishable", "regclass -> bool", |call| {
         let relation = call.catalog.relations().get(call.oid(0));

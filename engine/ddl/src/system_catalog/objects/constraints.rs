@@ -7,7 +7,7 @@ use aerodb_sql::names::list_row_references;
 use super::relations::RelationEntry;
 use crate::model::partitions::BOUNDS_CHECK;
 use crate::model::table_parts::{ConstraintTiming, ForeignKey};
-use crate::model::{ModelCheck, ModelIndex, ObjectName, ObjectPart, PartKind};
+use crate::model::{AnnotationKind, ModelCheck, ModelIndex, ObjectName, ObjectPart, PartKind};
 use crate::syntax::names::ObjectKey;
 use crate::system_catalog::declarations::Oid;
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -71,12 +71,17 @@ impl CatalogSnapshot {
         for (key, domain) in &self.model.domains {
             for check in &domain.checks {
                 let part = ObjectPart::new(PartKind::Constraint, &check.name);
-                let oid = self.identities.find_id(&ObjectName::Type(key.clone()), &part);
+                let object = ObjectName::Type(key.clone());
+                let oid = self.identities.find_id(&object, &part);
+                let is_unvalidated = self
+                    .identities
+                    .find_annotation(&object, &part, AnnotationKind::NotValid)
+                    .is_some();
                 entries.extend(oid.map(|oid| ConstraintEntry {
                     oid,
                     name: check.name.clone(),
                     parent: key.clone(),
-                    kind: ConstraintKind::Check(check.clone()),
+                    kind: ConstraintKind::Check(ModelCheck { is_unvalidated, ..check.clone() }),
                 }));
             }
         }

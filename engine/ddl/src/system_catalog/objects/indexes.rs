@@ -80,6 +80,7 @@ impl CatalogSnapshot {
             }
         } else if relation.is_partition() {
             indexes = self.model.list_inherited_indexes(&relation.key);
+            indexes.extend(self.model.list_inert_indexes(&relation.key));
         } else if relation.kind.is_table()
             && let Some(table) = self.compiled.table(schema, name)
         {
@@ -120,7 +121,14 @@ impl CatalogSnapshot {
         let position =
             self.list_indexes(table).iter().position(|(_, own)| own.name == index.name)?;
         let root_indexes = self.list_indexes(root);
-        let (_, declared) = root_indexes.get(position)?;
+        // The partition's own indexes follow the inherited ones.
+        let Some((_, declared)) = root_indexes.get(position) else {
+            return self.find_annotation(
+                &table.key,
+                &ObjectPart::new(PartKind::Index, &index.name),
+                kind,
+            );
+        };
         self.find_annotation(&root.key, &ObjectPart::new(PartKind::Index, &declared.name), kind)
     }
 

@@ -6,9 +6,9 @@ use aerodb_sql::MATERIALIZED_SCHEMA;
 use aerodb_sql::system::LISTED_TEMPORARY_SCHEMA;
 
 use super::derive_oid;
-use crate::model::ObjectName;
 use crate::model::extensions::{BUILT_IN_EXTENSIONS, DEFAULT_EXTENSIONS, QUEUE_EXTENSION};
 use crate::model::publications::PUBLICATION;
+use crate::model::{AnnotationKind, ObjectName};
 use crate::syntax::names::ObjectKey;
 use crate::system_catalog::declarations::{INFORMATION_SCHEMA, Oid, PG_CATALOG};
 use crate::system_catalog::quoting::{quote_key, quote_name};
@@ -33,14 +33,49 @@ const SERVICE_ROLES: &str = "anon authenticated service_role authenticator supab
                              supabase_auth_admin supabase_storage_admin supabase_realtime_admin \
                              supabase_read_only_user dashboard_user";
 
-/// The version of an extension that comes with PostgreSQL 15.
+/// The default version of an extension. It does not imply that AeroDB has all of its features.
 pub(crate) fn find_extension_version(name: &str) -> Option<&'static str> {
     Some(match name {
-        "moddatetime" | "plpgsql" => "1.0",
-        "fuzzystrmatch" | "unaccent" | "uuid-ossp" => "1.1",
-        "btree_gin" | "pgcrypto" => "1.3",
+        "http" => "1.6",
+        "hypopg" => "1.4.1",
+        "index_advisor" => "0.2.0",
+        "pg_cron" => "1.6",
+        "pg_graphql" => "1.5.11",
+        "pg_hashids" => "1.3",
+        "pg_jsonschema" => "0.3.3",
+        "pg_net" => "0.14.0",
+        "pg_repack" => "1.5.2",
+        "pg_stat_monitor" => "2.1",
+        "pg_tle" => "1.4.0",
+        "pgaudit" => "1.7",
+        "pgjwt" => "0.2.0",
+        "pgmq" => "1.5.1",
+        "pgroonga" => "3.2.5",
+        "pgsodium" => "3.1.8",
+        "pgtap" => "1.2.0",
+        "plpgsql_check" => "2.7",
+        "postgis" => "3.3.7",
+        "rum" => "1.3",
+        "supabase_vault" => "0.3.1",
+        "timescaledb" => "2.16.1",
+        "vector" => "0.8.0",
+        "wrappers" => "0.4.5",
+        _ => return find_bundled_version(name),
+    })
+}
+
+/// The version of an extension that comes with PostgreSQL 15.
+pub(crate) fn find_bundled_version(name: &str) -> Option<&'static str> {
+    Some(match name {
+        "autoinc" | "insert_username" | "moddatetime" | "plpgsql" | "tablefunc"
+        | "tsm_system_rows" => "1.0",
+        "earthdistance" | "fuzzystrmatch" | "postgres_fdw" | "unaccent" | "uuid-ossp" => "1.1",
+        "dblink" | "ltree" | "pg_prewarm" => "1.2",
+        "btree_gin" | "pg_buffercache" | "pgcrypto" => "1.3",
+        "cube" | "intarray" => "1.5",
         "citext" | "pg_trgm" => "1.6",
         "btree_gist" => "1.7",
+        "hstore" => "1.8",
         "pg_stat_statements" => "1.10",
         _ => return None,
     })
@@ -138,6 +173,15 @@ impl CatalogSnapshot {
             .chain(DEFAULT_EXTENSIONS)
             .chain(self.model.has_queues().then_some(QUEUE_EXTENSION))
             .collect()
+    }
+
+    /// The version that a statement has requested for an extension, or else its default.
+    pub(crate) fn find_installed_version(&self, name: &str) -> Option<&str> {
+        let object = ObjectName::Extension(name.to_owned());
+        match self.identities.list_values(&object, AnnotationKind::Version).first() {
+            Some(version) => Some(version.as_str()),
+            None => find_extension_version(name),
+        }
     }
 
     pub(crate) fn list_available_extensions(&self) -> BTreeSet<&str> {

@@ -9,7 +9,9 @@ use aerodb_sql::system::LISTED_TEMPORARY_SCHEMA;
 use super::columns::ColumnEntry;
 use super::namespaces::{CLOSED_SCHEMAS, SearchPath, print_name};
 use super::{ObjectDirectory, derive_oid};
-use crate::model::{ModelIndex, ModelTable, ObjectName, PartKind, is_key};
+use crate::model::{
+    AnnotationKind, ModelIndex, ModelTable, ObjectName, ObjectPart, PartKind, is_key,
+};
 use crate::syntax::names::ObjectKey;
 use crate::system_catalog::declarations::{Oid, list_declarations};
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -158,7 +160,11 @@ impl CatalogSnapshot {
             for partition in table.partitioning.iter().flat_map(|it| it.bounds.keys()) {
                 entries.push(RelationEntry {
                     parent,
-                    has_row_security,
+                    has_row_security: self.has_annotation(
+                        partition,
+                        &ObjectPart::WHOLE,
+                        AnnotationKind::RowSecurity,
+                    ),
                     ..describe(partition, RelationKind::Table)
                 });
             }

@@ -1,14 +1,13 @@
-//! The rows that describe the database: schemas, extensions, settings, comments and publications.
+//! The rows that describe the database: schemas, extensions, comments and publications.
 
 use super::inert_publications;
 use crate::model::extensions::QUEUE_EXTENSION;
 use crate::model::publications::PUBLICATION;
 use crate::model::{AnnotationKind, ObjectName};
-use crate::model::{AnnotationKind, ObjectName};
-use crate::system_catalog::declarations::{PG_CATALOG, SETTINGS, find_class_oid};
+use crate::system_catalog::declarations::{PG_CATALOG, find_class_oid};
 use crate::system_catalog::objects::{
-    RelationEntry, derive_oid, find_extension_oid, find_extension_version, find_publication_oid,
-    print_acl,
+    RelationEntry, derive_oid, find_bundled_version, find_extension_oid, find_extension_version,
+    find_publication_oid, print_acl,
 };
 use crate::system_catalog::row_set::{RowSet, RowSubject};
 use crate::system_catalog::snapshot::CatalogSnapshot;
@@ -43,8 +42,7 @@ fn is_relocatable(extension: &str) -> Option<bool> {
             Some(false)
         }
         "vector" => Some(true),
-        // Those with a known version come with PostgreSQL.
-        _ => find_extension_version(extension).is_some().then_some(true),
+        _ => find_bundled_version(extension).is_some().then_some(true),
     }
 }
 
@@ -52,18 +50,18 @@ fn is_relocatable(extension: &str) -> Option<bool> {
 pub(super) fn add_extensions(catalog: &CatalogSnapshot, rows: &mut RowSet) {
     for name in catalog.list_extensions() {
         let object = ObjectName::Extension(name.to_owned());
-        let moved_to = catalog.identities.list_values(&object, AnnotationKind::Schemas).first();
+        let recorded = catalog.identities.list_values(&object, AnnotationKind::Schemas).first();
         let schema = match name {
             "plpgsql" | "pg_cron" => PG_CATALOG,
             "supabase_vault" => "vault",
             QUEUE_EXTENSION => QUEUE_EXTENSION,
-            _ => moved_to.map_or("extensions", String::as_str),
+            _ => recorded.map_or("extensions", String::as_str),
         };
         add_row!(rows, {
             oid: find_extension_oid(name),
             extname: name,
             extrelocatable: is_relocatable(name),
-            extversion: find_extension_version(name),
+            extversion: catalog.find_installed_version(name),
             extnamespace: catalog.find_schema_oid(schema),
         });
     }
@@ -76,7 +74,7 @@ pub(super) fn add_available_extensions(catalog: &CatalogSnapshot, rows: &mut Row
         add_row!(rows, { name: name, default_version: find_extension_version(name) });
         if installed.contains(name) {
             // Null would mean that it is not installed.
-            let version = find_extension_version(name).unwrap_or("unknown");
+            let version = catalog.find_installed_version(name).unwrap_or("unknown");
             set_columns!(rows, { installed_version: version });
         }
     }
@@ -88,17 +86,10 @@ pub(super) fn add_extension_versions(catalog: &CatalogSnapshot, rows: &mut RowSe
     for name in catalog.list_available_extensions() {
         add_row!(rows, {
             name: name,
-            version: find_extension_version(name),
+            version: catalog.find_installed_version(name),
             installed: installed.contains(name),
             relocatable: is_relocatable(name),
         });
-    }
-}
-
-/// Fills `pg_settings`.
-pub(super) fn add_settings(_: &CatalogSnapshot, rows: &mut RowSet) {
-    for (name, value) in SETTINGS {
-        add_row!(rows, { name: name, setting: value });
     }
 }
 

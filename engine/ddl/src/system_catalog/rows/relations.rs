@@ -7,7 +7,7 @@ use crate::model::{AnnotationKind, ObjectPart, PartKind};
 use crate::rendering::quote_key;
 use crate::system_catalog::objects::{ConstraintKind, RelationEntry, RelationKind, print_acl};
 use crate::system_catalog::printing::TextKind;
-use crate::system_catalog::row_set::RowSet;
+use crate::system_catalog::row_set::{RowSet, build_vector};
 use crate::system_catalog::snapshot::CatalogSnapshot;
 
 /// PostgreSQL enforces foreign keys with triggers on both tables, and psql relies on that.
@@ -72,6 +72,13 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
     );
     let is_partitioned_index = relation.index.is_some()
         && catalog.find_root(relation).kind == RelationKind::PartitionedTable;
+    let root = catalog.find_root(relation);
+    let is_inherited_index = root.is_partition()
+        && !catalog.has_annotation(
+            &root.key,
+            &ObjectPart::new(PartKind::Index, relation.name()),
+            AnnotationKind::Properties,
+        );
     let constraints = catalog.list_constraints(relation);
     let checks = constraints.iter().filter(|it| matches!(it.kind, ConstraintKind::Check(_)));
     let acl =
@@ -101,7 +108,7 @@ pub(super) fn add_class(catalog: &CatalogSnapshot, relation: &RelationEntry, row
         relhassubclass: partitioning.is_some_and(|it| !it.bounds.is_empty()),
         relrowsecurity: relation.has_row_security,
         relreplident: encode_replica_identity(catalog, relation),
-        relispartition: relation.is_partition() || catalog.find_root(relation).is_partition(),
+        relispartition: relation.is_partition() || is_inherited_index,
         relacl: acl,
         reloptions: catalog.list_options(relation),
         relpersistence: persistence,
@@ -127,6 +134,21 @@ pub(super) fn add_partitioning(
     {
         // The strategy is the first letter of `range`, `list` or `hash`.
         add_row!(rows, { partrelid: relation.oid, partstrat: &partitioning.method[..1] });
+    }
+}
+
+/// Fills `pg_statistic_ext`.
+pub(super) fn add_statistics(catalog: &CatalogSnapshot, rows: &mut RowSet) {
+    for entry in catalog.list_statistics() {
+        let (schema, name) = entry.definition.key;
+        add_row!(rows, {
+            oid: entry.oid,
+            stxrelid: entry.table.oid,
+            stxname: name,
+            stxnamespace: catalog.find_schema_oid(&schema),
+            stxkeys: build_vector(entry.columns.iter().map(|column| column.number)),
+            stxkind: entry.definition.kinds,
+        });
     }
 }
 

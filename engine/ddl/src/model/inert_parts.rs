@@ -1,0 +1,252 @@
+//! *Inert parts*: extended statistics, and the indexes and policies of single partitions. They have
+//! no effect, so each consists only of two annotations for the system catalog. Its SQL is kept
+//! apart from its other properties, so that renames and drops can treat all kinds alike.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use aerodb_sql::names::quote_always;
+
+use super::table_parts::PolicyStatement;
+use super::{
+    AnnotationKind, DefinitionModel, IndexKey, ModelIndex, ModelTable, ObjectName, ObjectPart,
+    PartKind,
+};
+use crate::syntax::cursor::StatementCursor;
+use crate::syntax::names::ObjectKey;
+use crate::syntax::tokens::tokenize;
+
+/// The stored form of an inert part.
+pub(crate) struct InertPart {
+    pub(crate) part: ObjectPart,
+    properties: Vec<String>,
+    /// Columns and expressions as SQL. An omitted clause is an empty string.
+    pub(crate) expressions: Vec<String>,
+}
+
+/// The object of `CREATE STATISTICS`.
+pub(crate) struct ExtendedStatistics {
+    pub(crate) key: ObjectKey,
+    /// The letters of `stxkind`.
+    pub(crate) kinds: Vec<String>,
+    pub(crate) targets: Vec<IndexKey>,
+}
+
+fn encode_key(key: &IndexKey) -> String {
+    if key.is_expression { key.source.clone() } else { quote_always(&key.source) }
+}
+
+/// Reads the SQL of a column or an expression.
+pub(crate) fn decode_key(source: &str) -> IndexKey {
+    let tokens = tokenize(source);
+    match StatementCursor::new(source, &tokens).read_name() {
+        Ok(column) if tokens.len() == 1 => IndexKey { source: column, ..IndexKey::default() },
+        _ => IndexKey { source: source.to_owned(), is_expression: true, ..IndexKey::default() },
+    }
+}
+
+fn decode_clause(source: &str) -> Option<String> {
+    (!source.is_empty()).then(|| source.to_owned())
+}
+
+/// Statistics need not be in the schema of their table, so the name of the part has the schema.
+pub(crate) fn identify_statistics((schema, name): &ObjectKey) -> ObjectPart {
+    ObjectPart::new(
+        PartKind::Statistics,
+        &format!("{}.{}", quote_always(schema), quote_always(name)),
+    )
+}
+
+impl InertPart {
+    pub(crate) fn from_index(index: &ModelIndex) -> Self {
+        let mut properties = vec![index.method.clone(), index.is_unique.to_string()];
+        let mut expressions = vec![index.condition.clone().unwrap_or_default()];
+        for key in &index.keys {
+            properties.extend([key.operator_class.clone(), key.is_descending.to_string()]);
+            expressions.push(encode_key(key));
+        }
+        expressions.extend(index.included.iter().map(|name| quote_always(name)));
+        Self { part: ObjectPart::new(PartKind::Index, &index.name), properties, expressions }
+    }
+
+    fn to_index(&self) -> Option<ModelIndex> {
+        let [method, is_unique, key_options @ ..] = &self.properties[..] else { return None };
+        let (condition, sources) = self.expressions.split_first()?;
+        let mut columns = sources.iter().map(|source| decode_key(source));
+        let mut keys = Vec::new();
+        for [class, is_descending] in key_options.as_chunks::<2>().0 {
+            keys.push(IndexKey {
+                operator_class: class.clone(),
+                is_descending: is_descending == "true",
+                ..columns.next()?
+            });
+        }
+        Some(ModelIndex {
+            name: self.part.name.clone(),
+            keys,
+            included: columns.map(|column| column.source).collect(),
+            is_unique: is_unique == "true",
+            method: method.clone(),
+            condition: decode_clause(condition),
+            ..ModelIndex::default()
+        })
+    }
+
+    pub(crate) fn from_policy(policy: &PolicyStatement) -> Self {
+        let mut properties = vec![policy.operation.clone(), policy.restrictive.to_string()];
+        properties.extend_from_slice(&policy.roles);
+        let expressions = vec![
+            policy.using.clone().unwrap_or_default(),
+            policy.check.clone().unwrap_or_default(),
+        ];
+        Self { part: ObjectPart::new(PartKind::Policy, &policy.name), properties, expressions }
+    }
+
+    fn to_policy(&self) -> Option<PolicyStatement> {
+        let [operation, is_restrictive, roles @ ..] = &self.properties[..] else { return None };
+        let [using, check] = &self.expressions[..] else { return None };
+        Some(PolicyStatement {
+            name: self.part.name.clone(),
+            operation: operation.clone(),
+            restrictive: is_restrictive == "true",
+            roles: roles.to_vec(),
+            using: decode_clause(using),
+            check: decode_clause(check),
+            ..PolicyStatement::default()
+        })
+    }
+
+    pub(crate) fn from_statistics(statistics: &ExtendedStatistics) -> Self {
+        let ExtendedStatistics { key, kinds, targets } = statistics;
+        let mut properties = vec![key.0.clone(), key.1.clone()];
+        properties.extend_from_slice(kinds);
+        let expressions = targets.iter().map(encode_key).collect();
+        Self { part: identify_statistics(key), properties, expressions }
+    }
+
+    fn to_statistics(&self) -> Option<ExtendedStatistics> {
+        let [schema, name, kinds @ ..] = &self.properties[..] else { return None };
+        Some(ExtendedStatistics {
+            key: (schema.clone(), name.clone()),
+            kinds: kinds.to_vec(),
+            targets: self.expressions.iter().map(|source| decode_key(source)).collect(),
+        })
+    }
+
+    /// Whether the two differ only in their names.
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
+        self.properties == other.properties && self.expressions == other.expressions
+    }
+}
+
+impl DefinitionModel {
+    pub(crate) fn store_inert_part(&mut self, relation: &ObjectKey, inert: InertPart) {
+        let identity = self.identities.edit(&ObjectName::Relation(relation.clone()));
+        let annotations = &mut identity.parts.entry(inert.part).or_default().annotations;
+        annotations.insert(AnnotationKind::Properties, inert.properties);
+        annotations.insert(AnnotationKind::Expressions, inert.expressions);
+    }
+
+    pub(crate) fn list_inert_parts(&self, relation: &ObjectKey) -> Vec<InertPart> {
+        let identity = self.identities.objects.get(&ObjectName::Relation(relation.clone()));
+        let parts = identity.into_iter().flat_map(|it| &it.parts).filter_map(|(part, known)| {
+            let properties = known.annotations.get(&AnnotationKind::Properties)?.clone();
+            let expressions = known.annotations.get(&AnnotationKind::Expressions)?.clone();
+            Some(InertPart { part: part.clone(), properties, expressions })
+        });
+        parts.collect()
+    }
+
+    fn decode_inert_parts<T>(
+        &self,
+        relation: &ObjectKey,
+        kind: PartKind,
+        decode: fn(&InertPart) -> Option<T>,
+    ) -> Vec<T> {
+        self.list_inert_parts(relation)
+            .iter()
+            .filter(|it| it.part.kind == kind)
+            .filter_map(decode)
+            .collect()
+    }
+
+    pub(crate) fn list_inert_indexes(&self, partition: &ObjectKey) -> Vec<ModelIndex> {
+        self.decode_inert_parts(partition, PartKind::Index, InertPart::to_index)
+    }
+
+    pub(crate) fn list_statistics(&self, relation: &ObjectKey) -> Vec<ExtendedStatistics> {
+        self.decode_inert_parts(relation, PartKind::Statistics, InertPart::to_statistics)
+    }
+
+    /// The policies of a table, or the inert ones of a partition.
+    pub(crate) fn list_reported_policies(
+        &self,
+        relation: &ObjectKey,
+    ) -> Cow<'_, [PolicyStatement]> {
+        match self.list_policies_on(relation) {
+            [] => Cow::Owned(self.decode_inert_parts(
+                relation,
+                PartKind::Policy,
+                InertPart::to_policy,
+            )),
+            enforced => Cow::Borrowed(enforced),
+        }
+    }
+
+    /// The relations that have the inert `part`.
+    pub(crate) fn list_holders(&self, part: &ObjectPart) -> Vec<ObjectKey> {
+        let holders = self.identities.objects.iter().filter_map(|(object, identity)| {
+            let ObjectName::Relation(key) = object else { return None };
+            let annotations = &identity.parts.get(part)?.annotations;
+            annotations.contains_key(&AnnotationKind::Properties).then(|| key.clone())
+        });
+        holders.collect()
+    }
+
+    /// The partition that has the inert index `key`, and that part of it.
+    pub(crate) fn find_inert_index(&self, key: &ObjectKey) -> Option<(ObjectKey, ObjectPart)> {
+        if self.tables.values().all(|table| table.partitioning.is_none()) {
+            return None;
+        }
+        let part = ObjectPart::new(PartKind::Index, &key.1);
+        let partition = self.list_holders(&part).into_iter().find(|it| it.0 == key.0)?;
+        Some((partition, part))
+    }
+
+    /// The objects of a table and its partitions.
+    fn list_with_partitions(&self, table: &ObjectKey) -> Vec<ObjectName> {
+        let partitions = self.tables.get(table).into_iter().flat_map(ModelTable::list_partitions);
+        partitions.chain([table]).cloned().map(ObjectName::Relation).collect()
+    }
+
+    /// The SQL of `part` in `table` and in each of its partitions, for rewriting.
+    pub(crate) fn edit_inert_sources(
+        &mut self,
+        table: &ObjectKey,
+        part: &ObjectPart,
+    ) -> Vec<&mut String> {
+        let holders = self.list_with_partitions(table);
+        let mut sources = Vec::new();
+        for (object, identity) in &mut self.identities.objects {
+            if identity.parts.contains_key(part)
+                && holders.contains(object)
+                && let Some(known) = Arc::make_mut(identity).parts.get_mut(part)
+                && let Some(expressions) = known.annotations.get_mut(&AnnotationKind::Expressions)
+            {
+                sources.extend(expressions.iter_mut());
+            }
+        }
+        sources
+    }
+
+    /// Removes `part` from `table` and its partitions, wherever it has the expression `source`.
+    pub(crate) fn remove_inert_uses(&mut self, table: &ObjectKey, part: &ObjectPart, source: &str) {
+        for object in self.list_with_partitions(table) {
+            let sources =
+                self.identities.find_annotation(&object, part, AnnotationKind::Expressions);
+            if sources.unwrap_or_default().iter().any(|known| known == source) {
+                self.identities.edit(&object).parts.remove(part);
+            }
+        }
+    }
+}

@@ -85,14 +85,12 @@ pub(super) struct CursorProgress {
     pub(super) temporary_snapshot: Option<usize>,
     /// Whether the source has run.
     is_loaded: bool,
-    /// The last row that must be fetched because the source has written for it, or 0. The owner of
-    /// the cursor takes it after a fetch.
+    /// The last row that must be fetched because the source has written or locked for it, or 0. The
+    /// owner of the cursor takes it after a fetch.
     pub(super) last_writing_row: usize,
     /// The accesses of a source that runs ahead, until the last row that has caused side effects.
     early_accesses: Option<Arc<EarlyAccesses>>,
     last_early_row: usize,
-    /// The last of `rows` for which the source has taken a lock that other connections can meet.
-    last_locking_row: usize,
 }
 
 impl CursorProgress {
@@ -104,11 +102,6 @@ impl CursorProgress {
     pub(super) fn is_finished(&self) -> bool {
         let has_rows = self.next_row < self.rows.len() || !self.expansions.is_empty();
         self.rows_left == Some(0) || (self.is_loaded && !has_rows && !self.is_truncated)
-    }
-
-    /// Whether the transaction holds locks that PostgreSQL would take only at a later fetch.
-    pub(super) fn has_early_locks(&self) -> bool {
-        self.next_row < self.last_locking_row
     }
 
     fn add_rows(&mut self, rows: Vec<SourceRow>) {
@@ -251,13 +244,17 @@ impl SqlSession<'_> {
             progress.early_accesses = Some(Arc::new(EarlyAccesses { before, after }));
             progress.last_early_row = progress.last_writing_row.min(rows.len());
         }
-        if (runs_ahead || plan.locks_ahead) && self.host.is_interactive() {
+        // The locks of unfetched rows matter only if they outlast the statement.
+        let keeps_locks = self.host.is_interactive();
+        let returns_source_rows = !plan.changes_row_count && plan.locks.is_empty();
+        if keeps_locks && (runs_ahead || (plan.locks_ahead && returns_source_rows)) {
             let mut last_row = 1 + rows.partition_point(|row| row.lock_count < self.lock_count);
             if plan.locks_ahead {
                 // A buffered input takes all its locks before the first row.
                 last_row = last_row.max(self.lock_count - known_locks);
             }
-            progress.last_locking_row = last_row.min(rows.len());
+            let last_row = last_row.min(rows.len()).saturating_sub(progress.rows_to_skip);
+            progress.last_writing_row = progress.last_writing_row.max(last_row);
         }
         progress.add_rows(rows);
         Ok(())

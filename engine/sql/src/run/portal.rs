@@ -141,12 +141,6 @@ impl SqlSession<'_> {
         let rows =
             self.fetch_suspended(&mut suspended, frame.variables, frame.path, fetch.row_count)?;
         let mut after = suspended.progress;
-        if after.has_early_locks() {
-            refuse!(
-                "fetching only some of the rows that a nested part of a cursor's query locks",
-                "Fetch all rows at once, or move the lock to the outermost SELECT."
-            );
-        }
         if let Some(connection) = &mut self.connection {
             connection.last_writing_row = std::mem::take(&mut after.last_writing_row);
             connection.is_suspended = !after.is_finished();

@@ -55,10 +55,14 @@ impl SqlSession<'_> {
             let mut row_count: u64 = 0;
             let earlier_effects = session.effect_count;
             let mut known_effects = earlier_effects;
+            let mut last_effect_row: u64 = 0;
             session.drain_plan(frame, &query.plan, &mut |session, frame| {
                 session.eval_into(frame, &query.outputs, &mut row)?;
                 row_count += 1;
-                known_effects = session.effect_count;
+                if known_effects != session.effect_count {
+                    known_effects = session.effect_count;
+                    last_effect_row = row_count;
+                }
                 if wants_more {
                     session.meter.reserve(SqlValue::count_bytes(&row))?;
                     wants_more = sink.push_row(&row, &mut session.meter)?;
@@ -67,12 +71,16 @@ impl SqlSession<'_> {
                 // The sink can stop only a read. Other statements must finish for their effects.
                 Ok(wants_more || query.is_write || !query.returns_rows)
             })?;
-            // Side effects can belong to any row, and those after the last one to the end.
             if session.effect_count != earlier_effects
                 && let Some(connection) = &mut session.connection
             {
-                let has_later_effects = session.effect_count != known_effects;
-                connection.last_writing_row = row_count as usize + usize::from(has_later_effects);
+                let last_row = if session.effect_count == known_effects {
+                    // A buffered input has the effects of all its rows before the first one.
+                    last_effect_row.max(known_effects - earlier_effects).min(row_count)
+                } else {
+                    row_count + 1
+                };
+                connection.last_writing_row = last_row as usize;
             }
             Ok(QueryResult { row_type: query.row_type.clone(), rows: Vec::new(), row_count })
         })

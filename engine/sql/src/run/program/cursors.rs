@@ -25,7 +25,7 @@ pub(super) struct OpenCursor {
     pub(super) position: i64,
     /// The memory that is counted for `rows`, `suspended` and `variables`.
     pub(super) held_bytes: usize,
-    /// The last row for which the cursor has written ahead of its fetch, or 0.
+    /// The last row for which the cursor has written or locked ahead of its fetch, or 0.
     pub(super) last_writing_row: usize,
     /// The furthest row that has been fetched or passed over.
     reached_row: usize,
@@ -39,9 +39,7 @@ pub(super) struct OpenCursor {
 impl OpenCursor {
     /// Fails if ending the cursor now would keep side effects that PostgreSQL has not had.
     pub(super) fn check_end(&self) -> SqlResult<()> {
-        let has_early_locks =
-            self.suspended.as_ref().is_some_and(|it| it.progress.has_early_locks());
-        if has_early_locks || self.reached_row < self.last_writing_row {
+        if self.reached_row < self.last_writing_row {
             return Err(SqlError::unfetched_writes());
         }
         Ok(())

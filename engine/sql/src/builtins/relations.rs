@@ -69,7 +69,9 @@ fn resolve_xmin(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
         return Ok(compared.clone());
     }
     let expected = number - PROVISIONAL_BIT;
-    if read_xmin(context.session, arguments)? != Some(expected) {
+    // Only a version that was committed later than expected may or may not be that transaction's.
+    let actual = read_xmin(context.session, arguments)?;
+    if actual.is_some_and(|xmin| xmin > expected && xmin < PROVISIONAL_BIT) {
         bail!(
             sqlstate::SERIALIZATION_FAILURE,
             "xmin {number} was read before its transaction committed, and other writes have \

@@ -6,7 +6,7 @@
 //! Compiling never fails. A definition that does not compile is reported as a problem and kept, so
 //! that it is stored again unchanged until a statement replaces or drops it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use aerodb_proto::{
@@ -87,6 +87,7 @@ pub struct SqlSchema {
     /// Computed at its first use, because it parses the policies.
     reads_request: OnceLock<bool>,
     has_notifying_policy: OnceLock<bool>,
+    notifying_collections: OnceLock<BTreeSet<u32>>,
     /// The custom roles that own functions, by name.
     owner_roles: BTreeMap<String, Arc<OwnerRole>>,
 }
@@ -160,6 +161,18 @@ impl SqlSchema {
                 let tables = self.table_inputs.values().filter_map(|it| it.sql_table.as_deref());
                 super::request_use::has_notifying_policy(&self.catalog, tables)
             })
+    }
+
+    /// Whether a read policy of the collection with this ID may call `pg_notify`.
+    pub fn can_collection_notify(&self, collection: u32) -> bool {
+        let notifying = self.notifying_collections.get_or_init(|| {
+            let collections = self.table_inputs.values().filter(|it| {
+                let table = it.sql_table.as_deref();
+                super::request_use::has_notifying_policy(&self.catalog, table.into_iter())
+            });
+            collections.map(|it| it.id).collect()
+        });
+        notifying.contains(&collection)
     }
 
     /// The settings that limit what the API serves.

@@ -103,10 +103,17 @@ pub async fn follow(
     Ok(FollowedChanges { follower, may_change, settled, collections, unpublished })
 }
 
-/// Copies those of `sights` whose policies run SQL, with all rows visible.
+/// Copies `sights`, with all rows visible where the table's own policies can notify.
 fn remove_policies(view: &StateView, sights: &[CollectionAccess]) -> Vec<CollectionAccess> {
-    let guarded = sights.iter().filter(|sight| view.policies_run_sql(&sight.collection));
-    guarded.map(|sight| CollectionAccess { visible: None, ..sight.clone() }).collect()
+    let mut copies = sights.to_vec();
+    for sight in &mut copies {
+        // A pattern that exceeds its work limit on a hidden row would reveal something about it.
+        let has_pattern = sight.wanted.as_ref().is_some_and(Filter::has_pattern);
+        if !has_pattern && view.sql_schema().can_collection_notify(sight.collection.id) {
+            sight.visible = None;
+        }
+    }
+    copies
 }
 
 /// Removes the events of published SQL tables whose rows `caller` can no longer read. A group's

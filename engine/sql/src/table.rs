@@ -6,10 +6,9 @@ use crate::expression_keys::{ExpressionKey, KeySearch};
 use crate::syntax::definitions::parse_standalone;
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tokens::tokenize;
-use crate::syntax::tree::TypeSyntax;
 use crate::{
-    DeclaredType, RowType, ScanFunction, SqlResult, SqlType, StringType, TableField,
-    UNDECLARED_FIELDS, sqlstate,
+    DeclaredType, RowType, ScanFunction, SqlResult, SqlType, TableField, UNDECLARED_FIELDS,
+    sqlstate,
 };
 
 /// The system column with a row's key. Unlike `ctid`, it needs privileges only on the primary key.
@@ -71,17 +70,7 @@ impl TableDefinition {
         let mut program = parse_standalone(&tokenize(source)?, columns)?;
         // Columns are the expression's variables. The label lets it write `table.column`.
         program.variables.iter_mut().for_each(|it| it.label = Some(self.name.clone()));
-        // A `name` column has the values of `text`, but compares differently.
-        let is_name = |it: &DeclaredType| it.string_type == Some(StringType::Name);
-        if self.declared_types.iter().any(is_name) {
-            for (column, declared) in self.columns.iter().zip(&self.declared_types) {
-                program.parameter_types.push(if is_name(declared) {
-                    TypeSyntax::String(StringType::Name)
-                } else {
-                    TypeSyntax::BuiltIn(column.column_type.clone())
-                });
-            }
-        }
+        program.column_types = self.list_declared_types();
         Ok(program)
     }
 

@@ -109,7 +109,11 @@ impl SqlCatalog {
             let value_type = self.parse_context_type(context.value_type.as_deref())?;
             let result_type = self.parse_context_type(context.result_type.as_deref())?;
             let variables: &[&str] = if value_type.is_some() { &["value"] } else { &[] };
-            let program = with_parser_stack(|| parse_standalone(&tokenize(source)?, variables))?;
+            let mut program =
+                with_parser_stack(|| parse_standalone(&tokenize(source)?, variables))?;
+            if let Some(written) = context.value_type.as_deref() {
+                program.column_types.push(self.parse_declared_type(written)?);
+            }
             let mut binder = QueryBinder::new(self, path, &program, value_type.as_slice());
             binder.recorder = Some(NameRecorder::new(RecordedSource::Expression));
             if let Some(table) = &context.table {

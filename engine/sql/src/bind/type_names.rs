@@ -158,6 +158,9 @@ impl QueryBinder<'_> {
     }
 
     pub(super) fn find_variable_type(&self, index: usize) -> DeclaredType {
+        if let Some(declared) = self.program.column_types.get(index) {
+            return declared.clone();
+        }
         let own = self.program.variables.get(index).and_then(|it| it.declared.as_ref());
         let written = own.or(self.program.parameter_types.get(index));
         written.map(|it| self.catalog.resolve_declared(it, self.path)).unwrap_or_default()

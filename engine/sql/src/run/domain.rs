@@ -24,6 +24,7 @@ impl SqlCatalog {
     ) -> SqlResult<()> {
         let key = (schema.to_owned(), name.to_owned());
         let mut declared = self.parse_declared_type(base)?.without_domain();
+        let declared_types = vec![declared.clone()];
         declared.domain = Some(Arc::new(key.clone()));
         let base = self.parse_type(base)?;
         self.declared_domains.insert(key.clone(), declared);
@@ -39,6 +40,7 @@ impl SqlCatalog {
         let definition = TableDefinition {
             name: name.to_owned(),
             columns: vec![value],
+            declared_types,
             checks,
             ..Default::default()
         };

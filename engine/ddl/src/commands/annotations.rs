@@ -54,7 +54,7 @@ impl OptionChange {
                     "{name}={}",
                     written.trim_matches(['\'', '"']).to_ascii_lowercase()
                 ));
-            } else if change == OptionChange::Set && name == TEMPORARY_MARK {
+            } else if self == Self::Set && name == TEMPORARY_MARK {
                 options.push(name);
             }
             Ok(())
@@ -92,9 +92,14 @@ impl DefinitionReader {
         // Stored definitions and project files are SQL that AeroDB has rendered, and can spell a
         // value differently from the original statement. Keep the recorded value for them.
         // Project files can still set flags and remove annotations, which involves no spelling.
-        // Nor do the type and the minimum of a sequence.
-        let has_spelling =
-            !matches!(kind, AnnotationKind::SequenceType | AnnotationKind::SequenceMinimum);
+        // Nor do privileges, or the type and the minimum of a sequence.
+        let has_spelling = !matches!(
+            kind,
+            AnnotationKind::SequenceType
+                | AnnotationKind::SequenceMinimum
+                | AnnotationKind::TypePrivileges
+                | AnnotationKind::DatabasePrivileges
+        );
         let keeps_recorded = self.is_loading()
             || (self.is_reading_files
                 && has_spelling

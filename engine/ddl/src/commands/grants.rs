@@ -17,7 +17,7 @@ use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::reader::DefinitionReader;
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
-use crate::model::roles::{DEFAULT_GRANTEES, is_internal_role, is_server_role};
+use crate::model::roles::{DEFAULT_GRANTEES, is_built_in, is_internal_role, is_server_role};
 use crate::model::sequence_grants::SEQUENCE_PRIVILEGES;
 use crate::model::service_revocations::change_revocations;
 use crate::model::table_parts::{COLUMN_OPERATIONS, ROW_OPERATIONS};
@@ -78,6 +78,14 @@ const TYPE_PRIVILEGES: AnnotatedPrivileges = AnnotatedPrivileges {
     public: &["usage"],
     warning: "REVOKE on types is not enforced; functions can still use them in temporary tables",
 };
+
+impl AnnotatedPrivileges {
+    /// The entries of an object whose privileges no statement has changed.
+    fn list_initial(&self) -> BTreeSet<String> {
+        let owned = self.all.iter().map(|privilege| format!("{privilege} postgres"));
+        owned.chain(self.public.iter().map(|privilege| format!("{privilege} public"))).collect()
+    }
+}
 
 /// The privileges and roles of a statement.
 struct PrivilegeChange {
@@ -300,11 +308,9 @@ impl DefinitionReader {
         if kind == "database" {
             self.warn_of_annotated(&DATABASE_PRIVILEGES, &change);
             if objects.iter().any(|(_, name)| name == "postgres") {
-                self.annotate_privileges(
-                    &ObjectName::of_database(),
-                    &DATABASE_PRIVILEGES,
-                    &change,
-                )?;
+                let database = ObjectName::of_database();
+                let initial = DATABASE_PRIVILEGES.list_initial();
+                self.annotate_privileges(&database, &DATABASE_PRIVILEGES, initial, &change)?;
             }
             return Ok(());
         }
@@ -372,33 +378,69 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         self.warn_of_annotated(&TYPE_PRIVILEGES, change);
         for key in types {
-            if self.model.has_type(&key) {
-                self.annotate_privileges(&ObjectName::Type(key), &TYPE_PRIVILEGES, change)?;
-            } else if is_app_schema(&key.0) {
-                self.mark_privileges_unknown(&TYPE_PRIVILEGES);
+            if let Some(object) = self.model.find_type_object(&key) {
+                let initial = TYPE_PRIVILEGES.list_initial();
+                self.annotate_privileges(&object, &TYPE_PRIVILEGES, initial, change)?;
+            } else if is_app_schema(&key.0) || key.0 == EXTENSIONS_SCHEMA {
+                self.notify("warning", format!("privileges on the type {} have no effect", key.1));
             }
         }
         Ok(())
     }
 
-    /// Records the privileges on `object`, as strings such as `usage anon`.
+    /// Changes the privileges of future types in `schema`, or in all schemas if it is empty.
+    fn change_type_defaults(&mut self, schema: &str, change: &PrivilegeChange) -> SqlResult<()> {
+        self.warn_of_annotated(&TYPE_PRIVILEGES, change);
+        // The defaults of a schema only add to the global ones.
+        let (holder, initial) = if schema.is_empty() {
+            (ObjectName::of_global_defaults(), TYPE_PRIVILEGES.list_initial())
+        } else {
+            (ObjectName::Schema(schema.to_owned()), BTreeSet::new())
+        };
+        self.annotate_privileges(&holder, &TYPE_PRIVILEGES, initial, change)
+    }
+
+    /// Gives the default privileges to a new enum, domain or composite type. As in PostgreSQL, the
+    /// row type of a relation gets none.
+    pub(super) fn apply_type_defaults(&mut self, key: &ObjectKey) {
+        let kind = TYPE_PRIVILEGES.kind;
+        let initial = TYPE_PRIVILEGES.list_initial();
+        let global = self.find_annotated(&ObjectName::of_global_defaults(), kind);
+        let local = self.find_annotated(&ObjectName::Schema(key.0.clone()), kind);
+        let mut entries = global.unwrap_or_else(|| initial.clone());
+        entries.extend(local.unwrap_or_default());
+        if entries != initial {
+            let object = ObjectName::Type(key.clone());
+            let values = entries.into_iter().collect();
+            self.annotate_object(&object, ObjectPart::WHOLE, kind, Some(values));
+        }
+    }
+
+    fn find_annotated(
+        &self,
+        object: &ObjectName,
+        kind: AnnotationKind,
+    ) -> Option<BTreeSet<String>> {
+        let entries = self.model.identities.find_annotation(object, &ObjectPart::WHOLE, kind)?;
+        Some(entries.iter().cloned().collect())
+    }
+
+    /// Records the privileges on `object`, as strings such as `usage anon`. The first change starts
+    /// from `initial`.
     fn annotate_privileges(
         &mut self,
         object: &ObjectName,
         class: &AnnotatedPrivileges,
+        initial: BTreeSet<String>,
         change: &PrivilegeChange,
     ) -> SqlResult<()> {
-        let known = self.model.identities.find_annotation(object, &ObjectPart::WHOLE, class.kind);
-        // Project files cannot set the values of an annotation.
-        if self.is_reading_files || known.is_some_and(<[String]>::is_empty) {
-            self.mark_privileges_unknown(class);
+        if self.is_below_level_10 {
+            let message =
+                "privileges on types and on the database have no effect below feature level 10";
+            self.notify("warning", message.to_owned());
             return Ok(());
         }
-        let mut entries: BTreeSet<String> = known.unwrap_or_default().iter().cloned().collect();
-        if known.is_none() {
-            entries.extend(class.all.iter().map(|privilege| format!("{privilege} postgres")));
-            entries.extend(class.public.iter().map(|privilege| format!("{privilege} public")));
-        }
+        let mut entries = self.find_annotated(object, class.kind).unwrap_or(initial);
         for role in change.roles.iter().chain(&change.omitted_roles) {
             let privileges = class.all.iter().filter(|privilege| change.includes(privilege));
             change.apply(&mut entries, privileges.map(|privilege| format!("{privilege} {role}")));
@@ -407,12 +449,6 @@ impl DefinitionReader {
         let values = entries.into_iter().collect();
         self.annotate_object(object, ObjectPart::WHOLE, class.kind, Some(values));
         Ok(())
-    }
-
-    /// Makes the system catalog refuse to show the privileges of `class`.
-    fn mark_privileges_unknown(&mut self, class: &AnnotatedPrivileges) {
-        let database = ObjectName::of_database();
-        self.annotate_object(&database, ObjectPart::WHOLE, class.kind, Some(Vec::new()));
     }
 
     fn warn_of_annotated(&mut self, class: &AnnotatedPrivileges, change: &PrivilegeChange) {
@@ -577,6 +613,8 @@ impl DefinitionReader {
     /// Applies a statement about `storage.objects`, on which the API's roles start with everything.
     fn change_file_privileges(&mut self, change: &PrivilegeChange) {
         let mut grants = change.list_table_grants();
+        // A statement that names only internal roles is skipped, so theirs would not load again.
+        grants.retain(|(role, _)| !is_internal_role(role));
         let mut is_ignored = !change.columns.is_empty();
         for grant in grants.extract_if(.., |(role, _)| API_ROLES.contains(&role.as_str())) {
             if grant.0 == "public" {
@@ -604,7 +642,7 @@ impl DefinitionReader {
             change.apply(&mut self.model.channel_grants, grants);
         }
         let is_ignored = if change.is_granted {
-            let is_custom = |role: &String| !API_ROLES.contains(&role.as_str());
+            let is_custom = |role: &String| !is_built_in(role);
             kind == "table" && (!change.columns.is_empty() || change.roles.iter().any(is_custom))
         } else {
             kind == "schema" && change.includes("usage")
@@ -729,12 +767,12 @@ impl DefinitionReader {
         {
             self.warn_of_service_role();
         }
-        if applies && schemas.iter().any(|schema| is_app_schema(schema)) {
+        schemas.retain(|schema| applies && is_app_schema(schema));
+        if kind == "types" {
+            return schemas.iter().try_for_each(|it| self.change_type_defaults(it, &change));
+        }
+        if !schemas.is_empty() {
             self.warn_of_omitted_roles(&change);
-            if kind == "types" {
-                self.warn_of_annotated(&TYPE_PRIVILEGES, &change);
-                self.mark_privileges_unknown(&TYPE_PRIVILEGES);
-            }
         }
         if !self.stores_all_grantees() {
             let others = change.roles.extract_if(.., |role| !API_ROLES.contains(&role.as_str()));
@@ -758,7 +796,7 @@ impl DefinitionReader {
             _ => Vec::new(),
         };
         self.spend(schemas.len() * grants.len())?;
-        for schema in schemas.iter().filter(|schema| applies && is_app_schema(schema)) {
+        for schema in &schemas {
             let entries = grants.iter().map(|(role, it)| (schema.clone(), role.clone(), *it));
             if kind == "sequences" {
                 change.apply(&mut self.model.sequence_defaults, entries);

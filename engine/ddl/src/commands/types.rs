@@ -143,6 +143,7 @@ impl DefinitionReader {
                 "Use an enum, a composite type or a domain.",
             ));
         }
+        self.apply_type_defaults(&key);
         if cursor.is_at("as (") {
             return self.create_composite_type(cursor, key);
         }
@@ -228,6 +229,7 @@ impl DefinitionReader {
                 None => return Err(cursor.refuse_next("Remove this clause.")),
             }
         }
+        self.apply_type_defaults(&key);
         self.model.domains.insert(key, domain);
         self.is_stale = true;
         Ok(())

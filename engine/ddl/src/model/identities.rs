@@ -53,6 +53,11 @@ impl ObjectName {
         Self::Schema("public".to_owned())
     }
 
+    /// The object that holds the default privileges on the types of all schemas.
+    pub(crate) fn of_global_defaults() -> Self {
+        Self::Schema("pg_catalog".to_owned())
+    }
+
     /// Whether project files and diffs lack the statement that creates it.
     pub(crate) fn is_omitted_from_exports(&self) -> bool {
         matches!(self, Self::ForeignServer(_) | Self::ForeignWrapper(_) | Self::Publication(_))

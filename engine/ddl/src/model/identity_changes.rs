@@ -51,6 +51,15 @@ impl DefinitionModel {
         }
     }
 
+    /// Returns the object that holds the annotations of the type `key`, if the app has defined it.
+    pub(crate) fn find_type_object(&self, key: &ObjectKey) -> Option<ObjectName> {
+        if self.has_type(key) {
+            return Some(ObjectName::Type(key.clone()));
+        }
+        let is_row_type = self.tables.contains_key(key) || self.views.contains_key(key);
+        is_row_type.then(|| ObjectName::Relation(key.clone()))
+    }
+
     pub(crate) fn move_identity(&mut self, from: &ObjectName, to: ObjectName) {
         // Until an OID is assigned, it is computed from the name. Assign it under the old name,
         // because the script may already have read it.
@@ -103,6 +112,11 @@ impl DefinitionModel {
 
     /// Removes a dropped schema from the publications and extensions that name it.
     pub(crate) fn forget_schema(&mut self, schema: &str) {
+        // The identity of `public` outlives a drop, but its default privileges do not.
+        let own = ObjectName::Schema(schema.to_owned());
+        if !self.identities.list_values(&own, AnnotationKind::TypePrivileges).is_empty() {
+            self.identities.annotate(&own, AnnotationKind::TypePrivileges, Vec::new());
+        }
         let identities = self.identities.clone();
         for object in identities.objects.keys() {
             let schemas = identities.list_values(object, AnnotationKind::Schemas);

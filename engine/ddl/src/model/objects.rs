@@ -63,10 +63,8 @@ impl DefinitionModel {
             let is_commented = || identity.list_comments().next().is_some();
             match object {
                 ObjectName::ForeignServer(_) | ObjectName::ForeignWrapper(_) => true,
-                ObjectName::Schema(_)
-                | ObjectName::EventTrigger(_)
-                | ObjectName::BuiltInFunction(_) => is_commented(),
-                ObjectName::Extension(_) | ObjectName::Publication(_) => {
+                ObjectName::EventTrigger(_) | ObjectName::BuiltInFunction(_) => is_commented(),
+                ObjectName::Schema(_) | ObjectName::Extension(_) | ObjectName::Publication(_) => {
                     identity.is_described() && self.has_object(object, None)
                 }
                 ObjectName::Relation(key) => {

@@ -195,10 +195,6 @@ fn authorize_scan(
         if column.is_source && is_read(request, position) {
             authorize_source(access, &format!("{}.{}", relation.name, column.name))?;
         }
-        if catalog.is_unknown_acl(column.name) && is_read(request, position) {
-            let what = format!("reading {}.{} in this database", relation.name, column.name);
-            return Err(refuse(&what, "Some privileges were not recorded. Select other columns."));
-        }
         // PostgreSQL's value of such a column depends on the installation, so a migration that
         // tests it could take the wrong branch.
         if column.is_unrecorded

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::exports::diff_change;
 use super::*;
+use crate::model::{AnnotationKind, ObjectName};
 use crate::planning::load::load_stored;
 use crate::planning::{apply_plan, run_guarded};
 
@@ -59,4 +60,31 @@ fn defaults_of_custom_roles_need_the_rules_and_level_10() {
         apply(&mut stored, "alter database postgres reset aerodb.postgres_rules");
         assert!(!stored.definitions.source.contains("default privileges"));
     }
+}
+
+#[test]
+fn project_files_store_privileges_on_types_and_the_database() {
+    let content = "alter default privileges grant usage on types to anon;
+        create type grade as enum ('a');
+        grant create on database postgres to anon";
+    let empty = StoredCatalog::default();
+    let plan = plan_files(&empty, &[SqlFile { name: "_sql", content }]).unwrap();
+    let pushed = apply_plan(&empty, &plan);
+    let model = run_guarded(|| load_stored(&pushed)).unwrap();
+    let grade = ObjectName::Type(("public".to_owned(), "grade".to_owned()));
+    for (object, kind, expected) in [
+        (grade, AnnotationKind::TypePrivileges, "usage anon"),
+        (ObjectName::of_database(), AnnotationKind::DatabasePrivileges, "create anon"),
+    ] {
+        let entries = model.identities.list_values(&object, kind);
+        assert!(entries.iter().any(|entry| entry == expected), "{entries:?}");
+    }
+}
+
+#[test]
+fn a_grant_on_files_that_includes_an_internal_role_loads_again() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, crate::POSTGRES_RULES_ON);
+    apply(&mut stored, "grant all on storage.objects to authenticated, supabase_storage_admin");
+    stored_records::check_round_trip(&stored);
 }

@@ -10,8 +10,7 @@ use aerodb_sql::{ObjectClass, SqlError, SqlResult, SqlValue, sqlstate};
 
 use super::names::report_missing;
 use super::{FunctionCall, FunctionTable};
-use crate::model::names::is_app_schema;
-use crate::model::roles::{READ_ONLY_ROLE, is_internal_role};
+use crate::model::roles::READ_ONLY_ROLE;
 use crate::syntax::cursor::refuse;
 use crate::system_catalog::objects::{Grant, OWNER, PRIVILEGE_LETTERS, is_superuser};
 use crate::system_catalog::row_set::CatalogCell;
@@ -41,6 +40,16 @@ struct TestedObject<'c> {
     /// The schema that contains the object, or that is the object.
     schema: &'c str,
     grants: BTreeSet<Grant>,
+}
+
+/// Whether `role` is that of the Supabase service which has created the objects in `schema`.
+fn administers_schema(role: &str, schema: &str) -> bool {
+    matches!(
+        (role, schema),
+        ("supabase_auth_admin", "auth")
+            | ("supabase_realtime_admin", "realtime")
+            | ("supabase_storage_admin", "storage")
+    )
 }
 
 fn report_unknown_privilege(name: &str) -> SqlError {
@@ -86,7 +95,7 @@ impl FunctionCall<'_> {
         if role == READ_ONLY_ROLE {
             role_privileges.push(if applicable == SCHEMA_PRIVILEGES { "usage" } else { "select" });
         }
-        let mut is_allowed = is_superuser(role);
+        let mut is_allowed = is_superuser(role) || administers_schema(role, schema);
         for requested in
             self.text(self.arguments.len() - 1).to_lowercase().split(',').map(str::trim)
         {
@@ -95,14 +104,6 @@ impl FunctionCall<'_> {
                 return Err(report_unknown_privilege(requested));
             }
             is_allowed |= role_privileges.contains(&requested);
-        }
-        // Internal roles own Supabase's schemas, and their other grants are not always stored.
-        let is_recorded = is_app_schema(schema)
-            && (self.catalog.model.postgres_rules || applicable == FUNCTION_PRIVILEGES);
-        if !is_allowed && !is_recorded && is_internal_role(role) {
-            let what = format!("testing this privilege of the internal role {role}");
-            let hint = "It is recorded only in your own schemas, with aerodb.postgres_rules.";
-            return Err(refuse(&what, hint));
         }
         Ok(is_allowed.into())
     }

@@ -182,18 +182,6 @@ impl CatalogSnapshot {
         grants
     }
 
-    /// Whether `column` is an access control list with changes that could not be recorded.
-    pub(crate) fn is_unknown_acl(&self, column: &str) -> bool {
-        let kind = match column {
-            "datacl" => AnnotationKind::DatabasePrivileges,
-            "typacl" => AnnotationKind::TypePrivileges,
-            _ => return false,
-        };
-        let database = ObjectName::of_database();
-        let entries = self.identities.find_annotation(&database, &ObjectPart::WHOLE, kind);
-        entries.is_some_and(<[String]>::is_empty)
-    }
-
     /// Pairs of a role and one of its members.
     pub(crate) fn list_memberships(&self) -> BTreeSet<(&str, &str)> {
         let model = &self.model;

@@ -2,7 +2,7 @@
 
 use aerodb_sql::{ObjectClass, SqlValue};
 
-use crate::model::{AnnotationKind, ObjectName};
+use crate::model::AnnotationKind;
 use crate::rendering::render_type;
 use crate::system_catalog::declarations::{Oid, PG_CATALOG};
 use crate::system_catalog::objects::{TypeEntry, TypeUse, derive_oid, print_acl};
@@ -56,8 +56,7 @@ pub(super) fn add_types(catalog: &CatalogSnapshot, rows: &mut RowSet) {
             typstorage: base.storage,
             typcollation: base.collation,
         });
-        if catalog.model.has_type(&entry.key) {
-            let object = ObjectName::Type(entry.key.clone());
+        if let Some(object) = catalog.model.find_type_object(&entry.key) {
             let grants = catalog.list_annotated_grants(&object, AnnotationKind::TypePrivileges);
             set_columns!(rows, { typacl: print_acl(&grants) });
         }

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::query::find_output;
+use super::system_columns::{find_compared_value, find_ctid_key};
 use super::{NameScope, QueryBinder};
 use crate::limits::with_stack;
 use crate::names::{NamePin, NameTarget};
@@ -46,6 +47,10 @@ pub(super) fn check_grouping(
 ) -> SqlResult<()> {
     if keys.contains(expr) {
         return Ok(());
+    }
+    // The other side of the comparison is `xmin`. If that is grouped, any row's key will do here.
+    if let Some(value) = find_compared_value(expr) {
+        return with_stack(|| check_grouping(value, keys, ungrouped));
     }
     if expr.operands.is_empty() && expr.reads(|slot| ungrouped.contains(&slot)) {
         bail!(
@@ -105,6 +110,7 @@ impl BoundGrouping {
     fn compute_mask(&self, call: &GroupingCall, members: &[bool]) -> SqlResult<i64> {
         let mut mask = 0;
         for argument in &call.arguments {
+            let argument = find_ctid_key(argument).unwrap_or(argument);
             let Some(key) = find_closest(&self.keys, argument) else {
                 bail!(
                     sqlstate::GROUPING_ERROR,
@@ -130,7 +136,12 @@ impl QueryBinder<'_> {
         // For each key as written, its position in the deduplicated `keys`.
         let mut positions = Vec::new();
         for key in &syntax.keys {
-            let (key, output) = self.bind_group_key(key, outputs)?;
+            let (mut key, mut output) = self.bind_group_key(key, outputs)?;
+            // Comparisons and subqueries read the row's key instead of its `ctid`.
+            if let Some(row_key) = find_ctid_key(&key).cloned() {
+                key = row_key;
+                output = None;
+            }
             self.count_nodes((keys.len() + outputs.len()) / COMPARISONS_PER_NODE)?;
             let known = (0..keys.len()).find(|at| {
                 key_outputs[*at] == output && keys[*at] == key && keys[*at].result == key.result

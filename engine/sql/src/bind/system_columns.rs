@@ -43,6 +43,17 @@ pub(super) fn is_row_version(expression: &BoundExpr) -> bool {
     is_call(expression, CTID_FUNCTION) || is_call(expression, XMIN_FUNCTION)
 }
 
+/// The key of the row whose `ctid` is `expression`. A scan sees one version of each row, so both
+/// form the same groups.
+pub(super) fn find_ctid_key(expression: &BoundExpr) -> Option<&BoundExpr> {
+    if is_call(expression, CTID_FUNCTION) { expression.operands.get(KEY_OPERAND) } else { None }
+}
+
+/// The value as it was written, if [`resolve_compared_xmin`] has produced `expression`.
+pub(super) fn find_compared_value(expression: &BoundExpr) -> Option<&BoundExpr> {
+    if is_call(expression, RESOLVE_XMIN_FUNCTION) { expression.operands.last() } else { None }
+}
+
 /// The call for `xmin`, if `expression` is that column or a cast of it.
 fn find_xmin(mut expression: &BoundExpr) -> Option<&BoundExpr> {
     while matches!(expression.kind, ExprKind::Cast(..)) {

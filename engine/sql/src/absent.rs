@@ -1,7 +1,7 @@
 //! Types and functions of PostgreSQL that AeroDB does not have. Using one fails with `0A000`, so
 //! that it is not mistaken for a misspelled name. An app can define its own with the same name.
 
-use crate::{SqlError, SqlType, StructuredType, sqlstate};
+use crate::{QualifiedName, SqlError, SqlType, StructuredType, sqlstate};
 
 const TYPES: &str = "box cid circle datemultirange int4multirange int8multirange line lseg \
     macaddr8 nummultirange path pg_lsn pg_snapshot polygon tid tsmultirange tstzmultirange varbit \
@@ -17,13 +17,26 @@ pub fn is_absent_type(name: &str) -> bool {
     TYPES.split(' ').any(|absent| absent == name)
 }
 
+/// Whether `name` can refer to a built-in object. In another schema, PostgreSQL lacks it too.
+pub(crate) fn can_be_built_in(name: &QualifiedName) -> bool {
+    matches!(name.schema.as_deref(), None | Some("pg_catalog"))
+}
+
 /// Builds the "not supported" error. It is raised when that for an unknown name would be.
 pub(crate) fn report_absent(what: &str, alternative: &str) -> SqlError {
     SqlError::unsupported(what, alternative).restricted()
 }
 
 /// Replaces the `error` of a call that matches no overload, if PostgreSQL has such a function.
-pub(crate) fn explain_failed_call(name: &str, types: &[&SqlType], error: SqlError) -> SqlError {
+pub(crate) fn explain_failed_call(
+    function: &QualifiedName,
+    types: &[&SqlType],
+    error: SqlError,
+) -> SqlError {
+    if !can_be_built_in(function) {
+        return error;
+    }
+    let name = function.name.as_str();
     let is_absent = is_absent_type(name) || FUNCTIONS.split(' ').any(|absent| absent == name);
     if is_absent && error.code == sqlstate::UNDEFINED_FUNCTION {
         return report_absent(&format!("the function {name}"), "Compute this in the app.");

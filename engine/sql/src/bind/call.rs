@@ -223,7 +223,7 @@ impl QueryBinder<'_> {
                         return Ok((bound, function.returns_set()));
                     }
                     self.note_other_call(&call.name);
-                    let error = absent::explain_failed_call(name, &types, error);
+                    let error = absent::explain_failed_call(&call.name, &types, error);
                     return Ok((self.skip_unresolved(name, error)?, false));
                 }
             },

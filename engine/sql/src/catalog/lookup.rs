@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::{ObjectKey, SearchPath, SqlCatalog, SqlFunction, expand_search_path};
-use crate::absent::{is_absent_type, report_absent};
+use crate::absent::{can_be_built_in, is_absent_type, report_absent};
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
 use crate::{
     ColumnSource, DeclaredType, IndexKind, SqlResult, SqlTable, SqlType, SqlView, TableDefinition,
@@ -238,7 +238,7 @@ impl SqlCatalog {
                 {
                     return Ok(SqlType::Row(table.row_type.clone()));
                 }
-                if named.is_none() && is_absent_type(&name.name) {
+                if named.is_none() && can_be_built_in(name) && is_absent_type(&name.name) {
                     return Err(report_absent(&format!("the type {name}"), "Use text or jsonb."));
                 }
                 named.cloned().ok_or_else(|| {

@@ -7,7 +7,10 @@ use std::sync::Arc;
 
 use super::{ITEM_BYTES, SharedList};
 use crate::limits::check_value_depth;
-use crate::{ConversionCharge, ExactDecimal, SqlError, SqlResult, limit_conversion, sqlstate};
+use crate::{
+    ConversionCharge, ErrorKind, ExactDecimal, JsonText, SqlError, SqlResult, limit_conversion,
+    sqlstate,
+};
 
 /// A JSON value. `Display` writes it as PostgreSQL writes `jsonb`.
 #[derive(Clone, Debug)]
@@ -57,7 +60,12 @@ impl JsonValue {
 
     /// Parses JSON, and charges for its values.
     pub fn parse_within(text: &str, charge: ConversionCharge<'_>) -> SqlResult<Self> {
-        JsonReader::new(text, charge).read_all()
+        let parsed = JsonReader::new(text, &mut *charge).read_all();
+        // PostgreSQL reads past a large number, and reports a later syntax error, as in `1e5000x`.
+        if parsed.as_ref().is_err_and(|error| error.kind == ErrorKind::Restricted) {
+            JsonText::parse_within(text, charge)?;
+        }
+        parsed
     }
 
     /// The member names of a JSON object. Its values are neither built nor validated.

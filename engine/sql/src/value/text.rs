@@ -10,8 +10,8 @@ use super::dimensions::{ArrayForm, check_dimension_count, count_elements};
 use super::number_input::{parse_integer, parse_numeric};
 use super::time;
 use crate::{
-    ConversionCharge, JsonText, JsonValue, RowType, SqlResult, SqlType, SqlValue, TimeInterval,
-    limit_conversion, sqlstate,
+    ConversionCharge, ErrorKind, JsonText, JsonValue, RowType, SqlResult, SqlType, SqlValue,
+    TimeInterval, limit_conversion, sqlstate,
 };
 
 /// The maximum number of dimensions of a vector, as in pgvector.
@@ -364,7 +364,9 @@ impl SqlValue {
             }
             SqlType::Numeric(None) => Self::Numeric(parse_numeric(text)?),
             SqlType::Numeric(Some((precision, scale))) => {
-                Self::Numeric(parse_numeric(text)?.constrain(*precision, *scale)?)
+                // A number beyond AeroDB's range exceeds every precision in PostgreSQL too.
+                let number = parse_numeric(text).map_err(|it| it.with_kind(ErrorKind::Ordinary))?;
+                Self::Numeric(number.constrain(*precision, *scale)?)
             }
             SqlType::Float4 | SqlType::Float8 => {
                 let value = if *target == SqlType::Float4 {

@@ -147,7 +147,11 @@ impl QueryBinder<'_> {
                     let value = arguments.remove(0);
                     let other = arguments.remove(0);
                     let name_type = find_nullif_type(&value, &other);
-                    let declared = name_type.map(crate::DeclaredType::from).unwrap_or_default();
+                    let collation = unify_declared([&value, &other]).effective_collation();
+                    let declared = name_type
+                        .map(crate::DeclaredType::from)
+                        .unwrap_or_default()
+                        .with_collation(collation);
                     let value = truncate_compared(&other, value);
                     return Ok((bind_nullif(value, other)?.declared_as(declared), false));
                 }

@@ -7,7 +7,7 @@ use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::tree::SyntaxExpr;
 use crate::value::types::CastContext;
 use crate::value::zone::is_local_literal;
-use crate::{ObjectClass, SqlResult, SqlType, SqlValue, StructuredType, sqlstate};
+use crate::{ObjectClass, SqlResult, SqlType, SqlValue, StructuredType, TextOrder, sqlstate};
 
 /// Converts `expr` to `target`. The caller has checked that this is allowed.
 pub(super) fn convert(mut expr: BoundExpr, target: &SqlType) -> SqlResult<BoundExpr> {
@@ -115,8 +115,11 @@ impl QueryBinder<'_> {
                 let is_nested = item.result.element().is_some();
                 self.cast_explicitly(item, if is_nested { target } else { element })
             });
-            let items = items.collect::<SqlResult<_>>()?;
-            return Ok(BoundExpr::new(ExprKind::Array, items, target.clone()));
+            let items: Vec<BoundExpr> = items.collect::<SqlResult<_>>()?;
+            let inherits = !items.is_empty()
+                && items.iter().all(|it| it.declared.collation == TextOrder::Inherited);
+            let array = BoundExpr::new(ExprKind::Array, items, target.clone());
+            return Ok(if inherits { array.collated_as(TextOrder::Inherited) } else { array });
         }
         // `pg_typeof` returns `text` instead of `regtype`, so its OID must be looked up.
         let is_type_name = is_type_of(operand);
@@ -153,6 +156,9 @@ impl QueryBinder<'_> {
             operand =
                 self.call_built_in("left", vec![convert(operand, &SqlType::Text)?, length])?;
         }
-        convert_declared(operand, target)
+        // `complete_type` needs this mark if the written target is `name`.
+        let inherits = self.has_database_collation(&operand);
+        let cast = convert_declared(operand, target)?;
+        Ok(if inherits { cast.collated_as(TextOrder::Inherited) } else { cast })
     }
 }

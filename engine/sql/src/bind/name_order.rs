@@ -11,6 +11,7 @@ use crate::builtins::{AggregateKind, FunctionBody, find_overloads};
 use crate::limits::with_stack;
 use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::tree::CallSyntax;
+use crate::value::types::TypeCategory;
 use crate::{DeclaredType, RowType, SqlResult, SqlType, SqlValue, StringType, TextOrder};
 
 fn is_name(value: &BoundExpr) -> bool {
@@ -90,12 +91,19 @@ pub(super) fn truncate_compared(subject: &BoundExpr, value: BoundExpr) -> BoundE
     find_name_type(subject).and_then(|target| truncate_literal(&value, target)).unwrap_or(value)
 }
 
+/// Gives the collation of `target` to a literal or parameter that takes that type.
+fn collate_untyped(value: BoundExpr, target: StringType) -> BoundExpr {
+    let collation = value.text_order().max(DeclaredType::from(target).effective_collation());
+    value.collated_as(collation)
+}
+
 /// Reads `array` as an array of `target`, if it is an untyped literal.
 fn truncate_array_literal(array: BoundExpr, target: StringType) -> SqlResult<BoundExpr> {
     if array.result != SqlType::Unknown || !matches!(array.kind, ExprKind::Constant(_)) {
         return Ok(array);
     }
-    Ok(truncate_to(convert(array, &SqlType::Text.to_array())?, target))
+    let array = truncate_to(convert(array, &SqlType::Text.to_array())?, target);
+    Ok(collate_untyped(array, target))
 }
 
 /// Extends the operands of `name IN (...)` with the truncated form of each long literal. The whole
@@ -193,16 +201,21 @@ fn encode_compared_containers(operands: Vec<BoundExpr>) -> SqlResult<Vec<BoundEx
 }
 
 fn find_common_order(values: &[BoundExpr]) -> TextOrder {
-    values.iter().map(BoundExpr::text_order).max().unwrap_or_default()
+    let order = values.iter().map(BoundExpr::text_order).max().unwrap_or_default();
+    let first_typed = values.iter().find(|it| it.result != SqlType::Unknown);
+    let has_name_literal = values.iter().any(|it| it.result == SqlType::Unknown)
+        && first_typed.is_some_and(|it| it.declared.string_type == Some(StringType::Name));
+    if has_name_literal { order.max(TextOrder::Bytes) } else { order }
 }
 
-/// Whether `operands` are row constructors of one width, with a field that is ordered by bytes.
+/// Whether `operands` are row constructors of one width, with a field that may be ordered by bytes.
 fn are_rows_with_names(operands: &[BoundExpr]) -> bool {
     let is_row = |it: &BoundExpr| {
         matches!(it.kind, ExprKind::Row(_)) && it.operands.len() == operands[0].operands.len()
     };
     let mut fields = operands.iter().flat_map(|row| &row.operands);
-    operands.iter().all(is_row) && fields.any(|field| !field.text_order().is_linguistic())
+    operands.iter().all(is_row)
+        && fields.any(|field| is_name(field) || !field.text_order().is_linguistic())
 }
 
 fn build_encoding() -> BoundExpr {
@@ -210,17 +223,37 @@ fn build_encoding() -> BoundExpr {
 }
 
 impl QueryBinder<'_> {
+    /// Whether `value` is a parameter of a statement, whose type `text` can stand for `name`.
+    fn is_statement_parameter(&self, value: &BoundExpr) -> bool {
+        let ExprKind::Variable(index) = &value.kind else { return false };
+        self.program.parameter_types.is_empty()
+            && self.program.column_types.is_empty()
+            && self.program.positional.contains(index)
+    }
+
+    /// Whether `value` is a typed string, or an array of them, with the database's collation.
+    pub(super) fn has_database_collation(&self, value: &BoundExpr) -> bool {
+        let element = value.result.element().unwrap_or(&value.result);
+        element.category().0 == TypeCategory::String
+            && value.text_order() == TextOrder::Database
+            && value.derive_collation() == TextOrder::Database
+            && !self.is_statement_parameter(value)
+    }
+
     /// If an operand of a comparison is a name or an array of names, gives its type to the untyped
     /// parameters and array literals among the others.
     pub(super) fn share_name_type(
         &mut self,
-        operands: Vec<BoundExpr>,
+        mut operands: Vec<BoundExpr>,
     ) -> SqlResult<Vec<BoundExpr>> {
         let Some(target) = operands.iter().find_map(|it| it.declared.truncating_type()) else {
             return Ok(operands);
         };
-        for operand in &operands {
+        for operand in &mut operands {
             self.infer_string_type(operand, Some(target));
+            if self.is_statement_parameter(operand) {
+                *operand = collate_untyped(operand.clone(), target);
+            }
         }
         if operands.iter().all(|it| it.result.element().is_none()) {
             return Ok(operands);

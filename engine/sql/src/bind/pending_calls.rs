@@ -21,7 +21,8 @@ impl QueryBinder<'_> {
         } else {
             self.resolve_call(call)?
         };
-        bound.declared.collation = bound.derive_collation();
+        let collation = bound.derive_collation();
+        bound.declared = bound.declared.with_collation(collation);
         let mut declared = bound.declared.clone();
         // Names are ordered by their bytes, so the function is applied to keys with that order.
         let mut decoded_type = None;

@@ -9,7 +9,7 @@ use crate::catalog::ObjectKey;
 use crate::names::{quote_key, quote_name};
 use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::tree::SyntaxExpr;
-use crate::{DeclaredType, SqlResult, SqlType, SqlValue, StringType};
+use crate::{DeclaredType, SqlResult, SqlType, SqlValue, StringType, TextOrder};
 
 /// The built-in functions that return `name`, or an array of it.
 const NAME_FUNCTIONS: [&str; 11] = [
@@ -33,8 +33,14 @@ fn unify_inputs(inputs: &[(&SqlType, DeclaredType)]) -> DeclaredType {
         return DeclaredType::default();
     };
     let collations = inputs.iter().map(|(_, declared)| declared.effective_collation());
-    let collation = collations.max().unwrap_or_default();
-    let collate = |declared: &DeclaredType| DeclaredType { collation, ..declared.clone() };
+    let mut collation = collations.max().unwrap_or_default();
+    // An untyped input becomes a `name` too, and has the collation of that type.
+    if first.string_type == Some(StringType::Name)
+        && inputs.iter().any(|(resolved, _)| resolved.is_untyped())
+    {
+        collation = collation.max(TextOrder::Bytes);
+    }
+    let collate = |declared: &DeclaredType| declared.clone().with_collation(collation);
     let common = collate(first);
     if inputs.iter().all(|(_, declared)| collate(declared) == common) {
         common
@@ -184,7 +190,23 @@ impl QueryBinder<'_> {
             }
             _ => return call,
         };
+        if declared.string_type == Some(StringType::Name) && self.inherits_collation(&call) {
+            return call.declared_as(declared.with_collation(TextOrder::Database));
+        }
         call.declared_as(declared)
+    }
+
+    /// Whether the result of a user-defined function has the database's collation from an argument.
+    /// A literal for a `name` parameter has the collation `C`, which prevails.
+    fn inherits_collation(&self, call: &BoundExpr) -> bool {
+        let ExprKind::Call(function, positions) = &call.kind else { return false };
+        let has_name_literal = call.operands.iter().zip(positions).any(|(argument, position)| {
+            let written = &function.0.syntax.parameters[function.0.inputs[*position]].declared;
+            matches!(argument.kind, ExprKind::Constant(_))
+                && self.catalog.resolve_declared(written, None).string_type
+                    == Some(StringType::Name)
+        });
+        !has_name_literal && call.operands.iter().any(|it| self.has_database_collation(it))
     }
 
     /// Derives the collation of `bound`. If `expr` is a cast, its target becomes the declared type.
@@ -193,9 +215,13 @@ impl QueryBinder<'_> {
         expr: &SyntaxExpr,
         mut bound: BoundExpr,
     ) -> SqlResult<BoundExpr> {
-        let collation = bound.derive_collation();
+        let mut collation = bound.derive_collation();
         let SyntaxExpr::Cast(_, target) = expr else { return Ok(bound.collated_as(collation)) };
         let declared = self.catalog.resolve_declared(target, self.path);
+        // A cast keeps the collation of a typed string, but a domain imposes its own.
+        if bound.declared.collation != TextOrder::Inherited || declared.domain.is_some() {
+            collation = collation.max(declared.effective_collation());
+        }
         if let Some(string_type) = declared.truncating_type() {
             bound = self.truncate_string(bound, string_type)?;
         }

@@ -229,7 +229,7 @@ impl BoundExpr {
     /// Sets the collation, if the type can have one.
     pub(crate) fn collated_as(mut self, collation: TextOrder) -> Self {
         if self.is_collatable() {
-            self.declared.collation = collation;
+            self.declared = self.declared.with_collation(collation);
         }
         self
     }

@@ -25,6 +25,9 @@ pub enum TextOrder {
     /// By the database's collation, which is linguistic.
     #[default]
     Database,
+    /// The database's collation, which a `name` has from an operand instead of its own. Only a
+    /// [`DeclaredType`] has this.
+    Inherited,
     /// By the byte that a `"char"` stands for. That type has no collation to pass on.
     Char,
     /// By bytes. This is the collation `C` of a `name`, and of the strings computed from one.
@@ -241,10 +244,21 @@ impl DeclaredType {
 
     /// The collation that a string passes on to the strings that are computed from it.
     pub(crate) fn effective_collation(&self) -> TextOrder {
-        if self.string_type == Some(StringType::Name) {
+        if self.collation == TextOrder::Inherited {
+            TextOrder::Database
+        } else if self.string_type == Some(StringType::Name) {
             self.collation.max(TextOrder::Bytes)
         } else {
             self.collation
+        }
+    }
+
+    /// Makes `collation` the effective one.
+    pub(crate) fn with_collation(self, collation: TextOrder) -> Self {
+        if self.string_type == Some(StringType::Name) && collation == TextOrder::Database {
+            Self { collation: TextOrder::Inherited, ..self }
+        } else {
+            Self { collation, ..self }
         }
     }
 

@@ -177,6 +177,7 @@ impl Decider {
         }
         let mut state = locks.table.state();
         state.decided_revision = self.revision;
+        state.publish_setvals();
         if std::mem::take(&mut state.has_untracked_command) {
             // Its releases were not recorded, so every earlier snapshot counts as stale.
             state.horizon = self.revision;

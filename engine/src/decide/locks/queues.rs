@@ -12,7 +12,7 @@ use std::task::Waker;
 
 use aerodb_sql::{LockMode, LockScope};
 
-use super::sequences::SetvalState;
+use super::sequences::{SequenceState, SetvalState};
 use super::{FIRST_COMMAND_OWNER, LockRequest, LockTarget, is_command};
 use crate::base::hash_maps::{DocKey, HashMap};
 use crate::decide::detached::WriteJournal;
@@ -131,6 +131,9 @@ pub(super) struct LockState {
     pub(super) sequences: HashMap<LockTarget, Option<i64>>,
     /// Has an entry for each of `sequences` that `setval` has changed in memory.
     pub(super) setval_states: HashMap<LockTarget, SetvalState>,
+    /// The sequences that the running command has set, with their earlier states. A retry of that
+    /// command would set them again, so nobody else may draw from the new values yet.
+    pub(super) undecided_setvals: BTreeMap<LockTarget, SequenceState>,
     /// The sequences that transactions have drawn from, until their documents are seen to match.
     pub(super) unstored_sequences: BTreeSet<DocKey>,
     /// The last revision that has changed a primary key, by collection.
@@ -310,7 +313,9 @@ impl LockState {
         }
         // A command sees the writes that are not applied yet.
         is_command(owner)
-            || (state.needed_revision <= self.applied_revision && !self.has_untracked_command)
+            || (state.needed_revision <= self.applied_revision
+                && !self.has_untracked_command
+                && self.undecided_setvals.is_empty())
     }
 
     fn wake_if_ready(&mut self, owner: u64) {

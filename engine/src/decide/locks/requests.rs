@@ -366,11 +366,13 @@ impl CommandLocks {
     }
 
     /// Releases the locks that the statement has acquired, except those that the current attempt
-    /// has requested with a purpose of at least `purpose_min`.
+    /// has requested with a purpose of at least `purpose_min`. A sequence with reserved values
+    /// stays locked, or a detached run could commit the same values.
     fn release_surplus(&self, state: &mut LockState, purpose_min: LockPurpose) {
         let requests = self.requests.borrow();
         let is_surplus = |request: &mut LockRequest| {
             requests.get(&*request).is_none_or(|purpose| *purpose < purpose_min)
+                && !self.sequences.has_reserved(&request.target)
         };
         let held = &mut state.owner_mut(self.owner).held;
         let surplus: Vec<_> = held.extract_if(self.earlier_count.., is_surplus).collect();

@@ -40,6 +40,12 @@ pub(super) struct SetvalState {
     restarted_at: Option<i64>,
 }
 
+/// All that the allocator knows about a sequence.
+pub(super) struct SequenceState {
+    last: Option<i64>,
+    setval: Option<SetvalState>,
+}
+
 /// An ID that a counter must reach, unless `setval` has been called since it was used.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::decide) struct CounterFloor {
@@ -117,6 +123,11 @@ impl SequenceDraws {
         Some(value)
     }
 
+    /// Whether a later attempt can reuse values of `sequence`.
+    pub(super) fn has_reserved(&self, sequence: &LockTarget) -> bool {
+        self.reserved.contains_key(sequence)
+    }
+
     pub(super) fn end_statement(&mut self) {
         self.drawn = Vec::new();
         self.reserved.clear();
@@ -145,6 +156,20 @@ impl LockState {
         });
         self.setval_states.retain(|sequence, _| self.sequences.contains_key(sequence));
         self.unstored_sequences.retain(|key| self.sequences.contains_key(&to_lock_target(key)));
+    }
+
+    /// Keeps others from drawing after a command's `change`, until [`Self::publish_setvals`].
+    fn withhold_setval(&mut self, change: &DrawnValue) {
+        let earlier = SequenceState { last: change.previous, setval: change.previous_setval };
+        self.undecided_setvals.entry(change.sequence.clone()).or_insert(earlier);
+    }
+
+    /// Lets others draw again, once the command's calls of `setval` are final or undone.
+    pub(super) fn publish_setvals(&mut self) {
+        if !self.undecided_setvals.is_empty() {
+            self.undecided_setvals.clear();
+            self.wake_connections();
+        }
     }
 
     /// Makes the allocator read the document of `sequence` again.
@@ -264,9 +289,13 @@ impl CommandLocks {
         let previous_setval = state.setval_states.get(&sequence).copied();
         let call_count = previous_setval.map_or(0, |it| it.call_count) + 1;
         state.setval_states.insert(sequence.clone(), SetvalState { call_count, restarted_at });
-        drop(state);
         let kind = DrawKind::Setval;
-        self.record_draw(DrawnValue { sequence, previous, previous_setval, value, kind });
+        let change = DrawnValue { sequence, previous, previous_setval, value, kind };
+        if !self.is_transaction() {
+            state.withhold_setval(&change);
+        }
+        drop(state);
+        self.record_draw(change);
         Ok(())
     }
 
@@ -285,6 +314,10 @@ impl CommandLocks {
         }
 
         let mut state = self.table.state();
+        if self.is_transaction() && state.undecided_setvals.contains_key(&sequence) {
+            drop(state);
+            return Err(self.stop().into());
+        }
         if self.is_transaction() && !state.unstored_sequences.contains(key) {
             // The transaction may roll back, so let other commits store the value too.
             state.unstored_sequences.insert(key.clone());
@@ -440,5 +473,33 @@ impl OverlayWriter<'_> {
         }
         let fields = StoredSequence { last, restarted_at }.to_bytes().into();
         self.write(&target, &NewDocument { id: key.1, fields }, existing).map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::decide::locks::{LockTable, StatementSnapshot};
+
+    #[test]
+    fn nobody_draws_after_a_setval_that_may_be_retried() {
+        let key: DocKey = (1, "public.tickets".to_owned());
+        let draw = |locks: &mut CommandLocks| {
+            locks.draw(&key, Some(5), DrawKind::Nextval, |last| Some(last? + 1)).ok().flatten()
+        };
+        let table = LockTable::new(0);
+        let mut command = CommandLocks::new(table.clone());
+        assert!(matches!(command.set_sequence(&key, Some(5), 100, None), Ok(())));
+
+        let mut detached = CommandLocks::new(LockTable::new(0));
+        detached.copy_allocator(&table);
+        assert_eq!(draw(&mut detached), Some(6));
+
+        let mut transaction = CommandLocks::new(table.clone());
+        transaction.role = LockRole::Transaction;
+        assert_eq!(draw(&mut transaction), None);
+        table.state().publish_setvals();
+        transaction.begin_attempt(StatementSnapshot::default());
+        assert_eq!(draw(&mut transaction), Some(101));
     }
 }

@@ -32,6 +32,13 @@ impl CommandLocks {
         let mut state = self.table.state();
         state.sequences.clone_from(&original.sequences);
         state.setval_states.clone_from(&original.setval_states);
+        for (sequence, earlier) in &original.undecided_setvals {
+            state.forget_sequence(sequence);
+            state.sequences.insert(sequence.clone(), earlier.last);
+            if let Some(setval) = earlier.setval {
+                state.setval_states.insert(sequence.clone(), setval);
+            }
+        }
     }
 
     /// Lists the sequences of a detached run that has ended.
@@ -70,6 +77,9 @@ impl CommandLocks {
             state.sequences.insert(change.sequence.clone(), Some(change.value));
             if let Some(setval) = setval {
                 state.setval_states.insert(change.sequence.clone(), setval);
+            }
+            if setval != change.previous_setval {
+                state.withhold_setval(&change);
             }
             self.sequences.drawn.push(change);
         }

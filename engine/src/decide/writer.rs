@@ -116,7 +116,10 @@ impl OverlayWriter<'_> {
         exists: bool,
         options: InsertOptions<'_>,
     ) -> Result<WrittenDocument, DecideError> {
-        self.check_inserted_fields(target, document, options)?;
+        let allowed = self.check_inserted_fields(target, document, options);
+        // PostgreSQL checks column privileges before it draws any sequence value.
+        self.overlay.locks.sequences.is_transactional |= allowed.is_err();
+        allowed?;
         // If defaults were added, the document must be validated against the schema again.
         // `target.unchecked()` forces that.
         let completed = self.with_defaults(target, document)?;

@@ -40,6 +40,8 @@ const LAST_VALUE: &str = "last_value";
 const ROW_COUNT: &str = "reltuples";
 /// The steps for reading it for one relation.
 const ROW_COUNT_STEPS: usize = 64;
+/// The source columns of publications. They are usually null, which any caller may read.
+const ROW_FILTERS: [&str; 2] = ["prqual", "rowfilter"];
 
 /// A condition `column = value` or `column IN (values)`.
 struct KeyTest<'r> {
@@ -192,7 +194,7 @@ fn authorize_scan(
         return Err(refuse_connection_state());
     }
     for (position, column) in relation.columns.iter().enumerate() {
-        if column.is_source && is_read(request, position) {
+        if column.is_source && is_read(request, position) && !ROW_FILTERS.contains(&column.name) {
             authorize_source(access, &format!("{}.{}", relation.name, column.name))?;
         }
         // PostgreSQL's value of such a column depends on the installation, so a migration that
@@ -323,6 +325,9 @@ fn copy_row(
             continue;
         }
         let column = &columns[position];
+        if column.is_source && !value.is_null() && ROW_FILTERS.contains(&column.name) {
+            authorize_source(context.source_access(), column.name)?;
+        }
         let is_redacted = column.is_source && context.source_access() != SourceAccess::Full;
         values[position] = if is_redacted && column.is_printed && !value.is_null() {
             // The value is only a reference, which the query later expands into SQL. The mark tells

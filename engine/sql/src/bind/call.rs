@@ -318,6 +318,11 @@ impl QueryBinder<'_> {
             }
             defined.push(candidate);
         }
+        if built_in.is_empty() && defined.is_empty() {
+            let relocated = self.catalog.find_relocated_functions(&call.name);
+            built_in
+                .extend(relocated.into_iter().filter_map(|it| match_built_in(it, types, names)));
+        }
         built_in.into_iter().chain(defined).collect()
     }
 

@@ -25,6 +25,8 @@ use crate::{
 pub struct ExpressionContext {
     /// The table whose row it reads.
     pub table: Option<ObjectKey>,
+    /// The name that qualifies the columns of `table`, if it is not the table's own.
+    pub table_alias: Option<String>,
     /// The type of `VALUE`, in the check of a domain.
     pub value_type: Option<String>,
     /// The type to which its result is assigned.
@@ -118,6 +120,11 @@ impl SqlCatalog {
             binder.recorder = Some(NameRecorder::new(RecordedSource::Expression));
             if let Some(table) = &context.table {
                 binder.enter_own_table(table)?;
+                if let Some(alias) = &context.table_alias
+                    && let Some(scope) = binder.scopes.last_mut()
+                {
+                    scope.relations[0].name.clone_from(alias);
+                }
             }
             binder.bind_standalone(&program, result_type.as_ref())?;
             Ok(binder.finish_recording())

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::{SqlCatalog, SqlFunction};
-use crate::builtins;
+use crate::builtins::{self, BuiltInFunction, FunctionBody};
 use crate::syntax::definitions::{FunctionSyntax, TopLevelSyntax};
 use crate::syntax::tree::{QualifiedName, SyntaxSummary};
 use crate::{SqlStatement, SqlType};
@@ -104,6 +104,28 @@ impl SqlCatalog {
             && calls.iter().all(|call| self.functions.keys().all(|key| key.1 != call.name))
     }
 
+    /// The functions of extensions that `name` means in an app's schema that has no function of
+    /// that name. Project files omit the schema of an extension, so any of them can hold it.
+    pub(crate) fn find_relocated_functions(
+        &self,
+        name: &QualifiedName,
+    ) -> Vec<&'static BuiltInFunction> {
+        let is_app_schema =
+            name.schema.as_ref().is_some_and(|it| self.schema_grantees.contains_key(it));
+        if !is_app_schema || name.name.contains('.') || !self.find_functions(name, None).is_empty()
+        {
+            return Vec::new();
+        }
+        // This function of `uuid-ossp` is registered as an alias of a core function.
+        let is_alias = name.name == "uuid_generate_v4";
+        // Functions with effects are excluded, because the analyses above would miss them.
+        builtins::find_overloads(&name.name)
+            .iter()
+            .filter(|it| (it.is_extension || is_alias) && !it.has_effects())
+            .filter(|it| !matches!(it.body, FunctionBody::System(_)))
+            .collect()
+    }
+
     /// Lists the unavailable things that `function` uses: unknown functions, pgsodium tables and
     /// administrative statements.
     pub fn list_missing_calls(&self, function: &SqlFunction) -> Vec<String> {
@@ -113,6 +135,7 @@ impl SqlCatalog {
             // Only a PostgreSQL connection can sleep.
             (!builtins::is_function(name) || name.name == "pg_sleep")
                 && self.find_functions(name, path).is_empty()
+                && self.find_relocated_functions(name).is_empty()
                 && !self.is_field(name)
         });
         let verbs = function.syntax.program.summary.refused_verbs.iter();

@@ -62,22 +62,40 @@ impl Definition {
                 context.table = Some(self.parent.clone());
                 context.result_type = column_type();
             }
+            DefinitionKind::Inert(_) => {
+                context.table = Some(self.parent.clone());
+                context.table_alias = self.find_partition_qualifier(model);
+            }
             DefinitionKind::Policy
             | DefinitionKind::Check
             | DefinitionKind::Index
-            | DefinitionKind::Inert(_)
             | DefinitionKind::PartitionKey => context.table = Some(self.parent.clone()),
         }
         catalog.bind_expression_names(&self.source, &context)
     }
 
+    /// The name of the parent's partition with which the source qualifies a column, if any.
+    fn find_partition_qualifier(&self, model: &DefinitionModel) -> Option<String> {
+        let tokens = tokenize(&self.source);
+        let qualifiers: BTreeSet<&str> = tokens
+            .windows(2)
+            .filter(|pair| pair[1].is("."))
+            .filter_map(|pair| pair[0].name())
+            .collect();
+        let partitions = model.tables.get(&self.parent)?.list_partitions();
+        partitions.map(|(_, name)| name).find(|name| qualifiers.contains(name.as_str())).cloned()
+    }
+
     /// Handles a definition that failed to bind with `cause`, so that its dependencies are unknown.
-    /// Fails if its source may mention `object`.
+    /// Fails if it has an effect and its source may mention `object`.
     pub(super) fn require_unrelated(
         &self,
         object: &CatalogObject,
         cause: &SqlError,
     ) -> SqlResult<()> {
+        if matches!(self.kind, DefinitionKind::Inert(_)) {
+            return Ok(());
+        }
         let is_in_scope = match object {
             CatalogObject::Column { relation, .. } => {
                 self.parent == *relation || may_mention(&self.source, &relation.1)

@@ -157,6 +157,8 @@ impl DefinitionReader {
                 }
             }
         }
+        // An inert definition never runs, so it must not prevent the change.
+        pending.retain(|entry| !matches!(entry.definition.kind, DefinitionKind::Inert(_)));
         let Some(changed) = pending.first() else { return Ok(()) };
         let subject = changed.definition.describe();
         let what = format!("{action}, which would change the meaning of {subject},");

@@ -30,9 +30,8 @@ use crate::syntax::names::ObjectKey;
 
 /// The maximum number of roles in one statement.
 const ROLES_MAX: usize = 64;
-const SERVICE_ROLE_WARNING: &str = "REVOKE from service_role is not enforced for the schema \
-    public, or in SQL scripts and the native API; for tables, views, sequences and other schemas, \
-    it needs aerodb.postgres_rules";
+const SERVICE_ROLE_WARNING: &str = "REVOKE from service_role is not enforced in SQL scripts and \
+    the native API; for tables, views, sequences and schemas, it needs aerodb.postgres_rules";
 /// The internal roles that have every privilege wherever their grants are not stored.
 const PRIVILEGED_ROLES: [&str; 3] = ["postgres", "supabase_admin", AUTH_SERVICE_ROLE];
 const PRIVILEGES: [&str; 16] = [
@@ -516,8 +515,7 @@ impl DefinitionReader {
         cursor.expect("from")?;
         let roles = read_roles(&mut cursor)?;
         let names = |role: &str| roles.iter().any(|it| it == role);
-        let is_public_schema = kind == Some("schema") && schemas.iter().any(|it| it == "public");
-        if names("service_role") && (!self.model.postgres_rules || is_public_schema) {
+        if names("service_role") && !self.model.postgres_rules {
             self.warn_of_service_role();
         }
         if !schemas.iter().any(|name| name == EXTENSIONS_SCHEMA || name == "net") {
@@ -705,6 +703,10 @@ impl DefinitionReader {
                 change.roles.iter().filter(|it| *it != "service_role" || schema != "public");
             change
                 .apply(&mut self.model.schema_usage, roles.map(|it| (schema.clone(), it.clone())));
+            let names_service = change.roles.iter().any(|role| role == "service_role");
+            if schema == "public" && names_service && self.model.postgres_rules {
+                self.model.is_public_revoked_from_service = !change.is_granted;
+            }
             if schema == "public" && !change.is_granted {
                 self.warn_of_native_collections();
             }

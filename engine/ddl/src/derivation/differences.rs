@@ -235,6 +235,7 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         file_revocations,
         publication,
         schema_usage,
+        is_public_revoked_from_service,
         default_privileges,
         default_service_revocations,
         statement_timeouts_ms,
@@ -285,6 +286,7 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         && *channel_grants == after.channel_grants
         && *publication == after.publication
         && *schema_usage == after.schema_usage
+        && *is_public_revoked_from_service == after.is_public_revoked_from_service
         && *default_privileges == after.default_privileges
         && *default_service_revocations == after.default_service_revocations
         && *statement_timeouts_ms == after.statement_timeouts_ms

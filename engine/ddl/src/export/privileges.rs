@@ -102,8 +102,8 @@ fn is_replaced(model: &DefinitionModel, view: &ObjectKey, operation: &str) -> bo
 pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaObject>) {
     for schema in model.schemas.iter().map(String::as_str).chain(["public"]) {
         let usage = model.schema_usage.iter().filter(|(name, _)| name == schema);
-        let mut grants =
-            grant_to_service(if model.can_service_use(schema) { &["usage"] } else { &[] });
+        let is_granted = model.can_service_use(schema) && !model.is_service_usage_revoked(schema);
+        let mut grants = grant_to_service(if is_granted { &["usage"] } else { &[] });
         grants.extend(usage.map(|(_, role)| (role.clone(), "usage")));
         let target = format!("schema {}", quote_name(schema));
         objects.push(describe_privileges(&name_global(schema), &target, grants));

@@ -107,6 +107,8 @@ pub(crate) struct DefinitionModel {
     pub(crate) publication: publications::RealtimePublication,
     /// Pairs of a schema and a role with `USAGE` on it.
     pub(crate) schema_usage: BTreeSet<(String, String)>,
+    /// Whether `service_role` has lost its grant on `public`, which `schema_usage` never lists.
+    pub(crate) is_public_revoked_from_service: bool,
     pub(crate) default_privileges: BTreeSet<DefaultPrivilege>,
     /// The `service_revocations` of new tables and views in `public`.
     pub(crate) default_service_revocations: Vec<String>,
@@ -318,11 +320,12 @@ impl DefinitionModel {
     }
 
     /// Whether `service_role` has `USAGE` on `schema`. It needs a grant only under PostgreSQL's
-    /// rules, and never for `public`, `extensions` or the queries of materialized views.
+    /// rules, and never for `extensions` or the queries of materialized views.
     pub(crate) fn can_service_use(&self, schema: &str) -> bool {
         let is_held = |role: &str| self.schema_usage.contains(&(schema.into(), role.into()));
         !self.postgres_rules
-            || ["public", EXTENSIONS_SCHEMA, aerodb_sql::MATERIALIZED_SCHEMA].contains(&schema)
+            || (schema == "public" && !self.is_public_revoked_from_service)
+            || [EXTENSIONS_SCHEMA, aerodb_sql::MATERIALIZED_SCHEMA].contains(&schema)
             || is_held("service_role")
             || is_held("public")
     }

@@ -14,6 +14,11 @@ pub(crate) fn change_revocations(revoked: &mut Vec<String>, operations: &[&str],
 }
 
 impl DefinitionModel {
+    /// Whether the implied grant of `service_role` on `schema` was revoked.
+    pub(crate) fn is_service_usage_revoked(&self, schema: &str) -> bool {
+        schema == "public" && self.is_public_revoked_from_service
+    }
+
     /// The revocations that a new table or view in `schema` starts with.
     pub(crate) fn list_default_revocations(&self, schema: &str) -> Vec<String> {
         if schema == "public" { self.default_service_revocations.clone() } else { Vec::new() }
@@ -51,6 +56,7 @@ impl DefinitionModel {
         let views = self.views.values_mut().map(|view| &mut view.service_revocations);
         let sequences = self.sequences.values_mut().map(|it| &mut it.service_revocations);
         let mut had_any = !std::mem::take(&mut self.revoked_sequence_defaults).is_empty();
+        had_any |= std::mem::take(&mut self.is_public_revoked_from_service);
         for revoked in
             tables.chain(views).chain(sequences).chain([&mut self.default_service_revocations])
         {

@@ -400,6 +400,9 @@ pub(crate) fn render_definitions(model: &DefinitionModel) -> String {
     statements.extend(render_privileges(model));
     statements.extend(model.postgres_rules.then(|| POSTGRES_RULES_ON.to_owned()));
     statements.extend(render_default_revocations(model));
+    if model.is_public_revoked_from_service {
+        statements.push("revoke usage on schema public from service_role".to_owned());
+    }
     statements.extend(access::render_role_access(model));
     statements.extend(model.publication.render());
     for (key, labels) in &model.enums {

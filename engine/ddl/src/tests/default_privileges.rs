@@ -88,3 +88,17 @@ fn a_grant_on_files_that_includes_an_internal_role_loads_again() {
     apply(&mut stored, "grant all on storage.objects to authenticated, supabase_storage_admin");
     stored_records::check_round_trip(&stored);
 }
+
+#[test]
+fn files_and_diffs_keep_the_schema_public_revoked_from_service_role() {
+    let revoke = "revoke usage on schema public from service_role";
+    diff_change(SCHEMA, revoke);
+
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, SCHEMA);
+    apply(&mut stored, revoke);
+    let content = stored_records::render_files(&stored);
+    let empty = StoredCatalog::default();
+    let plan = plan_files(&empty, &[SqlFile { name: "_sql", content: &content }]).unwrap();
+    assert!(apply_plan(&empty, &plan).definitions.source.contains(revoke));
+}

@@ -48,7 +48,8 @@ impl<'c> ServiceLimit<'c> {
 
 fn can_use_schema(catalog: &Catalog, table: &SqlTableSchema) -> bool {
     let mut schemas = catalog.sql_definitions().into_iter().flat_map(|all| &all.schemas);
-    let usage = schemas.find(|usage| usage.schema == table.schema);
+    let schema = if table.schema.is_empty() { "public" } else { table.schema.as_str() };
+    let usage = schemas.find(|usage| usage.schema == schema);
     usage.is_none_or(|usage| usage.grantees.iter().any(|role| role == SERVICE_ROLE))
 }
 

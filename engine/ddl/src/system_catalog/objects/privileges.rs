@@ -159,7 +159,8 @@ impl CatalogSnapshot {
         if OPEN_SCHEMAS.contains(&schema) || schema == LISTED_TEMPORARY_SCHEMA {
             roles.extend(CLIENT_ROLES);
         }
-        if !self.model.schemas.contains(schema) || self.model.can_service_use(schema) {
+        let is_usable = !self.model.schemas.contains(schema) || self.model.can_service_use(schema);
+        if is_usable && !self.model.is_service_usage_revoked(schema) {
             roles.push(SERVICE_ROLE);
         }
         let mut grants = grant_all(&roles, &["usage"]);

@@ -39,6 +39,18 @@ use crate::commands::reader::DefinitionReader;
 use crate::model::{CopyOnWrite, DefinitionModel};
 use crate::planning::load::load_stored;
 use crate::planning::{StoredCatalog, run_guarded};
+use crate::rendering::render_custom_defaults;
+
+/// Wraps `script` so that the default privileges of custom roles in `stored` do not apply to the
+/// objects that it creates. Its line numbers stay the same.
+pub fn suspend_custom_defaults(stored: &StoredCatalog, script: &str) -> SqlResult<String> {
+    let model = load_model(stored)?;
+    let mut statements = render_custom_defaults(&model, "revoke");
+    // The script can end with a comment.
+    statements.push(format!("{script}\n"));
+    statements.extend(render_custom_defaults(&model, "grant"));
+    Ok(statements.join("; "))
+}
 
 fn load_model(stored: &StoredCatalog) -> SqlResult<DefinitionModel> {
     let mut model = run_guarded(|| load_stored(stored)).map_err(|failure| failure.error)?;

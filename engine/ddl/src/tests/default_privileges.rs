@@ -102,3 +102,17 @@ fn files_and_diffs_keep_the_schema_public_revoked_from_service_role() {
     let plan = plan_files(&empty, &[SqlFile { name: "_sql", content: &content }]).unwrap();
     assert!(apply_plan(&empty, &plan).definitions.source.contains(revoke));
 }
+
+#[test]
+fn a_moved_table_is_closed_to_the_custom_roles_of_its_target() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, SCHEMA);
+    let before = run_guarded(|| load_stored(&stored)).unwrap();
+    let moved = "create table moved (id int); revoke all on moved from anon, authenticated;";
+    let script = crate::suspend_custom_defaults(&stored, moved).unwrap();
+    apply(&mut stored, &script);
+    let after = run_guarded(|| load_stored(&stored)).unwrap();
+    assert!(after.tables[&("public".to_owned(), "moved".to_owned())].grants.is_empty());
+    assert_eq!(after.default_privileges, before.default_privileges);
+    assert_eq!(after.sequence_defaults, before.sequence_defaults);
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use aerodb_ddl::{
     DefinitionPlan, StoredCatalog, StoredCollection, classify_script, plan_statements,
-    read_translations,
+    read_translations, suspend_custom_defaults,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::sqlstate;
@@ -66,7 +66,10 @@ impl SqlAdoption {
                     .push(StoredCollection { name, table: None, has_integer_ids }.into());
             }
         }
-        let statements = classify_script(&self.sql).map_err(|error| convert_error(&error))?;
+        // The script states all privileges. Defaults would reopen the objects that it has closed.
+        let script =
+            suspend_custom_defaults(&catalog, &self.sql).map_err(|error| convert_error(&error))?;
+        let statements = classify_script(&script).map_err(|error| convert_error(&error))?;
         plan_statements(&catalog, &statements).map_err(|failure| convert_error(&failure.error))
     }
 

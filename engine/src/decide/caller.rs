@@ -61,7 +61,7 @@ pub(super) fn check(
     };
     Ok(match identify(caller, now_ms, overlay.catalog().has_postgres_rules(), find)? {
         Err(invalid) => Err(refusal(invalid.code(), invalid.detail())),
-        Ok(principal) if principal.is_owner() => Ok(Some(principal)),
+        Ok(principal) if principal.is_owner() || inspects_sequence(command) => Ok(Some(principal)),
         Ok(principal) if principal.is_read_only_key() => {
             Err(refusal("forbidden", "a read-only API key cannot write"))
         }
@@ -88,6 +88,11 @@ pub(super) fn check(
             "this API key or user does not have permission for this operation",
         )),
     })
+}
+
+/// Whether the command only fetches a sequence for a read, which has checked the privileges.
+fn inspects_sequence(command: &Command) -> bool {
+    matches!(&command.op, Some(Op::RunSql(run)) if !run.inspected_sequence.is_empty())
 }
 
 /// Whether a settings change only requests index rebuilds. Nodes submit these without a caller, for

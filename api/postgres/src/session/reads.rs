@@ -104,7 +104,7 @@ impl DatabaseSession {
         let state = self.state.clone();
         let caller = self.caller.clone();
         let activity = self.activity.clone();
-        let sequences = Some(open_leader_sequences(&self.state));
+        let sequences = Some(open_leader_sequences(&self.state, Some(&self.caller)));
 
         // The outcome is `None` if the query times out.
         let work = move |is_cancelled: &(dyn Fn() -> bool + Sync)| {

@@ -138,7 +138,7 @@ pub async fn run_sql(
     };
     // A stale read must work without a leader.
     if !matches!(request.freshness.mode, FreshnessMode::Stale { .. }) {
-        request.inspection.sequences = Some(open_leader_sequences(state));
+        request.inspection.sequences = Some(open_leader_sequences(state, Some(caller)));
     }
     let mut sql = Arc::new(std::mem::take(&mut request.sql));
     let budgets = state.front().budgets();
@@ -290,7 +290,7 @@ pub async fn run_as_owner(
     let (now_ms, revision) = (state.now_ms(), view.revision());
     let sql = proto::RunSql { statements: vec![statement], ..Default::default() };
     let read = sql.clone();
-    let sequences = Some(open_leader_sequences(state));
+    let sequences = Some(open_leader_sequences(state, None));
     let inspection = SqlInspection { sequences, ..SqlInspection::default() };
     let run = move |is_cancelled: &(dyn Fn() -> bool + Sync)| {
         if view.sql_schema().can_write(&read) == Ok(true) {

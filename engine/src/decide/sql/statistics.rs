@@ -27,6 +27,8 @@ impl Decider {
         let overlay = &self.overlay;
         let Some(observer) = overlay.index_usage().sql_observer() else { return };
         let origin = match (&command.op, overlay.sql.native.first_write) {
+            // The read that has asked for the sequence is reported by its own node.
+            (Some(Op::RunSql(run)), _) if !run.inspected_sequence.is_empty() => return,
             (Some(Op::RunSql(run)), _) if command.cron_run.is_some() => SqlOrigin::Job(run),
             (Some(Op::RunSql(run)), _) => SqlOrigin::Request(run),
             (_, Some((id, operation))) if can_detach(command) => {

@@ -130,6 +130,15 @@ pub fn execute(
     execute_with_state(schema, host, run, who, limits, result_bytes_max, None)
 }
 
+/// Reads the state of a sequence for SQL that runs on a snapshot.
+fn inspect_sequence(host: &mut dyn SqlHost, name: &str) -> SqlOutput {
+    let result = host.read_sequence(name).map(|row| {
+        let json = format!("[{},{}]", row.last_value, row.is_called).into_bytes().into();
+        vec![SqlResultSet { json, row_count: 1, ..SqlResultSet::default() }]
+    });
+    SqlOutput { result, steps: 1, failed_statement: None, lasting_changes: None }
+}
+
 /// Like [`execute`]. With a `state`, the session starts from it and updates it, and deferred
 /// triggers stay pending until a request without statements.
 pub(crate) fn execute_with_state(
@@ -141,6 +150,9 @@ pub(crate) fn execute_with_state(
     result_bytes_max: usize,
     state: Option<&mut SessionState>,
 ) -> SqlOutput {
+    if !run.inspected_sequence.is_empty() {
+        return inspect_sequence(host, &run.inspected_sequence);
+    }
     if let Some(call) = &run.connection {
         let mode = state.map_or(StatementMode::Autocommit, StatementMode::Step);
         let statement = ConnectionStatement { schema, run, call, who, result_bytes_max };

@@ -5,25 +5,29 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use aerodb_api_http::error::Problem;
+use aerodb_engine::sql::SequenceSource;
 use aerodb_engine::sql::interpreter::{SequenceRow, SqlError, SqlResult, SqlState, sqlstate};
-use aerodb_engine::sql::{SequenceSource, quote_always};
 use aerodb_proto::RunSql;
 use tokio::runtime::Handle;
 
-use super::submit_as_owner;
+use super::{SqlRequest, submit_as_owner, submit_to_leader};
+use crate::caller::Caller;
 use crate::state::ApiState;
 
 struct LeaderSequences {
     state: ApiState,
+    caller: Option<Caller>,
     runtime: Handle,
-    /// The rows by their queries, so that a read asks the leader once for each sequence.
+    /// The rows by `schema.name`, so that a read asks the leader once for each sequence.
     rows: Mutex<BTreeMap<String, Option<SequenceRow>>>,
 }
 
-/// Returns the sequences for one read, which must run on a query thread.
-pub fn open_leader_sequences(state: &ApiState) -> Arc<dyn SequenceSource> {
+/// Returns the sequences for one read, which must run on a query thread. The leader charges its
+/// time to `caller`, which is `None` for a service's own statement.
+pub fn open_leader_sequences(state: &ApiState, caller: Option<&Caller>) -> Arc<dyn SequenceSource> {
     Arc::new(LeaderSequences {
         state: state.clone(),
+        caller: caller.cloned(),
         runtime: Handle::current(),
         rows: Mutex::default(),
     })
@@ -34,34 +38,47 @@ fn is_missing(problem: &Problem) -> bool {
     problem.sql().is_some_and(|failure| states.contains(&SqlState::decode(&failure.sqlstate)))
 }
 
-/// Runs `query`, which adds no log entry. The read has already checked its caller's privileges.
-async fn fetch_row(state: &ApiState, query: String) -> Result<Option<SequenceRow>, Problem> {
-    let sql = RunSql { statements: vec![query], ..RunSql::default() };
-    let mut results = match submit_as_owner(state, sql).await {
+/// Asks the leader, which adds no log entry. The read has already checked its caller's privileges.
+async fn fetch_row(
+    state: &ApiState,
+    caller: Option<&Caller>,
+    sequence: &str,
+) -> Result<Option<SequenceRow>, Problem> {
+    let sql =
+        RunSql { inspected_sequence: sequence.to_owned(), is_generated: true, ..RunSql::default() };
+    let response = if let Some(caller) = caller {
+        let outcome = Box::pin(submit_to_leader(state, caller, SqlRequest::new(sql))).await;
+        outcome.map(|outcome| outcome.results)
+    } else {
+        submit_as_owner(state, sql).await
+    };
+    let mut results = match response {
         Err(problem) if is_missing(&problem) => return Ok(None),
         other => other?.results,
     };
     let json = results.pop().unwrap_or_default().json;
-    let [(last_value, is_called)]: [(String, bool); 1] =
+    let (last_value, is_called): (i64, bool) =
         serde_json::from_slice(&json).map_err(Problem::internal)?;
-    let last_value = last_value.parse::<i64>().map_err(Problem::internal)?;
     Ok(Some(SequenceRow { last_value, is_called }))
 }
 
 impl SequenceSource for LeaderSequences {
     fn read_sequence(&self, schema: &str, name: &str) -> SqlResult<Option<SequenceRow>> {
-        let sequence = format!("{}.{}", quote_always(schema), quote_always(name));
-        let query = format!("select last_value::text, is_called from {sequence}");
+        let sequence = format!("{schema}.{name}");
         let mut rows = self.rows.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(row) = rows.get(&query) {
+        if let Some(row) = rows.get(&sequence) {
             return Ok(*row);
         }
-        let fetched = self.runtime.block_on(Box::pin(fetch_row(&self.state, query.clone())));
+        let fetched = self.runtime.block_on(Box::pin(fetch_row(
+            &self.state,
+            self.caller.as_ref(),
+            &sequence,
+        )));
         let row = fetched.map_err(|problem| {
             let message = format!("could not read sequence {sequence}: {}", problem.detail());
             SqlError::new(sqlstate::CANNOT_CONNECT_NOW, message)
         })?;
-        rows.insert(query, row);
+        rows.insert(sequence, row);
         Ok(row)
     }
 }

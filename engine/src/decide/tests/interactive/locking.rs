@@ -248,3 +248,20 @@ fn the_next_commit_stores_sequence_values_drawn_before_a_rollback() {
         clients.leader.new_term();
     }
 }
+
+#[test]
+fn inspecting_a_sequence_is_charged_to_the_caller() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    clients.play("a select nextval('tickets') => [[1]]");
+    let run = proto::RunSql { inspected_sequence: "public.tickets".into(), ..Default::default() };
+    let read = Command { caller: Some(proto::Caller::default()), ..command(Op::RunSql(run)) };
+    let now_ms = clients.leader.clock_ms;
+    let decided =
+        clients.leader.decider.decide_within(None, &read, now_ms, WorkGrant::Small).unwrap();
+    assert_eq!(decided.holder.as_deref(), Some("_anonymous"));
+    let Some(proto::outcome::Result::Sql(sql)) = outcome(decided.verdict.unwrap()).result else {
+        panic!("the read was refused");
+    };
+    assert_eq!(String::from_utf8_lossy(&sql.results[0].json), "[1,true]");
+    clients.finish();
+}

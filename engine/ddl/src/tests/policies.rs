@@ -115,3 +115,29 @@ fn partial_indexes_keep_the_filters_of_released_versions() {
         assert_eq!(docs.indexes[0]["filter"], filter, "{condition}");
     }
 }
+
+#[test]
+fn only_a_table_with_a_notifying_read_policy_has_its_hidden_changes_tested() {
+    let script = "create function report(note text) returns bool language plpgsql as $$
+          begin perform pg_notify('jobs', note); return true; end $$;
+        create table loud (id text primary key);
+        create table quiet (id text primary key);
+        create policy reads on loud for select using (report(id));
+        create policy reads on quiet for select using (length(id) > 1);
+        create policy writes on quiet for insert with check (report(id))";
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, script);
+    let collections = [(100, "loud"), (101, "quiet")].map(|(id, name)| {
+        let found = stored.collections.iter().find(|it| it.name == name).unwrap();
+        let sql_table = found.table.clone().map(Into::into);
+        std::sync::Arc::new(aerodb_proto::Collection {
+            id,
+            name: name.to_owned(),
+            sql_table,
+            ..Default::default()
+        })
+    });
+    let schema = aerodb_engine::sql::SqlSchema::compile(&collections, &stored.definitions, None);
+    assert!(schema.can_collection_notify(100));
+    assert!(!schema.can_collection_notify(101));
+}

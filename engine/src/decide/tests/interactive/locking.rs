@@ -265,3 +265,34 @@ fn inspecting_a_sequence_is_charged_to_the_caller() {
     assert_eq!(String::from_utf8_lossy(&sql.results[0].json), "[1,true]");
     clients.finish();
 }
+
+#[test]
+fn a_statement_that_waits_twice_keeps_the_lock_of_its_reserved_values() {
+    // `b` draws 1 and waits for `a`. Its retry sees row 3, and waits for `z` before `nextval`.
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    let draw = script(&["select nextval('tickets')"]);
+    let block = "do $$ begin \
+        if (select count(*) from c) = 3 then perform n from c where id = '2' for update; end if; \
+        update c set n = nextval('tickets') where id = '1'; end $$";
+    // The detached run also draws 1, from its copy of the allocator.
+    let run = clients.leader.run_detached(&draw, WriteHold::Nothing);
+    clients.play(&format!(
+        "
+        z update c set n = 0 where id = '2'
+        a update c set n = 0 where id = '1'
+        b {block} => waits
+        http insert into c (id, n, code) values ('3', 30, 3)
+        a rollback
+        b resume => waits"
+    ));
+    assert_eq!(clients.submit(draw, WorkGrant::Detached(run)), "waits");
+    clients.play(
+        "
+        z rollback
+        b resume
+        b select n from c where id = '1' => [[1]]
+        b commit
+        http resume => [[2]]",
+    );
+    clients.finish();
+}

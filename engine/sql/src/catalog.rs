@@ -130,9 +130,11 @@ pub(crate) enum TriggerAction {
 }
 
 /// The resolved types and plans of one program: a function body, `DO` block or single statement.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ProgramCache {
     pub(crate) variable_types: Vec<SqlType>,
+    /// What `anyelement` stands for, in one call of a polymorphic function.
+    pub(crate) declared_element: DeclaredType,
     /// For each query, its plan variants. Each is bound on first use.
     pub(crate) plans: Vec<[OnceLock<Box<BoundQuery>>; PLAN_VARIANTS_MAX]>,
 }
@@ -459,6 +461,7 @@ impl SqlCatalog {
         }
         Ok(ProgramCache {
             variable_types: types,
+            declared_element: DeclaredType::default(),
             plans: program.queries.iter().map(|_| Default::default()).collect(),
         })
     }
@@ -473,7 +476,7 @@ impl SqlCatalog {
         path: SearchPath<'_>,
     ) -> SqlResult<Arc<ProgramCache>> {
         if program.is_transient {
-            return Ok(Arc::new(ProgramCache { variable_types: Vec::new(), plans: Vec::new() }));
+            return Ok(Arc::default());
         }
         let key =
             (std::ptr::from_ref(program).addr(), table, path.map_or(0, |it| it.as_ptr().addr()));

@@ -44,6 +44,8 @@ pub(crate) struct BoundQuery {
     pub(crate) has_effects: bool,
     /// Whether it calls a volatile function, so that the order of evaluation can be observed.
     pub(crate) is_volatile: bool,
+    /// Whether the declared type of a parameter can decide an overload or a collation.
+    pub(crate) needs_declared_types: bool,
     pub(crate) slot_count: usize,
     /// Whether each slot is read.
     pub(crate) used_slots: Vec<bool>,

@@ -113,7 +113,7 @@ impl PreparedStatement {
     /// Infers the parameter types and binds the plan. A failure is only recorded, because the
     /// statement may name a temporary table of the session that runs it.
     fn bind(&mut self, catalog: &SqlCatalog, temporary: &[Arc<SqlTable>]) {
-        let TopLevelSyntax::Query(program) = &self.statement.0 else { return };
+        let TopLevelSyntax::Query(program) = &mut self.statement.0 else { return };
         let path = self.search_path.as_deref();
         let types = &mut self.program_cache.variable_types;
         types.resize(types.len().max(program.positional.len()), SqlType::Unknown);
@@ -124,7 +124,13 @@ impl PreparedStatement {
                 let query_id = 0;
                 let (query, _node_count) =
                     bind_query(catalog, path, program, query_id, types, temporary);
-                query
+                if self.declared_parameters.is_empty()
+                    || query.as_ref().is_ok_and(|it| !it.needs_declared_types)
+                {
+                    return query;
+                }
+                program.column_types.clone_from(&self.declared_parameters);
+                bind_query(catalog, path, program, query_id, types, temporary).0
             });
         match bound {
             Ok(query) => {
@@ -190,7 +196,7 @@ impl SqlCatalog {
         if let Some(prepared) = self.statements.find(source, declared_types, search_path) {
             return Ok(prepared);
         }
-        let prepared = self.prepare_uncached(source, declared_types, search_path, &[])?;
+        let prepared = self.prepare_uncached(source, declared_types, &[], search_path, &[])?;
         // Only queries that have bound successfully are cached.
         if !prepared.program_cache.plans.is_empty() {
             self.statements.insert(source, declared_types, &prepared);
@@ -198,7 +204,8 @@ impl SqlCatalog {
         Ok(prepared)
     }
 
-    /// Like [`Self::prepare`], for a connection that can have temporary `tables`.
+    /// Like [`Self::prepare`], for a connection that can have temporary `tables`. `details`
+    /// has what `declared_types` omit, such as `varchar` for `text`.
     ///
     /// # Errors
     /// If `source` does not parse.
@@ -206,6 +213,7 @@ impl SqlCatalog {
         &self,
         source: &str,
         declared_types: &[SqlType],
+        details: &[DeclaredType],
         search_path: Option<&[String]>,
         tables: &SavedTables,
     ) -> SqlResult<Arc<PreparedStatement>> {
@@ -217,21 +225,28 @@ impl SqlCatalog {
                 named.push(contain_panics(|| table.compile(self))?);
             }
         }
-        if named.is_empty() {
+        // Few plans depend on the details, so the cache ignores them.
+        let needs_details = !details.is_empty()
+            && shared.find_bound_query().is_none_or(|query| query.needs_declared_types);
+        if named.is_empty() && !needs_details {
             return Ok(shared);
         }
         let source = self.truncate_identifiers(source);
-        self.prepare_uncached(&source, declared_types, search_path, &named)
+        self.prepare_uncached(&source, declared_types, details, search_path, &named)
     }
 
     fn prepare_uncached(
         &self,
         source: &str,
         declared_types: &[SqlType],
+        details: &[DeclaredType],
         search_path: Option<&[String]>,
         temporary: &[Arc<SqlTable>],
     ) -> SqlResult<Arc<PreparedStatement>> {
-        let statement = SqlStatement::parse(source)?;
+        let mut statement = SqlStatement::parse(source)?;
+        if let TopLevelSyntax::Query(program) = &mut statement.0 {
+            program.column_types = details.to_vec();
+        }
         contain_panics(|| {
             let schemas = search_path.unwrap_or_default();
             let path_bytes: usize = schemas.iter().map(|it| size_of::<String>() + it.len()).sum();
@@ -240,7 +255,7 @@ impl SqlCatalog {
                 can_write: self.can_statement_write(&statement),
                 statement,
                 search_path: search_path.map(<[String]>::to_vec),
-                program_cache: ProgramCache { variable_types, plans: Vec::new() },
+                program_cache: ProgramCache { variable_types, ..ProgramCache::default() },
                 declared_parameters: Vec::new(),
                 columns: Ok(None),
                 bytes: size_of::<PreparedStatement>()

@@ -83,6 +83,11 @@ pub trait SystemCatalog: Send + Sync {
         bail!(crate::sqlstate::UNDEFINED_OBJECT, "type with OID {oid} does not exist")
     }
 
+    /// The details that [`Self::find_type`] omits.
+    fn find_declared_type(&self, _oid: u32) -> DeclaredType {
+        DeclaredType::default()
+    }
+
     /// Calls a [`SystemFunction`]. A cast to a type such as `regclass` calls the function with the
     /// name of that type, and passes `text` or an `oid`. A set is returned as an array.
     fn call(

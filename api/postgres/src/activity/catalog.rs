@@ -254,6 +254,10 @@ impl SystemCatalog for ActivityCatalog {
         self.inner.find_type(oid)
     }
 
+    fn find_declared_type(&self, oid: u32) -> DeclaredType {
+        self.inner.find_declared_type(oid)
+    }
+
     fn call(
         &self,
         name: &str,

@@ -60,7 +60,10 @@ impl ClientConnection<'_> {
         }
         let declared: Vec<_> =
             statement.parameters.iter().map(|it| Some(it.value_type.clone())).collect();
-        let query = self.prepare_text(&cursor.query, &declared).await?;
+        let details = statement.description.as_ref().map(|it| it.declared_parameters.as_slice());
+        let query = self
+            .prepare_with_details(&cursor.query, &declared, details.unwrap_or_default())
+            .await?;
         let mut portal = self.create_portal(&cursor.name, Arc::new(query), input.parameters)?;
         if cursor.is_holdable {
             portal.lifetime = PortalLifetime::HeldAfterCommit;

@@ -84,7 +84,10 @@ impl ClientConnection<'_> {
             {
                 let columns = match self.find_columns(statement) {
                     Some(prepared) => prepared,
-                    None => self.identify_columns(source, &[], row_type).await?,
+                    None => {
+                        let description = crate::session::StatementDescription::default();
+                        self.identify_columns(source, &description, row_type).await?
+                    }
                 };
                 self.transport.send(&columns.describe(&formats));
             }

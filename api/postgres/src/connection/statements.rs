@@ -97,9 +97,9 @@ impl ClientConnection<'_> {
         if name.is_empty() {
             self.statements.remove("");
         }
-        let declared = self.resolve_oids(&message.type_oids).await?;
+        let (declared, details) = self.resolve_oids(&message.type_oids).await?;
         let mut statement = self.parse_single(&message.query).await?;
-        if let Err(error) = self.describe_types(&mut statement, &declared).await {
+        if let Err(error) = self.describe_types(&mut statement, &declared, &details).await {
             if let (Some(source), None) = (&statement.source, &statement.command) {
                 self.error_position = source.locate_error(&error);
             }
@@ -118,7 +118,11 @@ impl ClientConnection<'_> {
     }
 
     /// Converts the parameter OIDs of a `Parse` message. `None` leaves a type to be inferred.
-    async fn resolve_oids(&mut self, oids: &[u32]) -> SqlResult<Vec<Option<SqlType>>> {
+    async fn resolve_oids(
+        &mut self,
+        oids: &[u32],
+    ) -> SqlResult<(Vec<Option<SqlType>>, Vec<DeclaredType>)> {
+        let mut details = vec![DeclaredType::default(); oids.len()];
         let mut types = vec![None; oids.len()];
         for (position, oid) in oids.iter().enumerate() {
             if !is_declared(*oid) {
@@ -131,8 +135,9 @@ impl ClientConnection<'_> {
                 found = self.session.system_catalog()?.find_type(*oid);
             }
             types[position] = Some(found?);
+            details[position] = self.session.system_catalog()?.find_declared_type(*oid);
         }
-        Ok(types)
+        Ok((types, details))
     }
 
     /// Parses a string that must contain at most one statement.
@@ -151,8 +156,18 @@ impl ClientConnection<'_> {
         text: &str,
         declared: &[Option<SqlType>],
     ) -> SqlResult<ClientStatement> {
+        self.prepare_with_details(text, declared, &[]).await
+    }
+
+    /// Like [`Self::prepare_text`]. `details` has what the `declared` types omit.
+    pub(super) async fn prepare_with_details(
+        &mut self,
+        text: &str,
+        declared: &[Option<SqlType>],
+        details: &[DeclaredType],
+    ) -> SqlResult<ClientStatement> {
         let mut statement = self.parse_single(text).await?;
-        Box::pin(self.describe_types(&mut statement, declared)).await?;
+        Box::pin(self.describe_types(&mut statement, declared, details)).await?;
         Ok(statement)
     }
 
@@ -161,6 +176,7 @@ impl ClientConnection<'_> {
         &mut self,
         statement: &mut ClientStatement,
         declared: &[Option<SqlType>],
+        details: &[DeclaredType],
     ) -> SqlResult<()> {
         let source = match &statement.command {
             None => statement.source.clone(),
@@ -170,17 +186,18 @@ impl ClientConnection<'_> {
             Some(_) => None,
         };
         let Some(source) = source else { return Ok(()) };
-        let mut description = self.session.describe(&source, declared).await?;
+        let mut description = self.session.describe(&source, declared, details).await?;
         statement.parameters = self.identify_parameters(&description)?;
         let inputs: Vec<_> = statement.parameters.iter().map(|it| it.value_type.clone()).collect();
         // A parameter for a field of a schemaless collection has the type `Dynamic`, which
         // `identify_parameters` has replaced with `text`. Bind again with that type.
         if inputs != description.parameters {
             let declared: Vec<_> = inputs.into_iter().map(Some).collect();
-            description = self.session.describe(&source, &declared).await?;
+            description =
+                self.session.describe(&source, &declared, &description.declared_parameters).await?;
         }
         if let Some(row_type) = &description.columns {
-            let columns = self.identify_columns(&source, &description.parameters, row_type).await?;
+            let columns = self.identify_columns(&source, &description, row_type).await?;
             statement.columns = Some(columns);
         }
         statement.description = Some(description);
@@ -191,10 +208,10 @@ impl ClientConnection<'_> {
     pub(super) async fn identify_columns(
         &mut self,
         source: &SessionStatement,
-        parameters: &[SqlType],
+        description: &StatementDescription,
         row_type: &Arc<RowType>,
     ) -> SqlResult<Arc<ResultColumns>> {
-        let traced = self.session.trace_columns(source, parameters, row_type).await?;
+        let traced = self.session.trace_columns(source, description, row_type).await?;
         let catalog = self.session.system_catalog()?;
         Ok(ResultColumns::identify(&traced.row_type, traced.origins, &*catalog))
     }
@@ -298,18 +315,22 @@ impl ClientConnection<'_> {
     ) -> SqlResult<()> {
         let mut declared = Vec::new();
         let mut oids = Vec::new();
+        let mut details = Vec::new();
         for written in types {
             if written.eq_ignore_ascii_case("unknown") {
                 declared.push(None);
                 oids.push(None);
+                details.push(DeclaredType::default());
                 continue;
             }
             // A query resolves the name on the session's search path.
             let cast = self.prepare_text(&format!("select cast(null as {written})"), &[]).await?;
             oids.push(cast.columns.as_ref().and_then(|it| it.wire_types.first()).map(|it| it.oid));
+            let detail = cast.columns.as_ref().and_then(|it| it.row_type.declared_types().first());
+            details.push(detail.cloned().unwrap_or_default());
             declared.push(cast.columns.and_then(|it| Some(it.row_type.fields().first()?.1.base())));
         }
-        let mut statement = self.prepare_text(query, &declared).await?;
+        let mut statement = self.prepare_with_details(query, &declared, &details).await?;
         for (parameter, oid) in statement.parameters.iter_mut().zip(oids) {
             parameter.oid = oid.unwrap_or(parameter.oid);
         }

@@ -90,10 +90,12 @@ pub(super) fn send_rows(
 
 impl DatabaseSession {
     /// Binds a statement without running it. Parameters that are not `declared` are inferred.
+    /// `details` has what the declared types omit, such as `varchar` for `text`.
     pub async fn describe(
         &mut self,
         statement: &Arc<SessionStatement>,
         declared: &[Option<SqlType>],
+        details: &[DeclaredType],
     ) -> SqlResult<StatementDescription> {
         if !statement.can_run_after_failure() {
             self.check_usable()?;
@@ -106,14 +108,15 @@ impl DatabaseSession {
         let StatementAction::Command(command) = &statement.action else { return Ok(description) };
         match command {
             SessionCommand::Query(verb) => {
-                description = self.describe_query(statement.text(), declared).await?;
+                description = self.describe_query(statement.text(), declared, details).await?;
                 if !returns_rows(verb) {
                     description.columns = None;
                 }
             }
             SessionCommand::Explain { is_analyzed, query_offset } => {
-                description =
-                    self.describe_query(&statement.text()[*query_offset..], declared).await?;
+                description = self
+                    .describe_query(&statement.text()[*query_offset..], declared, details)
+                    .await?;
                 description.columns = Some(describe_explain(choose_explain_mode(*is_analyzed))?);
             }
             SessionCommand::Show(name) => {

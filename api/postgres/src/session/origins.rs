@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use aerodb_sql::wire::WireColumn;
-use aerodb_sql::{RowType, SessionCommand, SqlResult, SqlType};
+use aerodb_sql::{RowType, SessionCommand, SqlResult};
 
 use super::statement::StatementAction;
-use super::{DatabaseSession, SessionStatement};
+use super::{DatabaseSession, SessionStatement, StatementDescription};
 
 /// The columns of a result, as this node's catalog binds them.
 pub(crate) struct TracedColumns {
@@ -24,12 +24,19 @@ impl DatabaseSession {
     pub(crate) async fn trace_columns(
         &self,
         statement: &SessionStatement,
-        parameters: &[SqlType],
+        description: &StatementDescription,
         columns: &Arc<RowType>,
     ) -> SqlResult<TracedColumns> {
         if matches!(statement.action, StatementAction::Command(SessionCommand::Query(_))) {
             let view = self.view()?;
-            let prepared = self.prepare(&view, statement.text(), parameters).await?;
+            let prepared = self
+                .prepare(
+                    &view,
+                    statement.text(),
+                    &description.parameters,
+                    &description.declared_parameters,
+                )
+                .await?;
             // The definitions may have changed since the statement was described or run.
             if let Ok(Some(row_type)) = prepared.describe()
                 && row_type == *columns

@@ -21,8 +21,10 @@ use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{
     IsolationLevel, RunSql, SqlConnectionCall, SqlPortalFetch, SqlResultSet, SqlResults,
 };
-use aerodb_sql::wire::{pack_types, pack_values, unpack_rows};
-use aerodb_sql::{PreparedStatement, RowType, SqlError, SqlResult, SqlType, SqlValue, sqlstate};
+use aerodb_sql::wire::{pack_parameter_types, pack_values, unpack_rows};
+use aerodb_sql::{
+    DeclaredType, PreparedStatement, RowType, SqlError, SqlResult, SqlType, SqlValue, sqlstate,
+};
 
 use super::errors::is_transient;
 use super::execution::send_rows;
@@ -42,6 +44,8 @@ pub(super) struct BoundQuery<'a> {
     pub(super) verb: &'static str,
     pub(super) text: &'a str,
     pub(super) types: &'a [SqlType],
+    /// What `types` omit, such as `varchar` for `text`.
+    pub(super) details: &'a [DeclaredType],
     pub(super) values: &'a [SqlValue],
     /// The columns that the client expects.
     pub(super) columns: Option<&'a Arc<RowType>>,
@@ -89,6 +93,10 @@ impl<'a> BoundQuery<'a> {
             verb,
             text: run.statement.text(),
             types: run.description.map(|it| it.parameters.as_slice()).unwrap_or_default(),
+            details: run
+                .description
+                .map(|it| it.declared_parameters.as_slice())
+                .unwrap_or_default(),
             values: &run.parameters,
             rows_max: if verb == "SELECT" { run.rows_max } else { None },
             fetch: if verb == "SELECT" { run.fetch.as_ref() } else { None },
@@ -114,18 +122,21 @@ impl DatabaseSession {
         view: &StateView,
         text: &str,
         types: &[SqlType],
+        details: &[DeclaredType],
     ) -> SqlResult<Arc<PreparedStatement>> {
         let path = self.variables.settings.search_path();
         let tables = self.variables.temporary_tables.clone();
         if text.len() <= INLINE_SOURCE_BYTES_MAX {
             let catalog = view.sql_schema().catalog();
-            return catalog.prepare_with_tables(text, types, path.as_deref(), &tables);
+            return catalog.prepare_with_tables(text, types, details, path.as_deref(), &tables);
         }
         let schema = view.sql_schema().clone();
         let text = text.to_owned();
         let types = types.to_vec();
-        let prepare =
-            move || schema.catalog().prepare_with_tables(&text, &types, path.as_deref(), &tables);
+        let details = details.to_vec();
+        let prepare = move || {
+            schema.catalog().prepare_with_tables(&text, &types, &details, path.as_deref(), &tables)
+        };
         self.run_on_thread(prepare).await
     }
 
@@ -134,15 +145,21 @@ impl DatabaseSession {
         &mut self,
         text: &str,
         declared: &[Option<SqlType>],
+        details: &[DeclaredType],
     ) -> SqlResult<StatementDescription> {
         let types = declared.iter().map(|it| it.clone().unwrap_or(SqlType::Unknown));
         let types: Vec<_> = types.collect();
         let view = Box::pin(self.read_session_view()).await?;
-        let prepared = self.prepare(&view, text, &types).await?;
+        let prepared = self.prepare(&view, text, &types, details).await?;
+        let declared_parameters = (0..prepared.parameter_types().len()).map(|index| {
+            let is_declared = declared.get(index).is_some_and(Option::is_some);
+            let source = if is_declared { details } else { prepared.declared_parameters() };
+            source.get(index).cloned().unwrap_or_default()
+        });
         Ok(StatementDescription {
             columns: prepared.describe()?,
             parameters: prepared.parameter_types().to_vec(),
-            declared_parameters: prepared.declared_parameters().to_vec(),
+            declared_parameters: declared_parameters.collect(),
         })
     }
 
@@ -159,7 +176,7 @@ impl DatabaseSession {
         }
         let mut effect = QueryEffect::Write;
         if !WRITE_VERBS.contains(&query.verb) {
-            let prepared = self.prepare(view, query.text, query.types).await?;
+            let prepared = self.prepare(view, query.text, query.types, query.details).await?;
             if !prepared.can_write() {
                 let catalog = view.sql_schema().catalog();
                 effect = if catalog.can_statement_lock(prepared.statement()) {
@@ -367,7 +384,7 @@ impl DatabaseSession {
     /// Encodes a statement with its parameters and the connection's settings, for any node to run.
     pub(super) fn build_request(&self, query: &BoundQuery<'_>) -> RunSql {
         let mut types = Vec::new();
-        pack_types(query.types, &mut types);
+        pack_parameter_types(query.types, query.details, &mut types);
         let mut values = Vec::new();
         pack_values(query.values, &mut values);
         let mut call = SqlConnectionCall {

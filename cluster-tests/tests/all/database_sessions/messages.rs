@@ -9,6 +9,7 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
+use tokio_postgres::types::Type;
 use tokio_postgres::{AsyncMessage, Client, NoTls};
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{WebSocketStream, client_async};
@@ -137,6 +138,35 @@ async fn parameters_of_the_type_name_are_truncated() -> Result<()> {
     expect(&client, "execute declared (repeat('a', 70))", "63").await?;
     expect(&client, "prepare inferred as select (repeat('a', 63)::name = $1)::int", OK).await?;
     expect(&client, "execute inferred (repeat('a', 70))", "1").await
+}
+
+#[tokio::test]
+async fn parameter_types_decide_overloads_and_collations() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let client = login.connect(cluster.node(1)).await?;
+    let definitions = "create domain code as text;
+        create function pick(text) returns int language sql as 'select 1';
+        create function pick(varchar) returns int language sql as 'select 2';
+        create function pick(code) returns int language sql as 'select 3'";
+    client.batch_execute(definitions).await?;
+    for (types, expression, argument, expected) in [
+        ("", "pick($1)", "a", "1"),
+        ("(varchar)", "pick($1)", "a", "2"),
+        ("(code)", "pick($1)", "a", "3"),
+        ("", "'a'::text::name < any ($1)", "{B}", "0"),
+        ("", "coalesce('a'::text::name, $1) < 'B'::text", "a", "0"),
+        ("", "$1::name < 'B'::text", "a", "0"),
+        ("(text)", "$1::name < 'B'::text", "a", "1"),
+    ] {
+        expect(&client, &format!("prepare tested {types} as select ({expression})::int"), OK)
+            .await?;
+        expect(&client, &format!("execute tested ('{argument}')"), expected).await?;
+        client.batch_execute("deallocate tested").await?;
+    }
+    let typed = client.prepare_typed("select pick($1)", &[Type::VARCHAR]).await?;
+    let picked: i32 = client.query_one(&typed, &[&"a"]).await?.get(0);
+    ensure!(picked == 2, "expected the overload for varchar, saw {picked}");
+    Ok(())
 }
 
 #[tokio::test]

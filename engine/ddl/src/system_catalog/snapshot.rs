@@ -114,6 +114,10 @@ impl SystemCatalog for CatalogSnapshot {
         self.find_compiled_type(oid)
     }
 
+    fn find_declared_type(&self, oid: Oid) -> DeclaredType {
+        self.find_type_details(oid)
+    }
+
     fn call(
         &self,
         name: &str,

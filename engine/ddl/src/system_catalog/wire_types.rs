@@ -1,7 +1,7 @@
 //! Maps the interpreter's types to the OIDs that PostgreSQL's protocol uses, and back.
 
 use aerodb_sql::wire::WireType;
-use aerodb_sql::{DeclaredType, SqlError, SqlResult, SqlType, sqlstate};
+use aerodb_sql::{DeclaredType, SqlError, SqlResult, SqlType, StringType, sqlstate};
 
 use super::declarations::{Oid, PG_CATALOG};
 use super::snapshot::CatalogSnapshot;
@@ -57,5 +57,20 @@ impl CatalogSnapshot {
             return self.compiled.parse_type(&format!("{PG_CATALOG}.\"{}\"", entry.key.1));
         }
         self.compiled.parse_type(&quote_key(&entry.key))
+    }
+
+    /// The string type and the domain that [`Self::find_compiled_type`] omits.
+    pub(super) fn find_type_details(&self, oid: Oid) -> DeclaredType {
+        let Some(entry) = self.types().get(oid) else { return DeclaredType::default() };
+        if entry.element != 0 {
+            let element = self.find_type_details(entry.element);
+            return DeclaredType { is_domain_array: element.domain.is_some(), ..element };
+        }
+        if entry.key.0 == PG_CATALOG {
+            let strings = [StringType::Varchar, StringType::Name, StringType::Char];
+            let string_type = strings.into_iter().find(|it| entry.key.1 == it.catalog_name());
+            return DeclaredType { string_type, ..DeclaredType::default() };
+        }
+        self.compiled.parse_declared_type(&quote_key(&entry.key)).unwrap_or_default()
     }
 }

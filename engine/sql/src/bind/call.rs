@@ -8,7 +8,7 @@ use super::casts::{convert, unify};
 use super::comparisons::compare;
 use super::expr::{build_row, evaluate_once, read_field};
 use super::name_order::{find_nullif_type, truncate_branch, truncate_compared};
-use super::overload_variants::{find_variant, keep_best_variants};
+use super::overload_variants::{find_variant, has_variants, keep_best_variants};
 use super::overloads::{
     CallCandidate, CallForm, CallTarget, choose_candidate, list_types, match_built_in,
     match_polymorphic, resolve_built_in,
@@ -134,6 +134,7 @@ impl QueryBinder<'_> {
                 ("row", _) => return Ok((build_row(arguments)?, false)),
                 ("coalesce", 1..) => {
                     let declared = unify_declared(&arguments);
+                    self.infer_names(&arguments, declared.string_type);
                     let (operands, result) = unify(arguments, "COALESCE")?;
                     let operands =
                         operands.into_iter().map(|it| truncate_branch(it, &declared)).collect();
@@ -175,7 +176,10 @@ impl QueryBinder<'_> {
         let types = list_types(&arguments);
         let names = &call.argument_names;
         let mut candidates = self.list_candidates(call, &types);
-        keep_best_variants(&mut candidates, &arguments);
+        if has_variants(&candidates) {
+            self.needs_declared_types = true;
+            keep_best_variants(&mut candidates, &arguments);
+        }
         if candidates.is_empty()
             && call.argument_names == [VARIADIC_ARGUMENT]
             && !builtins::find_function(&call.name).is_empty()
@@ -240,6 +244,10 @@ impl QueryBinder<'_> {
                 && !self.called_schemas.contains(schema)
             {
                 self.called_schemas.push(schema.clone());
+            }
+            self.needs_declared_types |= function.is_polymorphic;
+            for (argument, parameter) in arguments.iter().zip(&candidate.parameters) {
+                self.infer_names(std::slice::from_ref(argument), parameter.variant.string_type);
             }
             self.writing_calls += usize::from(self.catalog.can_call_write(function));
             if !function.is_stable() {

@@ -115,6 +115,7 @@ fn restore_test_widths(
 
 impl QueryBinder<'_> {
     pub(super) fn bind_expr(&mut self, expr: &SyntaxExpr) -> SqlResult<BoundExpr> {
+        self.infer_cast_names(expr);
         self.count_nodes(1)?;
         let bound = with_stack(|| self.bind_node(expr))?;
         self.complete_type(expr, bound)

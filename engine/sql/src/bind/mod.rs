@@ -187,6 +187,9 @@ struct QueryBinder<'a> {
     next_query_lock: Option<crate::syntax::locking::LockingClause>,
     locks_rows: bool,
     has_effects: bool,
+    needs_declared_types: bool,
+    /// What `anyelement` stands for in the function whose body is bound.
+    declared_element: crate::DeclaredType,
     /// The slot that holds the row of the latest `SET (a, b) = row`.
     assigned_row: Option<BoundExpr>,
     slot_count: usize,
@@ -212,8 +215,28 @@ pub(crate) fn bind_query(
     variable_types: &[SqlType],
     temporary_tables: &[Arc<SqlTable>],
 ) -> (SqlResult<BoundQuery>, usize) {
+    bind_with(QueryBinder::new(catalog, path, program, variable_types), id, temporary_tables)
+}
+
+/// Like [`bind_query`], for a running program.
+pub(crate) fn bind_in_context(
+    catalog: &SqlCatalog,
+    context: &crate::run::QueryContext<'_>,
+    id: QueryId,
+    temporary_tables: &[Arc<SqlTable>],
+) -> (SqlResult<BoundQuery>, usize) {
+    let mut binder = QueryBinder::new(catalog, context.path, context.program, context.types);
+    binder.declared_element.clone_from(&context.cache.declared_element);
+    bind_with(binder, id, temporary_tables)
+}
+
+fn bind_with<'a>(
+    mut binder: QueryBinder<'a>,
+    id: QueryId,
+    temporary_tables: &'a [Arc<SqlTable>],
+) -> (SqlResult<BoundQuery>, usize) {
+    let program = binder.program;
     let (syntax, variable_scope) = &program.queries[id];
-    let mut binder = QueryBinder::new(catalog, path, program, variable_types);
     binder.variable_scope = *variable_scope;
     binder.temporary_tables = temporary_tables;
     (bind_and_optimize(&mut binder, syntax), binder.node_count + 1)
@@ -256,6 +279,7 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
         writes_while_reading: binder.writing_calls > 0,
         locks_rows: binder.locks_rows,
         has_effects: binder.has_effects,
+        needs_declared_types: binder.needs_declared_types,
         is_volatile: binder.volatile_calls > 0,
         slot_count: binder.slot_count,
         buffer_count: binder.buffer_count,
@@ -393,6 +417,8 @@ impl<'a> QueryBinder<'a> {
             next_query_lock: None,
             locks_rows: false,
             has_effects: false,
+            needs_declared_types: false,
+            declared_element: crate::DeclaredType::default(),
             assigned_row: None,
             slot_count: 0,
             buffer_count: 0,

@@ -223,7 +223,7 @@ fn build_encoding() -> BoundExpr {
 }
 
 impl QueryBinder<'_> {
-    /// Whether `value` is a parameter of a statement, whose type `text` can stand for `name`.
+    /// Whether `value` is a parameter without a declared type, whose `text` can stand for `name`.
     fn is_statement_parameter(&self, value: &BoundExpr) -> bool {
         let ExprKind::Variable(index) = &value.kind else { return false };
         self.program.parameter_types.is_empty()
@@ -288,6 +288,7 @@ impl QueryBinder<'_> {
         arguments: Vec<BoundExpr>,
     ) -> SqlResult<BoundExpr> {
         let declared = unify_declared(&arguments);
+        self.infer_names(&arguments, declared.string_type);
         let inputs: Vec<_> = arguments.iter().map(describe_element).collect();
         let (arguments, result) = unify(arguments, &call.name.name)?;
         let arguments: Vec<_> =

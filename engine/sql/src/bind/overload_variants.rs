@@ -54,13 +54,14 @@ fn is_string(parameter: &MatchedParameter) -> bool {
         && parameter.variant.string_type != Some(StringType::Char)
 }
 
-/// If two user-defined candidates differ only in variants, keeps the candidates that PostgreSQL
-/// prefers for the declared types of `arguments`.
-pub(super) fn keep_best_variants(candidates: &mut Vec<CallCandidate>, arguments: &[BoundExpr]) {
+/// Whether two user-defined candidates differ only in variants.
+pub(super) fn has_variants(candidates: &[CallCandidate]) -> bool {
     let defined = || candidates.iter().filter(|it| matches!(it.target, CallTarget::Defined(_)));
-    if !defined().any(|a| defined().any(|b| are_variants(a, b))) {
-        return;
-    }
+    defined().any(|a| defined().any(|b| are_variants(a, b)))
+}
+
+/// Keeps the candidates that PostgreSQL prefers for the declared types of `arguments`.
+pub(super) fn keep_best_variants(candidates: &mut Vec<CallCandidate>, arguments: &[BoundExpr]) {
     let count = |candidate: &CallCandidate, test: fn(&BoundExpr, &MatchedParameter) -> bool| {
         let pairs = arguments.iter().zip(&candidate.parameters);
         pairs.filter(|&(argument, parameter)| test(argument, parameter)).count()

@@ -31,7 +31,7 @@ pub(super) struct CallCandidate {
 /// The parameter that receives one argument.
 pub(super) struct MatchedParameter {
     /// Its position among the function's inputs.
-    position: usize,
+    pub(super) position: usize,
     /// The type to which the argument is cast.
     pub(super) sql_type: SqlType,
     /// Whether the signature names that type. This is false for a polymorphic parameter.
@@ -324,7 +324,14 @@ impl CallCandidate {
     }
 
     /// Casts `arguments` and builds the call. The boolean says whether the function returns a set.
-    pub(super) fn apply(self, arguments: Vec<BoundExpr>) -> SqlResult<(BoundExpr, bool)> {
+    pub(super) fn apply(mut self, arguments: Vec<BoundExpr>) -> SqlResult<(BoundExpr, bool)> {
+        if let CallTarget::Defined(function) = &mut self.target
+            && function.is_polymorphic
+        {
+            let element =
+                super::polymorphic::find_declared_element(function, &self.parameters, &arguments);
+            Arc::make_mut(function).declared_element = element;
+        }
         let declared = match &self.target {
             CallTarget::BuiltIn(function) => find_polymorphic_result(function, &arguments),
             CallTarget::Defined(_) => crate::DeclaredType::default(),

@@ -10,6 +10,7 @@ use super::QueryBinder;
 use crate::catalog::SearchPath;
 use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::program::ProgramSyntax;
+use crate::syntax::tree::SyntaxExpr;
 use crate::{DeclaredType, SqlCatalog, SqlResult, SqlTable, SqlType, StringType};
 
 /// Binds the statement once, and replaces each [`SqlType::Unknown`] in `types` that it uses: in
@@ -42,6 +43,9 @@ pub(crate) fn infer_parameter_types(
     outcome?;
     let targets = binder.inferred_parameters.iter().map(|cell| cell.as_ref()?.get());
     let declared = targets.enumerate().map(|(index, target)| {
+        if declared_types[index] != SqlType::Unknown {
+            return program.column_types.get(index).cloned().unwrap_or_default();
+        }
         let string_type = binder.inferred_strings.get(&index).copied();
         DeclaredType { string_type, ..DeclaredType::default() }
             .fit(target.unwrap_or(&SqlType::Text))
@@ -84,6 +88,34 @@ impl QueryBinder<'_> {
             && expr.inferred_type.as_ref().is_some_and(|cell| cell.get().is_none())
         {
             self.inferred_strings.insert(*index, target);
+        }
+    }
+
+    /// If `target` is `name`, infers it for the untyped parameters among `exprs`.
+    pub(super) fn infer_names(&mut self, exprs: &[BoundExpr], target: Option<StringType>) {
+        if target == Some(StringType::Name) {
+            for expr in exprs {
+                self.infer_string_type(expr, target);
+            }
+        }
+    }
+
+    /// If `expr` casts parameters to `name` at their first use, infers that type for them.
+    pub(super) fn infer_cast_names(&mut self, expr: &SyntaxExpr) {
+        let SyntaxExpr::Cast(operand, target) = expr else { return };
+        let items = match &**operand {
+            SyntaxExpr::Array(items) => &items[..],
+            single => std::slice::from_ref(single),
+        };
+        for item in items {
+            if let SyntaxExpr::Parameter(number) = item
+                && matches!(self.inferred_parameters.get(number - 1), Some(None))
+                && self.variable_types[number - 1] == SqlType::Unknown
+                && self.catalog.resolve_declared(target, self.path).string_type
+                    == Some(StringType::Name)
+            {
+                self.inferred_strings.insert(number - 1, StringType::Name);
+            }
         }
     }
 

@@ -1,8 +1,10 @@
 //! Functions with `anyelement` or `anyarray` in their signatures. The catalog has such a type as
 //! [`SqlType::Unknown`], and each call binds a copy of the function that has the call's types.
 
+use super::overloads::MatchedParameter;
+use crate::plan::BoundExpr;
 use crate::syntax::tree::TypeSyntax;
-use crate::{RowType, SqlFunction, SqlType};
+use crate::{DeclaredType, RowType, SqlFunction, SqlType};
 
 /// Returns the placeholder type if `syntax` is `anyelement` or `anyarray`.
 pub(crate) fn find_placeholder(syntax: &TypeSyntax) -> Option<SqlType> {
@@ -12,6 +14,32 @@ pub(crate) fn find_placeholder(syntax: &TypeSyntax) -> Option<SqlType> {
         (None | Some("pg_catalog"), "anyarray") => Some(SqlType::Unknown.to_array()),
         _ => None,
     }
+}
+
+/// The declared type of `syntax`, if it is a placeholder and `anyelement` stands for `element`.
+pub(super) fn declare_placeholder(
+    syntax: &TypeSyntax,
+    element: &DeclaredType,
+) -> Option<DeclaredType> {
+    let is_array = find_placeholder(syntax)?.element().is_some();
+    Some(if is_array { element.to_array() } else { element.clone() })
+}
+
+/// The declared type that `anyelement` stands for in a call.
+pub(super) fn find_declared_element(
+    function: &SqlFunction,
+    parameters: &[MatchedParameter],
+    arguments: &[BoundExpr],
+) -> DeclaredType {
+    let elements = parameters.iter().zip(arguments).filter_map(|(parameter, argument)| {
+        let written = &function.syntax.parameters[function.inputs[parameter.position]].declared;
+        let is_array =
+            find_placeholder(written)?.element().is_some() && argument.result.element().is_some();
+        let element =
+            if is_array { argument.declared.to_element() } else { argument.declared.clone() };
+        (!argument.result.is_untyped()).then_some((&argument.result, element))
+    });
+    super::type_names::unify_inputs(&elements.collect::<Vec<_>>())
 }
 
 fn substitute(declared: &SqlType, element: &SqlType) -> SqlType {

@@ -4,11 +4,12 @@
 //! `varchar`, `name` or `"char"`. Such values are all computed in their base type.
 
 use super::QueryBinder;
+use super::polymorphic::declare_placeholder;
 use crate::builtins::{AggregateKind, BuiltInFunction, FunctionBody, TypePattern};
 use crate::catalog::ObjectKey;
 use crate::names::{quote_key, quote_name};
 use crate::plan::{BoundExpr, ExprKind};
-use crate::syntax::tree::SyntaxExpr;
+use crate::syntax::tree::{SyntaxExpr, TypeSyntax};
 use crate::{DeclaredType, SqlResult, SqlType, SqlValue, StringType, TextOrder};
 
 /// The built-in functions that return `name`, or an array of it.
@@ -28,7 +29,7 @@ const NAME_FUNCTIONS: [&str; 11] = [
 
 /// Returns the common declared type of `inputs`. A domain is kept only if all inputs have it, and
 /// the first typed input decides the string type.
-fn unify_inputs(inputs: &[(&SqlType, DeclaredType)]) -> DeclaredType {
+pub(super) fn unify_inputs(inputs: &[(&SqlType, DeclaredType)]) -> DeclaredType {
     let Some((_, first)) = inputs.iter().find(|(resolved, _)| !resolved.is_untyped()) else {
         return DeclaredType::default();
     };
@@ -163,13 +164,24 @@ impl QueryBinder<'_> {
         if is_array { name + "[]" } else { name }
     }
 
-    pub(super) fn find_variable_type(&self, index: usize) -> DeclaredType {
+    pub(super) fn find_variable_type(&self, mut index: usize) -> DeclaredType {
         if let Some(declared) = self.program.column_types.get(index) {
             return declared.clone();
         }
+        // Follow `other%TYPE` to the earlier variable that it names.
+        while let Some(variable) = self.program.variables.get(index)
+            && let Some(TypeSyntax::TypeOf(name, _)) = &variable.declared
+            && let Some((other, [])) = self.program.resolve_path(variable.previous, name)
+            && other < index
+        {
+            index = other;
+        }
         let own = self.program.variables.get(index).and_then(|it| it.declared.as_ref());
-        let written = own.or(self.program.parameter_types.get(index));
-        written.map(|it| self.catalog.resolve_declared(it, self.path)).unwrap_or_default()
+        let Some(written) = own.or(self.program.parameter_types.get(index)) else {
+            return DeclaredType::default();
+        };
+        declare_placeholder(written, &self.declared_element)
+            .unwrap_or_else(|| self.catalog.resolve_declared(written, self.path))
     }
 
     /// Gives a call of the function `name` the declared type of its result.
@@ -186,7 +198,10 @@ impl QueryBinder<'_> {
                     [only] => Some(&syntax.parameters[only].declared),
                     _ => syntax.returns.as_ref(),
                 };
-                written.map(|it| self.catalog.resolve_declared(it, None)).unwrap_or_default()
+                written
+                    .and_then(|it| declare_placeholder(it, &function.0.declared_element))
+                    .or_else(|| written.map(|it| self.catalog.resolve_declared(it, None)))
+                    .unwrap_or_default()
             }
             _ => return call,
         };
@@ -218,6 +233,7 @@ impl QueryBinder<'_> {
         let mut collation = bound.derive_collation();
         let SyntaxExpr::Cast(_, target) = expr else { return Ok(bound.collated_as(collation)) };
         let declared = self.catalog.resolve_declared(target, self.path);
+        self.needs_declared_types |= declared.string_type == Some(StringType::Name);
         // A cast keeps the collation of a typed string, but a domain imposes its own.
         if bound.declared.collation != TextOrder::Inherited || declared.domain.is_some() {
             collation = collation.max(declared.effective_collation());

@@ -204,6 +204,7 @@ impl SqlCatalog {
             outputs,
             result,
             is_polymorphic,
+            declared_element: crate::DeclaredType::default(),
             grantees,
             owner: self.default_owner.clone(),
         };

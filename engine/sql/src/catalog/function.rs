@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{SqlCatalog, TypeVariant};
 use crate::syntax::definitions::FunctionSyntax;
 use crate::syntax::tree::{QueryBody, TypeSyntax};
-use crate::{RowType, SqlResult, SqlType, sqlstate};
+use crate::{DeclaredType, RowType, SqlResult, SqlType, sqlstate};
 
 /// A user-defined function or procedure, with the types of its signature resolved.
 #[derive(Clone, Debug)]
@@ -22,6 +22,8 @@ pub struct SqlFunction {
     pub(crate) result: SqlType,
     /// Whether an input is declared as `anyelement` or `anyarray`.
     pub(crate) is_polymorphic: bool,
+    /// What `anyelement` stands for, in the copy for one call.
+    pub(crate) declared_element: DeclaredType,
     pub(crate) grantees: BTreeSet<String>,
     /// The custom role that owns it.
     pub(crate) owner: Option<String>,

@@ -13,7 +13,8 @@ use crate::syntax::program::{ProgramSyntax, QueryId, RowCommand, VariableSyntax}
 use crate::syntax::table_commands::TableCommand;
 use crate::syntax::tokens::{TokenCursor, parse_query, starts_query, tokenize, with_parser_stack};
 use crate::{
-    QueryResult, RowType, SqlResult, SqlSession, SqlType, SqlValue, split_script, sqlstate,
+    DeclaredType, QueryResult, RowType, SqlResult, SqlSession, SqlType, SqlValue, split_script,
+    sqlstate,
 };
 
 /// The work budget, in steps, that is charged for starting the parser and for each parsed byte.
@@ -37,6 +38,8 @@ pub struct BlockQuery<'q> {
     scope: Option<(&'q ProgramSyntax, Option<usize>)>,
     values: &'q [SqlValue],
     types: &'q [SqlType],
+    /// The declared types of the parameters of `EXECUTE`.
+    declared: &'q [DeclaredType],
 }
 
 impl BlockQuery<'_> {
@@ -68,6 +71,7 @@ impl BlockQuery<'_> {
         program.queries.push((query, self.scope.and_then(|(_, scope)| scope)));
         let Some((block, _)) = self.scope else {
             program.positional = (0..self.values.len()).collect();
+            program.column_types = self.declared.to_vec();
             return Ok(program);
         };
         program.name_conflict = block.name_conflict;
@@ -75,6 +79,7 @@ impl BlockQuery<'_> {
             name: variable.name.clone(),
             label: variable.label.clone(),
             previous: variable.previous,
+            declared: variable.declared.clone(),
             ..Default::default()
         }));
         Ok(program)
@@ -104,7 +109,7 @@ impl SqlSession<'_> {
         let (source, scope) = context.program.delegated.get(id)?;
         let (scope, values, types) =
             (Some((context.program, *scope)), context.values, context.types);
-        Some(self.delegate(&BlockQuery { source, scope, values, types }, rows_max))
+        Some(self.delegate(&BlockQuery { source, scope, values, types, declared: &[] }, rows_max))
     }
 
     fn delegate(&mut self, query: &BlockQuery<'_>, rows_max: usize) -> SqlResult<CommandOutput> {
@@ -150,8 +155,14 @@ impl SqlSession<'_> {
         }
         self.meter.spend(script.len() * PARSE_STEPS_PER_BYTE)?;
         let (mut values, mut types) = (Vec::new(), Vec::new());
+        let mut declared = Vec::new();
         for parameter in parameters {
-            let (value, value_type) = self.evaluate(context, *parameter)?;
+            let (value, value_type) = self.evaluate_and_describe(context, *parameter, |row| {
+                // A parameter has the collation of its type.
+                let collation = crate::TextOrder::default();
+                declared
+                    .extend(row.declared.iter().map(|it| DeclaredType { collation, ..it.clone() }));
+            })?;
             self.meter.reserve(value.measure().0)?;
             values.push(value);
             types.push(value_type);
@@ -164,7 +175,13 @@ impl SqlSession<'_> {
                 self.meter.spend(self.catalog.count_truncation_steps())?;
             }
             let source = &*truncated;
-            let query = BlockQuery { source, scope: None, values: &values, types: &types };
+            let query = BlockQuery {
+                source,
+                scope: None,
+                values: &values,
+                types: &types,
+                declared: &declared,
+            };
             let result = if !starts_query(&TokenCursor::new(&tokenize(source)?)) {
                 self.run_definition(context, &query).map(Some)
             } else if is_delegated {
@@ -191,8 +208,11 @@ impl SqlSession<'_> {
         query: &BlockQuery<'_>,
     ) -> SqlResult<CommandOutput> {
         let tokens = tokenize(query.source)?;
-        let mut program =
-            ProgramSyntax { positional: (0..query.values.len()).collect(), ..Default::default() };
+        let mut program = ProgramSyntax {
+            positional: (0..query.values.len()).collect(),
+            column_types: query.declared.to_vec(),
+            ..Default::default()
+        };
         let mut add_query = |tokens| {
             program.queries.push((parse_query(tokens, &mut program.summary)?, None));
             Ok(0)
@@ -202,7 +222,7 @@ impl SqlSession<'_> {
             && let Some(command) =
                 TableCommand::read(&mut TokenCursor::new(&tokens), &mut add_query)
         {
-            let cache = &ProgramCache { variable_types: Vec::new(), plans: Vec::new() };
+            let cache = &ProgramCache::default();
             let context = QueryContext {
                 program: &program,
                 cache,
@@ -226,7 +246,7 @@ impl SqlSession<'_> {
     /// Runs a statement that the interpreter has written itself, and discards its rows.
     pub(super) fn run_generated(&mut self, source: &str) -> SqlResult<()> {
         self.meter.spend(PARSE_STEPS + source.len() * PARSE_STEPS_PER_BYTE)?;
-        let query = BlockQuery { source, scope: None, values: &[], types: &[] };
+        let query = BlockQuery { source, scope: None, values: &[], types: &[], declared: &[] };
         self.descend(|session| session.run_source(&query, 0)).map(drop)
     }
 
@@ -249,7 +269,7 @@ impl SqlSession<'_> {
         let (program, values, types) =
             (&with_parser_stack(|| query.parse())?, query.values, query.types);
         // The cache stores no plans, so each run is charged for binding.
-        let cache = &ProgramCache { variable_types: Vec::new(), plans: Vec::new() };
+        let cache = &ProgramCache::default();
         run(self, &QueryContext { program, cache, path, values, types, is_stable }, 0)
     }
 }

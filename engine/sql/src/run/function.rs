@@ -168,7 +168,8 @@ impl SqlSession<'_> {
             let cache =
                 self.catalog.prepare_program(&syntax.program, &function.parameter_types, path)?;
             self.meter.spend(4 * (cache.plans.len() + cache.variable_types.len()))?;
-            Arc::new(crate::catalog::ProgramCache { plans: Vec::new(), ..cache })
+            let declared_element = function.declared_element.clone();
+            Arc::new(crate::catalog::ProgramCache { declared_element, plans: Vec::new(), ..cache })
         } else {
             let types = &function.parameter_types;
             self.catalog.load_function(&syntax.program, None, types, path_owner.as_ref())?

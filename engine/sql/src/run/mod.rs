@@ -50,7 +50,7 @@ use std::sync::Arc;
 pub(crate) use rows::compare_rows;
 
 pub(crate) use self::path_owner::PathOwner;
-use crate::bind::bind_query;
+use crate::bind::bind_in_context;
 use crate::catalog::{ProgramCache, SearchPath};
 use crate::plan::{BoundExpr, BoundQuery, PlanNode};
 use crate::syntax::program::{ProgramSyntax, QueryId};
@@ -179,8 +179,7 @@ impl SqlSession<'_> {
         {
             return Ok(Some(query.clone()));
         }
-        let (bound, nodes) =
-            bind_query(self.catalog, context.path, context.program, id, context.types, &tables);
+        let (bound, nodes) = bind_in_context(self.catalog, context, id, &tables);
         self.meter.spend(nodes * BIND_STEPS_PER_NODE)?;
         let query = Arc::new(bound?);
         if !context.cache.plans.is_empty() {
@@ -209,8 +208,7 @@ impl SqlSession<'_> {
         let query = match session_plan.as_deref().or(shared_plan) {
             Some(query) => query,
             None => {
-                let (bound, nodes) =
-                    bind_query(self.catalog, context.path, context.program, id, context.types, &[]);
+                let (bound, nodes) = bind_in_context(self.catalog, context, id, &[]);
                 let mut bound = bound.map(Box::new).map(Some);
                 if let Ok(bound) = &mut bound
                     && let Some(free) = variants.iter().find(|it| it.get().is_none())
@@ -356,8 +354,19 @@ impl SqlSession<'_> {
         context: &QueryContext<'_>,
         id: QueryId,
     ) -> SqlResult<(SqlValue, SqlType)> {
+        self.evaluate_and_describe(context, id, |_| {})
+    }
+
+    /// Like [`Self::evaluate`], and passes the row type of the query to `describe`.
+    fn evaluate_and_describe(
+        &mut self,
+        context: &QueryContext<'_>,
+        id: QueryId,
+        describe: impl FnOnce(&crate::RowType),
+    ) -> SqlResult<(SqlValue, SqlType)> {
         if let Some(output) = self.try_delegate(context, id, 2) {
             let (result, ..) = output?;
+            describe(&result.row_type);
             return match (&result.row_type.fields[..], &result.rows[..]) {
                 ([(_, only)], []) => Ok((SqlValue::Null, only.clone())),
                 ([(_, only)], [row]) => Ok((row[0].clone(), only.clone())),
@@ -373,6 +382,7 @@ impl SqlSession<'_> {
             let [output] = &query.outputs[..] else {
                 bail!(sqlstate::SYNTAX_ERROR, "query returned {} columns", query.outputs.len())
             };
+            describe(&query.row_type);
             let value = session.eval_single(frame, &query.plan, output)?;
             // As in PostgreSQL, an expression with a subquery counts as a statement.
             if query.buffer_count > 0 && !context.program.is_resolved_early {

@@ -50,7 +50,8 @@ pub(crate) struct ProgramSyntax {
     pub(crate) variables: Vec<VariableSyntax>,
     /// The types of a function's parameters, as they are written.
     pub(crate) parameter_types: Vec<TypeSyntax>,
-    /// The declared types of the variables, if they are columns or the value of a domain.
+    /// The declared types of the variables, if they are columns, the value of a domain or the
+    /// parameters of a statement.
     pub(crate) column_types: Vec<crate::DeclaredType>,
     /// The variables that `$1`, `$2` and so on refer to.
     pub(crate) positional: Vec<usize>,

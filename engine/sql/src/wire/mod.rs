@@ -13,7 +13,10 @@ mod text_search;
 use std::borrow::Cow;
 use std::io::Write;
 
-pub use packed::{pack_rows, pack_types, pack_values, unpack_rows, unpack_types, unpack_values};
+pub use packed::{
+    pack_parameter_types, pack_rows, pack_types, pack_values, unpack_parameter_types, unpack_rows,
+    unpack_types, unpack_values,
+};
 pub use reader::{ByteReader, decode_utf8};
 
 use crate::value::cast::charge_formatting;

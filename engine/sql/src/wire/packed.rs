@@ -1,4 +1,5 @@
-//! The format of values and types between nodes. It needs no catalog, and omits only domains.
+//! The format of values and types between nodes. It needs no catalog, and omits only the domains
+//! of fields.
 //!
 //! Each value and type starts with a tag. The tags are part of the peer protocol, so they never
 //! change. An enum or row type is written once per message, and then referred to by its position.
@@ -79,6 +80,39 @@ pub fn unpack_rows(bytes: &[u8]) -> SqlResult<Vec<Vec<SqlValue>>> {
 /// Reads what [`pack_types`] wrote. Empty input has no types.
 pub fn unpack_types(bytes: &[u8]) -> SqlResult<Vec<SqlType>> {
     unpack(bytes, |unpacker| unpacker.read_type(0))
+}
+
+/// Appends the types of parameters, each with the string type and the domain from `details`.
+pub fn pack_parameter_types(types: &[SqlType], details: &[DeclaredType], output: &mut Vec<u8>) {
+    let mut packer = ValuePacker { output, known: Vec::new() };
+    packer.write_count(types.len());
+    for (index, resolved) in types.iter().enumerate() {
+        let declared = details.get(index).cloned().unwrap_or_default();
+        packer.write_type(resolved);
+        packer.write_declared_type(&declared);
+        packer.output.push(u8::from(declared.domain.is_some()));
+        if let Some((schema, name)) = declared.domain.as_deref() {
+            packer.write_bytes(schema.as_bytes());
+            packer.write_bytes(name.as_bytes());
+            packer.output.push(u8::from(declared.is_domain_array));
+        }
+    }
+}
+
+/// Reads what [`pack_parameter_types`] wrote. Empty input has no types.
+pub fn unpack_parameter_types(bytes: &[u8]) -> SqlResult<(Vec<SqlType>, Vec<DeclaredType>)> {
+    let parameters = unpack(bytes, |unpacker| {
+        let resolved = unpacker.read_type(0)?;
+        let mut declared = unpacker.read_declared_type()?;
+        if unpacker.reader.read_u8()? != 0 {
+            let schema = unpacker.read_text()?.to_owned();
+            let name = unpacker.read_text()?.to_owned();
+            declared.domain = Some(Arc::new((schema, name)));
+            declared.is_domain_array = unpacker.reader.read_u8()? != 0;
+        }
+        Ok((resolved, declared))
+    })?;
+    Ok(parameters.into_iter().unzip())
 }
 
 fn unpack<'a, T>(
@@ -184,6 +218,13 @@ impl ValuePacker<'_> {
         }
     }
 
+    fn write_declared_type(&mut self, declared: &DeclaredType) {
+        let position = STRING_TYPES.iter().position(|it| *it == declared.string_type);
+        self.output.push(position.unwrap_or(0) as u8);
+        self.output.push(u8::from(declared.is_catalog_vector));
+        self.output.push(u8::from(declared.is_transaction_id));
+    }
+
     fn write_type(&mut self, written: &SqlType) {
         if let Some(position) = self.known.iter().position(|known| known == written) {
             self.output.push(type_tag::REPEATED);
@@ -208,12 +249,7 @@ impl ValuePacker<'_> {
                     packer.write_bytes(name.as_bytes());
                     packer.write_type(field_type);
                 });
-                self.write_list(row_type.declared_types(), |packer, declared| {
-                    let position = STRING_TYPES.iter().position(|it| *it == declared.string_type);
-                    packer.output.push(position.unwrap_or(0) as u8);
-                    packer.output.push(u8::from(declared.is_catalog_vector));
-                    packer.output.push(u8::from(declared.is_transaction_id));
-                });
+                self.write_list(row_type.declared_types(), Self::write_declared_type);
                 self.known.push(written.clone());
             }
             _ => {

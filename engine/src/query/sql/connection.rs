@@ -11,7 +11,9 @@ use aerodb_proto::{
     Refusal, RunSql, SqlConnectionCall, SqlConnectionResult, SqlConnectionSettings,
     SqlConnectionState, SqlLateRead, SqlResultSet, SqlTemporaryTable, SqlTemporaryTables,
 };
-use aerodb_sql::wire::{pack_rows, pack_types, unpack_types, unpack_values};
+use aerodb_sql::wire::{
+    pack_rows, pack_types, unpack_parameter_types, unpack_types, unpack_values,
+};
 use aerodb_sql::{
     CommitAction, ConnectionContext, ConnectionSettings, ConnectionState, ErrorKind, PortalFetch,
     ResultSink, RowType, SavedTable, SavedTables, SessionState, SqlError, SqlHost, SqlLimits,
@@ -294,7 +296,7 @@ impl ConnectionStatement<'_> {
         mode: &mut StatementMode<'_>,
         result: &mut SqlConnectionResult,
     ) -> SqlResult<u64> {
-        let types = unpack_types(&self.call.parameter_types)?;
+        let (types, details) = unpack_parameter_types(&self.call.parameter_types)?;
         // Large parameters arrive in several requests, of which this is the last.
         let mut values = match &mut *mode {
             StatementMode::Step(transaction) if !transaction.parameter_parts.is_empty() => {
@@ -309,8 +311,13 @@ impl ConnectionStatement<'_> {
         if let (StatementMode::Step(transaction), Some(fetch)) = (&*mode, &self.call.fetch) {
             transaction.portals.restore_search_path(fetch.id, &mut path);
         }
-        let prepared =
-            self.schema.catalog().prepare_with_tables(source, &types, path.as_deref(), tables)?;
+        let prepared = self.schema.catalog().prepare_with_tables(
+            source,
+            &types,
+            &details,
+            path.as_deref(),
+            tables,
+        )?;
         let columns = prepared.describe()?;
         if let Some(expected) = unpack_columns(&self.call.row_type)?.map(SqlType::Row)
             && !columns.clone().is_some_and(|it| is_same_wire_type(&expected, &SqlType::Row(it)))

@@ -343,7 +343,12 @@ impl RequestExecution<'_> {
         self.parsed_bytes += source.len() as u64;
         let catalog = self.schema.catalog();
         let (mut values, mut types): (Vec<_>, Vec<_>) = leading.iter().cloned().unzip();
+        let mut details: Vec<aerodb_sql::DeclaredType> = Vec::new();
         for parameter in self.parameters {
+            if !parameter.sql_type.is_empty() {
+                details.resize_with(types.len(), Default::default);
+                details.push(catalog.parse_declared_type(&parameter.sql_type)?);
+            }
             types.push(match parameter.sql_type.as_str() {
                 "" => SqlType::Unknown,
                 name => catalog.parse_type(name)?,
@@ -352,15 +357,15 @@ impl RequestExecution<'_> {
         let prepared = if self.is_generated {
             catalog.prepare_generated(source, &types, None)?
         } else {
-            catalog.prepare(source, &types, None)?
+            catalog.prepare_with_tables(source, &types, &details, None, &Default::default())?
         };
         for parameter in self.parameters {
             let mut value = match &parameter.text {
                 Some(text) => self.session.parse_parameter(&prepared, values.len(), text)?,
                 None => SqlValue::Null,
             };
-            if !parameter.sql_type.is_empty() {
-                catalog.parse_declared_type(&parameter.sql_type)?.truncate(&mut value);
+            if let Some(declared) = details.get(values.len()) {
+                declared.truncate(&mut value);
             }
             values.push(value);
         }

@@ -308,7 +308,10 @@ impl SqlHost for OverlayHost<'_, '_> {
         if self.statement.constraints.is_native {
             return Ok(());
         }
-        if self.is_service_request() && table.id_column().is_some_and(|at| values[at].is_null()) {
+        if self.is_service_request()
+            && let Some(values) = values.as_deref()
+            && table.id_column().is_some_and(|at| values[at].is_null())
+        {
             sql::check_service_id_sequence(self.writer.overlay.catalog(), table)?;
         }
         self.attempt(|host| host.begin_insert(table, values, meter))

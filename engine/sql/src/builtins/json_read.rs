@@ -226,6 +226,14 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         extract_child,
     );
     for (name, signatures) in [
+        ("json*_array_element", "from_json: jsonb, element_index: int4 -> jsonb"),
+        ("json*_array_element_text", "from_json: jsonb, element_index: int4 -> text"),
+        ("json*_object_field", "from_json: jsonb, field_name: text -> jsonb"),
+        ("json*_object_field_text", "from_json: jsonb, field_name: text -> text"),
+    ] {
+        r.add_accessor(name, signatures, extract_child);
+    }
+    for (name, signatures) in [
         ("[]", "jsonb, text -> jsonb; jsonb, int4 -> jsonb"),
         ("json*_extract_path", "jsonb, text... -> jsonb"),
         ("json*_extract_path_text", "jsonb, text... -> text"),

@@ -4,14 +4,26 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::{SqlMode, SqlRequest, run_sql};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
+use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::sql::BUCKET_POLICY_FUNCTION;
 use aerodb_proto::RunSql;
 use serde_json::{Value, json};
 
-use super::bucket::Bucket;
+use super::bucket::{BUCKETS, Bucket};
+use super::error::StorageResult;
+use super::files::FileAccess;
 
 /// Passes the buckets to the query.
 const ROWS_SETTING: &str = "aerodb.buckets";
+
+/// Refuses a caller whose role lacks `USAGE` on the schema `storage`.
+pub(super) async fn check_schema_usage(state: &ApiState, caller: &Caller) -> StorageResult<()> {
+    if caller.is_bound_by_policies() {
+        let (view, _) = FileAccess::new(state, caller).read().await?;
+        view.check_privilege(BUCKETS.name, &caller.who(&view)?, AccessOperation::Select)?;
+    }
+    Ok(())
+}
 
 /// Whether such policies decide which buckets `caller` sees.
 pub(super) fn has_bucket_policies(state: &ApiState, caller: &Caller) -> bool {

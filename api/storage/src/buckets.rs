@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::bodies::read_json;
 use super::bucket::{Bucket, BucketSettings};
-use super::bucket_policies::{filter_buckets, has_bucket_policies};
+use super::bucket_policies::{check_schema_usage, filter_buckets, has_bucket_policies};
 use super::error::{StorageFailure, StorageResult};
 use super::files::FileAccess;
 use super::list::ObjectQuery;
@@ -69,6 +69,7 @@ pub(super) async fn list(
     let column = params.take("sortColumn").unwrap_or_else(|| "name".to_owned());
     let descending = params.take("sortOrder").is_some_and(|order| order == "desc");
     params.finish()?;
+    check_schema_usage(&state, &caller).await?;
     let mut buckets = if has_bucket_policies(&state, &caller) {
         filter_buckets(&state, &caller, FileAccess::trusted(&state, None).buckets().await?).await?
     } else {
@@ -103,6 +104,7 @@ pub(super) async fn get(
     caller: Caller,
     Path(id): Path<String>,
 ) -> StorageResult<Response> {
+    check_schema_usage(&state, &caller).await?;
     let bucket = if has_bucket_policies(&state, &caller) {
         let found = FileAccess::trusted(&state, None).bucket(&id).await?;
         filter_buckets(&state, &caller, vec![found])

@@ -34,6 +34,7 @@ async fn services_honor_triggers_keys_and_policies_on_their_tables() {
         ("triggers on identities and factors", check_user_triggers(&service).await),
         ("keys to files and buckets", check_storage_keys(&service).await),
         ("policies on operations and buckets", check_storage_policies(&service).await),
+        ("usage of the schema storage", check_storage_usage(&cluster).await),
         ("the current password", check_current_password(&service).await),
     ]);
 }
@@ -92,6 +93,26 @@ async fn check_storage_policies(service: &TestClient) -> Result<()> {
     cat.get("/storage/v1/bucket/photos").await?.ok()?;
     ensure!(cat.get("/storage/v1/bucket/private").await?.status.is_client_error());
     ensure!(service.with_token(None).get("/storage/v1/bucket").await?.body == json!([]));
+    Ok(())
+}
+
+async fn check_storage_usage(cluster: &Cluster) -> Result<()> {
+    let service = cluster.client(1);
+    service.post("/storage/v1/bucket", &json!({ "name": "logos", "public": true })).await?.ok()?;
+    service.post("/storage/v1/object/logos/a", &json!(1)).await?.ok()?;
+    let anon = service.with_token(None);
+    let eve = TestAccount::sign_up(&service, "eve").await?.client;
+    for (role, client, other) in [("anon", &anon, &eve), ("authenticated", &eve, &anon)] {
+        cluster.define_sql(&format!("revoke all on schema storage from {role}")).await?;
+        for path in ["/storage/v1/object/photos/a", "/storage/v1/bucket"] {
+            let response = client.get(path).await?;
+            ensure!(response.body["code"] == "AccessDenied", "{role} {path}: {response}");
+            other.get(path).await?.ok()?;
+        }
+        client.get("/storage/v1/object/public/logos/a").await?.ok()?;
+        cluster.define_sql(&format!("grant usage on schema storage to {role}")).await?;
+        client.get("/storage/v1/object/photos/a").await?.ok()?;
+    }
     Ok(())
 }
 

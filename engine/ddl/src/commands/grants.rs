@@ -586,17 +586,8 @@ impl DefinitionReader {
             let is_files = is_key(key, "storage", "objects") || are_schemas && key.1 == "storage";
             if is_files && kind.contains("table") {
                 self.change_file_privileges(change);
-            } else if is_files && !change.is_granted {
-                let has_access = |role: &String| matches!(role.as_str(), "anon" | "authenticated");
-                if kind == "schema"
-                    && change.includes("usage")
-                    && change.roles.iter().any(has_access)
-                {
-                    let what = "revoking the schema storage from anon or authenticated";
-                    return Err(refuse(what, "Revoke the privileges on storage.objects."));
-                }
-                let message = "no privileges on storage were revoked; control access with policies";
-                self.notify("warning", message.to_owned());
+            } else if is_files && kind == "schema" && change.includes("usage") {
+                self.change_storage_usage(change);
             } else if !is_files && change.is_granted && !are_schemas {
                 let message = format!(
                     "no privileges on {}.{} were granted; read it in a security definer function",
@@ -606,6 +597,28 @@ impl DefinitionReader {
             }
         }
         self.spend(objects.len() / 8)
+    }
+
+    /// Changes `USAGE` on the schema `storage`, which `anon` and `authenticated` start with.
+    fn change_storage_usage(&mut self, change: &PrivilegeChange) {
+        for role in change.roles.iter().filter(|role| !is_server_role(role)) {
+            if matches!(role.as_str(), "anon" | "authenticated") {
+                let revocation = (role.clone(), "usage");
+                if change.is_granted {
+                    self.model.file_revocations.remove(&revocation);
+                } else {
+                    self.model.file_revocations.insert(revocation);
+                }
+            } else if !self.is_below_level_10 {
+                change.apply(&mut self.model.schema_usage, [("storage".to_owned(), role.clone())]);
+            }
+        }
+        let keeps_access = |role: &String| !is_built_in(role) && self.model.can_use_storage(role);
+        if !change.is_granted && change.roles.iter().any(keeps_access) {
+            let message = "custom roles can still use the schema storage; revoke their privileges \
+                           on storage.objects";
+            self.notify("warning", message.to_owned());
+        }
     }
 
     /// Applies a statement about `storage.objects`, on which the API's roles start with everything.

@@ -128,6 +128,7 @@ impl DefinitionReader {
             self.model.bypassing_roles.remove(&name);
             self.model.assumable_roles.remove(&name);
             self.model.file_grants.retain(|(role, _)| *role != name);
+            self.model.schema_usage.remove(&("storage".to_owned(), name.clone()));
             if !self.model.roles.remove(&name) {
                 let error = SqlError::new(
                     sqlstate::UNDEFINED_OBJECT,

@@ -6,8 +6,9 @@
 
 use std::sync::Arc;
 
-use aerodb_engine::sql::OBJECTS_COLLECTION;
+use aerodb_engine::sql::{BUCKETS_COLLECTION, OBJECTS_COLLECTION};
 use aerodb_proto::{NativeTable, SqlClosedAccess};
+use aerodb_sql::sqlstate;
 use serde_json::{Map, json};
 
 use super::foreign_keys::{is_service_key, stores_numbers};
@@ -54,7 +55,7 @@ pub(super) fn translate_table(facts: &DatabaseFacts<'_>, table: &TableLayout) ->
     translation
 }
 
-/// The policies of `storage.objects`.
+/// The policies of `storage.objects`, and the closed operations on files and buckets.
 pub(super) fn translate_files(facts: &DatabaseFacts<'_>) -> TableTranslation {
     let mut translation = TableTranslation::default();
     OBJECTS_COLLECTION.clone_into(&mut translation.native.name);
@@ -62,8 +63,26 @@ pub(super) fn translate_files(facts: &DatabaseFacts<'_>) -> TableTranslation {
         && let Some(files) = facts.find_table(&("storage".to_owned(), "objects".to_owned()))
     {
         add_policies(facts, &files, &mut translation);
+    } else {
+        translation.closed_access = list_storage_denials(facts, OBJECTS_COLLECTION);
     }
+    translation.closed_access.extend(list_storage_denials(facts, BUCKETS_COLLECTION));
     translation
+}
+
+/// The errors on `collection` for the roles that lack `USAGE` on the schema `storage`.
+fn list_storage_denials(facts: &DatabaseFacts<'_>, collection: &str) -> Vec<SqlClosedAccess> {
+    let roles = facts.user_roles.iter().map(String::as_str).chain(["anon", "authenticated"]);
+    let denied = roles.filter(|role| !facts.model.can_use_storage(role));
+    let denials = denied.map(|role| SqlClosedAccess {
+        collection: collection.to_owned(),
+        role: role.to_owned(),
+        operations: ROW_OPERATIONS.map(str::to_owned).into(),
+        sqlstate: sqlstate::INSUFFICIENT_PRIVILEGE.to_string(),
+        message: "permission denied for schema storage".to_owned(),
+        is_function_denial: false,
+    });
+    denials.collect()
 }
 
 /// Translates the table's grants and row-level security into native policies, and records the

@@ -128,7 +128,7 @@ impl DefinitionModel {
             (matches!(grantee, "anon" | "authenticated") && !self.file_revocations.contains(&grant))
                 || self.file_grants.contains(&grant)
         });
-        if reads_files {
+        if reads_files && self.can_use_storage(role) {
             let mut grant = SqlOwnerGrant {
                 collection: OBJECTS_COLLECTION.to_owned(),
                 operation: "select".to_owned(),

@@ -63,6 +63,26 @@ impl DefinitionModel {
         grantees
     }
 
+    /// Whether `role` has `USAGE` on the schema `storage`. A custom role needs a grant only if it
+    /// inherits from a role that has lost the privilege.
+    pub(crate) fn can_use_storage(&self, role: &str) -> bool {
+        let mut grantees = self.list_grantees(role);
+        if role != ANON && !self.postgres_rules {
+            grantees.insert(AUTHENTICATED);
+        }
+        let mut is_revoked = false;
+        for grantee in grantees {
+            if self.file_revocations.contains(&(grantee.to_owned(), "usage")) {
+                is_revoked = true;
+            } else if [ANON, AUTHENTICATED].contains(&grantee)
+                || self.schema_usage.contains(&("storage".to_owned(), grantee.to_owned()))
+            {
+                return true;
+            }
+        }
+        !is_revoked
+    }
+
     /// The stored list of client roles. One that was revoked from `authenticator` has no grantees.
     pub(super) fn describe_roles(&self) -> Vec<SqlRole> {
         let revoked = self.revoked_roles.iter().cloned();

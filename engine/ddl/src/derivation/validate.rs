@@ -155,7 +155,7 @@ pub(crate) fn refuse_level_10_forms(model: &DefinitionModel) -> SqlResult<()> {
     } else if triggers.any(|trigger| trigger.state == TriggerState::Replica) {
         "ENABLE REPLICA"
     } else if !model.file_revocations.is_empty() {
-        "REVOKE on storage.objects"
+        "REVOKE on storage.objects or its schema"
     } else if model.tables.values().any(|table| table.collection.is_some()) {
         "a table whose collection name is taken (aerodb.collection)"
     } else if policies.any(|policy| policy.name.contains(char::is_control)) {

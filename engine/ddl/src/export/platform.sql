@@ -106,7 +106,7 @@ begin
 
   if to_regnamespace('storage') is null then
     create schema storage;
-    grant usage on schema storage to public;
+    grant usage on schema storage to public, anon, authenticated, service_role;
     create function storage.foldername(name text) returns text[] language sql immutable
       return trim_array(string_to_array(name, '/'), least(length(name), 1));
     create function storage.filename(name text) returns text language sql immutable

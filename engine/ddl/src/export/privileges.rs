@@ -140,12 +140,32 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
             format!("grant {operation} on realtime.messages to {role}"),
         ));
     }
+    add_storage_privileges(model, objects);
+}
+
+/// Adds the privileges on `storage.objects` and its schema that differ from the initial ones.
+fn add_storage_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaObject>) {
     let files = ("storage".to_owned(), "objects".to_owned());
     for (role, operation) in &model.file_revocations {
-        objects.push(SchemaObject::new(
+        let is_on_schema = *operation == "usage";
+        let target = if is_on_schema { "schema storage" } else { "storage.objects" };
+        let mut object = SchemaObject::new(
             (ObjectKind::Privileges, &files, &format!("{operation} {role}")),
-            format!("revoke {operation} on storage.objects from {role}"),
-            format!("grant {operation} on storage.objects to {role}"),
+            format!("revoke {operation} on {target} from {role}"),
+            format!("grant {operation} on {target} to {role}"),
+        );
+        // Where a dump creates the schema, it also grants it to `public`.
+        if is_on_schema && !model.can_use_storage(role) {
+            object.create.push("revoke usage on schema storage from public".to_owned());
+        }
+        objects.push(object);
+    }
+    for (_, role) in model.schema_usage.iter().filter(|(schema, _)| schema == "storage") {
+        let name = quote_name(role);
+        objects.push(SchemaObject::new(
+            (ObjectKind::Privileges, &files, &format!("usage {name}")),
+            format!("grant usage on schema storage to {name}"),
+            format!("revoke usage on schema storage from {name}"),
         ));
     }
     for (role, operation) in &model.file_grants {

@@ -101,6 +101,7 @@ pub(crate) struct DefinitionModel {
     /// Pairs of a custom role and an operation on `storage.objects`.
     pub(crate) file_grants: BTreeSet<(String, &'static str)>,
     /// The operations on `storage.objects` that were revoked from `anon` and `authenticated`.
+    /// `usage` is the privilege on its schema.
     pub(crate) file_revocations: BTreeSet<(String, &'static str)>,
     /// Pairs of a role and an operation on `realtime.messages`.
     pub(crate) channel_grants: BTreeSet<(String, &'static str)>,

@@ -69,7 +69,8 @@ pub(super) fn render_role_access(model: &DefinitionModel) -> Vec<String> {
         statements.push(format!("revoke {} from authenticator", quote_name(role)));
     }
     for (role, operation) in &model.file_revocations {
-        statements.push(format!("revoke {operation} on storage.objects from {role}"));
+        let target = if *operation == "usage" { "schema storage" } else { "storage.objects" };
+        statements.push(format!("revoke {operation} on {target} from {role}"));
     }
     for (role, operation) in &model.file_grants {
         statements.push(format!("grant {operation} on storage.objects to {}", quote_name(role)));

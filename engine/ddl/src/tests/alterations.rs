@@ -186,7 +186,6 @@ fn statements_about_the_cluster_are_accepted() {
     assert!(render_after(&mut stored, script).contains("create role editor;"));
     for (script, code) in [
         ("create role editor", "42710"),
-        ("revoke usage on schema storage from anon", "0A000"),
         ("alter role authenticator set pgrst.db_pre_request = 'f'", "0A000"),
         ("create event trigger t on ddl_command_end execute function on_ddl()", "0A000"),
     ] {

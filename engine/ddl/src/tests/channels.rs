@@ -1,6 +1,8 @@
 //! Tests that `GRANT` and `REVOKE` on `realtime.messages` and `storage.objects` control access to
 //! realtime channels and to files. Revoking needs feature level 10.
 
+use super::alterations::render_after;
+use super::exports::diff_change;
 use super::*;
 use crate::planning::StoredCatalog;
 use crate::rendering::settings::POSTGRES_RULES_ON;
@@ -38,4 +40,16 @@ fn policies_open_no_operation_on_files_that_is_revoked() {
     let [policy] = &plan.file_policies_after[..] else { panic!("expected one policy") };
     assert_eq!(policy.operation(), aerodb_proto::PolicyOperation::Select);
     assert_eq!(policy.roles, ["anon"]);
+}
+
+#[test]
+fn a_revocation_of_the_schema_storage_is_kept_in_files_and_diffs() {
+    let mut stored = StoredCatalog::default();
+    let revoke = "revoke usage on schema storage from anon";
+    let older = StoredCatalog { is_below_level_10: true, ..stored.clone() };
+    assert_eq!(try_plan(&older, revoke).unwrap_err().error.code, "0A000");
+    assert!(render_after(&mut stored, revoke).contains(revoke));
+    assert!(render_after(&mut stored, "grant all on storage.objects to anon").contains(revoke));
+    assert!(!render_after(&mut stored, "grant all on schema storage to anon").contains(revoke));
+    assert!(diff_change(POSTGRES_RULES_ON, revoke).script.contains(revoke));
 }

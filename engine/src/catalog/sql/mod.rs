@@ -64,7 +64,7 @@ pub const SQL_NOTIFICATIONS: SystemCollection = SystemCollection {
 /// The system collection that `storage.objects` shows.
 pub const OBJECTS_COLLECTION: &str = "_objects";
 /// The system collection that `storage.buckets` shows.
-pub(crate) const BUCKETS_COLLECTION: &str = "_buckets";
+pub const BUCKETS_COLLECTION: &str = "_buckets";
 
 /// The declaration of [`SQL_COLLECTION`].
 pub fn sql_collection() -> aerodb_proto::SystemCollection {

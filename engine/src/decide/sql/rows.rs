@@ -65,6 +65,11 @@ impl OverlayHost<'_, '_> {
         }
         let principal = self.principal().unwrap_or(&Principal::Service);
         if let Some(access) = sql::decide_access(table, principal, operation, self.is_definer)? {
+            // Buckets appear empty to a client, unless it cannot use their schema.
+            if access.is_closed() && principal.function_owner().is_none() {
+                let catalog = self.writer.overlay.catalog();
+                sql::check_privilege(catalog, &table.collection, principal, operation)?;
+            }
             return Ok(Rc::new(access));
         }
         let overlay = &*self.writer.overlay;

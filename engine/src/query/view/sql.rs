@@ -407,6 +407,10 @@ impl ReadingHost<'_> {
         }
         let who = self.principal();
         if let Some(access) = sql::decide_access(table, who, operation, self.is_definer)? {
+            // Buckets appear empty to a client, unless it cannot use their schema.
+            if access.is_closed() && who.function_owner().is_none() {
+                sql::check_privilege(&view.catalog, &table.collection, who, operation)?;
+            }
             return Ok(Rc::new(access));
         }
         let Some(collection) = view.catalog.get(&table.collection) else {

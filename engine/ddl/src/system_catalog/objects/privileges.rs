@@ -164,6 +164,9 @@ impl CatalogSnapshot {
             roles.push(SERVICE_ROLE);
         }
         let mut grants = grant_all(&roles, &["usage"]);
+        if schema == "storage" {
+            grants.retain(|grant| !self.model.file_revocations.contains(grant));
+        }
         grants.extend(grant_all(&[OWNER], &["usage", "create"]));
         grants
     }

@@ -99,8 +99,11 @@ impl DatabaseFacts<'_> {
         self.holds(role, |grantee| executors.contains(grantee))
     }
 
-    /// Whether `role` has `USAGE` on `schema`. All roles can use those of Supabase.
+    /// Whether `role` has `USAGE` on `schema`. Of Supabase's, only `storage` can be revoked.
     pub(super) fn may_use_schema(&self, schema: &str, role: &str) -> bool {
+        if schema == "storage" && !self.model.can_use_storage(role) {
+            return false;
+        }
         let usage = &self.model.schema_usage;
         let is_granted = |grantee: &str| usage.contains(&(schema.to_owned(), grantee.to_owned()));
         !self.model.revoked_roles.contains(role)

@@ -5,6 +5,7 @@ use super::QueryBinder;
 use super::casts::{convert, unify_types};
 use super::expr::{combine, evaluate_once};
 use super::name_order::{convert_key, describe_element, find_key_type, truncate_literal};
+use super::system_columns::{check_searched_xmin, resolve_compared_xmin};
 use crate::plan::{BoundExpr, ElementTest, ExprKind, NullHandling, ValueComparison};
 use crate::syntax::tree::{SubqueryKind, SyntaxExpr};
 use crate::value::types::TypeCategory;
@@ -227,6 +228,9 @@ impl QueryBinder<'_> {
                 choose_test(&left, &subquery.output, &subquery.output.result)?;
             element_type = subquery.output.declared.truncating_type();
             subquery.output = convert(subquery.output, &common)?;
+            if is_comparison {
+                check_searched_xmin(&mut left, &mut subquery)?;
+            }
             // `= ANY (subquery)` is a membership test, which can look up one key (a probe) instead
             // of comparing with every row.
             let is_search = !is_all && test == ElementTest::Compare(ValueComparison::EQUAL);
@@ -260,6 +264,9 @@ impl QueryBinder<'_> {
                 })?,
             )?;
             let mut array = convert(array, &common.to_array())?;
+            if is_comparison {
+                resolve_compared_xmin(&left, &mut array)?;
+            }
             if is_comparison && !is_inequality {
                 self.resolve_compared_ctids(&mut left, std::slice::from_mut(&mut array))?;
             }

@@ -8,10 +8,10 @@ use super::QueryBinder;
 use super::casts::convert;
 use crate::builtins::find_overloads;
 use crate::builtins::relations::{
-    CTID_FUNCTION, RESOLVE_CTID_FUNCTION, RESOLVE_XMIN_FUNCTION, WRITTEN_XMIN_FUNCTION,
-    XMIN_FUNCTION,
+    CHECK_XMIN_FUNCTION, CTID_FUNCTION, RESOLVE_CTID_FUNCTION, RESOLVE_XMIN_FUNCTION,
+    WRITTEN_XMIN_FUNCTION, XMIN_FUNCTION,
 };
-use crate::plan::{BoundExpr, ExprKind, ValueComparison};
+use crate::plan::{BoundExpr, BoundSubquery, ExprKind, PlanNode, ValueComparison};
 use crate::syntax::program::TRANSITION_TABLES;
 use crate::syntax::tree::SyntaxExpr;
 use crate::system::RELATION_OID_FUNCTION;
@@ -63,7 +63,7 @@ fn find_xmin(mut expression: &BoundExpr) -> Option<&BoundExpr> {
 }
 
 /// If `column` is `xmin`, makes the value that it is compared with account for a commit.
-fn resolve_compared_xmin(column: &BoundExpr, value: &mut BoundExpr) -> SqlResult<()> {
+pub(super) fn resolve_compared_xmin(column: &BoundExpr, value: &mut BoundExpr) -> SqlResult<()> {
     let (Some(xmin), None) = (find_xmin(column), find_xmin(value)) else { return Ok(()) };
     if value.result == SqlType::Unknown {
         *value = convert(value.clone(), &column.result.base())?;
@@ -72,6 +72,28 @@ fn resolve_compared_xmin(column: &BoundExpr, value: &mut BoundExpr) -> SqlResult
     operands.push(value.clone());
     let kind = ExprKind::BuiltIn(&find_overloads(RESOLVE_XMIN_FUNCTION)[0]);
     *value = BoundExpr::new(kind, operands, value.result.clone());
+    Ok(())
+}
+
+/// If one side of `subject IN (subquery)` is `xmin`, makes the other fail for a value from before a
+/// commit. Resolving it instead would read the whole subquery again for each row.
+pub(super) fn check_searched_xmin(
+    subject: &mut BoundExpr,
+    subquery: &mut BoundSubquery,
+) -> SqlResult<()> {
+    let selects_xmin = subquery.output.declared.is_transaction_id
+        || matches!(&subquery.plan, PlanNode::Project(_, outputs, _)
+            if outputs.len() == 1 && find_xmin(&outputs[0]).is_some());
+    let value = match (find_xmin(subject).is_some(), selects_xmin) {
+        (true, false) => &mut subquery.output,
+        (false, true) => {
+            *subject = convert(subject.clone(), &subquery.output.result)?;
+            subject
+        }
+        _ => return Ok(()),
+    };
+    let kind = ExprKind::BuiltIn(&find_overloads(CHECK_XMIN_FUNCTION)[0]);
+    *value = BoundExpr::new(kind, vec![value.clone()], value.result.clone());
     Ok(())
 }
 

@@ -17,8 +17,10 @@ use crate::{RowVersion, SqlResult, SqlSession, SqlValue, WriteRevision, sqlstate
 pub(crate) const XMIN_FUNCTION: &str = "pg_catalog.xmin";
 /// The `xmin` of the rows that the transaction writes.
 pub(crate) const WRITTEN_XMIN_FUNCTION: &str = "pg_catalog.written_xmin";
-/// `(schema, table, key, value)`: the value to compare with the `xmin` of a row.
+/// `(schema, table, key, value)`: the value or array to compare with the `xmin` of a row.
 pub(crate) const RESOLVE_XMIN_FUNCTION: &str = "pg_catalog.resolve_xmin";
+/// `(value)`: the value to compare with the `xmin` of rows that are not known.
+pub(crate) const CHECK_XMIN_FUNCTION: &str = "pg_catalog.check_xmin";
 /// `(schema, table, key)`: the `ctid` of a scanned row.
 pub(crate) const CTID_FUNCTION: &str = "pg_catalog.ctid";
 /// `(schema, table, value)`: the row key for a `ctid`, or for each in an array.
@@ -60,14 +62,45 @@ fn require_xmin(xmin: Option<u64>) -> SqlResult<SqlValue> {
     Ok(SqlValue::Int(xmin as i64))
 }
 
-/// Replaces the provisional `xmin` of an earlier transaction by its final one.
-fn resolve_xmin(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
-    let compared = &arguments[3];
-    let number: u64 = context.format(compared)?.parse().unwrap_or(0);
-    let is_provisional = number > PROVISIONAL_BIT && number < u64::from(u32::MAX);
-    if !is_provisional || find_written_xmin(context.session) == Some(number) {
-        return Ok(compared.clone());
+/// The number in `value`, if it is the provisional `xmin` of another transaction.
+fn find_stale_xmin(context: &mut CallContext<'_, '_>, value: &SqlValue) -> SqlResult<Option<u64>> {
+    if value.is_null() {
+        return Ok(None);
     }
+    let number: u64 = context.format(value)?.parse().unwrap_or(0);
+    let is_provisional = number > PROVISIONAL_BIT && number < u64::from(u32::MAX);
+    Ok((is_provisional && find_written_xmin(context.session) != Some(number)).then_some(number))
+}
+
+/// Fails for the provisional `xmin` of an earlier transaction, which only a row can resolve.
+fn check_xmin(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+    if let Some(number) = find_stale_xmin(context, &arguments[0])? {
+        bail!(
+            sqlstate::SERIALIZATION_FAILURE,
+            "xmin {number} was read before its transaction committed: read the row again"
+        );
+    }
+    Ok(arguments[0].clone())
+}
+
+/// Applies [`resolve_xmin`] to the last argument, or to each of its elements.
+fn resolve_xmins(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+    let compared = &arguments[3];
+    if context.result.element().is_none() {
+        return resolve_xmin(context, arguments, compared);
+    }
+    let array = compared.clone().flatten();
+    let resolved = array.items().iter().map(|item| resolve_xmin(context, arguments, item));
+    Ok(SqlValue::array(resolved.collect::<SqlResult<Vec<_>>>()?))
+}
+
+/// Replaces the provisional `xmin` of an earlier transaction by its final one.
+fn resolve_xmin(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+    compared: &SqlValue,
+) -> SqlResult<SqlValue> {
+    let Some(number) = find_stale_xmin(context, compared)? else { return Ok(compared.clone()) };
     let expected = number - PROVISIONAL_BIT;
     // Only a version that was committed later than expected may or may not be that transaction's.
     let actual = read_xmin(context.session, arguments)?;
@@ -78,7 +111,7 @@ fn resolve_xmin(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
              followed: read the row again"
         );
     }
-    SqlValue::parse(&expected.to_string(), context.result)
+    SqlValue::parse(&expected.to_string(), context.result.element().unwrap_or(context.result))
 }
 
 fn read_ctid(session: &mut SqlSession<'_>, arguments: &[SqlValue], key: &str) -> SqlResult<String> {
@@ -120,7 +153,8 @@ fn resolve_ctid(
 pub(super) fn register(r: &mut FunctionRegistry) {
     r.add(XMIN_FUNCTION, "text, text, text -> int8", |c, a| require_xmin(read_xmin(c.session, a)?));
     r.add(WRITTEN_XMIN_FUNCTION, "-> int8", |c, _| require_xmin(find_written_xmin(c.session)));
-    r.add(RESOLVE_XMIN_FUNCTION, "text, text, text, T -> T", resolve_xmin);
+    r.add(RESOLVE_XMIN_FUNCTION, "text, text, text, T -> T", resolve_xmins);
+    r.add(CHECK_XMIN_FUNCTION, "T -> T", check_xmin);
     r.add(CTID_FUNCTION, "text, text, text -> text", |c, a| {
         Ok(SqlValue::text(read_ctid(c.session, a, a[2].str())?))
     });

@@ -34,7 +34,7 @@ use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
 use crate::{
     DeclaredType, EnumType, RowType, SqlResult, SqlTable, SqlType, SqlView, TableDefinition,
-    sqlstate,
+    TextOrder, sqlstate,
 };
 
 /// The maximum number of cached plans for one query, whose `record` variables can change type.
@@ -98,9 +98,18 @@ pub struct SqlCatalog {
     pub(crate) service_sequence_denials: BTreeSet<(String, String)>,
 }
 
-/// The memory address of a program, the ID of the triggering table, and the memory address of the
-/// search path. The catalog keeps both objects alive, so their addresses are unique.
-type ProgramKey = (usize, Option<u32>, usize);
+/// What makes a function body need separate plans.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ProgramUse {
+    /// A trigger on the table with this ID.
+    Trigger(u32),
+    /// A call whose arguments have this collation.
+    Collated(TextOrder),
+}
+
+/// The memory address of a program, its use, and the memory address of the search path. The catalog
+/// keeps both objects alive, so their addresses are unique.
+type ProgramKey = (usize, Option<ProgramUse>, usize);
 
 /// A trigger.
 #[derive(Clone, Debug)]
@@ -135,8 +144,20 @@ pub(crate) struct ProgramCache {
     pub(crate) variable_types: Vec<SqlType>,
     /// What `anyelement` stands for, in one call of a polymorphic function.
     pub(crate) declared_element: DeclaredType,
+    /// The collation that the string variables of a function take from its arguments.
+    pub(crate) collation: Option<TextOrder>,
     /// For each query, its plan variants. Each is bound on first use.
     pub(crate) plans: Vec<[OnceLock<Box<BoundQuery>>; PLAN_VARIANTS_MAX]>,
+}
+
+impl ProgramCache {
+    /// Adapts a cache that has no plans yet to `usage`.
+    pub(crate) fn with_use(mut self, usage: Option<ProgramUse>) -> Self {
+        if let Some(ProgramUse::Collated(collation)) = usage {
+            self.collation = Some(collation);
+        }
+        self
+    }
 }
 
 impl SqlTrigger {
@@ -462,6 +483,7 @@ impl SqlCatalog {
         Ok(ProgramCache {
             variable_types: types,
             declared_element: DeclaredType::default(),
+            collation: None,
             plans: program.queries.iter().map(|_| Default::default()).collect(),
         })
     }
@@ -471,7 +493,7 @@ impl SqlCatalog {
     pub(crate) fn load_program(
         &self,
         program: &ProgramSyntax,
-        table: Option<u32>,
+        usage: Option<ProgramUse>,
         parameters: &[SqlType],
         path: SearchPath<'_>,
     ) -> SqlResult<Arc<ProgramCache>> {
@@ -479,12 +501,12 @@ impl SqlCatalog {
             return Ok(Arc::default());
         }
         let key =
-            (std::ptr::from_ref(program).addr(), table, path.map_or(0, |it| it.as_ptr().addr()));
+            (std::ptr::from_ref(program).addr(), usage, path.map_or(0, |it| it.as_ptr().addr()));
         if let Some(cache) = self.programs.read().unwrap_or_else(PoisonError::into_inner).get(&key)
         {
             return Ok(cache.clone());
         }
-        let cache = Arc::new(self.prepare_program(program, parameters, path)?);
+        let cache = Arc::new(self.prepare_program(program, parameters, path)?.with_use(usage));
         Ok(self
             .programs
             .write()

@@ -177,7 +177,7 @@ impl SqlCatalog {
         declared_types: &[SqlType],
         search_path: Option<&[String]>,
     ) -> SqlResult<Arc<PreparedStatement>> {
-        if let Some(prepared) = self.statements.find(source, declared_types, search_path) {
+        if let Some(prepared) = self.statements.find(source, declared_types, &[], search_path) {
             return Ok(prepared);
         }
         self.prepare_generated(&self.truncate_identifiers(source), declared_types, search_path)
@@ -193,13 +193,23 @@ impl SqlCatalog {
         declared_types: &[SqlType],
         search_path: Option<&[String]>,
     ) -> SqlResult<Arc<PreparedStatement>> {
-        if let Some(prepared) = self.statements.find(source, declared_types, search_path) {
+        self.prepare_cached(source, declared_types, &[], search_path)
+    }
+
+    fn prepare_cached(
+        &self,
+        source: &str,
+        declared_types: &[SqlType],
+        details: &[DeclaredType],
+        search_path: Option<&[String]>,
+    ) -> SqlResult<Arc<PreparedStatement>> {
+        if let Some(prepared) = self.statements.find(source, declared_types, details, search_path) {
             return Ok(prepared);
         }
-        let prepared = self.prepare_uncached(source, declared_types, &[], search_path, &[])?;
+        let prepared = self.prepare_uncached(source, declared_types, details, search_path, &[])?;
         // Only queries that have bound successfully are cached.
         if !prepared.program_cache.plans.is_empty() {
-            self.statements.insert(source, declared_types, &prepared);
+            self.statements.insert(source, declared_types, details, &prepared);
         }
         Ok(prepared)
     }
@@ -225,13 +235,16 @@ impl SqlCatalog {
                 named.push(contain_panics(|| table.compile(self))?);
             }
         }
-        // Few plans depend on the details, so the cache ignores them.
+        // Few plans depend on the details, so the others are cached without them.
         let needs_details = !details.is_empty()
             && shared.find_bound_query().is_none_or(|query| query.needs_declared_types);
         if named.is_empty() && !needs_details {
             return Ok(shared);
         }
         let source = self.truncate_identifiers(source);
+        if named.is_empty() {
+            return self.prepare_cached(&source, declared_types, details, search_path);
+        }
         self.prepare_uncached(&source, declared_types, details, search_path, &named)
     }
 

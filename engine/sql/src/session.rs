@@ -306,7 +306,8 @@ impl<'a> SqlSession<'a> {
                 };
                 function.inputs().map(read).collect::<SqlResult<Vec<_>>>()
             })?;
-            session.call_function(function, inputs)
+            let collation = function.find_rpc_collation(&inputs);
+            session.call_function(function, inputs, collation)
         })
     }
 

@@ -145,6 +145,7 @@ async fn parameter_types_decide_overloads_and_collations() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
     let client = login.connect(cluster.node(1)).await?;
     let definitions = "create domain code as text;
+        create function precedes(name) returns bool language sql as $$select $1 < 'B'::text$$;
         create function pick(text) returns int language sql as 'select 1';
         create function pick(varchar) returns int language sql as 'select 2';
         create function pick(code) returns int language sql as 'select 3'";
@@ -157,6 +158,11 @@ async fn parameter_types_decide_overloads_and_collations() -> Result<()> {
         ("", "coalesce('a'::text::name, $1) < 'B'::text", "a", "0"),
         ("", "$1::name < 'B'::text", "a", "0"),
         ("(text)", "$1::name < 'B'::text", "a", "1"),
+        ("", "case when false then $1 else 'a'::text::name end < 'B'::text", "a", "0"),
+        ("", "nullif('B'::text::name, $1) > 'a'::text", "a", "0"),
+        ("", "(select 'a'::text::name union select $1) < 'B'::text", "a", "0"),
+        ("", "precedes($1)", "a", "0"),
+        ("(text)", "precedes($1)", "a", "1"),
     ] {
         expect(&client, &format!("prepare tested {types} as select ({expression})::int"), OK)
             .await?;
@@ -167,6 +173,61 @@ async fn parameter_types_decide_overloads_and_collations() -> Result<()> {
     let picked: i32 = client.query_one(&typed, &[&"a"]).await?.get(0);
     ensure!(picked == 2, "expected the overload for varchar, saw {picked}");
     Ok(())
+}
+
+#[tokio::test]
+async fn system_values_have_their_wire_types() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let client = login.connect(cluster.node(1)).await?;
+    client.batch_execute("create table stamps (id int primary key)").await?;
+    for (query, expected) in [
+        ("select xmin from stamps", Type::XID),
+        ("select pg_current_xact_id()", Type::XID8),
+        ("select nspacl from pg_namespace", Type::ACLITEM_ARRAY),
+        ("select nspacl[1] from pg_namespace", Type::ACLITEM),
+    ] {
+        let statement = client.prepare(query).await?;
+        let seen = statement.columns()[0].type_();
+        ensure!(*seen == expected, "{query}: expected {expected}, saw {seen}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_xmin_from_before_its_commit_never_misses_silently() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let client = login.connect(cluster.node(1)).await?;
+    let other = login.connect(cluster.node(1)).await?;
+    client.batch_execute("create table stamps (id int primary key)").await?;
+    client.batch_execute("begin; insert into stamps values (1)").await?;
+    let read = "select xmin::text from stamps where id = 1";
+    let provisional: String = client.query_one(read, &[]).await?.get(0);
+    other.batch_execute("insert into stamps values (2)").await?;
+    client.batch_execute("commit").await?;
+    let committed: String = client.query_one(read, &[]).await?.get(0);
+    for (xmin, expected) in [(provisional, "40001"), (committed, "1")] {
+        for condition in [
+            format!("xmin = '{xmin}'"),
+            format!("xmin in ('0', '{xmin}')"),
+            format!("xmin = any ('{{NULL,{xmin}}}')"),
+            format!("xmin::text in (select '{xmin}')"),
+            format!("'{xmin}' in (select xmin::text from stamps)"),
+        ] {
+            let query = format!("select id from stamps where id = 1 and {condition}");
+            expect(&client, &query, expected).await?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_copied_name_keeps_its_collation_or_is_refused() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let client = login.connect(cluster.node(1)).await?;
+    let query = "select word::name from unnest(array['B', 'a']) as word";
+    expect(&client, &format!("create table stored_words as {query}"), "0A000").await?;
+    expect(&client, &format!("create temp table words as {query}"), OK).await?;
+    expect(&client, "select word from words order by word", "a B").await
 }
 
 #[tokio::test]

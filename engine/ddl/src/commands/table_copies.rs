@@ -10,7 +10,8 @@ use std::collections::BTreeSet;
 
 use aerodb_sql::names::apply_edits;
 use aerodb_sql::{
-    DeclaredType, OutlineKind, SqlError, SqlResult, SqlType, StatementOutline, StringType, sqlstate,
+    DeclaredType, OutlineKind, SqlError, SqlResult, SqlType, StatementOutline, StringType,
+    TextOrder, sqlstate,
 };
 
 use super::event_commands::CopiedParts;
@@ -186,6 +187,13 @@ impl DefinitionReader {
         let probe = format!("select * from ({}) copied limit 0", spell_query(query));
         let result = run_probe(self.compile()?, &probe).map_err(|error| start.locate(error))?;
         let describe = |((name, column_type), declared): (&(String, SqlType), &DeclaredType)| {
+            // A stored column always has the collation of its type.
+            if declared.string_type == Some(StringType::Name)
+                && matches!(declared.collation, TextOrder::Inherited | TextOrder::Explicit)
+            {
+                let feature = format!("the name column \"{name}\" with the collation of text");
+                return Err(start.locate(refuse(&feature, "Cast it to text.")));
+            }
             let written = match (declared.string_type, column_type) {
                 (Some(StringType::Name), SqlType::Text) => "name".to_owned(),
                 (Some(StringType::Name), SqlType::Array(_)) => "name[]".to_owned(),

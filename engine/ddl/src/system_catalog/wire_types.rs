@@ -16,8 +16,10 @@ fn find_reported_name(resolved: &SqlType, declared: &DeclaredType) -> Option<Str
             Some(if **element == SqlType::Int2 { "int2vector" } else { "oidvector" }.to_owned())
         }
         SqlType::Array(element) => Some(format!("_{}", find_reported_name(element, declared)?)),
+        SqlType::Text if declared.is_acl_item => Some("aclitem".to_owned()),
         SqlType::Text => Some(declared.string_type?.catalog_name().to_owned()),
         SqlType::Int8 if declared.is_transaction_id => Some("xid".to_owned()),
+        SqlType::Int8 if declared.is_full_transaction_id => Some("xid8".to_owned()),
         _ => None,
     }
 }
@@ -49,12 +51,14 @@ impl CatalogSnapshot {
             return Ok(self.find_compiled_type(entry.element)?.to_array());
         }
         if entry.key.0 == PG_CATALOG {
-            // An `xid` has the formats of an `oid`, which can be compared with `xmin`.
-            if entry.key.1 == "xid" {
-                return Ok(SqlType::OID);
-            }
-            // Without quotes, `char` would be another type.
-            return self.compiled.parse_type(&format!("{PG_CATALOG}.\"{}\"", entry.key.1));
+            return match entry.key.1.as_str() {
+                // An `xid` has the formats of an `oid`, which can be compared with `xmin`.
+                "xid" => Ok(SqlType::OID),
+                "xid8" => Ok(SqlType::Int8),
+                "aclitem" => Ok(SqlType::Text),
+                // Without quotes, `char` would be another type.
+                name => self.compiled.parse_type(&format!("{PG_CATALOG}.\"{name}\"")),
+            };
         }
         self.compiled.parse_type(&quote_key(&entry.key))
     }

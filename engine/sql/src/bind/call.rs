@@ -148,6 +148,7 @@ impl QueryBinder<'_> {
                     let value = arguments.remove(0);
                     let other = arguments.remove(0);
                     let name_type = find_nullif_type(&value, &other);
+                    self.infer_names([&value, &other], name_type);
                     let collation = unify_declared([&value, &other]).effective_collation();
                     let declared = name_type
                         .map(crate::DeclaredType::from)
@@ -238,6 +239,7 @@ impl QueryBinder<'_> {
             Ok(candidate) => candidate,
         };
         self.note_call(call, &candidate, &arguments);
+        let mut collation = None;
         if let CallTarget::Defined(function) = &candidate.target {
             if let Some(schema) = schema
                 && self.view.depth == 0
@@ -246,6 +248,7 @@ impl QueryBinder<'_> {
                 self.called_schemas.push(schema.clone());
             }
             self.needs_declared_types |= function.is_polymorphic;
+            collation = self.derive_call_collation(&candidate.parameters, &arguments);
             for (argument, parameter) in arguments.iter().zip(&candidate.parameters) {
                 self.infer_names(std::slice::from_ref(argument), parameter.variant.string_type);
             }
@@ -265,7 +268,10 @@ impl QueryBinder<'_> {
             CallTarget::BuiltIn(function) => function.is_volatile,
             CallTarget::Defined(function) => !function.syntax.options.is_stable,
         });
-        let (bound, returns_set) = candidate.apply(arguments)?;
+        let (mut bound, returns_set) = candidate.apply(arguments)?;
+        if let ExprKind::Call(_, inputs) = &mut bound.kind {
+            inputs.collation = collation;
+        }
         if name == "pg_column_size"
             && matches!(bound.kind, ExprKind::BuiltIn(_))
             && self.is_table_column(&bound.operands[0])

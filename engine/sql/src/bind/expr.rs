@@ -285,6 +285,7 @@ impl QueryBinder<'_> {
             SyntaxExpr::Array(items) => {
                 let items = self.bind_all(items)?;
                 let declared = unify_declared(&items).to_array();
+                self.infer_names(&items, declared.string_type);
                 let (items, element) = unify(items, "ARRAY")?;
                 let items = items.into_iter().map(|it| truncate_branch(it, &declared)).collect();
                 // The number of dimensions is not part of the type.
@@ -376,6 +377,7 @@ impl QueryBinder<'_> {
             }));
         results.rotate_right(shift);
         let declared = unify_declared(&results);
+        self.infer_names(&results, declared.string_type);
         let (mut results, result) = unify(results, "CASE")?;
         results.rotate_left(shift);
         let mut operands = Vec::new();

@@ -177,8 +177,8 @@ impl<'p> LogicalConverter<'p> {
                 LogicalExpr::BuiltIn(name, self.convert_all(operands))
             }
             // The call must pass every argument, in the declared order.
-            (ExprKind::Call(function, positions), operands)
-                if positions.iter().copied().eq(0..function.0.inputs.len()) =>
+            (ExprKind::Call(function, inputs), operands)
+                if inputs.positions.iter().copied().eq(0..function.0.inputs.len()) =>
             {
                 LogicalExpr::Call(function.0.clone(), self.convert_all(operands))
             }

@@ -19,7 +19,7 @@ use super::{QueryBinder, QueryOutput};
 use crate::catalog::ObjectKey;
 use crate::logical::{LogicalQuery, LogicalSource, OpaqueQuery, SourceUses, TypeRules};
 use crate::names::{BoundNames, CatalogObject, NameForm, NameTarget};
-use crate::plan::{BoundExpr, ByIdentity, ExprKind, PlanNode};
+use crate::plan::{BoundExpr, ByIdentity, CallInputs, ExprKind, PlanNode};
 use crate::syntax::definitions::parse_standalone;
 use crate::syntax::program::{ProgramStatement, QueryId, RowCommand, StatementKind};
 use crate::syntax::tokens::{tokenize, with_parser_stack};
@@ -259,8 +259,8 @@ impl QueryBinder<'_> {
             operands.push(if is_constant { convert(argument, input_type)? } else { argument });
         }
         // The call supplies every input in order, so none takes its default.
-        let input_positions = (0..operands.len()).collect();
-        let kind = ExprKind::Call(ByIdentity(function.clone()), input_positions);
+        let inputs = CallInputs { positions: (0..operands.len()).collect(), collation: None };
+        let kind = ExprKind::Call(ByIdentity(function.clone()), inputs);
         Ok(BoundExpr::new(kind, operands, function.result.clone()))
     }
 }

@@ -190,6 +190,8 @@ struct QueryBinder<'a> {
     needs_declared_types: bool,
     /// What `anyelement` stands for in the function whose body is bound.
     declared_element: crate::DeclaredType,
+    /// The collation of the arguments of the function whose body is bound.
+    call_collation: Option<crate::TextOrder>,
     /// The slot that holds the row of the latest `SET (a, b) = row`.
     assigned_row: Option<BoundExpr>,
     slot_count: usize,
@@ -227,6 +229,7 @@ pub(crate) fn bind_in_context(
 ) -> (SqlResult<BoundQuery>, usize) {
     let mut binder = QueryBinder::new(catalog, context.path, context.program, context.types);
     binder.declared_element.clone_from(&context.cache.declared_element);
+    binder.call_collation = context.cache.collation;
     bind_with(binder, id, temporary_tables)
 }
 
@@ -419,6 +422,7 @@ impl<'a> QueryBinder<'a> {
             has_effects: false,
             needs_declared_types: false,
             declared_element: crate::DeclaredType::default(),
+            call_collation: None,
             assigned_row: None,
             slot_count: 0,
             buffer_count: 0,

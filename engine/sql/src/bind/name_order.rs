@@ -6,6 +6,7 @@ use super::QueryBinder;
 use super::casts::{convert, unify};
 use super::comparisons::find_comparison_type;
 use super::expr::build_row;
+use super::overloads::MatchedParameter;
 use super::type_names::unify_declared;
 use crate::builtins::{AggregateKind, FunctionBody, find_overloads};
 use crate::limits::with_stack;
@@ -238,6 +239,30 @@ impl QueryBinder<'_> {
             && value.text_order() == TextOrder::Database
             && value.derive_collation() == TextOrder::Database
             && !self.is_statement_parameter(value)
+    }
+
+    /// The common collation of the `arguments` of a user-defined function. An untyped argument has
+    /// the collation of the parameter that receives it.
+    pub(super) fn derive_call_collation(
+        &mut self,
+        parameters: &[MatchedParameter],
+        arguments: &[BoundExpr],
+    ) -> Option<TextOrder> {
+        let mut common: Option<TextOrder> = None;
+        for (parameter, argument) in parameters.iter().zip(arguments) {
+            let Some(own) = parameter.variant.find_collation(&parameter.sql_type) else { continue };
+            let mut collation = argument.derive_collation();
+            let is_inferred = matches!(argument.kind, ExprKind::Variable(index)
+                if self.inferred_parameters.get(index).is_some_and(Option::is_some));
+            if is_inferred || self.is_statement_parameter(argument) {
+                self.needs_declared_types |= own == TextOrder::Bytes;
+                collation = collation.max(own);
+            } else if argument.result == SqlType::Unknown {
+                collation = collation.max(own);
+            }
+            common = common.max(Some(collation));
+        }
+        common
     }
 
     /// If an operand of a comparison is a name or an array of names, gives its type to the untyped

@@ -360,7 +360,8 @@ impl CallCandidate {
                     arguments.push(BoundExpr::new(ExprKind::Array, items, array.clone()));
                     positions.truncate(last.position + 1);
                 }
-                (ExprKind::Call(ByIdentity(function.clone()), positions), function.returns_set())
+                let inputs = CallInputs { positions: positions.into(), collation: None };
+                (ExprKind::Call(ByIdentity(function.clone()), inputs), function.returns_set())
             }
             CallTarget::BuiltIn(function) => {
                 // Add the defaults of omitted arguments, and sort all into parameter order.

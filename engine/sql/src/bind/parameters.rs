@@ -11,7 +11,7 @@ use crate::catalog::SearchPath;
 use crate::plan::{BoundExpr, ExprKind};
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tree::SyntaxExpr;
-use crate::{DeclaredType, SqlCatalog, SqlResult, SqlTable, SqlType, StringType};
+use crate::{DeclaredType, SqlCatalog, SqlResult, SqlTable, SqlType, StringType, TextOrder};
 
 /// Binds the statement once, and replaces each [`SqlType::Unknown`] in `types` that it uses: in
 /// `WHERE id = $1`, the parameter gets the type of `id`. The default is `text`. Returns the
@@ -84,17 +84,27 @@ pub(super) fn note_conversion(expr: &mut BoundExpr, target: &SqlType) {
 impl QueryBinder<'_> {
     /// Infers the string type `target` for `expr`, if it is a parameter that has no type yet.
     pub(super) fn infer_string_type(&mut self, expr: &BoundExpr, target: Option<StringType>) {
-        if let (ExprKind::Variable(index), Some(target)) = (&expr.kind, target)
-            && expr.inferred_type.as_ref().is_some_and(|cell| cell.get().is_none())
+        let (Some(cell), Some(target)) = (&expr.inferred_type, target) else { return };
+        // The output column of a query shares the cell of the parameter that it selects.
+        let mut cells = self.inferred_parameters.iter();
+        if cell.get().is_none()
+            && let Some(index) =
+                cells.position(|it| it.as_ref().is_some_and(|own| Arc::ptr_eq(own, cell)))
         {
-            self.inferred_strings.insert(*index, target);
+            self.inferred_strings.insert(index, target);
         }
     }
 
     /// If `target` is `name`, infers it for the untyped parameters among `exprs`.
-    pub(super) fn infer_names(&mut self, exprs: &[BoundExpr], target: Option<StringType>) {
+    pub(super) fn infer_names<'e>(
+        &mut self,
+        exprs: impl IntoIterator<Item = &'e BoundExpr>,
+        target: Option<StringType>,
+    ) {
         if target == Some(StringType::Name) {
             for expr in exprs {
+                // The collation of a `name` parameter prevails over an inherited one.
+                self.needs_declared_types |= expr.declared.collation == TextOrder::Inherited;
                 self.infer_string_type(expr, target);
             }
         }

@@ -329,7 +329,10 @@ impl QueryBinder<'_> {
         right: QueryOutput,
     ) -> SqlResult<QueryOutput> {
         let pairs = left.columns.iter().zip(&right.columns);
-        let declared = pairs.clone().map(|(a, b)| unify_declared([&a.1, &b.1])).collect();
+        let declared: Vec<_> = pairs.clone().map(|(a, b)| unify_declared([&a.1, &b.1])).collect();
+        for ((a, b), common) in pairs.clone().zip(&declared) {
+            self.infer_names([&a.1, &b.1], common.string_type);
+        }
         let types = pairs.map(|(a, b)| {
             Ok((a.0.clone(), unify_types([&a.1.result, &b.1.result], "set operation")?))
         });
@@ -361,6 +364,9 @@ impl QueryBinder<'_> {
             .collect::<SqlResult<Vec<_>>>()?;
         let declared: Vec<_> =
             (0..width).map(|at| unify_declared(rows.iter().map(|row| &row[at]))).collect();
+        for (at, common) in declared.iter().enumerate() {
+            self.infer_names(rows.iter().map(|row| &row[at]), common.string_type);
+        }
         let convert_row = |row: Vec<BoundExpr>| {
             let values = row.into_iter().zip(&types).map(|(value, target)| convert(value, target));
             values

@@ -180,8 +180,16 @@ impl QueryBinder<'_> {
         let Some(written) = own.or(self.program.parameter_types.get(index)) else {
             return DeclaredType::default();
         };
-        declare_placeholder(written, &self.declared_element)
-            .unwrap_or_else(|| self.catalog.resolve_declared(written, self.path))
+        let declared = declare_placeholder(written, &self.declared_element)
+            .unwrap_or_else(|| self.catalog.resolve_declared(written, self.path));
+        match self.call_collation {
+            // A local variable of a column's `%TYPE` keeps the collation of the column.
+            Some(collation) if !matches!(own, Some(TypeSyntax::TypeOf(..))) => {
+                let variable = BoundExpr::slot(0, self.variable_types[index].clone());
+                variable.declared_as(declared).collated_as(collation).declared
+            }
+            _ => declared,
+        }
     }
 
     /// Gives a call of the function `name` the declared type of its result.
@@ -205,23 +213,13 @@ impl QueryBinder<'_> {
             }
             _ => return call,
         };
-        if declared.string_type == Some(StringType::Name) && self.inherits_collation(&call) {
-            return call.declared_as(declared.with_collation(TextOrder::Database));
+        if let ExprKind::Call(_, inputs) = &call.kind
+            && let Some(collation) = inputs.collation
+            && declared.string_type == Some(StringType::Name)
+        {
+            return call.declared_as(declared.with_collation(collation));
         }
         call.declared_as(declared)
-    }
-
-    /// Whether the result of a user-defined function has the database's collation from an argument.
-    /// A literal for a `name` parameter has the collation `C`, which prevails.
-    fn inherits_collation(&self, call: &BoundExpr) -> bool {
-        let ExprKind::Call(function, positions) = &call.kind else { return false };
-        let has_name_literal = call.operands.iter().zip(positions).any(|(argument, position)| {
-            let written = &function.0.syntax.parameters[function.0.inputs[*position]].declared;
-            matches!(argument.kind, ExprKind::Constant(_))
-                && self.catalog.resolve_declared(written, None).string_type
-                    == Some(StringType::Name)
-        });
-        !has_name_literal && call.operands.iter().any(|it| self.has_database_collation(it))
     }
 
     /// Derives the collation of `bound`. If `expr` is a cast, its target becomes the declared type.

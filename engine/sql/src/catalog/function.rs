@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{SqlCatalog, TypeVariant};
 use crate::syntax::definitions::FunctionSyntax;
 use crate::syntax::tree::{QueryBody, TypeSyntax};
-use crate::{DeclaredType, RowType, SqlResult, SqlType, sqlstate};
+use crate::{DeclaredType, RowType, SqlResult, SqlType, SqlValue, TextOrder, sqlstate};
 
 /// A user-defined function or procedure, with the types of its signature resolved.
 #[derive(Clone, Debug)]
@@ -148,6 +148,13 @@ impl SqlFunction {
                 (unnamed.next(), unnamed.next()),
                 (None | Some(Bytea | Json | Jsonb | Text), None)
             )
+    }
+
+    /// The common collation of the `arguments` that `rpc()` passes. Each has that of its type.
+    pub(crate) fn find_rpc_collation(&self, arguments: &[Option<SqlValue>]) -> Option<TextOrder> {
+        let inputs = self.inputs().zip(&self.input_variants).zip(arguments);
+        let passed = inputs.filter(|(_, argument)| argument.is_some());
+        passed.filter_map(|(((_, input, _), variant), _)| variant.find_collation(input)).max()
     }
 
     /// Whether it returns `trigger`.

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use super::{ObjectKey, SqlCatalog};
 use crate::names::{InputType, quote_key};
 use crate::syntax::definitions::ParameterSyntax;
-use crate::{DeclaredType, SqlType, StringType};
+use crate::value::types::TypeCategory;
+use crate::{DeclaredType, SqlType, StringType, TextOrder};
 
 /// The types of text search objects. Their values cannot be told from `text`.
 const SEARCH_TYPES: [&str; 2] = ["regconfig", "regdictionary"];
@@ -32,6 +33,16 @@ impl From<DeclaredType> for TypeVariant {
 }
 
 impl TypeVariant {
+    /// The collation of a literal of this variant of `resolved`, if that type has one.
+    pub(crate) fn find_collation(&self, resolved: &SqlType) -> Option<TextOrder> {
+        let element = resolved.element().unwrap_or(resolved);
+        match self.string_type {
+            Some(StringType::Name) => Some(TextOrder::Bytes),
+            Some(StringType::Char) => None,
+            _ => (element.category().0 == TypeCategory::String).then_some(TextOrder::Database),
+        }
+    }
+
     /// Whether this is the resolved type itself.
     pub(crate) fn is_plain(&self) -> bool {
         *self == Self::default()

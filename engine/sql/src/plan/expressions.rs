@@ -27,6 +27,15 @@ impl<T> PartialEq for ByIdentity<T> {
     }
 }
 
+/// How a call passes its operands to a user-defined function.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct CallInputs {
+    /// The position of each operand among the inputs. The other inputs take their defaults.
+    pub(crate) positions: Box<[usize]>,
+    /// The common collation of the operands, if any of them is a string.
+    pub(crate) collation: Option<TextOrder>,
+}
+
 /// An expression whose names are resolved, with its result type.
 #[derive(Clone, Debug)]
 pub(crate) struct BoundExpr {
@@ -81,9 +90,8 @@ pub(crate) enum ExprKind {
     Spread(&'static BuiltInFunction),
     /// The first operand, with a part replaced by the second. A subscript is an operand's position.
     WithPart(Vec<crate::value::parts::PartStep<usize>>),
-    /// A call of a user-defined function. The operands are its inputs at these positions, and the
-    /// other inputs take their defaults.
-    Call(ByIdentity<SqlFunction>, Vec<usize>),
+    /// A call of a user-defined function.
+    Call(ByIdentity<SqlFunction>, CallInputs),
     Compare(ValueComparison),
     /// `ANY` or `ALL` over an array.
     Quantified {

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use super::PreparedStatement;
-use crate::SqlType;
 use crate::catalog::SearchPath;
+use crate::{DeclaredType, SqlType};
 
 /// The maximum estimated size of all statements that a catalog keeps.
 const CACHE_BYTES_MAX: usize = 32 << 20;
@@ -32,14 +32,23 @@ struct CacheContents {
 struct CacheEntry {
     source: Arc<str>,
     declared_types: Vec<SqlType>,
+    /// What `declared_types` omit. It is empty unless the plan depends on that.
+    details: Vec<DeclaredType>,
     prepared: Arc<PreparedStatement>,
     /// Whether it has been found since it last joined the queue.
     is_referenced: AtomicBool,
 }
 
 impl CacheEntry {
-    fn matches(&self, declared_types: &[SqlType], path: SearchPath<'_>) -> bool {
-        self.declared_types == declared_types && self.prepared.search_path.as_deref() == path
+    fn matches(
+        &self,
+        declared_types: &[SqlType],
+        details: &[DeclaredType],
+        path: SearchPath<'_>,
+    ) -> bool {
+        self.declared_types == declared_types
+            && self.details == details
+            && self.prepared.search_path.as_deref() == path
     }
 }
 
@@ -72,11 +81,15 @@ impl StatementCache {
         &self,
         source: &str,
         declared_types: &[SqlType],
+        details: &[DeclaredType],
         path: SearchPath<'_>,
     ) -> Option<Arc<PreparedStatement>> {
         let contents = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        let entry =
-            contents.variants.get(source)?.iter().find(|it| it.matches(declared_types, path))?;
+        let entry = contents
+            .variants
+            .get(source)?
+            .iter()
+            .find(|it| it.matches(declared_types, details, path))?;
         entry.is_referenced.store(true, Ordering::Relaxed);
         Some(entry.prepared.clone())
     }
@@ -91,6 +104,7 @@ impl StatementCache {
         &self,
         source: &str,
         declared_types: &[SqlType],
+        details: &[DeclaredType],
         prepared: &Arc<PreparedStatement>,
     ) {
         if prepared.bytes > STATEMENT_BYTES_MAX {
@@ -99,6 +113,7 @@ impl StatementCache {
         let entry = Arc::new(CacheEntry {
             source: source.into(),
             declared_types: declared_types.to_vec(),
+            details: details.to_vec(),
             prepared: prepared.clone(),
             is_referenced: AtomicBool::new(false),
         });
@@ -106,7 +121,7 @@ impl StatementCache {
         let mut contents = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let variants = contents.variants.entry(entry.source.clone()).or_default();
         if variants.len() == VARIANTS_MAX
-            || variants.iter().any(|it| it.matches(declared_types, path))
+            || variants.iter().any(|it| it.matches(declared_types, details, path))
         {
             return;
         }

@@ -257,12 +257,12 @@ impl SqlSession<'_> {
                 )?;
                 self.meter.charge_value(whole)?
             }
-            ExprKind::Call(function, positions) => {
+            ExprKind::Call(function, passed) => {
                 let mut inputs = vec![None; function.0.inputs.len()];
-                for (position, operand) in positions.iter().zip(operands) {
+                for (position, operand) in passed.positions.iter().zip(operands) {
                     inputs[*position] = Some(self.eval(frame, operand)?);
                 }
-                let value = self.call_function(&function.0, inputs)?;
+                let value = self.call_function(&function.0, inputs, passed.collation)?;
                 self.meter.charge_value(value)?
             }
             ExprKind::Compare(comparison) => {

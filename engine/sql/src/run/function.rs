@@ -13,11 +13,12 @@ use super::call_stack::CallFrame;
 use super::path_owner::PathOwner;
 use super::program::{ControlFlow, ProgramRun};
 use super::write::RowChange;
+use crate::catalog::{ProgramCache, ProgramUse};
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tree::TypeSyntax;
 use crate::{
     RowOperation, SqlError, SqlFunction, SqlResult, SqlSession, SqlTrigger, SqlType, SqlValue,
-    sqlstate,
+    TextOrder, sqlstate,
 };
 
 /// The steps for switching to the custom role that owns a function, and back.
@@ -152,16 +153,25 @@ impl SqlSession<'_> {
         Ok(())
     }
 
-    /// Calls `function`. An input that is `None` takes its default.
+    /// Calls `function`. An input that is `None` takes its default. `collation` is the common
+    /// collation of the other inputs.
     pub(crate) fn call_function(
         &mut self,
         function: &SqlFunction,
         inputs: Vec<Option<SqlValue>>,
+        collation: Option<TextOrder>,
     ) -> SqlResult<SqlValue> {
         self.authorize_call(function)?;
         let syntax = &function.syntax;
         let path_owner = self.find_path_owner(function);
         let path = path_owner.as_ref().and_then(PathOwner::path);
+        let collation = match collation {
+            // PostgreSQL binds a body that is not a string before any call.
+            _ if syntax.program.is_resolved_early => None,
+            // A `COLLATE` clause of the caller is not explicit in the body.
+            Some(TextOrder::Explicit) => Some(TextOrder::Database),
+            other => other,
+        };
         let cache = if function.is_polymorphic {
             // The argument types of a polymorphic function vary, so its plans are not cached, and
             // each call pays for binding them.
@@ -169,10 +179,11 @@ impl SqlSession<'_> {
                 self.catalog.prepare_program(&syntax.program, &function.parameter_types, path)?;
             self.meter.spend(4 * (cache.plans.len() + cache.variable_types.len()))?;
             let declared_element = function.declared_element.clone();
-            Arc::new(crate::catalog::ProgramCache { declared_element, plans: Vec::new(), ..cache })
+            Arc::new(ProgramCache { declared_element, collation, plans: Vec::new(), ..cache })
         } else {
             let types = &function.parameter_types;
-            self.catalog.load_function(&syntax.program, None, types, path_owner.as_ref())?
+            let usage = collation.map(ProgramUse::Collated);
+            self.catalog.load_function(&syntax.program, usage, types, path_owner.as_ref())?
         };
         let mut run = ProgramRun::new(&syntax.program, &cache, Some(function), &function.result);
         run.path = path;
@@ -218,7 +229,7 @@ impl SqlSession<'_> {
         let path = path_owner.as_ref().and_then(PathOwner::path);
         let cache = self.catalog.load_function(
             &syntax.program,
-            Some(table.id),
+            Some(ProgramUse::Trigger(table.id)),
             &[],
             path_owner.as_ref(),
         )?;

@@ -6,7 +6,7 @@
 
 use std::sync::{Arc, PoisonError};
 
-use crate::catalog::ProgramCache;
+use crate::catalog::{ProgramCache, ProgramUse};
 use crate::syntax::definitions::FunctionSyntax;
 use crate::syntax::program::ProgramSyntax;
 use crate::{SqlCatalog, SqlResult, SqlType};
@@ -49,19 +49,18 @@ impl SqlCatalog {
         PathOwner::Connection(path)
     }
 
-    /// The plan cache of a function body under the path of `owner`. `table` is the ID of the table
-    /// for which a trigger function runs.
+    /// The plan cache of a function body under the path of `owner`.
     pub(super) fn load_function(
         &self,
         program: &ProgramSyntax,
-        table: Option<u32>,
+        usage: Option<ProgramUse>,
         parameters: &[SqlType],
         owner: Option<&PathOwner>,
     ) -> SqlResult<Arc<ProgramCache>> {
         let path = owner.and_then(PathOwner::path);
         if let Some(PathOwner::Uncached(_)) = owner {
-            return self.prepare_program(program, parameters, path).map(Arc::new);
+            return Ok(Arc::new(self.prepare_program(program, parameters, path)?.with_use(usage)));
         }
-        self.load_program(program, table, parameters, path)
+        self.load_program(program, usage, parameters, path)
     }
 }

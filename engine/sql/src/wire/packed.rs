@@ -10,12 +10,16 @@ use super::reader::{ByteReader, report_invalid_format};
 use crate::limits::check_value_depth;
 use crate::{
     DeclaredType, EnumType, ExactDecimal, RowType, SqlResult, SqlType, SqlValue, StringType,
-    StructuredType, TimeInterval,
+    StructuredType, TextOrder, TimeInterval,
 };
 
 /// Each is written as its position.
 const STRING_TYPES: [Option<StringType>; 4] =
     [None, Some(StringType::Varchar), Some(StringType::Name), Some(StringType::Char)];
+
+/// Each is written as its position.
+const COLLATIONS: [TextOrder; 4] =
+    [TextOrder::Database, TextOrder::Inherited, TextOrder::Bytes, TextOrder::Explicit];
 
 /// The maximum capacity that is reserved for a list before its items have been read.
 const RESERVED_ITEMS_MAX: usize = 64;
@@ -223,10 +227,14 @@ impl ValuePacker<'_> {
         self.output.push(position.unwrap_or(0) as u8);
         self.output.push(u8::from(declared.is_catalog_vector));
         self.output.push(u8::from(declared.is_transaction_id));
+        self.output.push(u8::from(declared.is_full_transaction_id));
+        self.output.push(u8::from(declared.is_acl_item));
+        let collation = COLLATIONS.iter().position(|it| *it == declared.collation);
+        self.output.push(collation.unwrap_or(0) as u8);
     }
 
     fn write_type(&mut self, written: &SqlType) {
-        if let Some(position) = self.known.iter().position(|known| known == written) {
+        if let Some(position) = self.known.iter().position(|known| is_same_type(known, written)) {
             self.output.push(type_tag::REPEATED);
             self.write_count(position);
             return;
@@ -259,6 +267,19 @@ impl ValuePacker<'_> {
                 self.write_list(&modifiers, |packer, it| packer.output.extend(it.to_be_bytes()));
             }
         }
+    }
+}
+
+/// Like `==`, but also compares the declared types of fields.
+fn is_same_type(a: &SqlType, b: &SqlType) -> bool {
+    match (a, b) {
+        (SqlType::Array(a), SqlType::Array(b)) => is_same_type(a, b),
+        (SqlType::Row(a), SqlType::Row(b)) => {
+            let mut fields = a.fields().iter().zip(b.fields());
+            a.declared_types() == b.declared_types()
+                && fields.all(|(a, b)| a.0 == b.0 && is_same_type(&a.1, &b.1))
+        }
+        _ => a == b,
     }
 }
 
@@ -372,6 +393,11 @@ impl<'a> ValueUnpacker<'a> {
             string_type: *string_type.ok_or_else(report_invalid_format)?,
             is_catalog_vector: self.reader.read_u8()? != 0,
             is_transaction_id: self.reader.read_u8()? != 0,
+            is_full_transaction_id: self.reader.read_u8()? != 0,
+            is_acl_item: self.reader.read_u8()? != 0,
+            collation: *COLLATIONS
+                .get(usize::from(self.reader.read_u8()?))
+                .ok_or_else(report_invalid_format)?,
             ..DeclaredType::default()
         })
     }

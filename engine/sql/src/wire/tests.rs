@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::value::text::{decode_hex, encode_hex};
-use crate::{EnumType, ObjectClass, RowType, ScalarExpression, StringType};
+use crate::{EnumType, ObjectClass, RowType, ScalarExpression, StringType, TextOrder};
 
 const INT4_OID: u32 = 23;
 
@@ -53,4 +53,16 @@ fn packed_rows_keep_their_types() {
     pack_rows(&rows, &mut packed);
     assert_eq!(format!("{:?}", unpack_rows(&packed).unwrap()), format!("{rows:?}"));
     assert!((1..packed.len()).all(|length| unpack_rows(&packed[..length]).is_err()));
+}
+
+#[test]
+fn packed_records_keep_their_collations() {
+    let records = [TextOrder::Bytes, TextOrder::Inherited].map(|collation| {
+        let declared = DeclaredType { collation, ..DeclaredType::from(StringType::Name) };
+        let fields = vec![("name".into(), SqlType::Text)];
+        SqlValue::row(&RowType::with_declared(fields, &[declared]).unwrap(), vec![SqlValue::Null])
+    });
+    let mut packed = Vec::new();
+    pack_values(&records, &mut packed);
+    assert_eq!(format!("{:?}", unpack_values(&packed).unwrap()), format!("{records:?}"));
 }

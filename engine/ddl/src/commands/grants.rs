@@ -578,6 +578,11 @@ impl DefinitionReader {
             _ => self.model.is_service_relation(key),
         };
         let skipped: Vec<_> = objects.extract_if(.., is_skipped).collect();
+        let names_service = change.roles.iter().any(|role| role == "service_role");
+        if names_service && !change.is_granted && !skipped.is_empty() && !self.is_reading_files {
+            let message = "service_role keeps its privileges in Supabase's own schemas";
+            self.notify("warning", message.to_owned());
+        }
         for key in skipped.iter().filter(|_| names_callers) {
             if is_key(key, "realtime", "messages") || (are_schemas && key.1 == "realtime") {
                 self.change_channel_privileges(kind, change);

@@ -499,6 +499,8 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
         ("revoke usage on type mood from public", "types is not enforced"),
         ("alter default privileges revoke all on types from public", "types is not enforced"),
         ("revoke all on notes_position_seq from anon", "on sequences is not enforced"),
+        ("revoke usage on schema storage from service_role", "service_role keeps"),
+        ("revoke all on storage.objects from service_role", "service_role keeps"),
         ("revoke all on notes from service_role", "service_role is not enforced"),
         ("revoke all on function touch from service_role", "service_role is not enforced"),
         ("revoke usage on schema public from service_role", "service_role is not enforced"),

@@ -226,7 +226,12 @@ async fn a_copied_name_keeps_its_collation_or_is_refused() -> Result<()> {
     let client = login.connect(cluster.node(1)).await?;
     let query = "select word::name from unnest(array['B', 'a']) as word";
     expect(&client, &format!("create table stored_words as {query}"), "0A000").await?;
-    expect(&client, &format!("create temp table words as {query}"), OK).await?;
+    let function = format!(
+        "create function copy_words() returns int language plpgsql as $$
+         begin create temp table words as {query}; return 1; end $$"
+    );
+    expect(&client, &function, OK).await?;
+    expect(&client, "select copy_words()", "1").await?;
     expect(&client, "select word from words order by word", "a B").await
 }
 

@@ -283,3 +283,18 @@ async fn a_lock_is_reported_only_if_its_file_runs_in_steps() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn the_catalog_lists_the_temporary_tables_of_a_file_as_temporary() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    let seed = "create temp table passing_rows (id serial primary key);
+        create temp table passing_copy as select 1 as n;
+        do $$ declare seen text; begin
+          select string_agg(relname, ' ' order by relname) into seen from pg_class
+          where relpersistence = 't' and relnamespace = pg_my_temp_schema() and reloptions is null;
+          assert seen = 'passing_copy passing_rows passing_rows_id_seq passing_rows_pkey';
+        end $$;";
+    let (is_applied, messages) = apply_seed(&cluster, seed).await?;
+    ensure!(is_applied, "{messages}");
+    Ok(())
+}

@@ -368,7 +368,15 @@ fn large_insert_with_ordinary_triggers_fits_its_budget() {
 /// A new write path has to use the methods of `OverlayWriter` that run triggers.
 #[test]
 fn only_known_modules_stage_documents_without_triggers() {
-    let known = ["backup_documents.rs", "overlay", "restore.rs", "snapshots.rs", "writer.rs"];
+    let known = [
+        "backup_documents.rs",
+        // It stages only the documents of sequences, which cannot have triggers.
+        "locks/sequences/private.rs",
+        "overlay",
+        "restore.rs",
+        "snapshots.rs",
+        "writer.rs",
+    ];
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/decide");
     let mut paths = vec![root.clone()];
     while let Some(path) = paths.pop() {

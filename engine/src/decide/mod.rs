@@ -32,6 +32,7 @@ mod error;
 mod expire;
 mod field_checks;
 mod file_names;
+mod free_numbers;
 mod guard;
 mod idempotency;
 mod index_entries;
@@ -90,6 +91,7 @@ pub use detached::{
     WriteHold,
 };
 use error::DecideError;
+pub use free_numbers::{IdReservation, take_free_ids};
 use guard::PolicyGuard;
 pub use locks::{LockTable, LockWait};
 pub use numbers::{

@@ -2,7 +2,8 @@
 //!
 //! [`crate::document::ids`] defines how they are stored. Each collection has a counter with the
 //! last assigned number, stored as a document in [`SEQUENCES`]. Only SQL's `setval` lowers a
-//! counter, so otherwise no number is assigned twice.
+//! counter, so otherwise no number is assigned twice. A SQL table can have keys above its counter,
+//! because an explicit key does not advance a sequence.
 
 use aerodb_proto as proto;
 use aerodb_sql::sqlstate;
@@ -12,6 +13,7 @@ use proto::{
 };
 
 use super::error::{DecideError, refuse_with_sqlstate};
+use super::free_numbers::find_free_number;
 use super::locks::DrawKind;
 use super::refusal;
 use super::stored::parse_members;
@@ -32,14 +34,22 @@ use crate::storage::state::record::DocumentRecord;
 
 /// The work budget, in steps, that is charged for skipping an ID that is already in use.
 const SKIP_STEPS: usize = 500;
-/// When searching for a free ID, the increment grows by one after this many taken IDs. That passes
-/// a long run of taken IDs quickly, yet a few IDs chosen by a caller cannot exhaust the counter.
-const SKIPS_PER_STRIDE: u64 = 8;
 /// The largest integer that JavaScript represents safely.
 pub const NUMBER_MAX: u64 = (1 << 53) - 1;
 /// The system collection of counters. A counter's document ID is the ID of its collection.
 pub(super) const SEQUENCES: &str = COUNTER_COLLECTION;
 const LAST: &str = "last";
+
+/// The kind of write that has given a document its ID.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum IdOrigin {
+    /// An insert of the document API, an import or a restore.
+    Document,
+    /// An insert of SQL or `/rest/v1`.
+    SqlInsert,
+    /// An update of a primary key, whose privileges are already checked.
+    KeyUpdate,
+}
 
 /// The system collection that holds the last integer id of each collection.
 pub(super) fn declare_sequences() -> SystemCollection {
@@ -60,7 +70,7 @@ pub fn is_placeholder_id(id: &str) -> bool {
 }
 
 /// A write that reserves the next `count` integer IDs of a collection, so that a service can refer
-/// to them in the command that inserts the documents.
+/// to them in the command that inserts the documents. In a SQL table, they can be in use.
 pub fn take_ids(collection_id: u32, count: u64) -> SystemWrite {
     let count = Value::Object(vec![(LAST.to_owned(), Value::UInt(count))]);
     let patch = Value::Object(vec![("$inc".to_owned(), count)]);
@@ -137,23 +147,41 @@ impl OverlayWriter<'_> {
         Ok(Some(NewDocument { id, fields: document.fields.clone() }))
     }
 
-    /// Takes the next integer ID of a collection.
+    /// Implements `nextval` on a counter. A row may already have the value as its key.
+    pub(super) fn draw_number(&mut self, target: &TargetCollection) -> Result<u64, DecideError> {
+        let last = self.last_number(target)?;
+        let next = self.advance_counter(target, last)?;
+        self.raise_last_number(target, next)?;
+        Ok(next)
+    }
+
+    /// Takes the next unused integer ID of a collection.
+    ///
+    /// PostgreSQL would report a duplicate key instead of skipping it, but apps of version 0.2.0
+    /// insert explicit keys without `setval`. This also applies under `ON CONFLICT`, which would
+    /// otherwise drop their new row or overwrite an unrelated one.
     pub(super) fn take_number(&mut self, target: &TargetCollection) -> Result<u64, DecideError> {
-        let mut next = self.last_number(target)?;
-        let mut skips = 0;
+        let mut last = self.last_number(target)?;
         loop {
-            next = self.advance_counter(target, next, 1 + skips / SKIPS_PER_STRIDE)?;
-            // Skip IDs that a user has inserted explicitly. A failed command can roll the counter
-            // back, so every later insert would otherwise collide with the same ID.
-            if !target.may_run_sql
-                || self.overlay.document(target.id, &format_counter_id(next))?.is_none()
-            {
+            let next = self.advance_counter(target, last)?;
+            if !target.may_run_sql || !self.probe_number(target, next)? {
                 self.raise_last_number(target, next)?;
                 return Ok(next);
             }
-            self.meter.spend(SKIP_STEPS)?;
-            skips += 1;
+            // A retried statement draws its earlier values again, which need no second search.
+            if next > last {
+                last = find_free_number(next, |number| self.probe_number(target, number))? - 1;
+            }
         }
+    }
+
+    /// Returns whether a document has the ID `number`, and if so charges for skipping it.
+    fn probe_number(&self, target: &TargetCollection, number: u64) -> Result<bool, DecideError> {
+        let is_taken = self.overlay.document(target.id, &format_counter_id(number))?.is_some();
+        if is_taken {
+            self.meter.spend(SKIP_STEPS)?;
+        }
+        Ok(is_taken)
     }
 
     /// The document of a collection's counter, if its values come from the epoch's allocator. The
@@ -181,16 +209,15 @@ impl OverlayWriter<'_> {
         Some((catalog.get(SEQUENCES)?.id, target.id.to_string()))
     }
 
-    /// The number that is `stride` above `last`, and above those that open transactions have taken.
+    /// The first number above `last`, and above those that open transactions have taken.
     fn advance_counter(
         &mut self,
         target: &TargetCollection,
         last: u64,
-        stride: u64,
     ) -> Result<u64, DecideError> {
         let sequence_maximum = self.find_sequence_maximum(target);
         let advance = |drawn: Option<i64>| {
-            let next = last.max(drawn.unwrap_or(0).cast_unsigned()) + stride;
+            let next = last.max(drawn.unwrap_or(0).cast_unsigned()) + 1;
             (next <= sequence_maximum.unwrap_or(NUMBER_MAX)).then_some(next.cast_signed())
         };
         let next = match self.find_shared_counter(target) {
@@ -265,11 +292,13 @@ impl OverlayWriter<'_> {
         numbered.collect::<Result<_, DecideError>>().map(Some)
     }
 
-    /// Validates the ID of a new document, and advances the counter past it.
+    /// Validates the ID of a new document, and advances the counter past it. As in PostgreSQL, SQL
+    /// does not advance the sequence of a `serial` or identity key.
     pub(super) fn check_new_id(
         &mut self,
         target: &TargetCollection,
         id: &str,
+        origin: IdOrigin,
     ) -> Result<(), DecideError> {
         let has_level_9 = self.overlay.feature_level() >= proto::FEATURE_LEVEL_9;
         if !target.integer_ids {
@@ -311,13 +340,21 @@ impl OverlayWriter<'_> {
             self.overlay
                 .require_level(proto::FEATURE_LEVEL_9, "A negative or 64-bit integer ID")?;
         }
+        // Older nodes reserve IDs for offline clients without checking that they are unused.
+        let keeps_counter = origin != IdOrigin::Document
+            && key.is_some()
+            && !key_has_no_default
+            && self.overlay.feature_level() >= proto::FEATURE_LEVEL_10;
+        if keeps_counter && (self.guard.is_none() || origin == IdOrigin::KeyUpdate) {
+            return Ok(());
+        }
         if has_own_default || number <= self.last_number(target)? {
             return Ok(());
         }
         // A caller under policies must not advance the counter, or a single insert could exhaust
         // it.
         if self.guard.is_some() && !key_has_no_default {
-            if is_overridable {
+            if is_overridable || keeps_counter {
                 return Ok(self.find_field_access(target, AccessOperation::Insert).check("id")?);
             }
             let detail = format!(

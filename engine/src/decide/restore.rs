@@ -20,6 +20,7 @@ use proto::{Collection, CollectionRestore, Effect, IndexState, NewDocument, Revi
 
 use super::catalog::check_collection_limit;
 use super::error::DecideError;
+use super::numbers::IdOrigin;
 use super::overlay::Overlay;
 use super::snapshots::{
     BEFORE_RESTORE, drop_collection, ensure_collection, find_snapshot, remove_collection,
@@ -387,7 +388,7 @@ pub(super) fn step(
         }
         job.written += u64::from(is_counted);
         if existing.is_none() {
-            writer.check_new_id(&target, &document.id)?;
+            writer.check_new_id(&target, &document.id, IdOrigin::Document)?;
         }
         let (revision, created_ms) = (writer.stamp.revision, document.created_ms);
         let new = NewDocument { id: document.id.clone(), fields: document.fields.clone() };

@@ -11,6 +11,7 @@ use proto::{DocumentRef, Effect, NewDocument, Precondition, Refusal, outcome};
 use super::change::DocumentPatch;
 use super::error::{DecideError, already_exists, document_not_found};
 use super::guard::PolicyGuard;
+use super::numbers::IdOrigin;
 use super::overlay::Overlay;
 use super::sql::native::{InsertOptions, WriteOrigin};
 use super::stored::parse_stored;
@@ -386,7 +387,7 @@ impl OverlayWriter<'_> {
         existing: Option<DocumentRecord>,
     ) -> Result<WrittenDocument, DecideError> {
         if existing.is_none() {
-            self.check_new_id(target, &document.id)?;
+            self.check_new_id(target, &document.id, IdOrigin::Document)?;
         }
         self.stage_version(target, document, body, created_ms, existing)
     }

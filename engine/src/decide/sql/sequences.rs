@@ -108,7 +108,7 @@ impl OverlayHost<'_, '_> {
             TargetCollection::find_any(self.writer.overlay, collection, "nothing was written")?;
         let maximum = self.schema.find_implied_maximum(name).unwrap_or(NUMBER_MAX.cast_signed());
         let Some((value, is_called)) = restart else {
-            return Ok(self.writer.take_number(&target)?.cast_signed());
+            return Ok(self.writer.draw_number(&target)?.cast_signed());
         };
         if !(1..=maximum).contains(&value) {
             let message = format!("{value} is out of bounds for sequence {name} (1..{maximum})");

@@ -17,6 +17,7 @@ use super::rows::check_operation;
 use crate::catalog::sql::{MappedTable, TableKind};
 use crate::decide::detached::BATCH_ADVICE;
 use crate::decide::error::{DecideError, already_exists};
+use crate::decide::numbers::IdOrigin;
 use crate::decide::refusal;
 use crate::decide::target::TargetCollection;
 use crate::document::body;
@@ -268,6 +269,13 @@ impl OverlayHost<'_, '_> {
         target: &TargetCollection,
         row: ProposedRow,
     ) -> Result<(), HostError> {
+        let origin = if row.old.is_some() {
+            IdOrigin::KeyUpdate
+        } else if self.statement.requested.as_ref().is_none_or(|it| it.is_sql_insert) {
+            IdOrigin::SqlInsert
+        } else {
+            IdOrigin::Document
+        };
         // The code runs with the caller's rights, not those of a `SECURITY DEFINER` owner.
         let is_invoker = self.has_policies() && self.owner_guard.is_none();
         let mut target = target;
@@ -295,11 +303,11 @@ impl OverlayHost<'_, '_> {
             // A default or a `SECURITY DEFINER` function may choose any integer ID, so check it
             // without the caller's policy guard.
             let guard = self.writer.guard.take();
-            let checked = self.writer.check_new_id(target, &document.id);
+            let checked = self.writer.check_new_id(target, &document.id, origin);
             self.writer.guard = guard;
             checked?;
         } else if replaced.is_none() {
-            self.writer.check_new_id(target, &document.id)?;
+            self.writer.check_new_id(target, &document.id, origin)?;
         }
 
         // A schema error can quote values, which a `SECURITY DEFINER` function must not reveal.

@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, HashMap};
 
 use aerodb_engine::StateView;
 use aerodb_engine::credential::AccessOperation;
-use aerodb_engine::decide::{is_placeholder_id, take_ids, taken_ids};
+use aerodb_engine::decide::{is_placeholder_id, take_free_ids, take_ids, taken_ids};
 use aerodb_engine::json::Value;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
 use aerodb_proto as proto;
+use aerodb_raft::ReadConsistency;
 use proto::command::Op;
 use serde::{Deserialize, Serialize};
 
@@ -99,12 +100,10 @@ impl DrawnIds {
             Some(proto::outcome::Result::Transacted(taken)) => taken_ids(taken, count),
             _ => None,
         };
-        let Some(taken) = taken else {
-            return Err(Problem::new(
-                Code::Overloaded,
-                "failed to allocate document IDs: retry the push",
-            ));
-        };
+        let mut taken = taken.ok_or_else(report_failed_allocation)?;
+        if collection.sql_table.is_some() {
+            taken = replace_used_ids(state, caller, collection, &taken).await?;
+        }
         self.taken = new.into_iter().zip(taken).collect();
         Ok(())
     }
@@ -150,6 +149,39 @@ impl DrawnIds {
     pub(super) fn remember(&mut self, ids: BTreeMap<String, GivenId>, revision: u64) {
         let written = ids.into_iter().map(|(drawn, id)| (drawn, GivenId { revision, ..id }));
         self.given.extend(written);
+    }
+}
+
+fn report_failed_allocation() -> Problem {
+    Problem::new(Code::Overloaded, "failed to allocate document IDs: retry the push")
+}
+
+/// Replaces the `reserved` IDs that rows already have as explicit keys. Inserting one would be
+/// refused, and the client would lose its change.
+async fn replace_used_ids(
+    state: &ApiState,
+    caller: &Caller,
+    collection: &proto::Collection,
+    reserved: &[String],
+) -> Result<Vec<String>, Problem> {
+    let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
+    let mut ids = Vec::with_capacity(reserved.len());
+    for id in reserved {
+        if view.get(collection, id)?.is_none() {
+            ids.push(id.clone());
+        }
+    }
+    if ids.len() == reserved.len() {
+        return Ok(ids);
+    }
+    let reservation = take_free_ids(&view, collection, reserved.len() - ids.len())?;
+    drop(view);
+    ids.extend(reservation.ids);
+    let op = Some(Op::System(reservation.write));
+    match state.submit(caller, proto::Command { op, ..Default::default() }).await {
+        Ok(_) => Ok(ids),
+        Err(problem) if problem.code() == Code::Conflict => Err(report_failed_allocation()),
+        Err(problem) => Err(problem),
     }
 }
 

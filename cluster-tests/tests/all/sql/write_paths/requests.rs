@@ -13,6 +13,7 @@ const SCHEMA: &str = "
       as 'begin new.version := old.version + 1; return new; end';
     create trigger count_version before update on rooms
       for each row execute function count_version();
+    create table visits (id serial primary key);
     create table jobs (id int primary key);
     create table teams (id text primary key, name text unique);
     create table members (id text primary key, team text references teams on delete cascade);
@@ -43,6 +44,7 @@ async fn requests_keep_their_guarantees_on_sql_tables() -> Result<()> {
         ("retry", retry_a_limited_delete(service).await),
         ("transaction", enforce_keys_after_the_last_operation(service).await),
         ("identity", refuse_a_used_identity(service).await),
+        ("explicit keys", number_documents_after_explicit_keys(service).await),
         ("scoped key", keep_a_scoped_key_from_definer_triggers(service).await),
     ]);
     Ok(())
@@ -132,6 +134,24 @@ async fn refuse_a_used_identity(service: &TestClient) -> Result<()> {
         ensure!(read_sqlstate(&response) == Some("428C9"), "{response}");
     }
     service.post("/api/projects", &document).await?.ok().map(drop)
+}
+
+/// Offline sync and the document API skip the keys that SQL has inserted, and an explicit ID in
+/// the document API advances the sequence.
+async fn number_documents_after_explicit_keys(service: &TestClient) -> Result<()> {
+    let seed = "insert into visits select n from generate_series(2, 7) n where n <> 5";
+    service.query_rows(seed).await?;
+    let operations = json!([
+        { "op": "insert", "id": "0197c6a0-1c1e-7f3a-8a44-6f7d3d2b1a00", "document": {} },
+        { "op": "insert", "id": "0197c6a0-1c1e-7f3a-8a44-6f7d3d2b1a01", "document": {} },
+    ]);
+    let push = json!({ "client": "x", "changes": [{ "key": "one", "operations": operations }] });
+    let response = service.post("/offline/v1/visits/push", &push).await?.ok()?;
+    ensure!(response.body["accepted"] == "one", "{response}");
+    service.post("/api/visits", &json!({})).await?.ok()?;
+    expect_rows(service, "select count(*), max(id) from visits", json!([[8, 8]])).await?;
+    service.post("/api/visits", &json!({ "id": format_id(50) })).await?.ok()?;
+    expect_rows(service, "select nextval('visits_id_seq')", json!([[51]])).await
 }
 
 async fn keep_a_scoped_key_from_definer_triggers(service: &TestClient) -> Result<()> {

@@ -24,6 +24,8 @@ pub(in crate::decide::sql) struct RequestedRow {
     /// The document that the request wants to store, before triggers have changed it.
     pub(in crate::decide::sql) sent: NewDocument,
     pub(in crate::decide::sql) is_id_generated: bool,
+    /// Whether the request is an insert of `/rest/v1`.
+    pub(in crate::decide::sql) is_sql_insert: bool,
     /// Whether the request only inserts, so that no later operation can free a unique value.
     pub(in crate::decide::sql) has_only_inserts: bool,
     /// The result. It counts as skipped until the row is stored.
@@ -53,6 +55,7 @@ impl RequestedRow {
             sent,
             existing,
             is_id_generated: options.is_id_generated,
+            is_sql_insert: options.is_sql_insert,
             has_only_inserts: options.has_only_inserts,
             is_id_free: options.is_id_free,
             has_policies: !matches!(origin, WriteOrigin::Internal),

@@ -1,0 +1,140 @@
+//! Privileges on types and on the database, which are recorded but not enforced.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::SqlResult;
+
+use super::change::PrivilegeChange;
+use crate::commands::reader::DefinitionReader;
+use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
+use crate::model::{AnnotationKind, ObjectName, ObjectPart};
+use crate::syntax::names::ObjectKey;
+
+/// A kind of object whose privileges are recorded as an annotation, but not enforced.
+pub(super) struct AnnotatedPrivileges {
+    kind: AnnotationKind,
+    /// All privileges, which the owner starts with.
+    all: &'static [&'static str],
+    /// The privileges that `public` starts with.
+    public: &'static [&'static str],
+    /// The warning for revoking one of those.
+    warning: &'static str,
+}
+
+pub(super) const DATABASE_PRIVILEGES: AnnotatedPrivileges = AnnotatedPrivileges {
+    kind: AnnotationKind::DatabasePrivileges,
+    all: &["connect", "create", "temporary"],
+    public: &["connect", "temporary"],
+    warning: "REVOKE on the database is not enforced; keys can still connect, and functions can \
+              still create temporary tables",
+};
+const TYPE_PRIVILEGES: AnnotatedPrivileges = AnnotatedPrivileges {
+    kind: AnnotationKind::TypePrivileges,
+    all: &["usage"],
+    public: &["usage"],
+    warning: "REVOKE on types is not enforced; functions can still use them in temporary tables",
+};
+
+impl AnnotatedPrivileges {
+    /// The entries of an object whose privileges no statement has changed.
+    pub(super) fn list_initial(&self) -> BTreeSet<String> {
+        let owned = self.all.iter().map(|privilege| format!("{privilege} postgres"));
+        owned.chain(self.public.iter().map(|privilege| format!("{privilege} public"))).collect()
+    }
+}
+
+impl DefinitionReader {
+    pub(super) fn change_type_privileges(
+        &mut self,
+        types: Vec<ObjectKey>,
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        self.warn_of_annotated(&TYPE_PRIVILEGES, change);
+        for key in types {
+            if let Some(object) = self.model.find_type_object(&key) {
+                let initial = TYPE_PRIVILEGES.list_initial();
+                self.annotate_privileges(&object, &TYPE_PRIVILEGES, initial, change)?;
+            } else if is_app_schema(&key.0) || key.0 == EXTENSIONS_SCHEMA {
+                self.notify("warning", format!("privileges on the type {} have no effect", key.1));
+            }
+        }
+        Ok(())
+    }
+
+    /// Changes the privileges of future types in `schema`, or in all schemas if it is empty.
+    pub(super) fn change_type_defaults(
+        &mut self,
+        schema: &str,
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        self.warn_of_annotated(&TYPE_PRIVILEGES, change);
+        // The defaults of a schema only add to the global ones.
+        let (holder, initial) = if schema.is_empty() {
+            (ObjectName::of_global_defaults(), TYPE_PRIVILEGES.list_initial())
+        } else {
+            (ObjectName::Schema(schema.to_owned()), BTreeSet::new())
+        };
+        self.annotate_privileges(&holder, &TYPE_PRIVILEGES, initial, change)
+    }
+
+    /// Gives the default privileges to a new enum, domain or composite type. As in PostgreSQL, the
+    /// row type of a relation gets none.
+    pub(in crate::commands) fn apply_type_defaults(&mut self, key: &ObjectKey) {
+        let kind = TYPE_PRIVILEGES.kind;
+        let initial = TYPE_PRIVILEGES.list_initial();
+        let global = self.find_annotated(&ObjectName::of_global_defaults(), kind);
+        let local = self.find_annotated(&ObjectName::Schema(key.0.clone()), kind);
+        let mut entries = global.unwrap_or_else(|| initial.clone());
+        entries.extend(local.unwrap_or_default());
+        if entries != initial {
+            let object = ObjectName::Type(key.clone());
+            let values = entries.into_iter().collect();
+            self.annotate_object(&object, ObjectPart::WHOLE, kind, Some(values));
+        }
+    }
+
+    fn find_annotated(
+        &self,
+        object: &ObjectName,
+        kind: AnnotationKind,
+    ) -> Option<BTreeSet<String>> {
+        let entries = self.model.identities.find_annotation(object, &ObjectPart::WHOLE, kind)?;
+        Some(entries.iter().cloned().collect())
+    }
+
+    /// Records the privileges on `object`, as strings such as `usage anon`. The first change starts
+    /// from `initial`.
+    pub(super) fn annotate_privileges(
+        &mut self,
+        object: &ObjectName,
+        class: &AnnotatedPrivileges,
+        initial: BTreeSet<String>,
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        if self.is_below_level_10 {
+            let message =
+                "privileges on types and on the database have no effect below feature level 10";
+            self.notify("warning", message.to_owned());
+            return Ok(());
+        }
+        let mut entries = self.find_annotated(object, class.kind).unwrap_or(initial);
+        for role in change.roles.iter().chain(&change.omitted_roles) {
+            let privileges = class.all.iter().filter(|privilege| change.includes(privilege));
+            change.apply(&mut entries, privileges.map(|privilege| format!("{privilege} {role}")));
+        }
+        self.spend(entries.len())?;
+        let values = entries.into_iter().collect();
+        self.annotate_object(object, ObjectPart::WHOLE, class.kind, Some(values));
+        Ok(())
+    }
+
+    pub(super) fn warn_of_annotated(
+        &mut self,
+        class: &AnnotatedPrivileges,
+        change: &PrivilegeChange,
+    ) {
+        if !change.is_granted && class.public.iter().any(|privilege| change.includes(privilege)) {
+            self.notify("warning", class.warning.to_owned());
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Privileges on the app's functions, relations and schemas.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::SqlResult;
+
+use super::change::PrivilegeChange;
+use crate::commands::reader::DefinitionReader;
+use crate::model::names::is_app_schema;
+use crate::model::sequence_grants::SEQUENCE_PRIVILEGES;
+use crate::model::service_revocations::change_revocations;
+use crate::model::table_parts::ROW_OPERATIONS;
+use crate::syntax::cursor::StatementCursor;
+use crate::syntax::names::ObjectKey;
+
+impl DefinitionReader {
+    /// Applies a statement about named functions. `routine` is at the first name.
+    pub(super) fn change_function_privileges(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        mut routine: StatementCursor<'_>,
+        is_granted: bool,
+    ) -> SqlResult<()> {
+        let key = routine.read_key()?;
+        // Dumps also grant each function that an extension has created in `public`. Every role
+        // can execute those that are built in.
+        let is_foreign = (!is_app_schema(&key.0) || !self.model.extensions.is_empty())
+            && !self.compile()?.has_function(&key.0, &key.1);
+        if routine.is_at("(") {
+            routine.take_group()?;
+        }
+        if is_granted && is_foreign && !routine.is_at(",") {
+            cursor.take_until(&[]);
+            let message = "grants on functions that no statement has defined are skipped";
+            self.notify("notice", message.to_owned());
+            return Ok(());
+        }
+        self.define_routine(cursor)
+    }
+
+    /// Records what `service_role` loses or regains on tables and views.
+    pub(super) fn change_service_revocations(
+        &mut self,
+        objects: &[ObjectKey],
+        change: &PrivilegeChange,
+    ) {
+        let operations = change.list_service_privileges(&ROW_OPERATIONS);
+        if !self.model.postgres_rules || operations.is_empty() {
+            return;
+        }
+        // Outside `public`, the file of a table starts by undoing the default privileges.
+        let is_reset = self.is_reading_files && !change.is_granted && change.privileges == ["all"];
+        for key in objects {
+            if let Some(view) = self.model.views.get_mut(key) {
+                change_revocations(&mut view.service_revocations, &operations, change.is_granted);
+            } else if let Some(table) = self.model.tables.get_mut(key)
+                && (key.0 == "public" || !is_reset)
+            {
+                change_revocations(&mut table.service_revocations, &operations, change.is_granted);
+            }
+        }
+    }
+
+    pub(super) fn change_sequence_privileges(
+        &mut self,
+        change: &PrivilegeChange,
+        is_named: impl Fn(&ObjectKey) -> bool,
+    ) -> SqlResult<()> {
+        let entries = change.list_sequence_grants();
+        let service_privileges = if self.model.postgres_rules {
+            change.list_service_privileges(&SEQUENCE_PRIVILEGES)
+        } else {
+            Vec::new()
+        };
+        let mut changed = 0;
+        for (_, sequence) in self.model.sequences.iter_mut().filter(|(key, _)| is_named(key)) {
+            sequence.change_grants(|grants| change.apply(grants, entries.iter().cloned()));
+            let revoked = &mut sequence.service_revocations;
+            change_revocations(revoked, &service_privileges, change.is_granted);
+            changed += entries.len() + service_privileges.len();
+        }
+        if changed > 0 {
+            self.warn_of_unenforced(change);
+        }
+        self.spend(changed / 8)
+    }
+
+    /// The tables of `ALL TABLES IN SCHEMA`.
+    pub(super) fn list_tables(&mut self, schemas: &[ObjectKey]) -> Vec<ObjectKey> {
+        let schemas: BTreeSet<_> = schemas.iter().map(|(_, schema)| schema.as_str()).collect();
+        if schemas.contains("public") {
+            self.warn_of_native_collections();
+        }
+        self.model.tables.keys().filter(|key| schemas.contains(key.0.as_str())).cloned().collect()
+    }
+
+    pub(super) fn change_schema_usage(
+        &mut self,
+        schemas: &[ObjectKey],
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        self.spend(schemas.len() * change.roles.len())?;
+        for (_, schema) in schemas.iter().filter(|_| change.includes("usage")) {
+            let roles =
+                change.roles.iter().filter(|it| *it != "service_role" || schema != "public");
+            change
+                .apply(&mut self.model.schema_usage, roles.map(|it| (schema.clone(), it.clone())));
+            let names_service = change.roles.iter().any(|role| role == "service_role");
+            if schema == "public" && names_service && self.model.postgres_rules {
+                self.model.is_public_revoked_from_service = !change.is_granted;
+            }
+            if schema == "public" && !change.is_granted {
+                self.warn_of_native_collections();
+            }
+        }
+        self.is_stale = true;
+        Ok(())
+    }
+}

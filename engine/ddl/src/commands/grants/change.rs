@@ -1,0 +1,203 @@
+//! Reads the privileges and roles of a statement, and lists the grants that it changes.
+
+use std::collections::BTreeSet;
+
+use aerodb_engine::sql::AUTH_SERVICE_ROLE;
+use aerodb_sql::{SqlError, SqlResult, sqlstate};
+
+use crate::commands::reader::DefinitionReader;
+use crate::model::ModelTable;
+use crate::model::roles::{DEFAULT_GRANTEES, is_internal_role};
+use crate::model::sequence_grants::SEQUENCE_PRIVILEGES;
+use crate::model::table_parts::{COLUMN_OPERATIONS, ROW_OPERATIONS};
+use crate::syntax::cursor::{StatementCursor, exceed};
+
+/// The maximum number of roles in one statement.
+const ROLES_MAX: usize = 64;
+const PRIVILEGES: [&str; 16] = [
+    "all privileges",
+    "all",
+    "select",
+    "insert",
+    "update",
+    "delete",
+    "truncate",
+    "references",
+    "trigger",
+    "maintain",
+    "usage",
+    "create",
+    "execute",
+    "connect",
+    "temporary",
+    "temp",
+];
+
+/// The privileges and roles of a statement.
+pub(super) struct PrivilegeChange {
+    pub(super) privileges: Vec<&'static str>,
+    /// The privileges on single columns, each with its column.
+    pub(super) columns: Vec<(&'static str, String)>,
+    pub(super) roles: Vec<String>,
+    /// The internal roles that the statement names, whose privileges are not stored.
+    pub(super) omitted_roles: Vec<String>,
+    pub(super) is_granted: bool,
+}
+
+impl PrivilegeChange {
+    /// Reads the statement up to its objects.
+    pub(super) fn read(cursor: &mut StatementCursor<'_>, is_granted: bool) -> SqlResult<Self> {
+        let mut columns = Vec::new();
+        let privileges = cursor.read_list(|cursor| {
+            let alternative = "Grant privileges on objects directly to each role.";
+            let privilege = cursor.eat_any(&PRIVILEGES);
+            let privilege = privilege.ok_or_else(|| cursor.refuse_next(alternative))?;
+            if !cursor.is_at("(") {
+                return Ok(Some(if privilege == "temp" { "temporary" } else { privilege }));
+            }
+            let is_known = COLUMN_OPERATIONS.contains(&privilege) || privilege == "references";
+            if !is_known && !privilege.starts_with("all") {
+                let message = format!("invalid privilege type {privilege} for column");
+                return Err(
+                    cursor.locate(SqlError::new(sqlstate::INVALID_GRANT_OPERATION, message))
+                );
+            }
+            let names = cursor.read_group(StatementCursor::read_name)?;
+            columns.extend(names.into_iter().map(|name| (privilege, name)));
+            Ok(None)
+        })?;
+        let privileges = privileges.into_iter().flatten().collect();
+        cursor.expect("on")?;
+        Ok(Self { privileges, columns, roles: Vec::new(), omitted_roles: Vec::new(), is_granted })
+    }
+
+    /// Reads the roles and the rest of the statement.
+    pub(super) fn read_grantees(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        reader: &DefinitionReader,
+    ) -> SqlResult<()> {
+        cursor.expect(if self.is_granted { "to" } else { "from" })?;
+        for role in read_roles(cursor)? {
+            if role == DEFAULT_GRANTEES && !self.is_granted {
+                self.roles.extend(reader.list_default_grantees());
+            } else if reader.stores_grants_of(&role) {
+                self.roles.push(role);
+            } else {
+                self.omitted_roles.push(role);
+            }
+        }
+        cursor.eat_any(&["with grant option", "cascade", "restrict"]);
+        Ok(())
+    }
+
+    pub(super) fn includes(&self, privilege: &str) -> bool {
+        self.privileges.iter().any(|it| *it == privilege || it.starts_with("all"))
+    }
+
+    /// The pairs of a role and an operation on rows.
+    pub(super) fn list_table_grants(&self) -> Vec<(String, &'static str)> {
+        let operations = ROW_OPERATIONS.into_iter().filter(|operation| self.includes(operation));
+        let roles = || self.roles.iter().filter(|role| *role != "service_role");
+        operations.flat_map(|operation| roles().map(move |it| (it.clone(), operation))).collect()
+    }
+
+    /// The pairs of `service_role` and an operation, which are tracked only outside `public`.
+    pub(super) fn list_service_grants(&self, schema: &str) -> Vec<(String, &'static str)> {
+        let is_tracked = schema != "public" && self.roles.iter().any(|role| role == "service_role");
+        let operations = ROW_OPERATIONS.into_iter().filter(|it| is_tracked && self.includes(it));
+        operations.map(|operation| ("service_role".to_owned(), operation)).collect()
+    }
+
+    /// Those of `privileges` that `service_role` gains or loses on whole objects.
+    pub(super) fn list_service_privileges(&self, privileges: &[&'static str]) -> Vec<&'static str> {
+        if self.roles.iter().all(|role| role != "service_role") {
+            return Vec::new();
+        }
+        privileges.iter().copied().filter(|it| self.includes(it)).collect()
+    }
+
+    pub(super) fn list_sequence_grants(&self) -> Vec<(String, &'static str)> {
+        let mut entries = Vec::new();
+        for role in self.roles.iter().filter(|role| *role != "service_role") {
+            let privileges = SEQUENCE_PRIVILEGES.into_iter().filter(|it| self.includes(it));
+            entries.extend(privileges.map(|privilege| (role.clone(), privilege)));
+        }
+        entries
+    }
+
+    /// Changes the privileges of `roles` on the columns of `table`.
+    pub(super) fn apply_to_columns(
+        &self,
+        table: &mut ModelTable,
+        roles: &[String],
+    ) -> SqlResult<()> {
+        if !self.is_granted {
+            // Revoking a privilege on a table also revokes it on each column.
+            let held = &mut table.column_grants.0;
+            held.retain(|(role, operation), _| !(roles.contains(role) && self.includes(operation)));
+        }
+        for (privilege, column) in &self.columns {
+            table.require_column(column)?;
+            let operations = COLUMN_OPERATIONS.into_iter();
+            for operation in operations.filter(|it| it == privilege || privilege.starts_with("all"))
+            {
+                for role in roles {
+                    table.column_grants.change((role.clone(), operation), column, self.is_granted);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses columns in a statement about other objects than existing tables.
+    pub(super) fn refuse_columns(&self) -> SqlResult<()> {
+        if self.columns.is_empty() {
+            return Ok(());
+        }
+        Err(SqlError::new(
+            sqlstate::INVALID_GRANT_OPERATION,
+            "column privileges are only valid for relations",
+        ))
+    }
+
+    pub(super) fn apply<T: Ord>(
+        &self,
+        granted: &mut BTreeSet<T>,
+        entries: impl IntoIterator<Item = T>,
+    ) {
+        for entry in entries {
+            if self.is_granted {
+                granted.insert(entry);
+            } else {
+                granted.remove(&entry);
+            }
+        }
+    }
+}
+
+impl DefinitionReader {
+    /// Whether all internal roles can have grants, and all roles can have default privileges.
+    /// Older nodes would discard both.
+    pub(in crate::commands) fn stores_all_grantees(&self) -> bool {
+        self.model.postgres_rules && !self.is_below_level_10
+    }
+
+    fn stores_grants_of(&self, role: &str) -> bool {
+        match role {
+            "postgres" => false,
+            AUTH_SERVICE_ROLE => self.model.postgres_rules,
+            _ => !is_internal_role(role) || self.stores_all_grantees(),
+        }
+    }
+}
+
+pub(in crate::commands) fn read_roles(cursor: &mut StatementCursor<'_>) -> SqlResult<Vec<String>> {
+    let roles = cursor.read_list(|cursor| {
+        match cursor.eat_any(&["current_user", "current_role", "session_user"]) {
+            Some(_) => Ok("postgres".to_owned()),
+            None => cursor.read_name(),
+        }
+    })?;
+    if roles.len() > ROLES_MAX { Err(exceed("roles_max", ROLES_MAX)) } else { Ok(roles) }
+}

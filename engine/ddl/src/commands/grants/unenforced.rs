@@ -1,0 +1,86 @@
+//! Warns about or refuses the changes of privileges that are not enforced.
+
+use aerodb_engine::sql::AUTH_SERVICE_ROLE;
+use aerodb_sql::SqlResult;
+
+use super::change::{PrivilegeChange, read_roles};
+use crate::commands::reader::DefinitionReader;
+use crate::model::names::EXTENSIONS_SCHEMA;
+use crate::syntax::cursor::{StatementCursor, refuse};
+
+const SERVICE_ROLE_WARNING: &str = "REVOKE from service_role is not enforced in SQL scripts and \
+    the native API; for tables, views, sequences and schemas, it needs aerodb.postgres_rules";
+/// The internal roles that have every privilege wherever their grants are not stored.
+const PRIVILEGED_ROLES: [&str; 3] = ["postgres", "supabase_admin", AUTH_SERVICE_ROLE];
+
+impl DefinitionReader {
+    /// Reports the parts of a `REVOKE` that are not enforced. `cursor` is at its objects.
+    pub(super) fn review_revocation(
+        &mut self,
+        mut cursor: StatementCursor<'_>,
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        let kind = cursor.eat_any(&["schema", "all functions in schema", "all routines in schema"]);
+        let mut schemas = Vec::new();
+        if kind.is_some() {
+            schemas = cursor.read_list(StatementCursor::read_name)?;
+        } else {
+            cursor.take_until(&["from"]);
+        }
+        cursor.expect("from")?;
+        let roles = read_roles(&mut cursor)?;
+        let names = |role: &str| roles.iter().any(|it| it == role);
+        if names("service_role") && !self.model.postgres_rules {
+            self.warn_of_service_role();
+        }
+        if !schemas.iter().any(|name| name == EXTENSIONS_SCHEMA || name == "net") {
+            return Ok(());
+        }
+        // Supabase grants `USAGE` to each role, and PostgreSQL grants `EXECUTE` to `public`.
+        let names_clients = names("anon") || names("authenticated");
+        let closes = if kind == Some("schema") {
+            change.includes("usage") && names_clients
+        } else {
+            names_clients || names("public")
+        };
+        if closes && self.model.postgres_rules {
+            let alternative = "Revoke EXECUTE on your own functions that call them.";
+            return Err(refuse("revoking access to the functions of extensions", alternative));
+        }
+        let message = "REVOKE is not enforced for the functions of extensions; revoke EXECUTE on \
+                       the functions that call them";
+        self.notify("warning", message.to_owned());
+        Ok(())
+    }
+
+    pub(super) fn warn_of_service_role(&mut self) {
+        // Generated project files revoke from all roles, which is no reason for a warning.
+        if !self.is_reading_files {
+            self.notify("warning", SERVICE_ROLE_WARNING.to_owned());
+        }
+    }
+
+    pub(super) fn warn_of_omitted_roles(&mut self, change: &PrivilegeChange) {
+        for role in &change.omitted_roles {
+            if change.is_granted && !PRIVILEGED_ROLES.contains(&role.as_str()) {
+                let message = format!("grants to the internal role {role} have no effect");
+                self.notify("warning", message);
+            }
+        }
+    }
+
+    pub(super) fn warn_of_unenforced(&mut self, change: &PrivilegeChange) {
+        if !change.is_granted && !change.roles.is_empty() && !self.model.postgres_rules {
+            let message = "REVOKE on sequences is not enforced without aerodb.postgres_rules";
+            self.notify("warning", message.to_owned());
+        }
+    }
+
+    pub(in crate::commands) fn warn_of_native_collections(&mut self) {
+        if !self.model.native_collections.is_empty() {
+            let message = "privileges do not apply to collections that SQL did not create; their \
+                           policies control access";
+            self.notify("warning", message.to_owned());
+        }
+    }
+}

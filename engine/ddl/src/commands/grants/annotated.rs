@@ -11,7 +11,7 @@ use crate::model::{AnnotationKind, ObjectName, ObjectPart};
 use crate::syntax::names::ObjectKey;
 
 /// A kind of object whose privileges are recorded as an annotation, but not enforced.
-pub(super) struct AnnotatedPrivileges {
+struct AnnotatedPrivileges {
     kind: AnnotationKind,
     /// All privileges, which the owner starts with.
     all: &'static [&'static str],
@@ -21,7 +21,7 @@ pub(super) struct AnnotatedPrivileges {
     warning: &'static str,
 }
 
-pub(super) const DATABASE_PRIVILEGES: AnnotatedPrivileges = AnnotatedPrivileges {
+const DATABASE_PRIVILEGES: AnnotatedPrivileges = AnnotatedPrivileges {
     kind: AnnotationKind::DatabasePrivileges,
     all: &["connect", "create", "temporary"],
     public: &["connect", "temporary"],
@@ -37,13 +37,26 @@ const TYPE_PRIVILEGES: AnnotatedPrivileges = AnnotatedPrivileges {
 
 impl AnnotatedPrivileges {
     /// The entries of an object whose privileges no statement has changed.
-    pub(super) fn list_initial(&self) -> BTreeSet<String> {
+    fn list_initial(&self) -> BTreeSet<String> {
         let owned = self.all.iter().map(|privilege| format!("{privilege} postgres"));
         owned.chain(self.public.iter().map(|privilege| format!("{privilege} public"))).collect()
     }
 }
 
 impl DefinitionReader {
+    pub(super) fn change_database_privileges(
+        &mut self,
+        databases: &[ObjectKey],
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        self.warn_of_annotated(&DATABASE_PRIVILEGES, change);
+        if databases.iter().all(|(_, name)| name != "postgres") {
+            return Ok(());
+        }
+        let initial = DATABASE_PRIVILEGES.list_initial();
+        self.annotate_privileges(&ObjectName::of_database(), &DATABASE_PRIVILEGES, initial, change)
+    }
+
     pub(super) fn change_type_privileges(
         &mut self,
         types: Vec<ObjectKey>,
@@ -104,7 +117,7 @@ impl DefinitionReader {
 
     /// Records the privileges on `object`, as strings such as `usage anon`. The first change starts
     /// from `initial`.
-    pub(super) fn annotate_privileges(
+    fn annotate_privileges(
         &mut self,
         object: &ObjectName,
         class: &AnnotatedPrivileges,
@@ -128,11 +141,7 @@ impl DefinitionReader {
         Ok(())
     }
 
-    pub(super) fn warn_of_annotated(
-        &mut self,
-        class: &AnnotatedPrivileges,
-        change: &PrivilegeChange,
-    ) {
+    fn warn_of_annotated(&mut self, class: &AnnotatedPrivileges, change: &PrivilegeChange) {
         if !change.is_granted && class.public.iter().any(|privilege| change.includes(privilege)) {
             self.notify("warning", class.warning.to_owned());
         }

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_engine::sql::AUTH_SERVICE_ROLE;
 use aerodb_sql::SqlResult;
 
 use super::change::PrivilegeChange;
 use crate::commands::reader::DefinitionReader;
 use crate::model::names::is_app_schema;
+use crate::model::roles::is_internal_role;
 use crate::model::sequence_grants::SEQUENCE_PRIVILEGES;
 use crate::model::service_revocations::change_revocations;
 use crate::model::table_parts::ROW_OPERATIONS;
@@ -14,13 +16,13 @@ use crate::syntax::cursor::StatementCursor;
 use crate::syntax::names::ObjectKey;
 
 impl DefinitionReader {
-    /// Applies a statement about named functions. `routine` is at the first name.
+    /// Applies a statement about named functions. `cursor` is at the first name.
     pub(super) fn change_function_privileges(
         &mut self,
         cursor: &mut StatementCursor<'_>,
-        mut routine: StatementCursor<'_>,
         is_granted: bool,
     ) -> SqlResult<()> {
+        let mut routine = *cursor;
         let key = routine.read_key()?;
         // Dumps also grant each function that an extension has created in `public`. Every role
         // can execute those that are built in.
@@ -38,12 +40,36 @@ impl DefinitionReader {
         self.define_routine(cursor)
     }
 
-    /// Records what `service_role` loses or regains on tables and views.
-    pub(super) fn change_service_revocations(
+    /// Applies a statement about tables and views.
+    pub(super) fn change_table_privileges(
         &mut self,
-        objects: &[ObjectKey],
+        mut objects: Vec<ObjectKey>,
         change: &PrivilegeChange,
-    ) {
+    ) -> SqlResult<()> {
+        // Dumps also grant the tables of extensions to the internal roles that never run SQL.
+        if change.roles.iter().all(|role| is_internal_role(role) && role != AUTH_SERVICE_ROLE) {
+            let model = &self.model;
+            objects.retain(|key| model.tables.contains_key(key) || model.views.contains_key(key));
+        }
+        let mut column_roles = change.roles.clone();
+        column_roles.retain(|role| self.model.postgres_rules || role != "service_role");
+        let grants = change.list_table_grants();
+        let entries = grants.len() + change.columns.len() * (1 + change.roles.len());
+        self.spend(objects.len() * (1 + entries) / 8)?;
+        self.change_service_revocations(&objects, change);
+        let has_columns = !change.columns.is_empty();
+        self.change_view_privileges(&mut objects, &grants, change.is_granted, has_columns)?;
+        for key in &objects {
+            let table = self.edit_table(key, "Control access to it with `aerodb policy`.")?;
+            change.apply(&mut table.grants, grants.iter().cloned());
+            change.apply(&mut table.grants, change.list_service_grants(&key.0));
+            change.apply_to_columns(table, &column_roles)?;
+        }
+        Ok(())
+    }
+
+    /// Records what `service_role` loses or regains on tables and views.
+    fn change_service_revocations(&mut self, objects: &[ObjectKey], change: &PrivilegeChange) {
         let operations = change.list_service_privileges(&ROW_OPERATIONS);
         if !self.model.postgres_rules || operations.is_empty() {
             return;
@@ -100,13 +126,15 @@ impl DefinitionReader {
         change: &PrivilegeChange,
     ) -> SqlResult<()> {
         self.spend(schemas.len() * change.roles.len())?;
-        for (_, schema) in schemas.iter().filter(|_| change.includes("usage")) {
+        if !change.includes("usage") {
+            return Ok(());
+        }
+        for (_, schema) in schemas {
             let roles =
                 change.roles.iter().filter(|it| *it != "service_role" || schema != "public");
             change
                 .apply(&mut self.model.schema_usage, roles.map(|it| (schema.clone(), it.clone())));
-            let names_service = change.roles.iter().any(|role| role == "service_role");
-            if schema == "public" && names_service && self.model.postgres_rules {
+            if schema == "public" && change.names("service_role") && self.model.postgres_rules {
                 self.model.is_public_revoked_from_service = !change.is_granted;
             }
             if schema == "public" && !change.is_granted {

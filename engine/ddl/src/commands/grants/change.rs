@@ -91,6 +91,10 @@ impl PrivilegeChange {
         Ok(())
     }
 
+    pub(super) fn names(&self, role: &str) -> bool {
+        self.roles.iter().any(|named| named == role)
+    }
+
     pub(super) fn includes(&self, privilege: &str) -> bool {
         self.privileges.iter().any(|it| *it == privilege || it.starts_with("all"))
     }
@@ -104,14 +108,16 @@ impl PrivilegeChange {
 
     /// The pairs of `service_role` and an operation, which are tracked only outside `public`.
     pub(super) fn list_service_grants(&self, schema: &str) -> Vec<(String, &'static str)> {
-        let is_tracked = schema != "public" && self.roles.iter().any(|role| role == "service_role");
-        let operations = ROW_OPERATIONS.into_iter().filter(|it| is_tracked && self.includes(it));
+        if schema == "public" {
+            return Vec::new();
+        }
+        let operations = self.list_service_privileges(&ROW_OPERATIONS).into_iter();
         operations.map(|operation| ("service_role".to_owned(), operation)).collect()
     }
 
     /// Those of `privileges` that `service_role` gains or loses on whole objects.
     pub(super) fn list_service_privileges(&self, privileges: &[&'static str]) -> Vec<&'static str> {
-        if self.roles.iter().all(|role| role != "service_role") {
+        if !self.names("service_role") {
             return Vec::new();
         }
         privileges.iter().copied().filter(|it| self.includes(it)).collect()

@@ -14,6 +14,27 @@ use crate::model::service_revocations::change_revocations;
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::syntax::cursor::StatementCursor;
 
+/// The objects that default privileges apply to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FutureObjects {
+    Tables,
+    Functions,
+    Sequences,
+    Types,
+}
+
+impl FutureObjects {
+    fn read(cursor: &mut StatementCursor<'_>) -> SqlResult<Self> {
+        match cursor.eat_any(&["tables", "functions", "routines", "sequences", "types"]) {
+            Some("tables") => Ok(Self::Tables),
+            Some("functions" | "routines") => Ok(Self::Functions),
+            Some("sequences") => Ok(Self::Sequences),
+            Some("types") => Ok(Self::Types),
+            _ => Err(cursor.refuse_next("Grant on each object.")),
+        }
+    }
+}
+
 impl DefinitionReader {
     /// Whether a new object gets the default privileges of `role`. Project files and stored
     /// definitions also create the objects that are older than the defaults, and reset only the
@@ -80,29 +101,45 @@ impl DefinitionReader {
                 }
             }
         }
-        let verb = cursor.eat_any(&["grant", "revoke"]);
-        let verb = verb.ok_or_else(|| cursor.reject("GRANT or REVOKE"))?;
-        let mut change = PrivilegeChange::read(cursor, verb == "grant")?;
+        let is_granted = cursor.eat("grant");
+        if !is_granted && !cursor.eat("revoke") {
+            return Err(cursor.reject("GRANT or REVOKE"));
+        }
+        let mut change = PrivilegeChange::read(cursor, is_granted)?;
         change.refuse_columns()?;
-        let kind = cursor.eat_any(&["tables", "functions", "routines", "sequences", "types"]);
-        let kind = kind.ok_or_else(|| cursor.refuse_next("Grant on each object."))?;
+        let objects = FutureObjects::read(cursor)?;
         change.read_grantees(cursor, self)?;
-        if verb == "revoke"
-            && change.roles.iter().any(|role| role == "service_role")
-            && !self.model.postgres_rules
-        {
+        if !is_granted && change.names("service_role") && !self.model.postgres_rules {
             self.warn_of_service_role();
         }
-        schemas.retain(|schema| applies && is_app_schema(schema));
-        if kind == "types" {
-            return schemas.iter().try_for_each(|it| self.change_type_defaults(it, &change));
+        if !applies {
+            schemas.clear();
         }
-        if !schemas.is_empty() {
-            self.warn_of_omitted_roles(&change);
+        schemas.retain(|schema| is_app_schema(schema));
+        if objects != FutureObjects::Types {
+            if !schemas.is_empty() {
+                self.warn_of_omitted_roles(&change);
+            }
+            self.remove_unstored_grantees(&mut change);
         }
-        if !self.stores_all_grantees() {
-            let others = change.roles.extract_if(.., |role| !API_ROLES.contains(&role.as_str()));
-            for role in others.filter(|_| verb == "grant").collect::<Vec<_>>() {
+        if objects == FutureObjects::Sequences {
+            self.warn_of_unenforced(&change);
+        }
+        schemas.iter().try_for_each(|schema| match objects {
+            FutureObjects::Tables => self.change_table_defaults(schema, &change),
+            FutureObjects::Functions => self.change_function_defaults(schema, &change),
+            FutureObjects::Sequences => self.change_sequence_defaults(schema, &change),
+            FutureObjects::Types => self.change_type_defaults(schema, &change),
+        })
+    }
+
+    /// Removes the roles whose default privileges cannot be stored.
+    fn remove_unstored_grantees(&mut self, change: &mut PrivilegeChange) {
+        if self.stores_all_grantees() {
+            return;
+        }
+        for role in change.roles.extract_if(.., |role| !API_ROLES.contains(&role.as_str())) {
+            if change.is_granted {
                 let message = format!(
                     "default privileges for {role} have no effect without aerodb.postgres_rules \
                      and feature level 10; grant each object"
@@ -110,40 +147,46 @@ impl DefinitionReader {
                 self.notify("warning", message);
             }
         }
-        let grants = match kind {
-            "tables" => change.list_table_grants(),
-            "functions" | "routines" if change.includes("execute") => {
-                change.roles.iter().map(|role| (role.clone(), "execute")).collect()
-            }
-            "sequences" => {
-                self.warn_of_unenforced(&change);
-                change.list_sequence_grants()
-            }
-            _ => Vec::new(),
-        };
-        self.spend(schemas.len() * grants.len())?;
-        for schema in &schemas {
-            let entries = grants.iter().map(|(role, it)| (schema.clone(), role.clone(), *it));
-            if kind == "sequences" {
-                change.apply(&mut self.model.sequence_defaults, entries);
-                self.change_service_sequence_defaults(schema, &change);
-                continue;
-            }
-            change.apply(&mut self.model.default_privileges, entries);
-            if kind == "tables" && schema == "public" && self.model.postgres_rules {
-                let revoked = &mut self.model.default_service_revocations;
-                change_revocations(
-                    revoked,
-                    &change.list_service_privileges(&ROW_OPERATIONS),
-                    change.is_granted,
-                );
-            }
-            if kind == "tables" {
-                let grants = change.list_service_grants(schema).into_iter();
-                let entries = grants.map(|(role, it)| (schema.clone(), role, it));
-                change.apply(&mut self.model.default_privileges, entries);
-            }
+    }
+
+    fn change_table_defaults(&mut self, schema: &str, change: &PrivilegeChange) -> SqlResult<()> {
+        let mut grants = change.list_table_grants();
+        self.spend(grants.len())?;
+        grants.extend(change.list_service_grants(schema));
+        let entries = grants.into_iter().map(|(role, it)| (schema.to_owned(), role, it));
+        change.apply(&mut self.model.default_privileges, entries);
+        if schema == "public" && self.model.postgres_rules {
+            let operations = change.list_service_privileges(&ROW_OPERATIONS);
+            let revoked = &mut self.model.default_service_revocations;
+            change_revocations(revoked, &operations, change.is_granted);
         }
+        Ok(())
+    }
+
+    fn change_function_defaults(
+        &mut self,
+        schema: &str,
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        if !change.includes("execute") {
+            return Ok(());
+        }
+        self.spend(change.roles.len())?;
+        let entries = change.roles.iter().map(|role| (schema.to_owned(), role.clone(), "execute"));
+        change.apply(&mut self.model.default_privileges, entries);
+        Ok(())
+    }
+
+    fn change_sequence_defaults(
+        &mut self,
+        schema: &str,
+        change: &PrivilegeChange,
+    ) -> SqlResult<()> {
+        let grants = change.list_sequence_grants();
+        self.spend(grants.len())?;
+        let entries = grants.into_iter().map(|(role, it)| (schema.to_owned(), role, it));
+        change.apply(&mut self.model.sequence_defaults, entries);
+        self.change_service_sequence_defaults(schema, change);
         Ok(())
     }
 }

@@ -3,53 +3,64 @@
 use aerodb_sql::SqlResult;
 
 use super::change::PrivilegeChange;
+use super::target::GrantTarget;
 use crate::commands::reader::DefinitionReader;
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
 use crate::model::roles::{is_built_in, is_internal_role, is_server_role};
-use crate::model::{API_ROLES, CHANNEL_OPERATIONS, is_key};
+use crate::model::{API_ROLES, CHANNEL_OPERATIONS};
 use crate::syntax::names::ObjectKey;
 
 impl DefinitionReader {
-    /// Removes Supabase's own schemas or their tables from `objects`. Except on
-    /// `realtime.messages` and `storage.objects`, callers have no privileges there.
-    pub(super) fn skip_service_objects(
+    /// Removes Supabase's own schemas or their relations from `objects`, and applies the statement
+    /// to those that have grants.
+    pub(super) fn take_service_objects(
         &mut self,
         objects: &mut Vec<ObjectKey>,
-        kind: &str,
+        target: GrantTarget,
         change: &PrivilegeChange,
     ) -> SqlResult<()> {
-        let are_schemas = kind.ends_with("schema");
-        let names_callers = change.roles.iter().any(|role| !is_server_role(role));
-        let is_skipped = |key: &mut ObjectKey| match kind {
-            "schema" => !is_app_schema(&key.1),
-            _ if are_schemas => !is_app_schema(&key.1) && key.1 != EXTENSIONS_SCHEMA,
+        let is_service_object = |key: &mut ObjectKey| match target {
+            GrantTarget::Schema => !is_app_schema(&key.1),
+            _ if target.names_schemas() => !is_app_schema(&key.1) && key.1 != EXTENSIONS_SCHEMA,
             _ => self.model.is_service_relation(key),
         };
-        let skipped: Vec<_> = objects.extract_if(.., is_skipped).collect();
-        let names_service = change.roles.iter().any(|role| role == "service_role");
-        if names_service && !change.is_granted && !skipped.is_empty() && !self.is_reading_files {
+        let taken: Vec<_> = objects.extract_if(.., is_service_object).collect();
+        for key in &taken {
+            self.change_service_object(key, target, change);
+        }
+        self.spend(objects.len() / 8)
+    }
+
+    fn change_service_object(
+        &mut self,
+        key: &ObjectKey,
+        target: GrantTarget,
+        change: &PrivilegeChange,
+    ) {
+        if change.names("service_role") && !change.is_granted && !self.is_reading_files {
             let message = "service_role keeps its privileges in Supabase's own schemas";
             self.notify("warning", message.to_owned());
         }
-        for key in skipped.iter().filter(|_| names_callers) {
-            if is_key(key, "realtime", "messages") || (are_schemas && key.1 == "realtime") {
-                self.change_channel_privileges(kind, change);
-                continue;
-            }
-            let is_files = is_key(key, "storage", "objects") || are_schemas && key.1 == "storage";
-            if is_files && kind.contains("table") {
-                self.change_file_privileges(change);
-            } else if is_files && kind == "schema" && change.includes("usage") {
-                self.change_storage_usage(change);
-            } else if !is_files && change.is_granted && !are_schemas {
-                let message = format!(
-                    "no privileges on {}.{} were granted; read it in a security definer function",
-                    key.0, key.1
-                );
-                self.notify("warning", message);
-            }
+        if change.roles.iter().all(|role| is_server_role(role)) {
+            return;
         }
-        self.spend(objects.len() / 8)
+        let schema = target.find_schema(key);
+        let changes_usage = target == GrantTarget::Schema && change.includes("usage");
+        if target.covers_table(key, "realtime", "messages")
+            || (changes_usage && schema == "realtime")
+        {
+            self.change_channel_privileges(target, change);
+        } else if target.covers_table(key, "storage", "objects") {
+            self.change_file_privileges(change);
+        } else if changes_usage && schema == "storage" {
+            self.change_storage_usage(change);
+        } else if change.is_granted && !target.names_schemas() {
+            let message = format!(
+                "no privileges on {}.{} were granted; read it in a security definer function",
+                key.0, key.1
+            );
+            self.notify("warning", message);
+        }
     }
 
     /// Changes `USAGE` on the schema `storage`, which `anon` and `authenticated` start with.
@@ -96,9 +107,9 @@ impl DefinitionReader {
         }
     }
 
-    /// Applies a statement about `realtime.messages` or its schema.
-    fn change_channel_privileges(&mut self, kind: &str, change: &PrivilegeChange) {
-        if matches!(kind, "table" | "all tables in schema") {
+    /// Applies a statement about `realtime.messages` or `USAGE` on its schema.
+    fn change_channel_privileges(&mut self, target: GrantTarget, change: &PrivilegeChange) {
+        if target.covers_tables() {
             let mut grants = change.list_table_grants();
             grants.retain(|(role, operation)| {
                 API_ROLES.contains(&role.as_str()) && CHANNEL_OPERATIONS.contains(operation)
@@ -107,9 +118,10 @@ impl DefinitionReader {
         }
         let is_ignored = if change.is_granted {
             let is_custom = |role: &String| !is_built_in(role);
-            kind == "table" && (!change.columns.is_empty() || change.roles.iter().any(is_custom))
+            target == GrantTarget::Table
+                && (!change.columns.is_empty() || change.roles.iter().any(is_custom))
         } else {
-            kind == "schema" && change.includes("usage")
+            target == GrantTarget::Schema
         };
         if is_ignored {
             let message = "private channels follow only the privileges of anon, authenticated and \

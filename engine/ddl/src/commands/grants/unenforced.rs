@@ -4,6 +4,7 @@ use aerodb_engine::sql::AUTH_SERVICE_ROLE;
 use aerodb_sql::SqlResult;
 
 use super::change::{PrivilegeChange, read_roles};
+use super::target::GrantTarget;
 use crate::commands::reader::DefinitionReader;
 use crate::model::names::EXTENSIONS_SCHEMA;
 use crate::syntax::cursor::{StatementCursor, refuse};
@@ -18,11 +19,11 @@ impl DefinitionReader {
     pub(super) fn review_revocation(
         &mut self,
         mut cursor: StatementCursor<'_>,
+        target: GrantTarget,
         change: &PrivilegeChange,
     ) -> SqlResult<()> {
-        let kind = cursor.eat_any(&["schema", "all functions in schema", "all routines in schema"]);
         let mut schemas = Vec::new();
-        if kind.is_some() {
+        if matches!(target, GrantTarget::Schema | GrantTarget::AllFunctions) {
             schemas = cursor.read_list(StatementCursor::read_name)?;
         } else {
             cursor.take_until(&["from"]);
@@ -38,7 +39,7 @@ impl DefinitionReader {
         }
         // Supabase grants `USAGE` to each role, and PostgreSQL grants `EXECUTE` to `public`.
         let names_clients = names("anon") || names("authenticated");
-        let closes = if kind == Some("schema") {
+        let closes = if target == GrantTarget::Schema {
             change.includes("usage") && names_clients
         } else {
             names_clients || names("public")

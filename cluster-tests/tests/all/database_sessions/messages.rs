@@ -102,10 +102,14 @@ async fn reads_notify_and_failed_statements_keep_their_notices() -> Result<()> {
 async fn results_that_can_differ_from_postgres_have_a_warning() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
     let (client, mut messages) = listen(&login.url(cluster.node(1))).await?;
-    let statement = "do $$ begin perform http_get(''); exception when others then null; end $$";
-    client.batch_execute(&format!("begin; {statement}; rollback")).await?;
-    let message = timeout(SOON, messages.recv()).await?.unwrap_or_default();
-    ensure!(message.contains("http_get"), "{statement}: {message}");
+    for (statement, expected) in [
+        ("do $$ begin perform http_get(''); exception when others then null; end $$", "http_get"),
+        ("update test set value = 0 returning xmin", "changes at the commit"),
+    ] {
+        client.batch_execute(&format!("begin; {statement}; rollback")).await?;
+        let message = timeout(SOON, messages.recv()).await?.unwrap_or_default();
+        ensure!(message.contains(expected), "{statement}: {message}");
+    }
     Ok(())
 }
 
@@ -199,6 +203,7 @@ async fn an_xmin_from_before_its_commit_never_misses_silently() -> Result<()> {
     let client = login.connect(cluster.node(1)).await?;
     let other = login.connect(cluster.node(1)).await?;
     client.batch_execute("create table stamps (id int primary key)").await?;
+    client.batch_execute("create view versions as select id, xmin::text as v from stamps").await?;
     client.batch_execute("begin; insert into stamps values (1)").await?;
     let read = "select xmin::text from stamps where id = 1";
     let provisional: String = client.query_one(read, &[]).await?.get(0);
@@ -212,6 +217,15 @@ async fn an_xmin_from_before_its_commit_never_misses_silently() -> Result<()> {
             format!("xmin = any ('{{NULL,{xmin}}}')"),
             format!("xmin::text in (select '{xmin}')"),
             format!("'{xmin}' in (select xmin::text from stamps)"),
+            format!("(id, xmin::text) = (1, '{xmin}')"),
+            format!("(id, xmin::text) in ((0, '0'), (1, '{xmin}'))"),
+            format!("(id, xmin::text) in (select 1, '{xmin}'::text)"),
+            format!("(3000000000, '{xmin}') = (id + 2999999999, xmin::text)"),
+            format!("case xmin when '{xmin}' then true end"),
+            format!("exists (select from (select xmin as v from stamps) s where v = '{xmin}')"),
+            format!("id in (with s as (table versions) select id from s where v = '{xmin}')"),
+            format!("id in (select id from versions where v = any ('{{{xmin}}}'))"),
+            format!("id in (select id from versions join (select '{xmin}'::text v) s using (v))"),
         ] {
             let query = format!("select id from stamps where id = 1 and {condition}");
             expect(&client, &query, expected).await?;

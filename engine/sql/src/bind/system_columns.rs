@@ -11,7 +11,8 @@ use crate::builtins::relations::{
     CHECK_XMIN_FUNCTION, CTID_FUNCTION, RESOLVE_CTID_FUNCTION, RESOLVE_XMIN_FUNCTION,
     WRITTEN_XMIN_FUNCTION, XMIN_FUNCTION,
 };
-use crate::plan::{BoundExpr, BoundSubquery, ExprKind, PlanNode, ValueComparison};
+use crate::limits::with_stack;
+use crate::plan::{BoundExpr, ExprKind, ValueComparison};
 use crate::syntax::program::TRANSITION_TABLES;
 use crate::syntax::tree::SyntaxExpr;
 use crate::system::RELATION_OID_FUNCTION;
@@ -75,26 +76,64 @@ pub(super) fn resolve_compared_xmin(column: &BoundExpr, value: &mut BoundExpr) -
     Ok(())
 }
 
-/// If one side of `subject IN (subquery)` is `xmin`, makes the other fail for a value from before a
-/// commit. Resolving it instead would read the whole subquery again for each row.
-pub(super) fn check_searched_xmin(
-    subject: &mut BoundExpr,
-    subquery: &mut BoundSubquery,
-) -> SqlResult<()> {
-    let selects_xmin = subquery.output.declared.is_transaction_id
-        || matches!(&subquery.plan, PlanNode::Project(_, outputs, _)
-            if outputs.len() == 1 && find_xmin(&outputs[0]).is_some());
-    let value = match (find_xmin(subject).is_some(), selects_xmin) {
-        (true, false) => &mut subquery.output,
-        (false, true) => {
-            *subject = convert(subject.clone(), &subquery.output.result)?;
-            subject
+/// Whether `expression` is `xmin`, a column that a subquery or view selects it as, or their cast.
+pub(super) fn holds_xmin(mut expression: &BoundExpr) -> bool {
+    while !expression.declared.is_xmin && matches!(expression.kind, ExprKind::Cast(..)) {
+        expression = &expression.operands[0];
+    }
+    expression.declared.is_xmin
+}
+
+/// Where one side of a comparison has `xmin`.
+#[derive(Clone, Copy)]
+pub(super) enum XminPosition {
+    Whole,
+    Field(usize),
+}
+
+/// Finds `xmin` in a `side` of a comparison, before its conversion. An `xid` has no order, so the
+/// bound of a range is an ordinary number.
+pub(super) fn locate_xmins(symbol: &str, side: &BoundExpr) -> Vec<XminPosition> {
+    if !matches!(symbol, "=" | "<>" | "is distinct from" | "is not distinct from") {
+        return Vec::new();
+    }
+    if let SqlType::Row(row) = &side.result {
+        let fields = row.declared.iter().enumerate().filter(|(_, declared)| declared.is_xmin);
+        return fields.map(|(at, _)| XminPosition::Field(at)).collect();
+    }
+    if holds_xmin(side) { vec![XminPosition::Whole] } else { Vec::new() }
+}
+
+/// Makes `value`, the converted other side, fail if it has an `xmin` from before a commit at one of
+/// `positions`. Resolving that needs the row, which would rule out hash joins and key lookups.
+pub(super) fn check_compared_xmins(value: &mut BoundExpr, positions: &[XminPosition]) {
+    for &position in positions {
+        with_stack(|| check_compared_xmin(value, position));
+    }
+}
+
+fn check_compared_xmin(value: &mut BoundExpr, position: XminPosition) {
+    if find_xmin(value).is_some() || is_call(value, RESOLVE_XMIN_FUNCTION) {
+        return;
+    }
+    // Constructors stay visible to the planner.
+    match (&value.kind, position) {
+        (ExprKind::Array, _) => {
+            for item in &mut value.operands {
+                check_compared_xmins(item, &[position]);
+            }
         }
-        _ => return Ok(()),
-    };
-    let kind = ExprKind::BuiltIn(&find_overloads(CHECK_XMIN_FUNCTION)[0]);
-    *value = BoundExpr::new(kind, vec![value.clone()], value.result.clone());
-    Ok(())
+        (ExprKind::Row(_), XminPosition::Field(at)) if at < value.operands.len() => {
+            check_compared_xmins(&mut value.operands[at], &[XminPosition::Whole]);
+        }
+        _ => {
+            let field = if let XminPosition::Field(at) = position { at } else { 0 };
+            let field = BoundExpr::constant(SqlValue::Int(field as i64), SqlType::Int4);
+            let kind = ExprKind::BuiltIn(&find_overloads(CHECK_XMIN_FUNCTION)[0]);
+            let checked = BoundExpr::new(kind, vec![value.clone(), field], value.result.clone());
+            *value = checked.declared_as(value.declared.clone());
+        }
+    }
 }
 
 /// Whether `expression` contains a call of the built-in function `name`.
@@ -296,7 +335,8 @@ impl QueryBinder<'_> {
         } else {
             self.call_built_in(XMIN_FUNCTION, arguments)?
         };
-        let declared = DeclaredType { is_transaction_id: true, ..DeclaredType::default() };
+        let declared =
+            DeclaredType { is_transaction_id: true, is_xmin: true, ..DeclaredType::default() };
         Ok(Some(xmin.declared_as(declared)))
     }
 }

@@ -230,7 +230,8 @@ impl QueryBinder<'_> {
     ) -> SqlResult<BoundExpr> {
         let mut collation = bound.derive_collation();
         let SyntaxExpr::Cast(_, target) = expr else { return Ok(bound.collated_as(collation)) };
-        let declared = self.catalog.resolve_declared(target, self.path);
+        let mut declared = self.catalog.resolve_declared(target, self.path);
+        declared.is_xmin = super::system_columns::holds_xmin(&bound);
         self.needs_declared_types |= declared.string_type == Some(StringType::Name);
         // A cast keeps the collation of a typed string, but a domain imposes its own.
         if bound.declared.collation != TextOrder::Inherited || declared.domain.is_some() {

@@ -8,7 +8,8 @@
 //! `ctid` is `KEY XMIN`, or `KEY XMIN.N` for the running transaction's `N`th write of the row.
 //!
 //! Both can therefore change at the commit. A comparison with a value from before the commit fails
-//! if it cannot tell whether the version is the same.
+//! if it cannot tell whether the version is the same. Clients can compare values too, so reading a
+//! provisional `xmin` also warns.
 
 use super::{CallContext, FunctionRegistry};
 use crate::{RowVersion, SqlResult, SqlSession, SqlValue, WriteRevision, sqlstate};
@@ -19,7 +20,8 @@ pub(crate) const XMIN_FUNCTION: &str = "pg_catalog.xmin";
 pub(crate) const WRITTEN_XMIN_FUNCTION: &str = "pg_catalog.written_xmin";
 /// `(schema, table, key, value)`: the value or array to compare with the `xmin` of a row.
 pub(crate) const RESOLVE_XMIN_FUNCTION: &str = "pg_catalog.resolve_xmin";
-/// `(value)`: the value to compare with the `xmin` of rows that are not known.
+/// `(value, field)`: the value or array to compare with the `xmin` of rows that are not known. Of a
+/// record, only the field at that position is compared with it.
 pub(crate) const CHECK_XMIN_FUNCTION: &str = "pg_catalog.check_xmin";
 /// `(schema, table, key)`: the `ctid` of a scanned row.
 pub(crate) const CTID_FUNCTION: &str = "pg_catalog.ctid";
@@ -57,8 +59,14 @@ fn read_xmin(session: &mut SqlSession<'_>, arguments: &[SqlValue]) -> SqlResult<
     })
 }
 
-fn require_xmin(xmin: Option<u64>) -> SqlResult<SqlValue> {
+/// Returns `xmin` to SQL, with one warning per session if it is provisional.
+fn expose_xmin(session: &mut SqlSession<'_>, xmin: Option<u64>) -> SqlResult<SqlValue> {
     let Some(xmin) = xmin else { refuse!("xmin in this context", "Keep a version in a column.") };
+    if xmin >= PROVISIONAL_BIT && !session.has_warned_of_xmin {
+        session.has_warned_of_xmin = true;
+        let message = "the xmin of an uncommitted row changes at the commit; read it again then";
+        session.host.report_notice("warning", message);
+    }
     Ok(SqlValue::Int(xmin as i64))
 }
 
@@ -74,11 +82,19 @@ fn find_stale_xmin(context: &mut CallContext<'_, '_>, value: &SqlValue) -> SqlRe
 
 /// Fails for the provisional `xmin` of an earlier transaction, which only a row can resolve.
 fn check_xmin(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
-    if let Some(number) = find_stale_xmin(context, &arguments[0])? {
-        bail!(
-            sqlstate::SERIALIZATION_FAILURE,
-            "xmin {number} was read before its transaction committed: read the row again"
-        );
+    let field = usize::try_from(arguments[1].int()).unwrap_or(usize::MAX);
+    let mut pending = vec![&arguments[0]];
+    while let Some(value) = pending.pop() {
+        if matches!(value, SqlValue::Array(_)) {
+            pending.extend(value.items());
+        } else if matches!(value, SqlValue::Row(..)) {
+            pending.extend(value.items().get(field));
+        } else if let Some(number) = find_stale_xmin(context, value)? {
+            bail!(
+                sqlstate::SERIALIZATION_FAILURE,
+                "xmin {number} was read before its transaction committed: read the row again"
+            );
+        }
     }
     Ok(arguments[0].clone())
 }
@@ -151,10 +167,16 @@ fn resolve_ctid(
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
-    r.add(XMIN_FUNCTION, "text, text, text -> int8", |c, a| require_xmin(read_xmin(c.session, a)?));
-    r.add(WRITTEN_XMIN_FUNCTION, "-> int8", |c, _| require_xmin(find_written_xmin(c.session)));
+    r.add(XMIN_FUNCTION, "text, text, text -> int8", |c, a| {
+        let xmin = read_xmin(c.session, a)?;
+        expose_xmin(c.session, xmin)
+    });
+    r.add(WRITTEN_XMIN_FUNCTION, "-> int8", |c, _| {
+        let xmin = find_written_xmin(c.session);
+        expose_xmin(c.session, xmin)
+    });
     r.add(RESOLVE_XMIN_FUNCTION, "text, text, text, T -> T", resolve_xmins);
-    r.add(CHECK_XMIN_FUNCTION, "T -> T", check_xmin);
+    r.add(CHECK_XMIN_FUNCTION, "T, int4 -> T", check_xmin);
     r.add(CTID_FUNCTION, "text, text, text -> text", |c, a| {
         Ok(SqlValue::text(read_ctid(c.session, a, a[2].str())?))
     });

@@ -105,6 +105,11 @@ async fn results_that_can_differ_from_postgres_have_a_warning() -> Result<()> {
     for (statement, expected) in [
         ("do $$ begin perform http_get(''); exception when others then null; end $$", "http_get"),
         ("update test set value = 0 returning xmin", "changes at the commit"),
+        (
+            "declare queue cursor for select id from generate_series(1, 2) g,
+               lateral (select id from test where id >= g order by id for update) t; fetch queue",
+            "unfetched rows",
+        ),
     ] {
         client.batch_execute(&format!("begin; {statement}; rollback")).await?;
         let message = timeout(SOON, messages.recv()).await?.unwrap_or_default();

@@ -389,7 +389,9 @@ impl SqlSession<'_> {
         if count > 0 && !query.progress.is_loaded {
             let settings = Arc::clone(&self.settings);
             let temporary_time = self.temporary.now();
+            let known_locks = self.lock_count;
             self.load_cursor_source(&frame, plan, &mut query.progress)?;
+            self.warn_of_early_work(query, known_locks, count);
             // The host cannot tell whether these are read between the fetches.
             if query.progress.last_early_row > count
                 && (settings != self.settings || temporary_time != self.temporary.now())
@@ -429,6 +431,19 @@ impl SqlSession<'_> {
         }
         run.progress.slots = run.frame.slots;
         Ok(rows)
+    }
+
+    /// Warns if the source has locked or written for rows beyond the first fetch of `count`. The
+    /// checks of later fetches miss what other transactions see, and a transaction that rolls back.
+    fn warn_of_early_work(&mut self, query: &SuspendedQuery, known_locks: usize, count: usize) {
+        let holds_early_locks =
+            query.plan.locks_ahead && self.lock_count > known_locks && self.host.is_interactive();
+        let progress = &query.progress;
+        if progress.rows.len() > count && (holds_early_locks || progress.last_writing_row > count) {
+            let message = "a nested part of the cursor's query has locked or changed data for \
+                           unfetched rows; move it to the outermost SELECT";
+            self.host.report_notice("warning", message);
+        }
     }
 
     /// Reads beyond the limit of the source, to replace the rows that were skipped.

@@ -48,7 +48,7 @@ impl ScriptStatement<'_> {
         shift_error(error, self.position)
     }
 
-    /// Whether it is `LOCK`, or a `DO` block that contains one.
+    /// Whether it is `LOCK`, or a `DO` block that contains or executes one.
     pub(crate) fn locks_tables(&self) -> bool {
         if self.command != "DO" {
             return self.command == "LOCK";
@@ -56,9 +56,13 @@ impl ScriptStatement<'_> {
         let Some(body) = find_block_body(self.text) else { return false };
         let separators = [";", "begin", "then", "else", "loop"];
         let tokens = tokenize(&self.text[body]);
-        tokens
-            .windows(2)
-            .any(|pair| pair[1].is("lock") && separators.iter().any(|it| pair[0].is(it)))
+        let executes_lock = TokenCursor(&tokens)
+            .literals()
+            .any(|text| text.trim_start().to_ascii_lowercase().starts_with("lock table "));
+        executes_lock
+            || tokens
+                .windows(2)
+                .any(|pair| pair[1].is("lock") && separators.iter().any(|it| pair[0].is(it)))
     }
 
     pub(crate) fn sets_constraints(&self) -> bool {

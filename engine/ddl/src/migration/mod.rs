@@ -242,6 +242,11 @@ impl MigrationPlanner<'_, '_> {
         }
         statements.iter().try_for_each(ScriptStatement::check_transaction_options)?;
         self.planned.locks_tables = statements.iter().any(ScriptStatement::locks_tables);
+        if statements.iter().any(|it| it.kind == StatementKind::Definition && it.locks_tables()) {
+            let message = "LOCK is ignored here, and does not wait for open transactions; \
+                           put it in a DO block of its own";
+            self.warn(message.to_owned())?;
+        }
         let sets_replica_role = dumps::sets_replica_role(&statements);
         let mut loads = Vec::new();
         if self.inputs.is_transaction {

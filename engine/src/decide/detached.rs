@@ -100,7 +100,7 @@ enum RunResult {
     Staged(Box<StagedRun>),
 }
 
-/// A run that has writes to validate and commit.
+/// A run that has writes or locks to validate and commit.
 struct StagedRun {
     reads: ReadSet,
     /// The provisional revision and time that the documents have until they are committed.

@@ -356,7 +356,7 @@ impl Decider {
             Err(DecideError::Failed(error)) => return Err(error),
             _ if needs_transaction => return Ok(Ok(self.refuse(locks::require_transaction()))),
             _ if is_deferred => work_shares::defer_expensive(command, principal),
-            Err(DecideError::Refused(refusal)) => return Ok(Ok(self.refuse(refusal))),
+            Err(DecideError::Refused(refusal)) => return Ok(self.refuse_or_wait(command, refusal)),
             Ok(decision) if self.is_held(command, &decision) => CommandDeferral::Held,
             Ok(decision) => {
                 return Ok(self.admit(command, &decision).unwrap_or_else(|| {

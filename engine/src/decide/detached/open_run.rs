@@ -275,7 +275,8 @@ impl OpenRun {
         let catalog = StagedCatalog::take(overlay, self.first_collection_id, self.definitions);
         let staged_count = overlay.staged_count();
         let has_writes = staged_count > 0 || !overlay.locks.sequences.used.is_empty();
-        if !has_writes && catalog.is_none() && overlay.sql.audited_reads.is_empty() {
+        let needs_validation = has_writes || overlay.locks.has_explicit_request;
+        if !needs_validation && catalog.is_none() && overlay.sql.audited_reads.is_empty() {
             return Ok(finish_without_commit(stamp, result));
         }
 

@@ -131,6 +131,7 @@ impl Decider {
         let is_tracked = state.owners.keys().next().is_some_and(|owner| !is_command(*owner));
         state.has_untracked_command = !is_tracked;
         locks.role = if is_tracked { LockRole::Inline } else { LockRole::Untracked };
+        locks.has_explicit_request = false;
         // Other operations, such as restores, do not store what they draw from the allocator.
         let writes_rows = can_detach(command)
             || matches!(command.op, Some(Op::Expire(_) | Op::ApplyMigration(_)));
@@ -244,6 +245,23 @@ impl Decider {
         debug_assert!(is_queued, "a command is never the victim of a deadlock");
         self.overlay.discard();
         Some(Err(CommandDeferral::Locked(wait)))
+    }
+
+    /// Refuses `command`, unless its SQL has asked for a lock that is held. The holder can change
+    /// the rows that caused the error, so the command then waits and runs again.
+    pub(in crate::decide) fn refuse_or_wait(
+        &mut self,
+        command: &Command,
+        refused: Refusal,
+    ) -> Result<CommandVerdict, CommandDeferral> {
+        if self.overlay.locks.has_explicit_request {
+            let result = outcome::Result::Refusal(refused.clone());
+            let decision = OperationDecision::Noop { revision: self.revision, result };
+            if let Some(blocked) = self.admit(command, &decision) {
+                return blocked;
+            }
+        }
+        Ok(self.refuse(refused))
     }
 
     /// Records the commit of an interactive transaction, and passes its locks on.

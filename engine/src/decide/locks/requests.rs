@@ -91,6 +91,8 @@ pub(in crate::decide) struct CommandLocks {
     pub(in crate::decide) conflict: Option<LockConflict>,
     /// The new counts of the session locks that the attempt has taken or released.
     session_counts: BTreeMap<LockRequest, u64>,
+    /// Whether the SQL of a command has asked for a lock, which counts even without a write.
+    pub(in crate::decide) has_explicit_request: bool,
     /// Whether the attempt has scanned a table.
     pub(in crate::decide) has_scanned: bool,
     /// The running statement validates, rewrites or deletes all rows of a table for a definition.
@@ -111,6 +113,7 @@ impl CommandLocks {
             snapshot: StatementSnapshot::default(),
             conflict: None,
             session_counts: BTreeMap::new(),
+            has_explicit_request: false,
             has_scanned: false,
             locks_scanned_tables: false,
             sequences: SequenceDraws::default(),
@@ -260,6 +263,7 @@ impl CommandLocks {
         let is_taken = if self.is_transaction() {
             !self.must_stop() && self.acquire(&request, purpose, policy)
         } else {
+            self.has_explicit_request = true;
             // A command's locks are checked when it ends. Only `NOWAIT` needs the result now.
             policy != LockPolicy::NoWait || self.probe(&request)
         };

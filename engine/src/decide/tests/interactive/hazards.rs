@@ -184,6 +184,31 @@ fn a_detached_run_waits_for_locks_at_its_commit() {
 }
 
 #[test]
+fn a_detached_run_without_writes_waits_for_its_locks() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    clients.play("a update c set n = 0 where id = '1'");
+    let read = script(&["select n from c where id = '1' for update"]);
+    let run = clients.leader.run_detached(&read, WriteHold::Nothing);
+    assert_eq!(clients.submit(read, WorkGrant::Detached(run)), "waits");
+    clients.play("a commit \n http resume => [[0]]");
+    clients.finish();
+}
+
+#[test]
+fn a_command_that_fails_on_a_locked_row_waits_and_runs_again() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    clients.play(
+        "
+        a update c set n = 50 where id = '1'
+        http do $$ declare v int; begin select n into v from c where id = '1' for update; \
+            if v < 50 then raise 'too low'; end if; end $$ => waits
+        a commit
+        http resume",
+    );
+    clients.finish();
+}
+
+#[test]
 fn expiry_skips_locked_rows() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     clients

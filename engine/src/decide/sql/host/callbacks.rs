@@ -508,7 +508,8 @@ impl SqlHost for OverlayHost<'_, '_> {
     }
 
     fn close_savepoint(&mut self, is_kept: bool) {
-        if let Some(savepoint) = self.savepoints.pop().filter(|_| !is_kept) {
+        let Some(savepoint) = self.savepoints.pop() else { return };
+        if !is_kept {
             let undone =
                 self.writer.overlay.roll_back_block(savepoint.overlay, &savepoint.sequences);
             if let Err(failure) = undone {

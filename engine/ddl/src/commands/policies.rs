@@ -25,6 +25,11 @@ impl DefinitionReader {
         if self.model.is_service_relation(key) || is_orphan {
             return Ok(self.model.service_policies.entry(key.clone()).or_default());
         }
+        let exists = self.model.has_relation(key) || self.model.composite_types.contains_key(key);
+        if exists && !self.has_table(key) {
+            let message = format!("\"{}\" is not a table", key.1);
+            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message));
+        }
         let alternative = "Use `aerodb policy`, or /admin/collections/NAME/policies.";
         Ok(&mut self.edit_table(key, alternative)?.policies)
     }
@@ -78,7 +83,13 @@ impl DefinitionReader {
         let is_optional = cursor.eat("if exists");
         let (name, key) = read_policy_name(cursor)?;
         cursor.read_cascade();
-        let dropped = if is_optional && !self.has_table(&key) && is_app_schema(&key.0) {
+        // PostgreSQL searches these for the policy too, although they cannot have one.
+        let is_view_or_sequence =
+            self.model.views.contains_key(&key) || self.model.sequences.contains_key(&key);
+        let dropped = if (is_optional || is_view_or_sequence)
+            && !self.has_table(&key)
+            && is_app_schema(&key.0)
+        {
             None
         } else {
             self.edit_policies(&key)?.extract_if(.., |policy| policy.name == name).next()

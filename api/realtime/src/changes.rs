@@ -1,6 +1,6 @@
 //! Subscribes channels to database changes and serializes the events.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aerodb_engine::json::{self, Value};
@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use super::config::ChangeBinding;
 use super::frame::quoted;
 use aerodb_api_core::access::{
-    FollowedChanges, SettledCollections, follow, notify_for_rows, retain_readable,
+    FollowedChanges, PolicyNotifier, SettledCollections, follow, retain_readable,
 };
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::feed::{EventBatch, GroupEvent, GroupFollower};
@@ -25,6 +25,8 @@ pub(super) struct ChangeSubscription {
     bindings: Vec<ChangeBinding>,
     /// `None` while suspended because a collection was dropped or the caller cannot read it.
     follower: Option<GroupFollower>,
+    /// Set if policies can call `pg_notify`.
+    notifier: Option<PolicyNotifier>,
     /// All changes up to this revision have been sent.
     since: u64,
     /// Where it continues within the next revision, if a part of that has been sent.
@@ -50,6 +52,12 @@ pub(super) struct BindingChange {
     pub(super) data: Bytes,
 }
 
+/// The kinds of `binding`'s changes for which Supabase evaluates policies.
+fn list_checked_kinds(binding: &ChangeBinding) -> Vec<ChangeKind> {
+    let kinds = [ChangeKind::Insert, ChangeKind::Update];
+    kinds.into_iter().filter(|kind| binding.wants(*kind)).collect()
+}
+
 impl ChangeSubscription {
     /// Subscribes to `bindings`, starting after revision `since` or, without it, now.
     pub(super) async fn begin(
@@ -66,6 +74,7 @@ impl ChangeSubscription {
         let mut changes = Self {
             bindings,
             follower: None,
+            notifier: None,
             since: since.unwrap_or(0),
             resume_at: None,
             may_change: false,
@@ -120,9 +129,16 @@ impl ChangeSubscription {
         drop(former);
         if follower.as_ref().is_err_and(|problem| problem.code().status() < 500) {
             self.collections.clear();
+            self.notifier = None;
         }
-        let FollowedChanges { mut follower, may_change, settled, collections, unpublished } =
-            follower?;
+        let FollowedChanges {
+            mut follower,
+            may_change,
+            settled,
+            collections,
+            unpublished,
+            policy_changes,
+        } = follower?;
         (self.collections, self.unpublished) = (collections, unpublished);
         // A resumed subscription may still receive changes from before its renewal, so it keeps
         // `settled`.
@@ -132,6 +148,14 @@ impl ChangeSubscription {
         follower.resume_at(self.resume_at);
         (self.since, self.may_change) = (follower.since(), may_change);
         self.follower = Some(follower);
+        match (policy_changes, &self.notifier) {
+            (None, _) => self.notifier = None,
+            (Some(changes), Some(notifier)) if notifier.is_running() => notifier.renew(changes),
+            (Some(changes), _) => {
+                let kinds = self.bindings.iter().map(list_checked_kinds).collect();
+                self.notifier = Some(PolicyNotifier::start(state, changes, kinds));
+            }
+        }
         Ok(())
     }
 
@@ -183,25 +207,15 @@ impl ChangeSubscription {
     ) -> Result<Option<(Vec<BindingChange>, EventBatch)>, Problem> {
         let Some(follower) = &mut self.follower else { return Ok(None) };
         let mut taken = follower.take(backlog);
-        let mut checked_rows = BTreeMap::new();
         if self.may_change
             && let Ok(Some(batch)) = &mut taken
         {
-            checked_rows = self.take_checked_rows(batch);
             let checked = Box::pin(retain_readable(state, caller, batch)).await;
             taken = checked.and(taken);
         }
         match taken {
             Ok(None) => Ok(None),
             Ok(Some(taken)) => {
-                // The subscriber receives its changes even if the listeners cannot be notified.
-                if !checked_rows.is_empty()
-                    && let Err(problem) =
-                        Box::pin(notify_for_rows(state, caller, checked_rows)).await
-                {
-                    let code = problem.code().name();
-                    tracing::warn!(code, "cannot send the notifications of a policy");
-                }
                 (self.since, self.resume_at) = (taken.revision, taken.resume_at);
                 Ok(Some((self.render_events(&taken, state.now_ms()), taken)))
             }
@@ -210,20 +224,6 @@ impl ChangeSubscription {
                 Err(problem)
             }
         }
-    }
-
-    /// Removes the events that only serve the notifications of policies, and returns the keys of
-    /// their rows by collection ID. They include hidden rows, which Supabase also tests.
-    fn take_checked_rows(&self, batch: &mut EventBatch) -> BTreeMap<u32, BTreeSet<String>> {
-        let mut rows = BTreeMap::<u32, BTreeSet<String>>::new();
-        let count = self.bindings.len();
-        for (group, event) in batch.events.extract_if(.., |(group, _)| *group >= count) {
-            let is_wanted = self.bindings.get(group - count).is_some_and(|it| it.wants(event.kind));
-            if is_wanted && event.kind != ChangeKind::Delete {
-                rows.entry(event.collection.id).or_default().insert(event.change.id.clone());
-            }
-        }
-        rows
     }
 
     /// Serializes the subscribed events in `taken`. An event that is identical for several bindings

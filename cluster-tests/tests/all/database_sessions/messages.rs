@@ -298,17 +298,17 @@ async fn receive_event(socket: &mut WebSocketStream<TcpStream>, event: &str) -> 
 
 #[tokio::test]
 async fn policies_notify_for_visible_and_hidden_realtime_changes() -> Result<()> {
-    check_realtime_notifications("id=neq.other", &["hidden", "shown"]).await
+    check_realtime_notifications("id=neq.other").await
 }
 
 #[tokio::test]
-async fn a_realtime_pattern_never_tests_hidden_rows() -> Result<()> {
-    check_realtime_notifications("id=match.h.*n", &["shown"]).await
+async fn policies_notify_for_hidden_changes_that_match_a_realtime_pattern() -> Result<()> {
+    check_realtime_notifications("id=match.h.*n").await
 }
 
 /// Subscribes with `filter`, which matches the rows `hidden` and `shown` but not `other`, and
-/// checks that the policy notifies only for the rows in `notified`.
-async fn check_realtime_notifications(filter: &str, notified: &[&str]) -> Result<()> {
+/// checks that the policy notifies only for those two.
+async fn check_realtime_notifications(filter: &str) -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
     let (_listener, mut messages) = listen(&login.url(cluster.node(1))).await?;
     let owner = login.connect(cluster.node(1)).await?;
@@ -338,9 +338,7 @@ async fn check_realtime_notifications(filter: &str, notified: &[&str]) -> Result
     owner.batch_execute("insert into watched values ('other')").await?;
     for id in ["hidden", "shown"] {
         owner.batch_execute(&format!("insert into watched values ('{id}')")).await?;
-        if notified.contains(&id) {
-            expect_message(&mut messages, id).await?;
-        }
+        expect_message(&mut messages, id).await?;
     }
     let change = receive_event(&mut socket, "postgres_changes").await?;
     ensure!(change["data"]["record"]["id"] == "shown", "{change}");

@@ -10,13 +10,13 @@ use aerodb_engine::credential::{
 };
 use aerodb_engine::filter::Filter;
 use aerodb_engine::policy::{DocumentAccess, PolicySide};
-use aerodb_engine::view::{ChangeKind, ReadNotifications, StateView};
+use aerodb_engine::view::{ChangeKind, StateView};
 use aerodb_engine::work::WorkMeter;
 use aerodb_proto::{Collection, SqlClientRules};
 use aerodb_raft::ReadConsistency;
 use tokio::sync::Notify;
 
-use super::{check_revision, find_readable_in_history, refuse_field};
+use super::{PolicyChanges, check_revision, find_readable_in_history, refuse_field};
 use crate::audit::AuditedReader;
 use crate::caller::Caller;
 use crate::feed::{CollectionAccess, EventBatch, GroupFollower};
@@ -40,9 +40,6 @@ pub struct ChangeFilter {
 /// Subscribes to all `interests` as one ordered stream, starting after revision `since` or, without
 /// it, now. `continued` are the collections that the caller was subscribed to at `since`. `woken`
 /// is notified when events may be available.
-///
-/// If policies can call `pg_notify`, the group at `interests.len() + n` repeats interest `n` with
-/// its hidden rows. Its events are for [`notify_for_rows`], and must never reach the caller.
 ///
 /// # Errors
 /// If the caller cannot read one of the collections, or a condition is invalid for it.
@@ -92,28 +89,13 @@ pub async fn follow(
             from_now_on(view.revision(), &reached.collect::<Vec<_>>())
         }
     };
-    if may_change && view.sql_schema().can_reads_notify() {
-        let unchecked: Vec<_> = seen
-            .iter()
-            .map(|(sights, form)| (remove_policies(&view, sights), form.clone()))
-            .collect();
-        seen.extend(unchecked);
-    }
+    let policy_changes = if may_change && view.sql_schema().can_reads_notify() {
+        Some(Box::new(PolicyChanges::follow(state, &view, caller, seen.clone(), since)))
+    } else {
+        None
+    };
     let follower = state.feed().follow(&view, seen, since, woken);
-    Ok(FollowedChanges { follower, may_change, settled, collections, unpublished })
-}
-
-/// Copies `sights`, with all rows visible where the table's own policies can notify.
-fn remove_policies(view: &StateView, sights: &[CollectionAccess]) -> Vec<CollectionAccess> {
-    let mut copies = sights.to_vec();
-    for sight in &mut copies {
-        // A pattern that exceeds its work limit on a hidden row would reveal something about it.
-        let has_pattern = sight.wanted.as_ref().is_some_and(Filter::has_pattern);
-        if !has_pattern && view.sql_schema().can_collection_notify(sight.collection.id) {
-            sight.visible = None;
-        }
-    }
-    copies
+    Ok(FollowedChanges { follower, may_change, settled, collections, unpublished, policy_changes })
 }
 
 /// Removes the events of published SQL tables whose rows `caller` can no longer read. A group's
@@ -154,33 +136,6 @@ pub async fn retain_readable(
         });
     }
     Ok(())
-}
-
-/// Evaluates the read policies for changed `rows`, and sends their `pg_notify` calls. `rows` has
-/// the keys by collection ID. A group's filter cannot send them, because subscribers share it.
-pub async fn notify_for_rows(
-    state: &ApiState,
-    caller: &Caller,
-    rows: BTreeMap<u32, BTreeSet<String>>,
-) -> Result<(), Problem> {
-    let notifications = ReadNotifications::default();
-    let view = Arc::new(state.local()?.with_notifications(&notifications));
-    let who = caller.who(&view)?;
-    let now_ms = state.now_ms();
-    let evaluate = move || {
-        for (id, keys) in rows {
-            let Some(collection) = view.collection_by_id(id) else { continue };
-            let select = AccessOperation::Select;
-            let access = view.access(&collection, &who, select, PolicySide::Before, now_ms)?;
-            for key in keys {
-                view.admits_latest(&access, &collection, &key)?;
-            }
-        }
-        Ok(())
-    };
-    let runs_sql = true;
-    state.run_policies(Some(caller), runs_sql, evaluate).await?;
-    crate::sql::send_read_notifications(state, caller, &notifications).await
 }
 
 fn find_rules(
@@ -230,6 +185,8 @@ pub struct FollowedChanges {
     pub collections: BTreeSet<u32>,
     /// A requested table whose changes are not delivered, because the publication lacks it.
     pub unpublished: Option<String>,
+    /// The input of a [`super::PolicyNotifier`], if policies can call `pg_notify`.
+    pub policy_changes: Option<Box<PolicyChanges>>,
 }
 
 /// Resolves `interest` to the collections and documents that `caller` can read.

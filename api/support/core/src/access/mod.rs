@@ -26,6 +26,7 @@ mod old_rows;
 mod page_size;
 mod pages;
 mod patch;
+mod policy_notifications;
 mod privileges;
 mod revisions;
 mod system;
@@ -63,14 +64,15 @@ use fields::find_field_access;
 pub use fields::refuse_field;
 pub(crate) use fields::{find_readable, mask_change, mask_outcome};
 pub use follow::{
-    ChangeFilter, FollowedChanges, SettledCollections, callers_version, follow, notify_for_rows,
-    refresh_callers, retain_readable, system_access, system_access_may_change,
+    ChangeFilter, FollowedChanges, SettledCollections, callers_version, follow, refresh_callers,
+    retain_readable, system_access, system_access_may_change,
 };
 pub use history::history;
 pub use list::{ListRequest, list};
 pub(crate) use old_rows::{check_history, check_revision, find_readable_in_history};
 pub use page_size::PageSize;
 pub use pages::{ListTotals, PageWalker};
+pub use policy_notifications::{PolicyChanges, PolicyNotifier};
 pub use privileges::{WriteScope, authorize_table_write, find_granted_fields};
 pub use revisions::{check_revision_tests, refuse_revision_test};
 pub use system::{SystemDocuments, TypedCollection, write_and_respond};

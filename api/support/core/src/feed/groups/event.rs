@@ -12,6 +12,7 @@ use aerodb_proto::{Collection, SqlClientRules};
 use bytes::Bytes;
 
 use super::CollectionAccess;
+use crate::feed::filter_work::page_meter;
 use crate::feed::page::partly;
 use crate::postgrest_query::TableSchema;
 
@@ -40,6 +41,13 @@ impl GroupEvent {
     /// The event's position in the order of all changes.
     pub fn place(&self) -> (u64, u32) {
         (self.change.revision, self.change.position)
+    }
+
+    /// Whether the document after the change matches `filter`. This can take long.
+    pub(crate) fn matches_new_document(&self, filter: &Filter) -> Result<bool, QueryError> {
+        let parsed = OnceLock::new();
+        let Some(document) = read(&parsed, &self.change.after)? else { return Ok(false) };
+        Ok(filter.matches_within(document, &page_meter([&*self.change]))?)
     }
 
     /// The approximate memory use, including the serialized form.

@@ -177,6 +177,12 @@ impl GroupFollower {
         self.resume_at = position;
     }
 
+    /// Takes over the position of `former`. Must be called before the first [`Self::take`].
+    pub(crate) fn continue_from(&mut self, former: &mut Self) {
+        self.since = former.advance();
+        self.resume_at = former.resume_at;
+    }
+
     /// Whether collections or policies have changed. If so, no more events are returned and the
     /// owner must subscribe again, so that it neither misses a new collection nor reads a closed
     /// one.

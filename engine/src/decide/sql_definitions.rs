@@ -195,6 +195,9 @@ fn change_table(
         return Err(snapshots::refuse_during_restore(name).into());
     }
     let mut untyped = change.table.clone().unwrap_or_default();
+    if untyped.columns.iter().any(|it| it.collation() != proto::SqlCollation::OfType) {
+        overlay.require_level(proto::FEATURE_LEVEL_10, "A column with its own collation")?;
+    }
     let total_bytes = untyped.encoded_len();
     remove_typed_records(&mut untyped);
     let bytes = untyped.encoded_len();

@@ -118,10 +118,12 @@ fn route_relation(
     route
 }
 
-/// Whether a column is a `name` or a `"char"`, which documents would order as `text`.
+/// Whether a column is a `name` or a `"char"`, or sorts like one. Documents can order it as `text`.
 fn has_name_columns(row_type: &RowType) -> bool {
     let mut types = row_type.declared_types().iter();
-    types.any(|it| matches!(it.string_type, Some(StringType::Name | StringType::Char)))
+    types.any(|it| {
+        it.has_byte_order() || matches!(it.string_type, Some(StringType::Name | StringType::Char))
+    })
 }
 
 /// Whether SQL truncates the key of `item` in the response.

@@ -227,7 +227,7 @@ impl DefinitionReader {
             && attached.columns.iter().all(|column| {
                 parent_table
                     .find_column(&column.name)
-                    .is_some_and(|it| it.column_type == column.column_type)
+                    .is_some_and(|it| it.has_type_and_collation_of(column))
             });
         if !has_same_columns {
             let message = format!("table \"{}\" has other columns than \"{}\"", key.1, parent.1);

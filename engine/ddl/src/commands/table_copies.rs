@@ -10,8 +10,7 @@ use std::collections::BTreeSet;
 
 use aerodb_sql::names::apply_edits;
 use aerodb_sql::{
-    DeclaredType, OutlineKind, SqlError, SqlResult, SqlType, StatementOutline, StringType,
-    TextOrder, sqlstate,
+    DeclaredType, OutlineKind, SqlError, SqlResult, SqlType, StatementOutline, StringType, sqlstate,
 };
 
 use super::event_commands::CopiedParts;
@@ -20,6 +19,7 @@ use super::reader::DefinitionReader;
 use super::script::{classify_script, find_block_body};
 use super::tables::USE_COLLECTION_API;
 use crate::derivation::validate::run_probe;
+use crate::model::collations::derive_collation;
 use crate::model::partitions::BOUNDS_CHECK;
 use crate::model::roles::DEFAULT_GRANTEES;
 use crate::model::{
@@ -187,13 +187,6 @@ impl DefinitionReader {
         let probe = format!("select * from ({}) copied limit 0", spell_query(query));
         let result = run_probe(self.compile()?, &probe).map_err(|error| start.locate(error))?;
         let describe = |((name, column_type), declared): (&(String, SqlType), &DeclaredType)| {
-            // A stored column always has the collation of its type.
-            if declared.string_type == Some(StringType::Name)
-                && matches!(declared.collation, TextOrder::Inherited | TextOrder::Explicit)
-            {
-                let feature = format!("the name column \"{name}\" with the collation of text");
-                return Err(start.locate(refuse(&feature, "Cast it to text.")));
-            }
             let written = match (declared.string_type, column_type) {
                 (Some(StringType::Name), SqlType::Text) => "name".to_owned(),
                 (Some(StringType::Name), SqlType::Array(_)) => "name[]".to_owned(),
@@ -202,9 +195,18 @@ impl DefinitionReader {
             let tokens = tokenize(&written);
             let column_type = self.read_type(&mut StatementCursor::new(&written, &tokens));
             let column_type = column_type.map_err(|error| start.locate(error))?;
+            let collation =
+                self.model.normalize_collation(&column_type, derive_collation(declared));
             let name = name.clone();
             let source = ValueSource::Plain;
-            Ok(ModelColumn { name, column_type, is_not_null: false, source, stored_form: None })
+            Ok(ModelColumn {
+                name,
+                column_type,
+                collation,
+                is_not_null: false,
+                source,
+                stored_form: None,
+            })
         };
         result
             .row_type

@@ -1,5 +1,6 @@
 //! `CREATE TABLE` and `ALTER TABLE`.
 
+use aerodb_proto::SqlCollation;
 use aerodb_sql::names::{CatalogObject, list_row_references};
 use aerodb_sql::{CodeFacts, CodeFeature, SqlError, SqlResult, sqlstate};
 
@@ -233,12 +234,18 @@ impl DefinitionReader {
             None => (self.read_type(cursor)?, ValueSource::Plain),
         };
         let is_not_null = source != ValueSource::Plain;
-        let column =
-            ModelColumn { name: name.clone(), column_type, is_not_null, source, stored_form: None };
+        let column = ModelColumn {
+            name: name.clone(),
+            column_type,
+            collation: SqlCollation::OfType,
+            is_not_null,
+            source,
+            stored_form: None,
+        };
         self.edit_table(key, USE_COLLECTION_API)?.columns.push(column);
         self.is_stale = true;
         while !cursor.is_done() && !cursor.is_at(",") && !cursor.is_at(")") {
-            if read_collation(cursor)? {
+            if self.apply_collation(cursor, key, &name)? {
                 continue;
             }
             if cursor.eat("storage") {
@@ -274,6 +281,33 @@ impl DefinitionReader {
             }
         }
         Ok(())
+    }
+
+    /// Applies the `COLLATE` clause of a column, and returns whether there is one.
+    fn apply_collation(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        name: &str,
+    ) -> SqlResult<bool> {
+        let mut ahead = *cursor;
+        if !ahead.eat("collate") {
+            return Ok(false);
+        }
+        let column_type = self.edit_column(key, name)?.column_type.clone();
+        let can_sort_bytes =
+            !self.is_below_level_10 && self.model.find_type_collation(&column_type).is_some();
+        let wanted = if ahead.read_key()?.1 == "C" && can_sort_bytes {
+            *cursor = ahead;
+            SqlCollation::Bytes
+        } else {
+            read_collation(cursor)?;
+            SqlCollation::Linguistic
+        };
+        let collation = self.model.normalize_collation(&column_type, wanted);
+        self.edit_column(key, name)?.collation = collation;
+        self.is_stale = true;
+        Ok(true)
     }
 
     /// Fails if a generated column reads itself or another one, whose value would be undefined.
@@ -605,7 +639,8 @@ impl DefinitionReader {
                 self.edit_table(key, USE_COLLECTION_API)?.inexact_columns.remove(&name);
                 self.is_stale = true;
                 self.revalidates_all = true;
-                read_collation(cursor)?;
+                self.edit_column(key, &name)?.collation = SqlCollation::OfType;
+                self.apply_collation(cursor, key, &name)?;
                 if cursor.eat("using") {
                     cursor.read_expression(&[","])?;
                     self.edit_table(key, USE_COLLECTION_API)?.rewritten_columns.insert(name);
@@ -626,12 +661,12 @@ fn report_duplicate_column(name: &str, table: &ObjectKey) -> SqlError {
     )
 }
 
-/// Whether `name` is a collation with the Unicode root order, which AeroDB uses for all text.
+/// Whether `name` is a collation with the Unicode root order, which is the default.
 pub(super) fn is_linguistic(name: &str) -> bool {
     matches!(name.split(['-', '_', '.']).next(), Some("default" | "en" | "und" | "unicode"))
 }
 
-/// Reads a `COLLATE` clause, if there is one. It must name the order that all text has.
+/// Reads a `COLLATE` clause, if there is one. It must name the default order.
 pub(super) fn read_collation(cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
     let start = *cursor;
     if !cursor.eat("collate") {

@@ -2,7 +2,9 @@
 //! dropped alone or have a unique key of its own. As in PostgreSQL, bounds must not overlap.
 
 use aerodb_engine::sql::SqlSchema;
-use aerodb_sql::{RowType, SqlError, SqlResult, SqlType, SqlValue, build_sort_key, sqlstate};
+use aerodb_sql::{
+    DeclaredType, RowType, SqlError, SqlResult, SqlType, SqlValue, build_sort_key, sqlstate,
+};
 
 use super::foreign_keys::is_unique;
 use super::validate::{evaluate_constant, run_probe};
@@ -57,7 +59,12 @@ pub(crate) fn report_overlap(partition: &ObjectKey) -> SqlError {
 }
 
 /// PostgreSQL evaluates a bound once. Here it is evaluated for each row, so it must be constant.
-fn evaluate_bound(compiled: &SqlSchema, source: &str, key: &SqlType) -> SqlResult<BoundValue> {
+fn evaluate_bound(
+    compiled: &SqlSchema,
+    source: &str,
+    key: &SqlType,
+    declared: &DeclaredType,
+) -> SqlResult<BoundValue> {
     if source.eq_ignore_ascii_case("minvalue") {
         return Ok(BoundValue::Minimum);
     }
@@ -80,7 +87,7 @@ fn evaluate_bound(compiled: &SqlSchema, source: &str, key: &SqlType) -> SqlResul
         _ => SqlValue::Null,
     };
     let sort_key = match &value {
-        SqlValue::Text(text) => build_sort_key(text),
+        SqlValue::Text(text) if !declared.has_byte_order() => build_sort_key(text),
         _ => Vec::new(),
     };
     Ok(BoundValue::Value(sort_key, value))
@@ -93,8 +100,12 @@ fn list_ranges(
     key: &RowType,
 ) -> SqlResult<Vec<KeyRange>> {
     let evaluate = |sources: &[String]| -> SqlResult<Vec<BoundValue>> {
-        let columns = sources.iter().zip(key.fields());
-        columns.map(|(source, (_, column))| evaluate_bound(compiled, source, column)).collect()
+        let columns = sources.iter().zip(key.fields()).zip(key.declared_types());
+        columns
+            .map(|((source, (_, column)), declared)| {
+                evaluate_bound(compiled, source, column, declared)
+            })
+            .collect()
     };
     let mut ranges = Vec::new();
     if let PartitionBound::Range { from, to } = bound {

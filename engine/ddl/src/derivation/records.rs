@@ -356,6 +356,7 @@ pub(crate) fn describe_column(
     SqlColumn {
         name: column.name.clone(),
         sql_type: render_type(base),
+        collation: column.collation.into(),
         not_null: column.is_not_null || domain.is_some_and(|domain| domain.is_not_null),
         source: source.into(),
         expression,

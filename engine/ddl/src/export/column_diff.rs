@@ -5,7 +5,8 @@ use crate::model::{DefinitionModel, ElementType, ModelColumn, ModelTable, ValueS
 use crate::planning::column_edits::reads_column;
 use crate::planning::rewrites::is_widened;
 use crate::rendering::{
-    quote_key, quote_name, render_column, render_next_value, render_steps, render_type,
+    quote_key, quote_name, render_collated_type, render_column, render_next_value, render_steps,
+    render_type,
 };
 use crate::syntax::names::ObjectKey;
 
@@ -72,7 +73,7 @@ pub(super) fn diff_columns(
 fn reads_retyped_column(column: &ModelColumn, old: &ModelTable, new: &ModelTable) -> bool {
     let ValueSource::Generated(expression) = &column.source else { return false };
     old.columns.iter().any(|input| {
-        new.find_column(&input.name).is_some_and(|it| it.column_type != input.column_type)
+        new.find_column(&input.name).is_some_and(|it| !it.has_type_and_collation_of(input))
             && reads_column(expression, &input.name)
     })
 }
@@ -109,7 +110,7 @@ impl ColumnDiff {
     fn alter_column(&mut self, model: &DefinitionModel, old: &ModelColumn, new: &ModelColumn) {
         let name = quote_name(&new.name);
         let alter = |action: &str| format!("alter column {name} {action}");
-        let is_retyped = old.column_type != new.column_type;
+        let is_retyped = !old.has_type_and_collation_of(new);
         // PostgreSQL does not convert a default with the column's values.
         let has_new_source =
             old.source != new.source || is_retyped && matches!(old.source, ValueSource::Default(_));
@@ -126,7 +127,7 @@ impl ColumnDiff {
         }
         if is_retyped {
             let sql_type = render_type(&new.column_type);
-            let mut action = format!("type {sql_type}");
+            let mut action = format!("type {}", render_collated_type(new));
             if !is_widened(&render_type(&old.column_type), &sql_type) {
                 action.extend(render_conversion(model, old, new));
                 self.converted.push(new.name.clone());

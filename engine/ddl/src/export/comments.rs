@@ -92,7 +92,7 @@ fn may_lose_comments(old: &DefinitionModel, new: &DefinitionModel, key: &ObjectK
         && new.tables.iter().any(|(name, table)| {
             table.columns.iter().any(|column| {
                 let before = old.tables.get(name).and_then(|it| it.find_column(&column.name));
-                before.is_some_and(|it| it.column_type != column.column_type)
+                before.is_some_and(|it| !it.has_type_and_collation_of(column))
             })
         })
 }

@@ -21,7 +21,7 @@ use crate::derivation::records::describe_table;
 use crate::derivation::row_constraints::list_conflicts;
 use crate::model::{DefinitionModel, ModelTable};
 use crate::planning::column_edits::{follow_column, reads_column};
-use crate::planning::rewrites::{changes_id_counter, list_new_keys};
+use crate::planning::rewrites::{changes_id_counter, list_new_keys, recollates_constraint};
 use crate::planning::stored_state::StoredState;
 use crate::rendering::{quote_always, quote_key};
 use crate::syntax::cursor::StatementCursor;
@@ -278,6 +278,9 @@ fn can_rewrite(old: &TableState, new: &TableState, moved: Option<&ColumnMove>) -
     });
     let is_supported = |before: &SqlColumn| {
         let after = new.find_column(&before.name);
+        if after.is_some_and(|after| recollates_constraint(&new.table, before, after)) {
+            return false;
+        }
         let is_stored_alike =
             after.is_none_or(|after| after.stores_integer_id == before.stores_integer_id);
         // Only an ordinary column can move: not a generated one, an identity or a key.

@@ -11,6 +11,7 @@
 //! - *PostgreSQL's rules* are the stricter behavior that `aerodb.postgres_rules` turns on.
 
 pub(crate) mod api_bodies;
+pub(crate) mod collations;
 pub(crate) mod column_edits;
 pub(crate) mod column_grants;
 pub(crate) mod columns;
@@ -41,7 +42,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::sql::StoredTrigger;
 use aerodb_proto::{
-    SqlApiSettings, SqlEventTrigger, SqlFunctionSource, SqlSequenceBounds, SqlViewSource,
+    SqlApiSettings, SqlCollation, SqlEventTrigger, SqlFunctionSource, SqlSequenceBounds,
+    SqlViewSource,
 };
 pub(crate) use aerodb_sql::names::choose_name;
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
@@ -232,6 +234,8 @@ pub struct ModelColumn {
     /// Its name in SQL.
     pub name: String,
     pub(crate) column_type: ColumnType,
+    /// It is `OfType` unless the column sorts differently from its type.
+    pub(crate) collation: SqlCollation,
     /// It has its own `NOT NULL` constraint.
     pub is_not_null: bool,
     pub(crate) source: ValueSource,
@@ -424,6 +428,7 @@ impl ModelColumn {
         Self {
             name: name.to_owned(),
             column_type: ColumnType { element, is_array: false },
+            collation: SqlCollation::OfType,
             is_not_null: false,
             source: ValueSource::Plain,
             stored_form: None,

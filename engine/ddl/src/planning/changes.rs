@@ -335,6 +335,11 @@ fn adapt_to_older_nodes(
         let message = "a LOCAL check option is CASCADED below feature level 10";
         reader.notify("warning", message.to_owned());
     }
+    if has_older_nodes && reader.model.clear_collations() {
+        reader.is_stale = true;
+        let message = "a column has the collation of its type below feature level 10";
+        reader.notify("warning", message.to_owned());
+    }
     if has_older_nodes && remove_type_bounds(&mut reader.model) {
         let message = "a sequence maximum of 32767 or 2147483647 is not enforced below feature \
                        level 10; declare it again after the upgrade";

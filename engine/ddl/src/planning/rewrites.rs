@@ -191,6 +191,9 @@ fn find_changed_column(
                 .any(|label| !labels.contains(label))
         {
             Some((format!("replacing column {name} or changing its type"), REPLACE))
+        } else if recollates_constraint(new.table, before, after) {
+            let alternative = "drop its checks and its partial and expression indexes first";
+            Some((format!("changing the collation of column {name}"), alternative))
         } else if before.stores_integer_id != after.stores_integer_id {
             Some((format!("adding or dropping the integer foreign key on {name}"), REPLACE))
         } else if is_generated(after)
@@ -205,6 +208,26 @@ fn find_changed_column(
             None
         }
     })
+}
+
+/// Whether a column changes its collation while a check or an index expression of `table` reads
+/// it. Those could then have other results for the existing rows.
+pub(crate) fn recollates_constraint(
+    table: &ModelTable,
+    before: &SqlColumn,
+    after: &SqlColumn,
+) -> bool {
+    if before.collation == after.collation {
+        return false;
+    }
+    let checks = table.checks.iter().map(|check| &check.expression);
+    let conditions = table.indexes.iter().filter_map(|index| index.condition.as_ref());
+    let keys = table.indexes.iter().flat_map(|index| &index.keys);
+    let expressions = keys.filter(|key| key.is_expression).map(|key| &key.source);
+    checks
+        .chain(conditions)
+        .chain(expressions)
+        .any(|source| super::column_edits::reads_column(source, &after.name))
 }
 
 /// Whether every value of one type is stored in the same way as a value of the other.

@@ -10,7 +10,7 @@ pub(crate) mod settings;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_engine::sql::StoredTrigger;
-use aerodb_proto::{SqlDefinitions, SqlTableSchema, SqlViewSource};
+use aerodb_proto::{SqlCollation, SqlDefinitions, SqlTableSchema, SqlViewSource};
 use aerodb_sql::TriggerState;
 use settings::{CLIENT_HISTORY, POSTGRES_RULES_ON};
 
@@ -272,7 +272,17 @@ pub(crate) fn render_column(model: &DefinitionModel, column: &ModelColumn) -> St
         ),
     };
     let not_null = if column.is_not_null { " not null" } else { "" };
-    format!("{} {}{not_null}{source}", quote_name(&column.name), render_type(&column.column_type))
+    format!("{} {}{not_null}{source}", quote_name(&column.name), render_collated_type(column))
+}
+
+/// The type of `column`, with a `COLLATE` clause if it needs one.
+pub(crate) fn render_collated_type(column: &ModelColumn) -> String {
+    let clause = match column.collation {
+        SqlCollation::OfType => "",
+        SqlCollation::Linguistic => " collate \"default\"",
+        SqlCollation::Bytes => " collate \"C\"",
+    };
+    render_type(&column.column_type) + clause
 }
 
 pub(crate) fn render_constraints(table: &ModelTable) -> Vec<String> {

@@ -217,6 +217,23 @@ fn newer_syntax_needs_feature_level_10() {
 }
 
 #[test]
+fn a_column_keeps_its_collation_from_feature_level_10() {
+    let script = "create table t (a name, b text);
+        create table copied as select a::text, b::name from t with no data";
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, script);
+    check_round_trip(&stored);
+    let files = render_files(&stored);
+    assert!(files.contains(r#"a text collate "C""#), "{files}");
+    assert!(files.contains(r#"b name collate "default""#), "{files}");
+
+    let mut older = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
+    apply(&mut older, script);
+    assert!(!render_files(&older).contains("collate"));
+    assert!(try_plan(&older, r#"create table u (a text collate "C")"#).is_err());
+}
+
+#[test]
 fn a_hidden_primary_key_needs_feature_level_10() {
     let mut stored = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
     apply(&mut stored, "create table people (id int primary key, handle text)");

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use icu_collator::{Collator, CollatorBorrowed};
 use unicode_normalization::char::is_combining_mark;
 
-use crate::{SqlType, SqlValue, TextOrder};
+use crate::{DeclaredType, SqlType, SqlValue, TextOrder};
 
 /// The leading bytes of a string that an index from before feature level 10 collates.
 const PREFIX_KEY_BYTES: usize = 128;
@@ -38,6 +38,13 @@ impl JsonOrder {
     /// The order for values of this type.
     pub(crate) fn of(value_type: &SqlType) -> Self {
         if value_type.holds(&SqlType::Dynamic) { Self::CodePoint } else { Self::Linguistic }
+    }
+}
+
+impl DeclaredType {
+    /// Whether its strings have the collation `C` instead of the linguistic order.
+    pub fn has_byte_order(&self) -> bool {
+        self.effective_collation() == TextOrder::Bytes
     }
 }
 

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use aerodb_proto::sql_column_declaration::Source;
 use aerodb_proto::{
-    Collection, Index, IndexState, SqlColumn, SqlColumnSource, SqlDeferral, SqlForeignKey,
-    SqlIndexKey, SqlTableDeclaration, SqlTableSchema,
+    Collection, Index, IndexState, SqlCollation, SqlColumn, SqlColumnSource, SqlDeferral,
+    SqlForeignKey, SqlIndexKey, SqlTableDeclaration, SqlTableSchema,
 };
 use aerodb_sql::names::quote_always;
 use aerodb_sql::{
     ColumnDefinition, ColumnSource, DomainColumn, ErrorKind, ExpressionKey, IndexDefinition,
     IndexKind, SqlCatalog, SqlError, SqlResult, SqlTable, SqlType, TableDefinition, TableField,
-    sqlstate,
+    TextOrder, sqlstate,
 };
 
 use super::errors::with_hint;
@@ -392,7 +392,13 @@ impl TableDraft {
         draft.layout.keeps_json_verbatim = table.declaration.is_some();
         for column in &table.columns {
             let column_type = catalog.parse_type(&column.sql_type)?;
-            draft.definition.declared_types.push(catalog.parse_declared_type(&column.sql_type)?);
+            let mut declared = catalog.parse_declared_type(&column.sql_type)?;
+            match column.collation() {
+                SqlCollation::OfType => {}
+                SqlCollation::Linguistic => declared.collation = TextOrder::Inherited,
+                SqlCollation::Bytes => declared.collation = TextOrder::Bytes,
+            }
+            draft.definition.declared_types.push(declared);
             let is_id = matches!(&table.primary_key[..], [only] if *only == column.name);
             let field = match column.field.as_str() {
                 _ if is_id => ID_FIELD,

@@ -7,7 +7,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use aerodb_proto::{Collection, SqlColumn};
+use aerodb_proto::{Collection, SqlCollation, SqlColumn};
 use aerodb_sql::collate_text;
 
 use crate::document::json::FieldPath;
@@ -42,8 +42,14 @@ impl StringOrder {
             return Some(Self::Labels(column.enum_labels.iter().cloned().zip(0..).collect()));
         }
         let name = column.sql_type.split('(').next().unwrap_or_default();
-        matches!(name, "text" | "character varying" | "varchar" | "citext")
-            .then_some(Self::Linguistic)
+        let is_linguistic = match column.collation() {
+            SqlCollation::OfType => {
+                matches!(name, "text" | "character varying" | "varchar" | "citext")
+            }
+            SqlCollation::Linguistic => true,
+            SqlCollation::Bytes => false,
+        };
+        is_linguistic.then_some(Self::Linguistic)
     }
 
     pub(crate) fn compare(&self, a: &str, b: &str) -> Ordering {

@@ -138,7 +138,13 @@ impl TableSchema {
         let has_text_id = columns.iter().any(|column| {
             let name = column.sql_type.split('(').next().unwrap_or_default();
             column.field == "id"
-                && matches!(name, "text" | "character varying" | "varchar" | "citext")
+                && match column.collation() {
+                    proto::SqlCollation::OfType => {
+                        matches!(name, "text" | "character varying" | "varchar" | "citext")
+                    }
+                    proto::SqlCollation::Linguistic => true,
+                    proto::SqlCollation::Bytes => false,
+                }
         });
         let timestamps = columns.iter().filter(|it| it.field != "id" && is_timestamp(&it.sql_type));
         let timestamps = timestamps

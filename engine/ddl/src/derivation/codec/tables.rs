@@ -152,7 +152,7 @@ fn encode_column(
     table: &ModelTable,
     column: &ModelColumn,
 ) -> SqlColumnDeclaration {
-    let ModelColumn { name, column_type, is_not_null, source, stored_form: _ } = column;
+    let ModelColumn { name, column_type, collation, is_not_null, source, stored_form: _ } = column;
     let source = match source {
         ValueSource::Plain => None,
         ValueSource::Default(expression) => Some(Source::DefaultExpression(expression.clone())),
@@ -172,6 +172,7 @@ fn encode_column(
         source,
         is_stored_as_id: model.find_stored_form(table, column).map(|form| form == IntegerForm::Id),
         is_inexact: table.inexact_columns.contains(name),
+        collation: (*collation).into(),
     }
 }
 
@@ -183,6 +184,7 @@ fn decode_column(record: &SqlColumnDeclaration) -> SqlResult<ModelColumn> {
         source,
         is_stored_as_id,
         is_inexact: _,
+        collation: _,
     } = record;
     let source = match source {
         None => ValueSource::Plain,
@@ -199,6 +201,7 @@ fn decode_column(record: &SqlColumnDeclaration) -> SqlResult<ModelColumn> {
     Ok(ModelColumn {
         name: name.clone(),
         column_type: decode_type(column_type.as_ref())?,
+        collation: record.collation(),
         is_not_null: *is_not_null,
         source,
         stored_form: is_stored_as_id

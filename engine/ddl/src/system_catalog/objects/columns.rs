@@ -1,10 +1,12 @@
 //! The columns of each kind of relation.
 
+use aerodb_proto::SqlCollation;
 use aerodb_sql::{RowType, SqlType};
 
 use super::derive_oid;
 use super::relations::{RelationEntry, RelationKind};
-use super::types::TypeUse;
+use super::types::{C_COLLATION_OID, DEFAULT_COLLATION_OID, TypeUse};
+use crate::model::collations::derive_collation;
 use crate::model::{ModelIndex, ModelTable, ObjectName, ObjectPart, PartKind, ValueSource, is_key};
 use crate::rendering::render_type;
 use crate::system_catalog::declarations::{Oid, find_declaration};
@@ -29,6 +31,7 @@ pub(crate) struct ColumnEntry {
     pub(crate) name: String,
     pub(crate) number: i32,
     pub(crate) column_type: TypeUse,
+    pub(super) collation: SqlCollation,
     pub(crate) is_not_null: bool,
     pub(crate) source: ValueSource,
 }
@@ -54,6 +57,7 @@ fn number_columns<'n>(fields: impl IntoIterator<Item = (&'n str, TypeUse)>) -> V
         name: name.to_owned(),
         number,
         column_type,
+        collation: SqlCollation::OfType,
         is_not_null: false,
         source: ValueSource::Plain,
     });
@@ -71,6 +75,20 @@ impl CatalogSnapshot {
         name: &str,
     ) -> Option<&'r ColumnEntry> {
         self.list_columns(relation).iter().find(|column| column.name == name)
+    }
+
+    /// The OID of the collation of `column`, or 0 if its type has none.
+    pub(crate) fn find_collation_oid(&self, column: &ColumnEntry) -> Oid {
+        match (self.describe_base_type(column.column_type).collation, column.collation) {
+            (0, _) => 0,
+            (oid, SqlCollation::OfType) => oid,
+            (_, SqlCollation::Linguistic) => DEFAULT_COLLATION_OID,
+            (_, SqlCollation::Bytes) => C_COLLATION_OID,
+        }
+    }
+
+    pub(crate) fn has_c_collation(&self, column: &ColumnEntry) -> bool {
+        self.find_collation_oid(column) == C_COLLATION_OID
     }
 
     /// Returns the column number of each name, or 0 for a non-column such as an index expression.
@@ -119,6 +137,7 @@ impl CatalogSnapshot {
                 name: column.name.clone(),
                 number: self.identities.find_id(&object, &part).unwrap_or(0).cast_signed(),
                 column_type: self.resolve_type(&render_type(&column.column_type)),
+                collation: column.collation,
                 is_not_null: column.is_not_null || table.primary_key.contains(&column.name),
                 source: column.source.clone(),
             }
@@ -128,10 +147,17 @@ impl CatalogSnapshot {
 
     fn collect_index_columns(&self, table: &RelationEntry, index: &ModelIndex) -> Vec<ColumnEntry> {
         let names = index.keys.iter().map(|key| &key.source).chain(&index.included);
-        number_columns(names.map(|name| match self.find_column(table, name) {
-            Some(column) => (name.as_str(), column.column_type),
-            None => ("expr", self.convert_type(&SqlType::Unknown)),
-        }))
+        let mut entries =
+            number_columns(names.clone().map(|name| match self.find_column(table, name) {
+                Some(column) => (name.as_str(), column.column_type),
+                None => ("expr", self.convert_type(&SqlType::Unknown)),
+            }));
+        for (entry, name) in entries.iter_mut().zip(names) {
+            if let Some(column) = self.find_column(table, name) {
+                entry.collation = column.collation;
+            }
+        }
+        entries
     }
 
     /// The columns of a view, a schemaless collection or a service's table.
@@ -155,7 +181,7 @@ impl CatalogSnapshot {
     /// declared type, such as a domain, instead of the type that the interpreter resolved it to.
     pub(super) fn number_fields(&self, row_type: &RowType) -> Vec<ColumnEntry> {
         let fields = row_type.fields().iter().zip(row_type.declared_types());
-        number_columns(fields.map(|((name, resolved), declared)| {
+        let mut columns = number_columns(fields.map(|((name, resolved), declared)| {
             let domain = declared.domain.as_ref().and_then(|key| self.types().find(&key.0, &key.1));
             let used = match domain {
                 Some(domain) if declared.is_domain_array => {
@@ -168,6 +194,10 @@ impl CatalogSnapshot {
                 }
             };
             (name.as_str(), used)
-        }))
+        }));
+        for (column, declared) in columns.iter_mut().zip(row_type.declared_types()) {
+            column.collation = derive_collation(declared);
+        }
+        columns
     }
 }

@@ -26,7 +26,7 @@ const DEFAULT_CLASSES: [&str; 9] = [
 
 /// The options of one index key, as in `title COLLATE "C" text_pattern_ops NULLS FIRST`.
 pub(crate) struct KeyOptions<'k> {
-    /// The name after `COLLATE`, or an empty string without that clause.
+    /// The name after `COLLATE`, or an empty string if the key has the collation of its column.
     pub(crate) collation: &'k str,
     pub(crate) class: OperatorClass,
     /// `name=value` pairs, separated by commas.
@@ -157,8 +157,11 @@ impl CatalogSnapshot {
         // The type of an expression is unknown here, so `default` may be wrong for such a key.
         let is_default =
             name == default || (key.is_expression && DEFAULT_CLASSES.contains(&name.as_str()));
+        let column = self.find_column(table, &key.source);
+        let implied =
+            if column.is_some_and(|it| self.has_c_collation(it)) { "C" } else { "default" };
         KeyOptions {
-            collation,
+            collation: if collation == implied { "" } else { collation },
             class: OperatorClass { method: index.method.clone(), name, is_default },
             class_options,
             nulls_first: if nulls.is_empty() { key.is_descending } else { nulls == "nulls first" },

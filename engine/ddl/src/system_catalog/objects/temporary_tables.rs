@@ -38,6 +38,7 @@ fn declare_table(base: &CatalogSnapshot, relation: &TemporaryRelation) -> TableD
         table.columns.push(ModelColumn {
             name: field.name,
             column_type: ColumnType { element, is_array: false },
+            collation: field.collation,
             is_not_null: column.is_not_null,
             source: match &column.source {
                 ColumnSource::Default(sql) => ValueSource::Default(sql.clone()),

@@ -16,7 +16,8 @@ use crate::system_catalog::snapshot::CatalogSnapshot;
 
 /// The types that have the name of their extension. SQL can name them in any schema.
 pub(super) const EXTENSION_TYPES: [&str; 2] = ["citext", "vector"];
-const DEFAULT_COLLATION_OID: Oid = 100;
+pub(super) const DEFAULT_COLLATION_OID: Oid = 100;
+pub(super) const C_COLLATION_OID: Oid = 950;
 
 /// A type with its length or precision.
 #[derive(Clone, Copy)]

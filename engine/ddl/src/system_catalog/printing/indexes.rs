@@ -42,7 +42,7 @@ impl CatalogPrinter<'_> {
 
     fn print_key_options(&self, key: &IndexKey, options: &KeyOptions<'_>) -> String {
         let mut text = String::new();
-        if !matches!(options.collation, "" | "default") {
+        if !options.collation.is_empty() {
             text += &format!(" COLLATE {}", quote_name(options.collation));
         }
         let class = &options.class;

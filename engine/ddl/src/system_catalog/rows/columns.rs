@@ -50,7 +50,7 @@ pub(super) fn add_attributes(
             attgenerated: if column.is_generated() { "s" } else { "" },
             attislocal: !relation.is_partition(),
             attinhcount: i32::from(relation.is_partition()),
-            attcollation: base.collation,
+            attcollation: catalog.find_collation_oid(column),
             attacl: print_acl(&catalog.list_column_grants(relation, Some(&column.name))),
         });
     }
@@ -97,6 +97,13 @@ pub(super) fn add_standard_columns(
             is_updatable: accepts_writes && !is_computed,
         });
         set_type_columns(catalog, column.column_type, rows);
+        if catalog.has_c_collation(column) {
+            set_columns!(rows, {
+                collation_catalog: "postgres",
+                collation_schema: "pg_catalog",
+                collation_name: "C",
+            });
+        }
         let expression = column.has_expression().then(|| {
             TextKind::ColumnExpression.of_part(relation.oid, column.number.cast_unsigned())
         });

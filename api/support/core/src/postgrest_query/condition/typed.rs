@@ -79,6 +79,9 @@ impl ColumnCondition {
             return matches!(self.operator, Range(_))
                 || (is_equality && self.operand.len() > bytes_max);
         }
+        if matches!(self.operator, Range(_)) && row_type.declared_types()[at].has_byte_order() {
+            return true;
+        }
         match &row_type.fields()[at].1 {
             // Only objects and arrays have spacing.
             SqlType::Json if self.as_text == Some(true) => {

@@ -395,7 +395,8 @@ impl ExactDecimal {
         }
     }
 
-    /// The exact product. PostgreSQL has room for its whole part, and rounds an excessive fraction.
+    /// The exact product. An overflow is a restriction of AeroDB: PostgreSQL allows more integer
+    /// digits, and rounds excess fractional digits.
     pub(crate) fn multiply(&self, other: &Self) -> SqlResult<Self> {
         let scale = self.scale() + other.scale();
         if let (Small { units: a, .. }, Small { units: b, .. }) = (&self.0, &other.0) {

@@ -3,6 +3,7 @@
 //! Indexes with `$collate1` store sort keys, which ICU does not keep stable. The crate is therefore
 //! pinned. An update that changes a key needs a new index function, and a rebuild of those indexes.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use icu_collator::{Collator, CollatorBorrowed};
@@ -12,10 +13,12 @@ use crate::{DeclaredType, SqlType, SqlValue, TextOrder};
 
 /// The leading bytes of a string that an index from before feature level 10 collates.
 const PREFIX_KEY_BYTES: usize = 128;
-/// The size of the blocks that [`cut_excessive_marks`] tests. Stored sort keys depend on it.
+/// The size of the blocks that [`split_mark_runs`] tests. Stored sort keys depend on it.
 const MARK_BLOCK_BYTES: usize = 256;
-/// A string of this size, which is that of an index entry, is always collated in full.
-const UNCUT_BYTES_MAX: usize = 1_024;
+/// A string of this size, which is that of an index entry, is never split.
+const UNSPLIT_BYTES_MAX: usize = 1_024;
+/// The combining grapheme joiner, which ends a run of marks and has no weight.
+const MARK_SEPARATOR: char = '\u{34f}';
 /// The bytes of each string in which [`estimate_collated_bytes`] first looks for different letters.
 const FIRST_WINDOW_BYTES: usize = 128;
 /// The factor by which that window grows.
@@ -54,31 +57,31 @@ thread_local! {
             .expect("the root collation is compiled in");
 }
 
-/// Whether `block` has only combining marks, or only characters without a primary weight.
-fn has_only_marks(block: &str) -> bool {
-    if block.bytes().any(|byte| matches!(byte, b' '..=b'~')) {
-        return false;
-    }
+fn is_mark(character: char) -> bool {
     // ICU also treats the half-width voicing marks of katakana as combining.
-    let is_mark = |it: char| is_combining_mark(it) || matches!(it, '\u{ff9e}' | '\u{ff9f}');
-    // The tab is the character with the lowest primary weight.
-    block.chars().all(is_mark)
-        || ROOT_COLLATOR.with(|collator| collator.compare(block, "\t").is_lt())
+    is_combining_mark(character) || matches!(character, '\u{ff9e}' | '\u{ff9f}')
 }
 
-/// Returns `text` up to the end of its first block of marks or ignorable characters. No language
-/// has such a run. ICU would read all of it in each comparison, and marks in quadratic time.
-/// The first tested block ends at [`UNCUT_BYTES_MAX`].
-fn cut_excessive_marks(text: &str) -> &str {
-    let mut start = text.floor_char_boundary(UNCUT_BYTES_MAX - MARK_BLOCK_BYTES);
-    while text.len() > UNCUT_BYTES_MAX && start + MARK_BLOCK_BYTES < text.len() {
+/// Inserts [`MARK_SEPARATOR`] after each block that has only combining marks, much like Unicode's
+/// Stream-Safe Text Format. No language has such a run, and ICU reads one in quadratic time.
+/// The first tested block ends at [`UNSPLIT_BYTES_MAX`].
+fn split_mark_runs(text: &str) -> Cow<'_, str> {
+    if text.len() <= UNSPLIT_BYTES_MAX {
+        return Cow::Borrowed(text);
+    }
+    let mut split = String::new();
+    let mut copied = 0;
+    let mut start = text.floor_char_boundary(UNSPLIT_BYTES_MAX - MARK_BLOCK_BYTES);
+    while start + MARK_BLOCK_BYTES < text.len() {
         let end = text.floor_char_boundary(start + MARK_BLOCK_BYTES);
-        if has_only_marks(&text[start..end]) {
-            return &text[..end];
+        if text[start..end].chars().all(is_mark) {
+            split.push_str(&text[copied..end]);
+            split.push(MARK_SEPARATOR);
+            copied = end;
         }
         start = end;
     }
-    text
+    if copied == 0 { Cow::Borrowed(text) } else { Cow::Owned(split + &text[copied..]) }
 }
 
 /// Compares strings linguistically. As with PostgreSQL's deterministic collations, code points
@@ -87,8 +90,8 @@ pub fn collate_text(a: &str, b: &str) -> Ordering {
     if a == b {
         return Ordering::Equal;
     }
-    let collated = ROOT_COLLATOR
-        .with(|collator| collator.compare(cut_excessive_marks(a), cut_excessive_marks(b)));
+    let collated =
+        ROOT_COLLATOR.with(|collator| collator.compare(&split_mark_runs(a), &split_mark_runs(b)));
     collated.then_with(|| a.cmp(b))
 }
 
@@ -132,7 +135,7 @@ pub(crate) fn estimate_collated_bytes(a: &str, b: &str) -> usize {
 
 /// Builds a key whose byte order matches the order of [`collate_text`].
 pub fn build_sort_key(text: &str) -> Vec<u8> {
-    join_sort_key(cut_excessive_marks(text), text)
+    join_sort_key(&split_mark_runs(text), text)
 }
 
 /// Builds the key of an index from before feature level 10, which collates only a prefix.
@@ -256,8 +259,11 @@ mod tests {
     }
 
     #[test]
-    fn an_indexable_string_is_collated_beyond_a_run_of_marks() {
-        for run in ["\u{1}".repeat(1_000), "\u{301}".repeat(500)] {
+    fn a_string_is_collated_beyond_a_run_of_marks() {
+        for (mark, count) in
+            [("\u{1}", 1_000), ("\u{1}", 5_000), ("\u{301}", 500), ("\u{301}", 5_000)]
+        {
+            let run = mark.repeat(count);
             let [first, second] = ["a", "B"].map(|end| format!("{run}{end}"));
             assert!(collate_text(&first, &second).is_lt());
             assert!(build_sort_key(&first) < build_sort_key(&second));
@@ -265,12 +271,14 @@ mod tests {
     }
 
     #[test]
-    fn only_an_excessive_run_of_marks_is_cut() {
+    fn splitting_a_run_of_marks_keeps_its_sort_key() {
         let accented = "e\u{301}".repeat(1_000);
-        assert_eq!(cut_excessive_marks(&accented), accented);
-        let run = format!("e{}", "\u{301}".repeat(1_000));
-        assert!(cut_excessive_marks(&run).len() <= UNCUT_BYTES_MAX);
-        assert_eq!(cut_excessive_marks(&"\u{1}".repeat(2_000)).len(), UNCUT_BYTES_MAX);
+        assert_eq!(split_mark_runs(&accented), accented);
+        let run = format!("e{}z", "\u{301}".repeat(2_000));
+        assert!(
+            split_mark_runs(&run).split(MARK_SEPARATOR).all(|it| it.len() <= UNSPLIT_BYTES_MAX)
+        );
+        assert_eq!(build_sort_key(&run), join_sort_key(&run, &run));
     }
 
     #[test]

@@ -93,6 +93,8 @@ pub struct SqlSession<'a> {
     has_next_statement: bool,
     /// Whether `has_next_statement` has ever been set.
     pub(crate) has_several_statements: bool,
+    /// Whether the statement stands for `COPY ... FROM`, and has not begun its write.
+    pub(crate) is_copy: bool,
     open_savepoints: usize,
     /// The step count at which the host is next asked for an interrupt.
     next_interrupt_check: u64,
@@ -165,6 +167,7 @@ impl<'a> SqlSession<'a> {
             replaced_triggers: Vec::new(),
             has_next_statement: false,
             has_several_statements: false,
+            is_copy: false,
             open_savepoints: 0,
             next_interrupt_check: INTERRUPT_INTERVAL_STEPS,
         }
@@ -173,6 +176,11 @@ impl<'a> SqlSession<'a> {
     /// The work done so far.
     pub fn meter(&mut self) -> &mut SqlMeter {
         &mut self.meter
+    }
+
+    /// Says whether the next statement is an `INSERT` for `COPY ... FROM`, which ignores rules.
+    pub fn set_is_copy(&mut self, is_copy: bool) {
+        self.is_copy = is_copy;
     }
 
     /// Says whether the transaction continues after the next statement. Deferred triggers fire

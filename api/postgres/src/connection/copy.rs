@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aerodb_sql::names::quote_always;
-use aerodb_sql::protocol_commands::{COPY_ALIAS, CopiedTable, CopyOption, CopySource};
+use aerodb_sql::protocol_commands::{CopiedTable, CopyOption, CopySource};
 use aerodb_sql::wire::{ValueDecoder, WireFormat};
 use aerodb_sql::{RowType, SqlError, SqlResult, SqlType, SqlValue, limit_conversion, sqlstate};
 use pgwire::messages::copy::{CopyData, CopyDone, CopyInResponse, CopyOutResponse};
@@ -151,13 +151,15 @@ impl ClientConnection<'_> {
         let query = self.prepare_text(&format!("select {names} from {target}"), &[]).await?;
         let row_type = require_columns(&query)?.row_type.clone();
         let text = format!(
-            "insert into {target} as {COPY_ALIAS} ({names}) overriding system value \
+            "insert into {target} ({names}) overriding system value \
              select {names} from pg_catalog.unnest($1) as {} where ({})",
             quote_always(&table.name.name),
             condition.unwrap_or("true")
         );
         let declared = [Some(SqlType::Row(row_type.clone()).to_array())];
-        Ok((self.prepare_text(&text, &declared).await?, row_type))
+        let mut insert = self.prepare_text(&text, &declared).await?;
+        insert.is_copy = true;
+        Ok((insert, row_type))
     }
 
     /// Runs `COPY .. FROM STDIN`, and returns the number of rows inserted.

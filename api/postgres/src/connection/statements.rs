@@ -42,6 +42,8 @@ pub(super) struct ClientStatement {
     pub(super) description: Option<StatementDescription>,
     pub(super) parameters: Vec<StatementParameter>,
     pub(super) columns: Option<Arc<ResultColumns>>,
+    /// Whether it is an `INSERT` that stands for `COPY ... FROM`.
+    pub(super) is_copy: bool,
 }
 
 /// A parameter as the client sends it.

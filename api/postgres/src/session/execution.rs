@@ -52,6 +52,8 @@ pub trait ResultSink: Send + 'static {
 pub struct StatementRun<'a> {
     /// The statement.
     pub statement: &'a Arc<SessionStatement>,
+    /// Whether it is an `INSERT` that stands for `COPY ... FROM`.
+    pub is_copy: bool,
     /// The types that the client received when it prepared the statement. `None` in a simple query.
     pub description: Option<&'a StatementDescription>,
     /// The values of the parameters.

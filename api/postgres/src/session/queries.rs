@@ -43,6 +43,8 @@ pub(super) struct BoundQuery<'a> {
     /// The command tag without its row count.
     pub(super) verb: &'static str,
     pub(super) text: &'a str,
+    /// Whether it is an `INSERT` that stands for `COPY ... FROM`.
+    pub(super) is_copy: bool,
     pub(super) types: &'a [SqlType],
     /// What `types` omit, such as `varchar` for `text`.
     pub(super) details: &'a [DeclaredType],
@@ -92,6 +94,7 @@ impl<'a> BoundQuery<'a> {
         Self {
             verb,
             text: run.statement.text(),
+            is_copy: run.is_copy,
             types: run.description.map(|it| it.parameters.as_slice()).unwrap_or_default(),
             details: run
                 .description
@@ -406,7 +409,8 @@ impl DatabaseSession {
             call.statement_start_micros = call.transaction_start_micros + elapsed_micros;
         }
         let statements = vec![query.text.to_owned()];
-        RunSql { statements, connection: Some(Box::new(call)), ..RunSql::default() }
+        let copy_positions = if query.is_copy { vec![0] } else { Vec::new() };
+        RunSql { statements, copy_positions, connection: Some(Box::new(call)), ..RunSql::default() }
     }
 
     /// Applies a statement's effects on the session, such as changed settings and notices, and

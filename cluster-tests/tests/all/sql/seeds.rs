@@ -240,12 +240,15 @@ async fn only_copy_and_replica_mode_skip_rules() -> Result<()> {
             alter table unused enable trigger all;",
             "set session_replication_role = replica;
             insert into unused values (4) returning id;",
+            "create temp table scratch (id int);
+            insert into unused values (5); /* rows */ copy unused from stdin;\n6\n\\.
+            insert into unused as aerodb_copy values (7);",
         ] {
             let (is_applied, messages) = apply_seed(&cluster, &format!("{head}\n{seed}")).await?;
             ensure!(is_applied, "{messages}");
         }
         let rows = cluster.client(1).query_rows("select id from unused order by id").await?;
-        assert_eq!(rows, json!([[1], [3], [4]]));
+        assert_eq!(rows, json!([[1], [3], [4], [6]]));
     }
     Ok(())
 }

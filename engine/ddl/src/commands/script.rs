@@ -48,6 +48,11 @@ impl ScriptStatement<'_> {
         shift_error(error, self.position)
     }
 
+    /// Its byte offset in `script`, of which its text must be a slice.
+    pub(crate) fn offset_in(&self, script: &str) -> usize {
+        self.text.as_ptr().addr() - script.as_ptr().addr()
+    }
+
     /// Whether it is `LOCK`, or a `DO` block that contains or executes one.
     pub(crate) fn locks_tables(&self) -> bool {
         if self.command != "DO" {

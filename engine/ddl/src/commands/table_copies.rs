@@ -7,6 +7,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use aerodb_sql::names::apply_edits;
 use aerodb_sql::{
@@ -251,8 +252,9 @@ fn spell_query(query: &str) -> String {
 
 /// Rewrites a migration, keeping its line numbers. Temporary tables become ordinary ones without
 /// privileges, and temporary functions get a real schema. Both are dropped at the end.
-pub(crate) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
-    let mut edits = Vec::new();
+/// `offsets` are byte offsets of statements, which move with them.
+pub(crate) fn expand_script<'s>(script: &'s str, offsets: &mut [usize]) -> SqlResult<Cow<'s, str>> {
+    let mut edits: Vec<(Range<usize>, String)> = Vec::new();
     let mut temporary = BTreeSet::new();
     let mut has_temporary_functions = false;
     for statement in classify_script(script)? {
@@ -281,12 +283,17 @@ pub(crate) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
             _ => None,
         };
         let Some(expanded) = expanded else { continue };
-        let start = statement.text.as_ptr().addr() - script.as_ptr().addr();
+        let start = statement.offset_in(script);
         let lines = statement.text.lines().count().saturating_sub(expanded.lines().count());
         edits.push((start..start + statement.text.len(), expanded + &"\n".repeat(lines)));
     }
     if edits.is_empty() {
         return Ok(Cow::Borrowed(script));
+    }
+    for (range, replacement) in edits.iter().rev() {
+        for offset in offsets.iter_mut().filter(|offset| **offset >= range.end) {
+            *offset = *offset - range.len() + replacement.len();
+        }
     }
     let drops = temporary.iter().map(|name| format!("\n;drop table if exists {name} cascade"));
     let mut expanded = apply_edits(script, edits);

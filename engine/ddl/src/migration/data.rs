@@ -56,6 +56,7 @@ impl MigrationPlanner<'_, '_> {
             // If all steps share one transaction, dividing a statement gains nothing.
             if self.inputs.is_transaction {
                 self.plan_verbatim(statement);
+                self.note_copy(statement);
                 continue;
             }
             // Under `session_replication_role = replica`, triggers do not fire. Such statements
@@ -83,6 +84,7 @@ impl MigrationPlanner<'_, '_> {
             self.planned.locks_tables |=
                 with_calls.calls.iter().any(|it| it.can_mean("aerodb_guards", "lock_table"));
             if self.try_add_to_identity_step(&with_calls, statement)? {
+                self.note_copy(statement);
                 continue;
             }
             if !is_replica && let Some(action) = read_batched_write(model, text, &facts) {
@@ -106,9 +108,20 @@ impl MigrationPlanner<'_, '_> {
                     let build = if is_replica { StepAction::Load } else { StepAction::Run };
                     self.push(statement.position, build(vec![text]));
                 }
+                self.note_copy(statement);
             }
         }
         Ok(())
+    }
+
+    /// Marks the statement that was planned last, if its `source` stands for `COPY ... FROM`.
+    fn note_copy(&mut self, source: &ScriptStatement<'_>) {
+        if self.copies.contains(&source.position)
+            && let Some(step) = self.planned.steps.last_mut()
+            && let StepAction::Run(statements) | StepAction::Load(statements) = &step.action
+        {
+            step.copy_positions.push(statements.len() as u32 - 1);
+        }
     }
 
     /// Updates which tables may have rows (`populated`) and which of those may also be empty

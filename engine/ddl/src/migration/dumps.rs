@@ -8,7 +8,6 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_sql::names::quote_string;
-use aerodb_sql::protocol_commands::COPY_ALIAS;
 use aerodb_sql::{SourcePosition, SqlError, SqlResult, TriggerMode, TriggerState, sqlstate};
 
 use crate::commands::script::{ScriptStatement, StatementKind};
@@ -44,13 +43,21 @@ fn locate_line(mut error: SqlError, line: u64) -> SqlError {
     error
 }
 
+/// A script that has an `INSERT` in the place of each `COPY`.
+pub(super) struct ExpandedCopies<'s> {
+    pub(super) script: Cow<'s, str>,
+    /// Each `COPY` with its rows, by the byte offset of its `INSERT` in `script`.
+    pub(super) originals: BTreeMap<usize, &'s str>,
+}
+
 /// Replaces each `COPY ... FROM stdin` by an `INSERT`, and removes psql's `\restrict` commands.
 /// Line numbers are preserved, so that errors point to the original file.
-pub(super) fn expand_copies(script: &str) -> SqlResult<Cow<'_, str>> {
+pub(super) fn expand_copies(script: &str) -> SqlResult<ExpandedCopies<'_>> {
+    let mut originals = BTreeMap::new();
     let has =
         |word: &[u8]| script.as_bytes().windows(word.len()).any(|it| it.eq_ignore_ascii_case(word));
     if !has(b"stdin") && !has(b"\\restrict") {
-        return Ok(Cow::Borrowed(script));
+        return Ok(ExpandedCopies { script: Cow::Borrowed(script), originals });
     }
     let mut scanner = StatementScanner::default();
     let mut lines = (1..).zip(script.split_inclusive('\n'));
@@ -85,12 +92,20 @@ pub(super) fn expand_copies(script: &str) -> SqlResult<Cow<'_, str>> {
                 return Err(locate_line(refuse("COPY in this form", alternative), number));
             }
             let line_breaks = "\n".repeat(output[first..].matches('\n').count());
+            let insert = convert_rows(&target, &line_breaks, number, &mut lines)?;
+            // A `COPY` without rows leaves only its line breaks.
+            if !insert.trim_start().is_empty() {
+                let locate = |line: &str| line.as_ptr().addr() - script.as_ptr().addr();
+                let copy_start = locate(line) + line.len() - output[first..].len();
+                let copy_end = lines.clone().next().map_or(script.len(), |(_, next)| locate(next));
+                originals.insert(first, &script[copy_start..copy_end]);
+            }
             output.truncate(first);
-            output += &convert_rows(&target, &line_breaks, number, &mut lines)?;
+            output += &insert;
             break;
         }
     }
-    Ok(Cow::Owned(output))
+    Ok(ExpandedCopies { script: Cow::Owned(output), originals })
 }
 
 /// Reads the rows after the `COPY` at `copy_line`, and returns their `INSERT`.
@@ -125,8 +140,7 @@ fn convert_rows<'s>(
     let columns = if columns.is_empty() { columns } else { format!(" ({columns})") };
     let rows = rows.join(",\n");
     Ok(format!(
-        "insert into {table} as {COPY_ALIAS}{columns} overriding system value \
-         values{line_breaks}{rows}\n;\n"
+        "insert into {table}{columns} overriding system value values{line_breaks}{rows}\n;\n"
     ))
 }
 

@@ -26,6 +26,7 @@ mod transaction;
 mod truncation;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use aerodb_proto::SqlNotice;
 use aerodb_sql::{SourcePosition, SqlResult, TriggerMode};
@@ -50,7 +51,7 @@ use crate::planning::{
 use crate::syntax::cursor::{START, StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::tokens::tokenize;
-use dumps::{ReplicaSections, SkippedStatement};
+use dumps::{ExpandedCopies, ReplicaSections, SkippedStatement};
 use pending::PendingDefinitions;
 
 /// The maximum number of steps in one migration.
@@ -76,11 +77,27 @@ pub struct MigrationStep {
     /// This `Load` runs under `DISABLE TRIGGER ALL`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_disabled_triggers: bool,
+    /// Which statements of this `Run` or `Load` stand for `COPY ... FROM`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copy_positions: Vec<u32>,
 }
 
 impl MigrationStep {
     fn new(line: u64, action: StepAction) -> Self {
-        Self { line, action, is_internal: false, is_replica: false, has_disabled_triggers: false }
+        Self {
+            line,
+            action,
+            is_internal: false,
+            is_replica: false,
+            has_disabled_triggers: false,
+            copy_positions: Vec::new(),
+        }
+    }
+
+    /// The [`Self::copy_positions`] for a request that has only the statements in `batch`.
+    pub fn list_copies_in(&self, batch: Range<usize>) -> Vec<u32> {
+        let copies = self.copy_positions.iter().filter(|at| batch.contains(&(**at as usize)));
+        copies.map(|at| at - batch.start as u32).collect()
     }
 
     /// Which triggers its writes fire.
@@ -213,6 +230,7 @@ pub fn plan_migration(
         review,
         planned,
         awaits_builds: false,
+        copies: BTreeSet::new(),
         replica_sections: ReplicaSections::default(),
         identity: identity::IdentitySection::default(),
     };
@@ -228,15 +246,23 @@ struct MigrationPlanner<'p, 'r> {
     planned: MigrationSteps,
     /// Whether the latest definitions add a constraint that is validated in the background.
     awaits_builds: bool,
+    /// Where the script has an `INSERT` that stands for `COPY ... FROM`.
+    copies: BTreeSet<SourcePosition>,
     replica_sections: ReplicaSections,
     identity: identity::IdentitySection,
 }
 
 impl MigrationPlanner<'_, '_> {
     fn plan_script(&mut self, script: &str) -> SqlResult<()> {
-        let script = dumps::expand_copies(script)?;
-        let script = expand_script(&script)?;
+        let ExpandedCopies { script, originals } = dumps::expand_copies(script)?;
+        let mut copy_offsets: Vec<usize> = originals.into_keys().collect();
+        let script = expand_script(&script, &mut copy_offsets)?;
         let mut statements = classify_script(&script)?;
+        for statement in &statements {
+            if copy_offsets.binary_search(&statement.offset_in(&script)).is_ok() {
+                self.copies.insert(statement.position);
+            }
+        }
         if let Some(found) = statements.iter().find(|it| it.kind == StatementKind::Rollback) {
             return Err(found.locate_error(refuse("ROLLBACK in a migration", "Remove it.")));
         }

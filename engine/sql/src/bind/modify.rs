@@ -11,7 +11,6 @@ use super::system_columns::SystemColumn;
 use super::write_targets::BoundTarget;
 use super::{NameScope, QueryBinder, QueryOutput};
 use crate::plan::*;
-use crate::protocol_commands::COPY_ALIAS;
 use crate::syntax::tree::*;
 use crate::{RowOperation, SqlResult, SqlState, SqlTable, SqlType, TableField, sqlstate};
 
@@ -92,8 +91,7 @@ impl QueryBinder<'_> {
         let template = ModifyPlan {
             is_returned: modify.returning.is_some(),
             has_returning: modify.returning.is_some(),
-            is_copy: modify.alias.as_deref() == Some(COPY_ALIAS)
-                && !target.is_view()
+            can_be_copy: !target.is_view()
                 && matches!(modify.action, ModifyAction::Insert { conflict: None, .. }),
             has_instead_trigger: target.has_instead_trigger,
             reads_earlier_rows: self.can_change_earlier(&target.table),

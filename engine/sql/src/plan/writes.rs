@@ -25,8 +25,8 @@ pub(crate) struct ModifyPlan {
     pub(crate) is_returned: bool,
     /// Whether the statement has a `RETURNING` clause, which a rule cannot serve.
     pub(crate) has_returning: bool,
-    /// Whether the statement stands for `COPY ... FROM`, which ignores rules.
-    pub(crate) is_copy: bool,
+    /// Whether it is a plain `INSERT` into a table, which can stand for `COPY ... FROM`.
+    pub(crate) can_be_copy: bool,
     /// What each written row must meet, for a view with `WITH CHECK OPTION`.
     pub(crate) view_checks: Vec<BoundExpr>,
     /// Whether `table` is that of a view, whose `INSTEAD OF` triggers replace the write.
@@ -55,7 +55,7 @@ impl ModifyPlan {
             conflict: None,
             is_returned: false,
             has_returning: false,
-            is_copy: false,
+            can_be_copy: false,
             view_checks: Vec::new(),
             has_instead_trigger: false,
             reads_earlier_rows: false,

@@ -6,10 +6,6 @@ use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 use super::tokens::{TokenCursor, starts_query, tokenize};
 use crate::{QualifiedName, SqlError, SqlResult};
 
-/// The alias of the target of an `INSERT` that stands for `COPY ... FROM`, which ignores rules.
-/// Only the statement's text reaches the leader, and earlier versions accept an alias too.
-pub const COPY_ALIAS: &str = "aerodb_copy";
-
 /// A statement that only a connection can run.
 #[derive(Clone, Debug)]
 pub enum ProtocolCommand {

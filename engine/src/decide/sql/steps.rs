@@ -43,7 +43,11 @@ impl StatementSteps {
             return Err(refusal("forbidden", "SQL cannot run without a caller").into());
         };
         let position = self.position();
-        let mut request = RunSql { statements: step.statements.clone(), ..RunSql::default() };
+        let mut request = RunSql {
+            statements: step.statements.clone(),
+            copy_positions: step.copy_positions.clone(),
+            ..RunSql::default()
+        };
         if step.is_replica {
             request.settings = TriggerMode::Replica.list_settings();
         } else if step.skips_triggers && !step.is_internal {

@@ -343,6 +343,7 @@ impl ConnectionStatement<'_> {
                 row_count: usize::try_from(fetch.row_count).unwrap_or(usize::MAX),
             });
         }
+        session.set_is_copy(self.run.copy_positions.contains(&0));
         let returned = session.execute_prepared(&prepared, &values)?;
         if let Some(columns) = &columns {
             let mut rows = Vec::new();

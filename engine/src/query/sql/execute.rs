@@ -162,6 +162,7 @@ pub(crate) fn execute_with_state(
     let mut execution = RequestExecution {
         schema,
         parameters: &run.parameters,
+        copy_positions: &run.copy_positions,
         is_generated: run.is_generated,
         session: SqlSession::new(schema.catalog(), &mut *host, limits),
         writer: ResultWriter::new(result_bytes_max),
@@ -260,6 +261,8 @@ pub(crate) fn check_row_counts(
 struct RequestExecution<'a> {
     schema: &'a SqlSchema,
     parameters: &'a [SqlParameter],
+    /// The positions of the statements that stand for `COPY ... FROM`.
+    copy_positions: &'a [u32],
     /// Whether a service has built the statements.
     is_generated: bool,
     session: SqlSession<'a>,
@@ -415,6 +418,7 @@ impl RequestExecution<'_> {
         for (position, source) in (0..).zip(sources) {
             self.statement = Some(position);
             self.session.set_has_next_statement(self.is_step || results.len() + 1 < sources.len());
+            self.session.set_is_copy(self.copy_positions.contains(&position));
             let mut result = self.run_source(source, &[])?;
             for row in &mut result.rows {
                 for (value, (_, column_type)) in row.iter_mut().zip(result.row_type.fields()) {

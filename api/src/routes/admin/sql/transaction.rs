@@ -107,6 +107,7 @@ impl<'a> TransactionBuilder<'a> {
                 skips_triggers: matches!(step.action, StepAction::Load(_)),
                 is_internal: step.is_internal,
                 is_replica: step.is_replica,
+                copy_positions: step.copy_positions.clone(),
                 ..Default::default()
             },
             // `head` is a write without its `WHERE` clause. It runs here without batches.
@@ -126,6 +127,7 @@ impl<'a> TransactionBuilder<'a> {
                     statements: vec![query],
                     skips_triggers: false,
                     is_replica: false,
+                    copy_positions: Vec::new(),
                     is_internal: true,
                     violation_sqlstate: sqlstate.clone(),
                     violation_message: message.clone(),

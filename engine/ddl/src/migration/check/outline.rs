@@ -8,7 +8,7 @@ use std::ops::Range;
 use aerodb_sql::SqlResult;
 
 use crate::commands::script::{StatementKind, classify_script};
-use crate::migration::dumps::expand_copies;
+use crate::migration::dumps::{ExpandedCopies, expand_copies};
 
 /// The statements of a file, without transaction control.
 pub struct FileOutline {
@@ -20,6 +20,8 @@ pub(super) struct OutlinedStatement {
     pub(super) file: String,
     pub(super) line: u64,
     pub(super) text: String,
+    /// The `COPY` with its rows, if `text` is the `INSERT` for one.
+    copy: Option<String>,
     pub(super) role: StatementRole,
 }
 
@@ -38,7 +40,8 @@ pub(super) enum StatementRole {
 impl FileOutline {
     /// Fails if the file cannot be split.
     pub fn read(name: &str, content: &str) -> SqlResult<Self> {
-        let script = expand_copies(content.trim_start_matches('\u{feff}'))?;
+        let ExpandedCopies { script, originals } =
+            expand_copies(content.trim_start_matches('\u{feff}'))?;
         let mut statements = Vec::new();
         for statement in classify_script(&script)? {
             let role = match (statement.kind, statement.command.as_str()) {
@@ -55,6 +58,7 @@ impl FileOutline {
                 file: name.to_owned(),
                 line: statement.position.line,
                 text: statement.text.to_owned(),
+                copy: originals.get(&statement.offset_in(&script)).copied().map(str::to_owned),
                 role,
             });
         }
@@ -76,9 +80,9 @@ impl FileOutline {
                 continue;
             }
             script.extend((line..statement.line).map(|_| '\n'));
-            script.push_str(&statement.text);
-            script.push(';');
-            line = line.max(statement.line) + statement.text.matches('\n').count() as u64;
+            let text = statement.copy.clone().unwrap_or_else(|| format!("{};", statement.text));
+            script.push_str(&text);
+            line = line.max(statement.line) + text.matches('\n').count() as u64;
         }
         script
     }

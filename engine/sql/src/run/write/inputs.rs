@@ -50,6 +50,8 @@ pub(super) struct WriteQueue<'p> {
     expected_writes: u64,
     /// Whether `RETURNING` wants more rows. All rows are written either way.
     pub(super) wants_more: bool,
+    /// Whether the statement stands for `COPY ... FROM`, which ignores rules.
+    is_copy: bool,
 }
 
 impl ModifyPlan {
@@ -76,7 +78,13 @@ impl WriteQueue<'_> {
         // earlier writes is known to be harmless.
         let expected_writes =
             if plan.reads_earlier_rows { INITIAL_WRITE_COUNT } else { write_count };
-        Self { pending: Vec::new(), claimed: BTreeSet::new(), expected_writes, wants_more: true }
+        Self {
+            pending: Vec::new(),
+            claimed: BTreeSet::new(),
+            expected_writes,
+            wants_more: true,
+            is_copy: false,
+        }
     }
 
     /// Returns false if an earlier input row had the same target row.
@@ -96,10 +104,10 @@ impl<'a> SqlSession<'a> {
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
         let table = &modify.table;
+        // The flag is cleared, because rules apply to the writes of triggers and functions.
+        let is_copy = std::mem::take(&mut self.is_copy) && modify.can_be_copy;
         // A `DO INSTEAD NOTHING` rule turns the statement into a no-op.
-        if !modify.is_copy
-            && self.catalog.has_rule_in(table, modify.operation, self.host.trigger_mode())
-        {
+        if !is_copy && self.catalog.has_rule_in(table, modify.operation, self.host.trigger_mode()) {
             if modify.has_returning {
                 bail!(
                     sqlstate::FEATURE_NOT_SUPPORTED,
@@ -118,7 +126,7 @@ impl<'a> SqlSession<'a> {
             let assigned: Vec<_> = assignments.iter().map(|(field, _)| field).collect();
             self.begin_writes((table, operation), &assigned, &mut frame.events)?;
         }
-        let mut queue = WriteQueue::new(modify, self.write_count);
+        let mut queue = WriteQueue { is_copy, ..WriteQueue::new(modify, self.write_count) };
         // Every input row is written, so an outer `LIMIT` is no hint for the input's scan.
         frame.rows_wanted = None;
         self.run_plan(frame, &modify.input, &mut |session, frame| {
@@ -227,7 +235,7 @@ impl<'a> SqlSession<'a> {
             return Ok(if is_kept { write.new.or(write.old.map(|old| old.values)) } else { None });
         }
         write.is_returned = plan.is_returned;
-        if plan.is_copy {
+        if queue.is_copy {
             write.cause = WriteCause::Copy;
         }
 

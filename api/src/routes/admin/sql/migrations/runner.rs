@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use aerodb_ddl::{DefinitionPlan, RowSelection, StepAction};
+use aerodb_ddl::{DefinitionPlan, MigrationStep, RowSelection, StepAction};
 use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::{SessionZone, SqlState, TriggerMode, sqlstate};
@@ -234,7 +234,7 @@ impl MigrationRunner<'_> {
                 let has_inserts =
                     texts.any(|it| it.get(..6).is_some_and(|it| it.eq_ignore_ascii_case("insert")));
                 if has_inserts || view.sql_schema().can_write(&sql) != Ok(false) {
-                    return self.run_statements(run, sql.statements, step.trigger_mode()).await;
+                    return self.run_statements(run, sql.statements, step).await;
                 }
                 // Assertions can read far more rows outside the leader's transaction.
                 let request = SqlRequest { mode: SqlMode::ReadOnly, ..SqlRequest::new(sql) };
@@ -242,10 +242,10 @@ impl MigrationRunner<'_> {
                 return self.submit(run.clone().finish_step().save()?).await;
             }
             StepAction::Load(statements) if step.trigger_mode().is_load() => {
-                return self.run_load(run, &statements, step.trigger_mode()).await;
+                return self.run_load(run, &statements, step).await;
             }
             StepAction::Load(statements) => {
-                return self.run_statements(run, statements, step.trigger_mode()).await;
+                return self.run_statements(run, statements, step).await;
             }
             StepAction::Write { rows, head, .. }
                 if !run.is_batched && run.progress.batches == 0 =>
@@ -324,11 +324,15 @@ impl MigrationRunner<'_> {
         &self,
         run: &RunState,
         all: Vec<String>,
-        mode: TriggerMode,
+        step: &MigrationStep,
     ) -> Result<(), Problem> {
+        let mode = step.trigger_mode();
         let (mut next, count) = (run.clone(), all.len());
         if run.halvings == 0 {
-            return match self.write(all, mode, next.clone().finish_step()).await {
+            return match self
+                .write(all, &step.copy_positions, mode, next.clone().finish_step())
+                .await
+            {
                 Err(problem) if exceeds_limit(&problem) && count > 1 => {
                     next.halvings = 1;
                     self.submit(next.save()?).await
@@ -339,7 +343,8 @@ impl MigrationRunner<'_> {
         let done = usize::try_from(run.progress.batches).map_err(Problem::internal)?;
         next.progress.batches += 1;
         let next = if done + 1 < count { next } else { next.finish_step() };
-        self.write(all.into_iter().skip(done).take(1).collect(), mode, next).await
+        let copies = step.list_copies_in(done..done + 1);
+        self.write(all.into_iter().skip(done).take(1).collect(), &copies, mode, next).await
     }
 
     /// Like [`Self::run_statements`], but halves a batch that exceeds a limit, because a deletion
@@ -348,8 +353,9 @@ impl MigrationRunner<'_> {
         &self,
         run: &RunState,
         all: &[String],
-        mode: TriggerMode,
+        step: &MigrationStep,
     ) -> Result<(), Problem> {
+        let mode = step.trigger_mode();
         let done = usize::try_from(run.progress.batches).map_err(Problem::internal)?;
         let count_max = (all.len() >> run.halvings).max(1);
         let batch: Vec<String> = all.iter().skip(done).take(count_max).cloned().collect();
@@ -358,7 +364,7 @@ impl MigrationRunner<'_> {
         let mut next = run.clone();
         next.progress.batches += u64::try_from(count).map_err(Problem::internal)?;
         let next = if done + count < all.len() { next } else { next.finish_step() };
-        match self.write(batch, mode, next).await {
+        match self.write(batch, &step.list_copies_in(done..done + count), mode, next).await {
             Err(problem)
                 if count > 1
                     && (exceeds_limit(&problem) || (is_large && is_too_slow(&problem))) =>
@@ -375,6 +381,7 @@ impl MigrationRunner<'_> {
     async fn write(
         &self,
         statements: Vec<String>,
+        copy_positions: &[u32],
         mode: TriggerMode,
         mut next: RunState,
     ) -> Result<(), Problem> {
@@ -389,6 +396,7 @@ impl MigrationRunner<'_> {
             write = with_audit_entry(write, self.caller, "sql_executed", "sql", detail)?;
         }
         let mut sql = build_request(&next, statements);
+        sql.copy_positions = copy_positions.to_vec();
         sql.settings.extend(mode.list_settings());
         let command = proto::Command {
             op: Some(Op::RunSql(sql)),
@@ -438,7 +446,7 @@ impl MigrationRunner<'_> {
         mode: TriggerMode,
     ) -> Result<(), Problem> {
         let statement = format!("{head} where ({})", rows.filter);
-        match self.write(vec![statement], mode, run.clone().finish_step()).await {
+        match self.write(vec![statement], &[], mode, run.clone().finish_step()).await {
             Err(problem) if exceeds_limit(&problem) || is_too_slow(&problem) => {
                 let mut batched = run.clone();
                 batched.is_batched = true;
@@ -456,7 +464,7 @@ impl MigrationRunner<'_> {
         mode: TriggerMode,
     ) -> Result<(), Problem> {
         let (condition, next) = self.select_batch(run, rows, WRITE_BATCH_ROWS_MAX).await?;
-        self.write(vec![format!("{head} where {condition}")], mode, next).await
+        self.write(vec![format!("{head} where {condition}")], &[], mode, next).await
     }
 
     async fn verify_batch(

@@ -23,6 +23,8 @@ use aerodb_api_http::error::Problem;
 pub(super) struct SimpleFile {
     definitions: Vec<String>,
     statements: Vec<String>,
+    /// Which of `statements` stand for `COPY ... FROM`.
+    copy_positions: Vec<u32>,
     /// The line of each of `statements`.
     lines: Vec<u64>,
 }
@@ -44,6 +46,8 @@ impl SimpleFile {
                     file.definitions.clone_from(statements)
                 }
                 StepAction::Run(statements) if can_write => {
+                    let first = file.statements.len() as u32;
+                    file.copy_positions.extend(step.copy_positions.iter().map(|at| first + at));
                     file.statements.extend_from_slice(statements)
                 }
                 // `head` is an `UPDATE` or `DELETE` without its `WHERE` clause.
@@ -84,7 +88,7 @@ impl MigrationRunner<'_> {
         record: SystemWrite,
         progress: &MigrationProgress,
     ) -> Result<AtomicOutcome, Problem> {
-        let SimpleFile { definitions, statements, lines } = file;
+        let SimpleFile { definitions, statements, copy_positions, lines } = file;
         let state = self.state.clone();
         let snapshot = view.clone();
         let plan = move || {
@@ -108,7 +112,7 @@ impl MigrationRunner<'_> {
             self.state.acquire_write()?;
         }
 
-        let migration = proto::ApplyMigration { statements, ..Default::default() };
+        let migration = proto::ApplyMigration { statements, copy_positions, ..Default::default() };
         self.commit((catalog_changes, record), migration, "sql_migration_applied", progress)
             .await
             .map_err(|problem| {

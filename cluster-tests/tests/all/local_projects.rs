@@ -418,6 +418,22 @@ fn check_reports_every_refusal_including_those_that_depend_on_rows() {
 }
 
 #[test]
+fn check_keeps_temporary_tables_until_the_end_of_a_failing_file() {
+    let app = SupabaseRepository::create();
+    app.write(
+        "migrations/2_a.sql",
+        "create temp table scratch (id int primary key);
+         insert into scratch values (1);
+         insert into scratch values (1);
+         insert into scratch values (2);",
+    );
+    app.write("migrations/3_b.sql", "create table scratch (id int primary key);");
+    let output = app.run(&["check", "--output", "json"], 1);
+    assert_eq!(list_diagnostics(&output, "refused"), json!([["2_a.sql", 3, null]]), "{output}");
+    assert!(output.contains("23505"), "{output}");
+}
+
+#[test]
 fn check_binds_the_statements_that_no_call_reaches() {
     let app = SupabaseRepository::create();
     assert!(app.run(&["check"], 0).contains("The SQL runs unchanged."));

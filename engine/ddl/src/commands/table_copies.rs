@@ -269,18 +269,10 @@ pub(crate) fn expand_script<'s>(script: &'s str, offsets: &mut [usize]) -> SqlRe
                 has_temporary_functions = true;
                 Some(format!("create schema if not exists {TEMPORARY_SCHEMA}; {}", statement.text))
             }
-            "ALTER TABLE" | "DROP TABLE" => {
-                let tokens = tokenize(statement.text);
-                let cursor = StatementCursor::new(statement.text, &tokens);
-                let renamed = release_names(cursor, &mut temporary);
-                temporary.extend(renamed);
+            command => {
+                release_temporary_names(command, statement.text, &mut temporary);
                 None
             }
-            "DO" if !temporary.is_empty() => {
-                release_block_names(statement.text, &mut temporary);
-                None
-            }
-            _ => None,
         };
         let Some(expanded) = expanded else { continue };
         let start = statement.offset_in(script);
@@ -295,12 +287,32 @@ pub(crate) fn expand_script<'s>(script: &'s str, offsets: &mut [usize]) -> SqlRe
             *offset = *offset - range.len() + replacement.len();
         }
     }
-    let drops = temporary.iter().map(|name| format!("\n;drop table if exists {name} cascade"));
     let mut expanded = apply_edits(script, edits);
     if has_temporary_functions {
         expanded += &format!("\n;drop schema {TEMPORARY_SCHEMA} cascade");
     }
-    Ok(Cow::Owned(expanded + &drops.collect::<String>()))
+    Ok(Cow::Owned(expanded + &render_drops(&temporary)))
+}
+
+/// The end of a script that drops the `temporary` tables.
+pub(crate) fn render_drops(temporary: &BTreeSet<String>) -> String {
+    temporary.iter().map(|name| format!("\n;drop table if exists {name} cascade")).collect()
+}
+
+/// Updates `temporary` for the tables that a statement with the tag `command` drops or renames.
+pub(crate) fn release_temporary_names(command: &str, text: &str, temporary: &mut BTreeSet<String>) {
+    if temporary.is_empty() {
+        return;
+    }
+    match command {
+        "ALTER TABLE" | "DROP TABLE" => {
+            let tokens = tokenize(text);
+            let renamed = release_names(StatementCursor::new(text, &tokens), temporary);
+            temporary.extend(renamed);
+        }
+        "DO" => release_block_names(text, temporary),
+        _ => {}
+    }
 }
 
 /// Whether the statement creates a table or a function that lasts only until its script ends.

@@ -2,17 +2,26 @@
 //!
 //! When a range of statements fails, the check divides it and tries each piece, until the failing
 //! statement stands alone. The statements around that one are still applied.
+//!
+//! Each piece is a migration of its own, which would drop its temporary tables. They are therefore
+//! created as ordinary tables, and dropped after the last piece.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use aerodb_sql::SqlResult;
 
 use crate::commands::script::{StatementKind, classify_script};
+use crate::commands::table_copies::{
+    creates_temporary_object, expand_table, release_temporary_names, render_drops,
+};
 use crate::migration::dumps::{ExpandedCopies, expand_copies};
 
 /// The statements of a file, without transaction control.
 pub struct FileOutline {
     pub(super) statements: Vec<OutlinedStatement>,
+    /// The temporary tables that the applied parts have left.
+    temporary: BTreeSet<String>,
 }
 
 #[derive(Clone)]
@@ -23,6 +32,19 @@ pub(super) struct OutlinedStatement {
     /// The `COPY` with its rows, if `text` is the `INSERT` for one.
     copy: Option<String>,
     pub(super) role: StatementRole,
+    /// PostgreSQL's command tag.
+    command: String,
+}
+
+impl OutlinedStatement {
+    /// Updates the `temporary` tables. If the statement creates one, returns its lasting form.
+    fn expand(&self, temporary: &mut BTreeSet<String>) -> Option<String> {
+        if self.command == "CREATE TABLE" && creates_temporary_object(&self.text) {
+            return expand_table(&self.text, temporary);
+        }
+        release_temporary_names(&self.command, &self.text, temporary);
+        None
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -60,9 +82,10 @@ impl FileOutline {
                 text: statement.text.to_owned(),
                 copy: originals.get(&statement.offset_in(&script)).copied().map(str::to_owned),
                 role,
+                command: statement.command,
             });
         }
-        Ok(Self { statements })
+        Ok(Self { statements, temporary: BTreeSet::new() })
     }
 
     /// The positions of all statements.
@@ -75,16 +98,33 @@ impl FileOutline {
     pub fn render(&self, part: &Range<usize>) -> String {
         let mut script = String::new();
         let mut line = 1;
+        let mut temporary = self.temporary.clone();
         for (position, statement) in self.statements[..part.end].iter().enumerate() {
             if position < part.start && statement.role != StatementRole::Setting {
                 continue;
             }
             script.extend((line..statement.line).map(|_| '\n'));
-            let text = statement.copy.clone().unwrap_or_else(|| format!("{};", statement.text));
+            let text = match (&statement.copy, statement.expand(&mut temporary)) {
+                (Some(copy), _) => copy.clone(),
+                (None, Some(expanded)) => format!("{expanded};"),
+                (None, None) => format!("{};", statement.text),
+            };
             script.push_str(&text);
             line = line.max(statement.line) + text.matches('\n').count() as u64;
         }
         script
+    }
+
+    /// Records that `part` has been applied.
+    pub fn accept(&mut self, part: Range<usize>) {
+        for statement in &self.statements[part] {
+            statement.expand(&mut self.temporary);
+        }
+    }
+
+    /// A script that drops the temporary tables of the applied parts, if there are any.
+    pub fn render_cleanup(&self) -> Option<String> {
+        (!self.temporary.is_empty()).then(|| render_drops(&self.temporary))
     }
 
     /// Divides a `part` that has failed, so that the statement on `line` stands alone. Without a

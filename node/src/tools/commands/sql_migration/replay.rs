@@ -125,12 +125,17 @@ async fn replay_file(
             }
             let part = parts.remove(0);
             match attempt(session, &MigrationFile::of_script(&outline.render(&part))).await? {
-                None => {}
+                None => outline.accept(part),
                 Some(error) if part.len() == 1 => {
                     report.refuse_statement(&mut outline, part.start, error)
                 }
                 Some(error) => parts = [outline.divide(part, error.line), parts].concat(),
             }
+        }
+        if let Some(cleanup) = outline.render_cleanup()
+            && let Some(error) = attempt(session, &MigrationFile::of_script(&cleanup)).await?
+        {
+            report.refuse_file(&file.file_name, ReportedError { line: None, ..error });
         }
         // Every part has succeeded separately, so the error belongs to the file as a whole.
         if report.refused.len() == known_count {

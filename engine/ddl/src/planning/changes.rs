@@ -155,6 +155,7 @@ pub(crate) fn plan_changes(
         reader.notify(level, message);
     }
     add_routine_notices(old, &wanted, &mut reader);
+    add_role_notice(old, &mut reader);
     let recreated_sequences = list_recreated_sequences(old, &wanted, &mut reader);
     let is_changed =
         wanted.definitions != old.stored.definitions || !recreated_sequences.is_empty();
@@ -551,6 +552,16 @@ pub(super) fn list_table_notices(
     };
     let known = old.map(list).unwrap_or_default();
     list(new).into_iter().filter(|notice| !known.contains(notice)).collect()
+}
+
+/// Warns when custom roles come to exist without PostgreSQL's rules.
+fn add_role_notice(old: &StoredState<'_>, reader: &mut DefinitionReader) {
+    let is_affected = |role: &String| old.model.postgres_rules || !old.model.roles.contains(role);
+    if !reader.model.postgres_rules && reader.model.roles.iter().any(is_affected) {
+        let message = "without aerodb.postgres_rules, users with a custom role also have the \
+                       privileges and policies of authenticated";
+        reader.notify("warning", message.to_owned());
+    }
 }
 
 /// Warns of new functions that call something unavailable.

@@ -10,6 +10,7 @@ mod derivation;
 mod event_triggers;
 mod exports;
 mod extension_tables;
+mod fixed_privileges;
 mod function_owners;
 mod indexes;
 mod policies;

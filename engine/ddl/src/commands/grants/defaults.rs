@@ -7,7 +7,7 @@ use aerodb_sql::SqlResult;
 use super::change::{PrivilegeChange, read_roles};
 use crate::commands::reader::DefinitionReader;
 use crate::model::API_ROLES;
-use crate::model::names::is_app_schema;
+use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
 use crate::model::roles::is_internal_role;
 use crate::model::sequence_grants::SEQUENCE_PRIVILEGES;
 use crate::model::service_revocations::change_revocations;
@@ -115,7 +115,9 @@ impl DefinitionReader {
         if !applies {
             schemas.clear();
         }
-        schemas.retain(|schema| is_app_schema(schema));
+        for schema in schemas.extract_if(.., |schema| !is_app_schema(schema)) {
+            self.warn_of_service_defaults(&schema, objects, &change);
+        }
         if objects != FutureObjects::Types {
             if !schemas.is_empty() {
                 self.warn_of_omitted_roles(&change);
@@ -131,6 +133,31 @@ impl DefinitionReader {
             FutureObjects::Sequences => self.change_sequence_defaults(schema, &change),
             FutureObjects::Types => self.change_type_defaults(schema, &change),
         })
+    }
+
+    /// Default privileges in Supabase's schemas are not stored. Warns if the app can create objects
+    /// in `schema` that would lack a grant.
+    fn warn_of_service_defaults(
+        &mut self,
+        schema: &str,
+        objects: FutureObjects,
+        change: &PrivilegeChange,
+    ) {
+        let is_missed = match objects {
+            FutureObjects::Tables | FutureObjects::Sequences => schema == EXTENSIONS_SCHEMA,
+            FutureObjects::Functions => {
+                let public_default = (String::new(), "public".to_owned(), "execute");
+                matches!(schema, "auth" | "storage")
+                    && !self.model.default_privileges.contains(&public_default)
+            }
+            FutureObjects::Types => false,
+        };
+        let names_app_role = change.roles.iter().any(|role| !is_internal_role(role));
+        if is_missed && change.is_granted && names_app_role {
+            let message =
+                format!("default privileges in {schema} have no effect; grant each object");
+            self.notify("warning", message);
+        }
     }
 
     /// Removes the roles whose default privileges cannot be stored.

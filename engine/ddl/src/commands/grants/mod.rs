@@ -8,12 +8,13 @@
 //! - Privileges on types and on the database are only recorded, for the system catalog.
 //! - Of Supabase's built-in tables, only `storage.objects` and `realtime.messages` have grants.
 //!
-//! A `REVOKE` that would not be enforced causes a warning or an error.
+//! A change of access that would not be enforced causes a warning or an error.
 
 mod annotated;
 mod app_objects;
 mod change;
 mod defaults;
+mod fixed_privileges;
 mod service_objects;
 mod target;
 mod unenforced;
@@ -47,8 +48,13 @@ impl DefinitionReader {
             self.review_revocation(*cursor, target, &change)?;
         }
         match target {
-            GrantTarget::Function => return self.change_function_privileges(cursor, is_granted),
-            GrantTarget::AllFunctions | GrantTarget::AllProcedures => {
+            GrantTarget::Function => {
+                self.review_built_in_functions(*cursor, target, change)?;
+                return self.change_function_privileges(cursor, is_granted);
+            }
+            GrantTarget::AllProcedures => return self.define_routine(cursor),
+            GrantTarget::AllFunctions => {
+                self.review_built_in_functions(*cursor, target, change)?;
                 return self.define_routine(cursor);
             }
             _ => {}

@@ -26,6 +26,8 @@ impl DefinitionReader {
         };
         let taken: Vec<_> = objects.extract_if(.., is_service_object).collect();
         for key in &taken {
+            self.warn_of_kept_service_access(change);
+            self.warn_of_fixed_privileges(key, target, change);
             self.change_service_object(key, target, change);
         }
         self.spend(objects.len() / 8)
@@ -37,10 +39,6 @@ impl DefinitionReader {
         target: GrantTarget,
         change: &PrivilegeChange,
     ) {
-        if change.names("service_role") && !change.is_granted && !self.is_reading_files {
-            let message = "service_role keeps its privileges in Supabase's own schemas";
-            self.notify("warning", message.to_owned());
-        }
         if change.roles.iter().all(|role| is_server_role(role)) {
             return;
         }
@@ -54,12 +52,6 @@ impl DefinitionReader {
             self.change_file_privileges(change);
         } else if changes_usage && schema == "storage" {
             self.change_storage_usage(change);
-        } else if change.is_granted && !target.names_schemas() {
-            let message = format!(
-                "no privileges on {}.{} were granted; read it in a security definer function",
-                key.0, key.1
-            );
-            self.notify("warning", message);
         }
     }
 
@@ -118,7 +110,7 @@ impl DefinitionReader {
         }
         let is_ignored = if change.is_granted {
             let is_custom = |role: &String| !is_built_in(role);
-            target == GrantTarget::Table
+            target.covers_tables()
                 && (!change.columns.is_empty() || change.roles.iter().any(is_custom))
         } else {
             target == GrantTarget::Schema

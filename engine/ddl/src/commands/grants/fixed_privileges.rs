@@ -1,0 +1,138 @@
+//! Warns about statements on the built-in objects whose privileges cannot change.
+//!
+//! A statement gets a warning if it would change access in a new Supabase project. Dumps repeat the
+//! initial privileges of such a project, so those get none.
+
+use aerodb_engine::sql::AUTH_SERVICE_ROLE;
+use aerodb_sql::SqlResult;
+
+use super::change::PrivilegeChange;
+use super::target::GrantTarget;
+use crate::commands::reader::DefinitionReader;
+use crate::model::names::is_app_schema;
+use crate::model::roles::is_server_role;
+use crate::syntax::cursor::StatementCursor;
+use crate::syntax::names::ObjectKey;
+
+/// The schemas whose built-in relations Supabase grants to clients.
+const GRANTED_SCHEMAS: [&str; 6] =
+    ["graphql", "graphql_public", "net", "realtime", "storage", "supabase_functions"];
+/// The schemas that clients cannot use.
+const PRIVATE_SCHEMAS: [&str; 3] = ["cron", "supabase_migrations", "vault"];
+/// The schemas whose objects PostgreSQL grants to `public`.
+const SYSTEM_SCHEMAS: [&str; 2] = ["information_schema", "pg_catalog"];
+
+/// Whether the app's SQL can run as `role`, with limited privileges in `schema`.
+fn is_limited_role(role: &str, schema: &str) -> bool {
+    if role == AUTH_SERVICE_ROLE {
+        return schema != "auth";
+    }
+    !is_server_role(role) && role != "pgbouncer" && !role.starts_with("pgsodium_")
+}
+
+/// Whether a `GRANT` would give `role` access that it does not get here.
+fn is_grant_ignored(key: &ObjectKey, target: GrantTarget, role: &str) -> bool {
+    let schema = target.find_schema(key);
+    match target {
+        GrantTarget::Schema | GrantTarget::Function | GrantTarget::AllFunctions => {
+            PRIVATE_SCHEMAS.contains(&schema)
+        }
+        _ => role == AUTH_SERVICE_ROLE || !GRANTED_SCHEMAS.contains(&schema),
+    }
+}
+
+/// Whether a `REVOKE` would take access from `role` that it keeps here.
+fn is_revocation_ignored(
+    key: &ObjectKey,
+    target: GrantTarget,
+    role: &str,
+    change: &PrivilegeChange,
+) -> bool {
+    let schema = target.find_schema(key);
+    if target.covers_tables() && !change.includes("select") {
+        return false;
+    }
+    if SYSTEM_SCHEMAS.contains(&schema) {
+        return role == "public";
+    }
+    // Supabase grants schemas and tables to each role, and functions to `public`.
+    match target {
+        GrantTarget::Schema => role != "public" && schema == "auth",
+        GrantTarget::AllFunctions => {
+            role == "public" && matches!(schema, "auth" | "realtime" | "storage")
+        }
+        _ => role != "public" && target.covers_table(key, "storage", "buckets"),
+    }
+}
+
+fn describe_objects(key: &ObjectKey, target: GrantTarget) -> String {
+    let schema = target.find_schema(key);
+    match target {
+        GrantTarget::Schema => format!("the schema {schema}"),
+        GrantTarget::AllTables if schema == "storage" => "storage.buckets".to_owned(),
+        _ if target.names_schemas() => format!("the built-in objects in {schema}"),
+        _ => format!("{schema}.{}", key.1),
+    }
+}
+
+impl DefinitionReader {
+    /// Reviews a statement about `key`, which is a built-in schema or one of its objects.
+    pub(super) fn warn_of_fixed_privileges(
+        &mut self,
+        key: &ObjectKey,
+        target: GrantTarget,
+        change: &PrivilegeChange,
+    ) {
+        if target == GrantTarget::Schema && !change.includes("usage") {
+            return;
+        }
+        let schema = target.find_schema(key);
+        let objects = describe_objects(key, target);
+        let mut roles = change.roles.iter().filter(|role| is_limited_role(role, schema));
+        if change.is_granted {
+            if roles.any(|role| is_grant_ignored(key, target, role)) {
+                let message = format!(
+                    "no privileges on {objects} were granted; use a security definer function"
+                );
+                self.notify("warning", message);
+            }
+        } else if roles.any(|role| is_revocation_ignored(key, target, role, change)) {
+            self.notify("warning", format!("REVOKE on {objects} is not enforced; access remains"));
+        }
+    }
+
+    /// Reviews a statement about functions. `cursor` is at the names of its functions or schemas.
+    pub(super) fn review_built_in_functions(
+        &mut self,
+        mut cursor: StatementCursor<'_>,
+        target: GrantTarget,
+        mut change: PrivilegeChange,
+    ) -> SqlResult<()> {
+        let mut keys = cursor.read_list(|cursor| {
+            let key = cursor.read_key()?;
+            if cursor.is_at("(") {
+                cursor.take_group()?;
+            }
+            Ok(key)
+        })?;
+        keys.retain(|key| !is_app_schema(target.find_schema(key)));
+        if keys.is_empty() {
+            return Ok(());
+        }
+        change.read_grantees(&mut cursor, self)?;
+        for key in &keys {
+            if PRIVATE_SCHEMAS.contains(&target.find_schema(key)) {
+                self.warn_of_kept_service_access(&change);
+            }
+            self.warn_of_fixed_privileges(key, target, &change);
+        }
+        Ok(())
+    }
+
+    pub(super) fn warn_of_kept_service_access(&mut self, change: &PrivilegeChange) {
+        if change.names("service_role") && !change.is_granted && !self.is_reading_files {
+            let message = "service_role keeps its privileges in Supabase's own schemas";
+            self.notify("warning", message.to_owned());
+        }
+    }
+}

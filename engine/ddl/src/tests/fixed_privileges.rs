@@ -1,0 +1,75 @@
+//! Warnings about changes of access that have no effect.
+
+use super::{apply, try_plan};
+use crate::POSTGRES_RULES_ON;
+use crate::planning::StoredCatalog;
+
+fn create_strict_catalog() -> StoredCatalog {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, POSTGRES_RULES_ON);
+    apply(&mut stored, "create role editor");
+    stored
+}
+
+fn join_warnings(stored: &StoredCatalog, script: &str) -> String {
+    let notices = try_plan(stored, script).unwrap().notices;
+    let warnings = notices.iter().filter(|notice| notice.level == "warning");
+    warnings.map(|notice| notice.message.as_str()).collect::<Vec<_>>().join("\n")
+}
+
+#[test]
+fn ignored_changes_of_access_get_a_warning() {
+    let stored = create_strict_catalog();
+    for (script, expected) in [
+        ("grant select on all tables in schema auth to authenticated", "objects in auth"),
+        ("grant select (id) on auth.users to editor", "no privileges on auth.users"),
+        ("grant select on vault.secrets to supabase_auth_admin", "on vault.secrets"),
+        ("grant usage on schema cron to authenticated", "the schema cron"),
+        ("grant execute on all functions in schema vault to anon", "objects in vault"),
+        ("grant execute on function vault.create_secret to anon", "vault.create_secret"),
+        ("grant select on all tables in schema realtime to editor", "private channels"),
+        ("revoke usage on schema auth from anon", "REVOKE on the schema auth"),
+        ("revoke all on all tables in schema storage from anon", "REVOKE on storage.buckets"),
+        ("revoke select on storage.buckets from authenticated", "REVOKE on storage.buckets"),
+        ("revoke select on pg_catalog.pg_proc from public", "access remains"),
+        ("revoke all on all functions in schema auth from public", "access remains"),
+        ("revoke all on all functions in schema vault from service_role", "service_role keeps"),
+        ("alter default privileges in schema extensions grant all on tables to anon", "no effect"),
+        ("create policy p on auth.users using (true)", "open nothing"),
+        ("create policy p on storage.buckets for delete using (true)", "open nothing"),
+        ("alter database postgres reset aerodb.postgres_rules", "custom role"),
+    ] {
+        let warnings = join_warnings(&stored, script);
+        assert!(warnings.contains(expected), "{script}: {warnings}");
+    }
+}
+
+#[test]
+fn repeating_the_privileges_of_supabase_gets_no_warning() {
+    let script = "grant usage on schema auth, extensions, graphql_public, net, realtime to anon;
+        grant usage on schema storage to anon, authenticated, service_role;
+        grant usage on schema vault to service_role;
+        grant usage on schema pgsodium to public;
+        grant all on all tables in schema cron to postgres;
+        grant all on all tables in schema auth to supabase_auth_admin;
+        grant all on table storage.buckets, storage.objects to anon;
+        grant select on table storage.s3_multipart_uploads, realtime.subscription to anon;
+        grant usage on sequence realtime.subscription_id_seq to anon;
+        grant all on table vault.decrypted_secrets to pgsodium_keyiduser;
+        grant all on function auth.uid() to anon;
+        alter default privileges for role postgres in schema storage grant all on functions to anon;
+        revoke all on all tables in schema auth from anon;
+        revoke all on schema auth, vault from public";
+    for stored in [StoredCatalog::default(), create_strict_catalog()] {
+        assert_eq!(join_warnings(&stored, script), "");
+    }
+}
+
+#[test]
+fn statements_that_need_postgres_rules_get_a_warning() {
+    for script in ["create role clerk"] {
+        let warnings = join_warnings(&StoredCatalog::default(), script);
+        assert!(warnings.contains("without aerodb.postgres_rules"), "{script}: {warnings}");
+        assert_eq!(join_warnings(&create_strict_catalog(), script), "");
+    }
+}

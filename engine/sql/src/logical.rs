@@ -41,6 +41,8 @@ pub struct SourceUses {
     pub relations: BTreeMap<ObjectKey, BTreeSet<String>>,
     /// The user-defined functions that it calls, in written order.
     pub functions: Vec<Arc<SqlFunction>>,
+    /// The schemas on which its calls need `USAGE` when it runs.
+    pub called_schemas: Vec<String>,
     /// The names of the calls that match no function.
     pub unknown_calls: BTreeSet<String>,
     /// The constant arguments of `current_setting`.

@@ -64,7 +64,7 @@ pub(crate) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
             clients.chain(model.can_service_use(schema).then(|| "service_role".to_owned()));
         SqlSchemaUsage { schema: schema.clone(), grantees: grantees.collect() }
     });
-    let schemas = schemas.collect();
+    let schemas = schemas.chain(model.describe_storage_usage()).collect();
     SqlDefinitions {
         schemas,
         enums: enums.collect(),

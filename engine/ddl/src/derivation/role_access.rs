@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 use aerodb_engine::credential::ADMIN;
 use aerodb_engine::policy::{ANON, AUTHENTICATED, AUTHENTICATED_ONLY, UNEXPOSED_POLICY};
-use aerodb_proto::{Policy, SqlRole};
+use aerodb_engine::sql::AUTH_SERVICE_ROLE;
+use aerodb_proto::{Policy, SqlRole, SqlSchemaUsage};
 
 use crate::model::DefinitionModel;
 use crate::model::roles::{is_built_in, is_server_role};
@@ -81,6 +82,22 @@ impl DefinitionModel {
             }
         }
         !is_revoked
+    }
+
+    /// The roles that can name the functions in `storage`, or `None` if all can. The schema is open
+    /// until `USAGE` is revoked, because earlier releases did not store the grants on it.
+    pub(super) fn describe_storage_usage(&self) -> Option<SqlSchemaUsage> {
+        let is_revoked = |role: &str| self.file_revocations.contains(&(role.to_owned(), "usage"));
+        let is_restricted = is_revoked(ANON) || is_revoked(AUTHENTICATED);
+        if !self.postgres_rules || !is_restricted {
+            return None;
+        }
+        let initial = [ANON, AUTHENTICATED, "service_role", AUTH_SERVICE_ROLE].into_iter();
+        let mut grantees: Vec<_> =
+            initial.filter(|role| !is_revoked(role)).map(str::to_owned).collect();
+        let granted = self.schema_usage.iter().filter(|(schema, _)| schema == "storage");
+        grantees.extend(granted.map(|(_, role)| role.clone()));
+        Some(SqlSchemaUsage { schema: "storage".to_owned(), grantees })
     }
 
     /// The stored list of client roles. One that was revoked from `authenticator` has no grantees.

@@ -67,7 +67,7 @@ fn repeating_the_privileges_of_supabase_gets_no_warning() {
 
 #[test]
 fn statements_that_need_postgres_rules_get_a_warning() {
-    for script in ["create role clerk"] {
+    for script in ["create role clerk", "revoke usage on schema storage from anon"] {
         let warnings = join_warnings(&StoredCatalog::default(), script);
         assert!(warnings.contains("without aerodb.postgres_rules"), "{script}: {warnings}");
         assert_eq!(join_warnings(&create_strict_catalog(), script), "");

@@ -239,14 +239,16 @@ impl QueryBinder<'_> {
             Ok(candidate) => candidate,
         };
         self.note_call(call, &candidate, &arguments);
+        // Of the schemas with built-in functions, only `storage` can be revoked.
+        if let Some(schema) = schema
+            && (matches!(candidate.target, CallTarget::Defined(_)) || schema == "storage")
+            && self.view.depth == 0
+            && !self.called_schemas.contains(schema)
+        {
+            self.called_schemas.push(schema.clone());
+        }
         let mut collation = None;
         if let CallTarget::Defined(function) = &candidate.target {
-            if let Some(schema) = schema
-                && self.view.depth == 0
-                && !self.called_schemas.contains(schema)
-            {
-                self.called_schemas.push(schema.clone());
-            }
             self.needs_declared_types |= function.is_polymorphic;
             collation = self.derive_call_collation(&candidate.parameters, &arguments);
             for (argument, parameter) in arguments.iter().zip(&candidate.parameters) {
@@ -271,6 +273,7 @@ impl QueryBinder<'_> {
         let (mut bound, returns_set) = candidate.apply(arguments)?;
         if let ExprKind::Call(_, inputs) = &mut bound.kind {
             inputs.collation = collation;
+            inputs.is_resolved_early = self.view.depth > 0 && self.catalog.has_postgres_rules;
         }
         if name == "pg_column_size"
             && matches!(bound.kind, ExprKind::BuiltIn(_))

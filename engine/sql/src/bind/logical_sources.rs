@@ -185,6 +185,9 @@ impl QueryBinder<'_> {
         let is_resolved =
             !names.uses.iter().any(|used| matches!(used.target, NameTarget::Unresolved(_)));
         let mut uses = self.catalog.list_uses(names, outer_item_count);
+        if self.catalog.has_postgres_rules && !program.is_resolved_early {
+            uses.called_schemas = std::mem::take(&mut self.called_schemas);
+        }
         // The binder allocates a buffer for each subquery.
         let has_bound_subquery = self.buffer_count > 0;
         uses.has_subquery = has_bound_subquery || !uses.relations.is_empty();
@@ -259,7 +262,7 @@ impl QueryBinder<'_> {
             operands.push(if is_constant { convert(argument, input_type)? } else { argument });
         }
         // The call supplies every input in order, so none takes its default.
-        let inputs = CallInputs { positions: (0..operands.len()).collect(), collation: None };
+        let inputs = CallInputs::new((0..operands.len()).collect());
         let kind = ExprKind::Call(ByIdentity(function.clone()), inputs);
         Ok(BoundExpr::new(kind, operands, function.result.clone()))
     }

@@ -199,7 +199,7 @@ struct QueryBinder<'a> {
     node_count: usize,
     view: view::ViewContext,
     views: Vec<ViewUse>,
-    /// The schemas that qualify calls of user-defined functions, except in views.
+    /// The schemas that qualify calls and need `USAGE`. Calls in views need none.
     called_schemas: Vec<String>,
     /// Set while a definition is bound only for its names.
     recorder: Option<Box<recorder::NameRecorder>>,

@@ -360,7 +360,7 @@ impl CallCandidate {
                     arguments.push(BoundExpr::new(ExprKind::Array, items, array.clone()));
                     positions.truncate(last.position + 1);
                 }
-                let inputs = CallInputs { positions: positions.into(), collation: None };
+                let inputs = CallInputs::new(positions.into());
                 (ExprKind::Call(ByIdentity(function.clone()), inputs), function.returns_set())
             }
             CallTarget::BuiltIn(function) => {

@@ -110,8 +110,10 @@ impl SqlCatalog {
         &self,
         name: &QualifiedName,
     ) -> Vec<&'static BuiltInFunction> {
-        let is_app_schema =
-            name.schema.as_ref().is_some_and(|it| self.schema_grantees.contains_key(it));
+        let is_app_schema = name
+            .schema
+            .as_ref()
+            .is_some_and(|it| it != "storage" && self.schema_grantees.contains_key(it));
         if !is_app_schema || name.name.contains('.') || !self.find_functions(name, None).is_empty()
         {
             return Vec::new();

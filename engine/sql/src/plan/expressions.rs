@@ -28,12 +28,27 @@ impl<T> PartialEq for ByIdentity<T> {
 }
 
 /// How a call passes its operands to a user-defined function.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub(crate) struct CallInputs {
     /// The position of each operand among the inputs. The other inputs take their defaults.
     pub(crate) positions: Box<[usize]>,
     /// The common collation of the operands, if any of them is a string.
     pub(crate) collation: Option<TextOrder>,
+    /// Whether the call is exempt from `USAGE` on the function's schema, as it is in a view.
+    pub(crate) is_resolved_early: bool,
+}
+
+impl CallInputs {
+    pub(crate) fn new(positions: Box<[usize]>) -> Self {
+        Self { positions, collation: None, is_resolved_early: false }
+    }
+}
+
+/// A call in a view equals the same call elsewhere, such as in an index.
+impl PartialEq for CallInputs {
+    fn eq(&self, other: &Self) -> bool {
+        self.positions == other.positions && self.collation == other.collation
+    }
 }
 
 /// An expression whose names are resolved, with its result type.

@@ -262,6 +262,9 @@ impl SqlSession<'_> {
                 for (position, operand) in passed.positions.iter().zip(operands) {
                     inputs[*position] = Some(self.eval(frame, operand)?);
                 }
+                if !passed.is_resolved_early && !self.is_in_stored_expression {
+                    self.authorize_schema(function.0.name().0)?;
+                }
                 let value = self.call_function(&function.0, inputs, passed.collation)?;
                 self.meter.charge_value(value)?
             }

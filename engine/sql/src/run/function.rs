@@ -140,28 +140,30 @@ impl SqlSession<'_> {
         Ok(())
     }
 
-    /// Fails unless the current role may call `function`.
+    /// Fails unless the current role may call `function` by name.
     pub(crate) fn authorize_call(&self, function: &SqlFunction) -> SqlResult<()> {
-        let (syntax, (schema, _)) = (&function.syntax, function.name());
-        if !self.is_in_stored_expression {
-            self.authorize_schema(schema)?;
-        }
+        self.authorize_schema(function.name().0)?;
+        self.authorize_execution(function)
+    }
+
+    /// Fails unless the current role may run `function` once its name is resolved.
+    fn authorize_execution(&self, function: &SqlFunction) -> SqlResult<()> {
         self.require_execute(function)?;
-        if syntax.options.is_definer && !self.is_in_definer() {
+        if function.syntax.options.is_definer && !self.is_in_definer() {
             self.host.authorize_definer()?;
         }
         Ok(())
     }
 
     /// Calls `function`. An input that is `None` takes its default. `collation` is the common
-    /// collation of the other inputs.
+    /// collation of the other inputs. The caller checks `USAGE` on the function's schema.
     pub(crate) fn call_function(
         &mut self,
         function: &SqlFunction,
         inputs: Vec<Option<SqlValue>>,
         collation: Option<TextOrder>,
     ) -> SqlResult<SqlValue> {
-        self.authorize_call(function)?;
+        self.authorize_execution(function)?;
         let syntax = &function.syntax;
         let path_owner = self.find_path_owner(function);
         let path = path_owner.as_ref().and_then(PathOwner::path);

@@ -69,6 +69,12 @@ impl DefinitionReader {
                 change.apply(&mut self.model.schema_usage, [("storage".to_owned(), role.clone())]);
             }
         }
+        self.is_stale = true;
+        let names_clients = change.names("anon") || change.names("authenticated");
+        if names_clients && !change.is_granted && !self.model.postgres_rules {
+            let message = "functions in storage need no USAGE without aerodb.postgres_rules";
+            self.notify("warning", message.to_owned());
+        }
         let keeps_access = |role: &String| !is_built_in(role) && self.model.can_use_storage(role);
         if !change.is_granted && change.roles.iter().any(keeps_access) {
             let message = "custom roles can still use the schema storage; revoke their privileges \

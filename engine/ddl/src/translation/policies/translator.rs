@@ -152,6 +152,13 @@ impl<'s> FilterTranslator<'s> {
                 "these callers may not execute a function that it calls",
             ));
         }
+        // The interpreter raises the error of a body that names a schema without `USAGE`.
+        let is_definer = self.is_definer || function.is_definer();
+        let mut schemas = body.uses.called_schemas.iter();
+        let lacks_usage = schemas.any(|schema| !self.facts.may_use_schema(schema, role));
+        if lacks_usage && !is_definer && self.facts.has_interpreter() {
+            return Err(FilterObstacle::NOT_INLINED);
+        }
         let arguments = self.read_values(arguments)?;
         // A `STRICT` function returns null for a null argument, whatever its body says.
         if self.is_exact() && function.is_strict() && arguments.iter().any(FilterValue::may_be_null)
@@ -162,7 +169,7 @@ impl<'s> FilterTranslator<'s> {
             rows: Vec::new(),
             arguments,
             search_path: body.search_path.clone(),
-            is_definer: self.is_definer || function.is_definer(),
+            is_definer,
             depth: self.depth + 1,
             ..*self
         };

@@ -23,6 +23,7 @@ mod sleep;
 mod statement;
 mod transaction;
 mod transaction_id;
+mod used_relations;
 
 use std::sync::Arc;
 

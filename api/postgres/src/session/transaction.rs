@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use aerodb_engine::StateView;
-use aerodb_proto::IsolationLevel;
+use aerodb_proto::{IsolationLevel, SqlRelationVersion};
 use aerodb_sql::{
     ConnectionSettings, SavedTables, SettingLifetime, SqlError, SqlResult, TransactionCommand,
     sqlstate,
@@ -62,6 +62,8 @@ pub(super) struct SessionTransaction {
     /// Set once the transaction has started on the leader.
     pub(super) leader: Option<LeaderTransaction>,
     pub(super) effects: TransactionEffects,
+    /// The tables and views that PostgreSQL would have locked, as they were at their first use.
+    pub(super) used_relations: Vec<SqlRelationVersion>,
     pub(super) savepoints: Vec<SessionSavepoint>,
 }
 
@@ -99,6 +101,8 @@ pub(super) struct SessionSavepoint {
     last_counter_id: i64,
     /// Accounts for those tables, unless the previous savepoint shares them.
     _memory: QuotaLease,
+    /// The number of used relations. PostgreSQL unlocks the later ones in a rollback.
+    relation_count: usize,
     effects: TransactionEffects,
 }
 
@@ -347,6 +351,7 @@ impl DatabaseSession {
             temporary_tables,
             last_counter_id: self.variables.last_counter_id(),
             _memory: memory,
+            relation_count: self.transaction.used_relations.len(),
             settings: self.variables.settings.clone(),
             effects: self.transaction.effects.clone(),
         });
@@ -363,6 +368,7 @@ impl DatabaseSession {
         self.variables.settings = savepoint.settings.clone();
         self.variables.temporary_tables = savepoint.temporary_tables.clone();
         self.transaction.effects = savepoint.effects.clone();
+        self.transaction.used_relations.truncate(savepoint.relation_count);
         self.transaction.is_failed = false;
         Ok(())
     }

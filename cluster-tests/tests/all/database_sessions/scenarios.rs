@@ -91,6 +91,11 @@ async fn locks_and_side_effects_cover_only_the_returned_rows() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_transaction_fails_if_others_truncate_or_alter_what_it_has_read() -> Result<()> {
+    ScenarioRunner::start().await?.run_file(include_str!("read_relations.txt"), 0).await
+}
+
+#[tokio::test]
 async fn a_portal_locks_the_rows_of_each_execute_message() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
     let observer = login.connect(cluster.node(1)).await?;

@@ -97,7 +97,7 @@ impl Overlay {
     }
 
     /// The document after all earlier commands: its pending version, or else the applied one.
-    pub(super) fn read_decided(
+    pub(in crate::decide) fn read_decided(
         &self,
         collection: u32,
         id: &str,

@@ -19,6 +19,7 @@ use aerodb_sql::{
 use prost::Message;
 
 use super::connection::{ConnectionStatement, StatementMode};
+use super::relation_versions::VersionedHost;
 use super::render::ResultWriter;
 use crate::catalog::credential::Principal;
 use crate::catalog::sql::errors::{to_refusal, truncate_text};
@@ -119,9 +120,9 @@ impl SqlOutput {
 }
 
 /// Runs `run` as one transaction: if any part fails, the host undoes all its writes.
-pub fn execute(
+pub(crate) fn execute(
     schema: &SqlSchema,
-    host: &mut dyn SqlHost,
+    host: &mut dyn VersionedHost,
     run: &RunSql,
     who: &Principal,
     limits: SqlLimits,
@@ -143,7 +144,7 @@ fn inspect_sequence(host: &mut dyn SqlHost, name: &str) -> SqlOutput {
 /// triggers stay pending until a request without statements.
 pub(crate) fn execute_with_state(
     schema: &SqlSchema,
-    host: &mut dyn SqlHost,
+    host: &mut dyn VersionedHost,
     run: &RunSql,
     who: &Principal,
     limits: SqlLimits,

@@ -13,6 +13,7 @@ mod narrowing;
 mod notifications;
 pub(crate) mod population;
 mod random;
+pub(crate) mod relation_versions;
 mod render;
 mod row_forms;
 mod scan;
@@ -36,8 +37,8 @@ pub(crate) use connection::{ConnectionStatement, StatementMode, attach_lasting_c
 pub use connection::{
     encode_connection_state, pack_columns, unpack_columns, update_connection_state,
 };
-pub use execute::{NoticeLog, READ_RESULT_BYTES_MAX, SqlOutput, WRITE_RESULT_BYTES_MAX, execute};
-pub(crate) use execute::{PARSE_STEPS_PER_BYTE, check_row_counts, execute_with_state};
+pub use execute::{NoticeLog, READ_RESULT_BYTES_MAX, SqlOutput, WRITE_RESULT_BYTES_MAX};
+pub(crate) use execute::{PARSE_STEPS_PER_BYTE, check_row_counts, execute, execute_with_state};
 pub use explain::{ExplainMode, SqlInspection};
 pub(crate) use explain::{ScanReport, record_policy_lookup};
 pub(crate) use field_privileges::authorize_fields;

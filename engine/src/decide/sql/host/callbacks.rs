@@ -446,6 +446,10 @@ impl SqlHost for OverlayHost<'_, '_> {
         })
     }
 
+    fn record_rewrite(&mut self, table: u32) -> SqlResult<()> {
+        self.attempt(|host| Ok(host.stage_rewrite_marker(table)?))
+    }
+
     fn lock(&mut self, call: LockCall<'_>) -> SqlResult<bool> {
         self.attempt(|host| Ok(host.run_lock_call(call)? && host.check_cursor_lock(call)?))
     }

@@ -235,3 +235,18 @@ async fn a_backup_is_restored_into_tables_whose_primary_keys_are_deferrable() ->
     expect_rows(&client, "select * from codes, pairs", json!([["x", 1, 2]])).await?;
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_reserves_the_keys_above_the_counter_before_it_writes_rows() -> Result<()> {
+    let schema = "create table parts (id serial primary key); insert into parts values (-1), (70)";
+    let cluster = start_cluster(1, schema).await?;
+    let url = cluster.node(1).url();
+    let directory = tempfile::tempdir()?;
+    let file = directory.path().join("parts.aero");
+    let file = file.to_str().context("a path")?;
+    check(&cluster, &["backup", "create", file], 0, &[]).await;
+    // The rows still exist, so only the reservation can advance the sequence.
+    let into = ["backup", "restore", file, "--into", &url, "--collection", "parts"];
+    check(&cluster, &into, 0, &[]).await;
+    expect_rows(&cluster.client(1), "select nextval('parts_id_seq')", json!([[71]])).await
+}

@@ -662,7 +662,7 @@ impl SqlSchema {
     }
 
     /// The maximum of those bounds, if it is below that of `bigint`.
-    pub(crate) fn find_implied_maximum(&self, qualified: &str) -> Option<i64> {
+    pub fn find_implied_maximum(&self, qualified: &str) -> Option<i64> {
         self.find_implied_bounds(qualified).map(|it| it.maximum).filter(|it| *it < i64::MAX)
     }
 

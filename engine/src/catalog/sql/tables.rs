@@ -160,7 +160,7 @@ impl MappedTable {
     }
 
     /// The schema and name under which SQL sees the collection's ID counter as a sequence.
-    pub(crate) fn id_sequence(&self) -> Option<(&str, &str)> {
+    pub fn id_sequence(&self) -> Option<(&str, &str)> {
         Some((self.table.definition.schema.as_str(), self.table.definition.id_sequence.as_deref()?))
     }
 

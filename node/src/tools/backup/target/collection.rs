@@ -18,8 +18,8 @@ use super::index_checks::{list_ttl_warnings, wait_for_builds};
 use super::reference_order::RestoredCollection;
 use super::replay::RestorePoint;
 use super::sql::{
-    check_existing_tables, is_sql_table, restore_definitions, restore_key_sequence,
-    restore_sequences,
+    check_existing_tables, find_largest_key, is_sql_table, restore_definitions,
+    restore_key_sequence, restore_sequences,
 };
 use super::state::{StateAssembly, UserFiles};
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
@@ -219,7 +219,8 @@ async fn prepare_collection(
             collection.references.push((FieldPath::parse(field)?, target));
         }
     }
-    let last_id = read_last_id(view, collection.source.id)?;
+    let largest_key = find_largest_key(view, &collection.source)?.unwrap_or(0);
+    let last_id = read_last_id(view, collection.source.id)?.max(largest_key);
     if last_id > 0 && current["ids"] == "integer" {
         let change = json!({ "next_id": (last_id + 1).min(NUMBER_MAX) });
         client.send(&ApiRequest::patch(&path).json(&change)?).await?;

@@ -4,8 +4,14 @@ use std::collections::BTreeMap;
 
 use aerodb_api::SqlBackupScripts;
 use aerodb_engine::StateView;
+use aerodb_engine::decide::NUMBER_MAX;
+use aerodb_engine::filter::Filter;
+use aerodb_engine::ids::{format_integer_id, parse_integer_id};
+use aerodb_engine::json::{STORED, parse};
+use aerodb_engine::order::SortOrder;
 use aerodb_engine::sql::interpreter::CodeFacts;
 use aerodb_engine::sql::{RowLayout, SQL_COLLECTION, quote_always, quote_string};
+use aerodb_engine::view::ListQuery;
 use aerodb_proto::{Collection, SqlSequence};
 use serde_json::{Value, json};
 
@@ -95,6 +101,30 @@ pub(super) async fn restore_sequences(
         client.send(&ApiRequest::post("/admin/sql").json(&body)?).await?;
     }
     Ok(())
+}
+
+/// The largest key of a table that its ID counter could assign. It can be above the counter, which
+/// explicit keys do not advance.
+pub(super) fn find_largest_key(
+    backup: &StateView,
+    collection: &Collection,
+) -> anyhow::Result<Option<u64>> {
+    let sql = backup.sql_schema();
+    let Some((schema, name)) = sql.table(collection.id).and_then(|it| it.id_sequence()) else {
+        return Ok(None);
+    };
+    let maximum = sql.find_implied_maximum(&format!("{schema}.{name}"));
+    let bound = format_integer_id(maximum.unwrap_or(NUMBER_MAX.cast_signed()));
+    let filter = serde_json::to_vec(&json!({ "id": { "$lte": bound } }))?;
+    let query = ListQuery {
+        filter: Some(Filter::parse(&parse(&filter, &STORED)?)?),
+        order: SortOrder::parse("id.desc")?,
+        ..ListQuery::of(1)
+    };
+    let page = backup.list(collection, &query, &|| false)?;
+    let Some(body) = page.items.first() else { return Ok(None) };
+    let row = parse(body, &STORED)?;
+    Ok(row.get("id").and_then(|id| u64::try_from(parse_integer_id(id.as_str()?)?).ok()))
 }
 
 /// Advances the sequence of a deferrable primary key to `last_id`, the value of the ID counter

@@ -25,6 +25,7 @@ use proto::{CatalogChange, ChangeCatalog, Command};
 
 use super::error::DecideError;
 use super::overlay::Overlay;
+use super::sequence_moves::SequenceMoves;
 use super::upkeep::DONE;
 use super::writer::OverlayWriter;
 use super::{OperationDecision, refusal, snapshots, sql_definitions, system};
@@ -167,6 +168,10 @@ fn stage_changes<'c>(
     let mut changes = CatalogChanges::new(command);
     let sql_change =
         find_sql_change(command).map(|change| (change, writer.overlay.catalog().sql().clone()));
+    let sequence_moves = match find_sql_change(command) {
+        Some((_, change)) => SequenceMoves::read(writer.overlay, &change.sequence_moves)?,
+        None => SequenceMoves::default(),
+    };
     if let Some(documents) = &command.documents {
         for declaration in &documents.collections {
             let created = system::ensure(writer.overlay, declaration, writer.stamp)?;
@@ -189,6 +194,7 @@ fn stage_changes<'c>(
         changes.effects.extend(effects.map_err(|error| error.with_index(at))?);
     }
     changes.complete_new_collections(writer)?;
+    sequence_moves.stage(writer)?;
     if let Some(documents) = &command.documents {
         let created = system::stage(writer, documents)
             .map_err(|error| error.with_index_offset(command.changes.len()))?;

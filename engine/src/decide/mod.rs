@@ -55,6 +55,7 @@ mod response_size;
 mod restore;
 mod restore_sql;
 mod schema;
+mod sequence_moves;
 mod sessions;
 mod snapshots;
 mod sql;

@@ -1,9 +1,9 @@
 //! Auto-increment integer IDs, which number the documents of a collection in insertion order.
 //!
 //! [`crate::document::ids`] defines how they are stored. Each collection has a counter with the
-//! last assigned number, stored as a document in [`SEQUENCES`]. Only SQL's `setval` lowers a
-//! counter, so otherwise no number is assigned twice. A SQL table can have keys above its counter,
-//! because an explicit key does not advance a sequence.
+//! last assigned number, stored as a document in [`SEQUENCES`]. Only SQL lowers a counter, so
+//! otherwise no number is assigned twice. A SQL table can have keys above its counter, because an
+//! explicit key does not advance a sequence.
 
 use aerodb_proto as proto;
 use aerodb_sql::sqlstate;

@@ -1,6 +1,10 @@
 //! Sequences are shared by connections and HTTP requests on all nodes, and never roll back.
 
+use std::io::Cursor;
+use std::pin::pin;
+
 use anyhow::{Context, Result, ensure};
+use futures::SinkExt;
 use serde_json::json;
 
 use super::{OK, SOON, expect, start_cluster};
@@ -44,4 +48,28 @@ async fn all_callers_share_sequences_and_a_new_leader_repeats_no_committed_value
     cluster.node(leader.id).kill()?;
     cluster.wait_leader_after(leader.term, SOON).await?;
     expect(&writer, INSERT, "5,13").await
+}
+
+#[tokio::test]
+async fn copied_keys_and_key_changes_leave_a_sequence_alone() -> Result<()> {
+    const NEXT_KEY: &str = "insert into parts default values returning id";
+    const DROP_DEFAULT: &str = "alter table parts alter id drop default";
+    const NEXT_VALUE: &str = "select nextval('parts_id_seq')";
+    let (cluster, login) = start_cluster(1).await?;
+    let client = login.connect(cluster.node(1)).await?;
+    expect(&client, "create table parts (id serial primary key)", OK).await?;
+    let mut sink = pin!(client.copy_in::<_, Cursor<&str>>("copy parts from stdin").await?);
+    sink.send(Cursor::new("100\n200\n")).await?;
+    ensure!(sink.finish().await? == 2);
+    expect(&client, NEXT_KEY, "1").await?;
+
+    // The sequence keeps a value that was never committed.
+    expect(&client, &format!("begin; {NEXT_KEY}"), "2").await?;
+    expect(&client, DROP_DEFAULT, OK).await?;
+    expect(&client, "rollback", OK).await?;
+    expect(&client, "begin", OK).await?;
+    expect(&client, DROP_DEFAULT, OK).await?;
+    expect(&client, NEXT_VALUE, "3").await?;
+    expect(&client, "commit", OK).await?;
+    expect(&client, NEXT_VALUE, "4").await
 }

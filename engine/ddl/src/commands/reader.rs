@@ -69,8 +69,8 @@ pub(crate) struct DefinitionReader {
     pub(crate) notices: Vec<SqlNotice>,
     /// Something was dropped or retyped that an unchanged table may depend on.
     pub(crate) revalidates_all: bool,
-    /// The stored sequences that were dropped.
-    pub(crate) dropped_sequences: Vec<ObjectKey>,
+    /// The stored name of each sequence that statements have renamed, or `None` for a new one.
+    pub(crate) sequence_origins: BTreeMap<ObjectKey, Option<ObjectKey>>,
     /// The former collections of renamed tables.
     pub(crate) renamed_collections: Vec<String>,
     /// `DROP SCHEMA public` has emptied it, and it has not been created again.
@@ -110,7 +110,7 @@ impl DefinitionReader {
             origin: None,
             notices: Vec::new(),
             revalidates_all: false,
-            dropped_sequences: Vec::new(),
+            sequence_origins: BTreeMap::new(),
             renamed_collections: Vec::new(),
             is_public_dropped: false,
             is_reading_files: false,

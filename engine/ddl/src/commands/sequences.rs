@@ -290,6 +290,9 @@ impl DefinitionReader {
         }
         self.remove_implied_bounds(&mut sequence);
         self.model.sequences.insert(key.clone(), sequence);
+        if self.is_strict() {
+            self.sequence_origins.insert(key.clone(), None);
+        }
         self.is_stale = true;
         Ok(key)
     }
@@ -372,8 +375,7 @@ impl DefinitionReader {
                 owning_table == table && column.is_none_or(|name| name == owning_column)
             })
         });
-        for (key, _) in dropped {
-            self.dropped_sequences.push(key);
+        if dropped.count() > 0 {
             self.revalidates_all = true;
         }
     }
@@ -392,7 +394,6 @@ impl DefinitionReader {
             return self.fail_unless(is_optional, report_missing_relation(key));
         }
         self.spend(self.measure_model())?;
-        self.dropped_sequences.push(key.clone());
         let mut dependents = Vec::new();
         for (name, table) in &mut self.model.tables {
             for column in table.columns.iter_mut().filter(|it| it.source.sequence() == Some(key)) {

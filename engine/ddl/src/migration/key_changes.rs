@@ -90,8 +90,8 @@ impl KeyChange<'_> {
         RowSelection { table, ..old.select("true".to_owned()) }
     }
 
-    /// The `setval` calls that move sequences past the copied values. They are needed if a sequence
-    /// is, or was, the collection's counter of IDs, whose state does not survive the copy.
+    /// The `setval` calls that move sequences past the copied values. Below feature level 10, a
+    /// sequence that is, or was, the collection's counter of IDs loses its state in the copy.
     fn list_sequence_updates(&self) -> Vec<String> {
         let (_, before) = self.old;
         let (new, after) = self.new;
@@ -136,7 +136,7 @@ impl MigrationPlanner<'_, '_> {
         self.push(position, StepAction::Write { rows, head, fires_triggers: false });
         self.inputs.populated.insert(new.table.name_collection(&new.key));
         let updates = change.list_sequence_updates();
-        if !updates.is_empty() {
+        if self.catalog.is_below_level_10 && !updates.is_empty() {
             self.push_internal(position, StepAction::Run(updates));
         }
         for action in new.verify_constraints(Some(old)) {

@@ -16,6 +16,7 @@ use super::index_forms::choose_forms;
 use super::load::{load_native, read_sources};
 use super::ownership::RecordedChange;
 use super::policy_time_zones::list_time_zone_warnings;
+use super::sequence_moves::list_sequence_moves;
 use super::stored_state::StoredState;
 use super::table_changes::{CollectionOrigins, TableComparison, WantedTable, list_renamed};
 use super::{CollectionChange, DefinitionError, DefinitionPlan, SqlFile};
@@ -157,13 +158,20 @@ pub(crate) fn plan_changes(
     add_routine_notices(old, &wanted, &mut reader);
     add_role_notice(old, &mut reader);
     let recreated_sequences = list_recreated_sequences(old, &wanted, &mut reader);
-    let is_changed =
-        wanted.definitions != old.stored.definitions || !recreated_sequences.is_empty();
+    let sequence_moves = if is_incremental {
+        list_sequence_moves(old, &reader, &wanted.definitions, &collections)
+    } else {
+        Vec::new()
+    };
+    let is_changed = wanted.definitions != old.stored.definitions
+        || !recreated_sequences.is_empty()
+        || (collections.is_empty() && !sequence_moves.is_empty());
     old.stored.cache.keep_planned(derivation.clone());
     Ok(DefinitionPlan {
         collections,
         definitions: is_changed.then_some(wanted.definitions),
         recreated_sequences,
+        sequence_moves,
         file_policies_before: owned.file_policies_before,
         file_policies_after: owned.file_policies_after,
         notices: reader.notices,
@@ -586,7 +594,7 @@ fn list_recreated_sequences(
     reader: &mut DefinitionReader,
 ) -> Vec<String> {
     let mut recreated = Vec::new();
-    for (schema, name) in std::mem::take(&mut reader.dropped_sequences) {
+    for (schema, name) in reader.sequence_origins.keys().cloned().collect::<Vec<_>>() {
         let has_it = |definitions: &SqlDefinitions| {
             definitions.sequences.iter().any(|it| it.schema == schema && it.name == name)
         };

@@ -19,11 +19,14 @@ mod rebound_calls;
 pub(crate) mod restrictions;
 pub(crate) mod rewrites;
 pub(crate) mod search_path;
+mod sequence_moves;
 pub(crate) mod stored_state;
 pub(crate) mod table_changes;
 pub(crate) mod upgrade;
 
-use aerodb_proto::{ChangeColumns, NativeTable, Policy, SqlDefinitions, SqlNotice, SqlTableSchema};
+use aerodb_proto::{
+    ChangeColumns, NativeTable, Policy, SqlDefinitions, SqlNotice, SqlSequenceMove, SqlTableSchema,
+};
 use aerodb_sql::{SessionZone, SqlError, contain_panics};
 
 use crate::commands::reader::DefinitionReader;
@@ -105,6 +108,8 @@ pub struct DefinitionPlan {
     pub definitions: Option<SqlDefinitions>,
     /// The stored sequences that are dropped and created again, as `schema.name`.
     pub recreated_sequences: Vec<String>,
+    /// The sequences whose state moves to or from a collection's ID counter.
+    pub sequence_moves: Vec<SqlSequenceMove>,
     /// The policies of `_objects` that SQL defines now.
     pub file_policies_before: Vec<Policy>,
     /// The policies of `_objects` that SQL defines afterwards.

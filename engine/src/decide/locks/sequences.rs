@@ -433,7 +433,11 @@ impl OverlayWriter<'_> {
     }
 
     /// Stages `value` in the document `key`.
-    fn write_sequence(&mut self, key: &DocKey, value: StoredSequence) -> Result<(), DecideError> {
+    pub(in crate::decide) fn write_sequence(
+        &mut self,
+        key: &DocKey,
+        value: StoredSequence,
+    ) -> Result<(), DecideError> {
         let Some(collection) = self.overlay.catalog().by_id(key.0) else { return Ok(()) };
         let target = TargetCollection::from(&**collection);
         let existing = self.overlay.document(key.0, &key.1)?;

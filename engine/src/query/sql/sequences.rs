@@ -70,8 +70,21 @@ impl SequenceLayout {
             });
         }
         let owner = find_counter_owner(schema, name)?;
-        let document_id = catalog.get(owner).ok_or_else(|| report_missing(name))?.id.to_string();
+        Self::find_counter(catalog, owner)
+    }
+
+    /// Finds the ID counter of the collection `name`.
+    pub(crate) fn find_counter(catalog: &Catalog, name: &str) -> SqlResult<Self> {
+        let document_id = catalog.get(name).ok_or_else(|| report_missing(name))?.id.to_string();
         Ok(Self { collection: COUNTER_COLLECTION, document_id, start: 1, increment: 1 })
+    }
+
+    /// The inverse of [`Self::build_row`], except that a counter cannot be negative.
+    pub(crate) fn encode_row(&self, row: SequenceRow) -> StoredSequence {
+        let step = if row.is_called { 0 } else { self.increment };
+        let minimum = if self.collection == COUNTER_COLLECTION { 0 } else { i64::MIN };
+        let last = Some(row.last_value.saturating_sub(step).max(minimum));
+        StoredSequence { last, restarted_at: if row.is_called { None } else { last } }
     }
 
     pub(crate) fn build_row(&self, stored: StoredSequence) -> SequenceRow {

@@ -189,6 +189,7 @@ pub(in crate::routes::admin) fn build_sql_change(
         definitions: plan.definitions.clone(),
         tables: tables.collect(),
         recreated_sequences: plan.recreated_sequences.clone(),
+        sequence_moves: plan.sequence_moves.clone(),
     })
 }
 

@@ -12,10 +12,12 @@ use aerodb_ddl::{
     plan_earlier_files, plan_statements,
 };
 use aerodb_engine::StateView;
+use aerodb_engine::decide::read_last_id;
 use aerodb_engine::prepare::SystemCollection;
 use aerodb_engine::sql::interpreter::SessionZone;
 use aerodb_engine::sql::{SQL_COLLECTION, quote_always};
 use aerodb_proto as proto;
+use proto::sql_sequence_location::Kind;
 use serde_json::Value;
 
 use super::super::errors::convert_error;
@@ -258,6 +260,7 @@ pub(super) fn plan_step(
         }
     }
     note_dropped_sequences(view, migration, &plan, &mut run)?;
+    note_replaced_counters(view, migration, &plan, &mut run)?;
     if is_last {
         run.withheld.clear();
     } else {
@@ -291,6 +294,32 @@ fn note_dropped_sequences(
             }
             run.dropped_sequences.entry(quoted).or_insert(last);
             (run.progress.has_writes, run.only_drops_columns) = (true, false);
+        }
+    }
+    Ok(())
+}
+
+/// Like [`note_dropped_sequences`], for the ID counters that another sequence takes over. The
+/// revert can stay automatic, because inserts skip the keys that clients have taken meanwhile.
+fn note_replaced_counters(
+    view: &StateView,
+    migration: &MigrationPlan,
+    plan: &DefinitionPlan,
+    run: &mut RunState,
+) -> Result<(), Problem> {
+    for moved in &plan.sequence_moves {
+        let source = moved.source.as_ref().and_then(|it| it.kind.as_ref());
+        let destination = moved.destination.as_ref().and_then(|it| it.kind.as_ref());
+        if !matches!(source, Some(Kind::Counter(_)))
+            && let Some(Kind::Counter(owner)) = destination
+            && let Some(collection) = view.collection(owner)
+            && let Some((schema, name)) = migration.counters.get(&collection.id.to_string())
+        {
+            let last = read_last_id(view, collection.id)?.cast_signed();
+            if last > 0 {
+                let quoted = format!("{}.{}", quote_always(schema), quote_always(name));
+                run.dropped_sequences.entry(quoted).or_insert(last);
+            }
         }
     }
     Ok(())

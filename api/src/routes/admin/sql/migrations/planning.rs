@@ -188,6 +188,13 @@ pub(super) fn plan_start(
     plan.start_revision = view.revision();
     let sequences = before.definitions.sequences.iter();
     plan.sequences = sequences.map(|it| (it.schema.clone(), it.name.clone())).collect();
+    for table in view.sql_schema().tables() {
+        if let Some((schema, name)) = table.id_sequence()
+            && let Some(collection) = view.collection(&table.collection)
+        {
+            plan.counters.insert(collection.id.to_string(), (schema.to_owned(), name.to_owned()));
+        }
+    }
     let originals = plan.originals.keys().filter_map(|name| view.collection(name));
     plan.collection_ids = originals.map(|it| (it.name.clone(), it.id)).collect();
     Ok(plan)

@@ -146,6 +146,9 @@ pub(super) struct MigrationPlan {
     /// The schema and name of each sequence at that revision.
     #[serde(default)]
     pub(super) sequences: BTreeSet<(String, String)>,
+    /// The same for those that were ID counters, by the ID of their collection.
+    #[serde(default)]
+    pub(super) counters: BTreeMap<String, (String, String)>,
     /// The IDs that the collections in `originals` had then, by which a revert finds renamed ones.
     #[serde(default)]
     pub(super) collection_ids: BTreeMap<String, u32>,

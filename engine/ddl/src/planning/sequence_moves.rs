@@ -1,0 +1,69 @@
+//! Finds the sequences whose state must move to another document.
+//!
+//! The sequence of an ordinary `serial` primary key is its collection's ID counter, and any other
+//! one is stored under its name. A statement that changes the key, its default or the sequence's
+//! options can turn one into the other, or replace the collection.
+
+use std::collections::BTreeSet;
+
+use aerodb_proto::sql_sequence_location::Kind;
+use aerodb_proto::{SqlDefinitions, SqlSequenceLocation, SqlSequenceMove};
+
+use super::CollectionChange;
+use super::stored_state::StoredState;
+use crate::commands::reader::DefinitionReader;
+use crate::model::DefinitionModel;
+use crate::syntax::names::ObjectKey;
+
+/// The sequences that are not ID counters.
+fn list_named(definitions: &SqlDefinitions) -> BTreeSet<ObjectKey> {
+    definitions.sequences.iter().map(|it| (it.schema.clone(), it.name.clone())).collect()
+}
+
+fn locate(model: &DefinitionModel, named: &BTreeSet<ObjectKey>, key: &ObjectKey) -> Option<Kind> {
+    if named.contains(key) {
+        return Some(Kind::Sequence(format!("{}.{}", key.0, key.1)));
+    }
+    let (table, _) = model.sequences.get(key)?.owner.as_ref()?;
+    Some(Kind::Counter(model.name_collection(table)))
+}
+
+/// The moves that the statements of `reader` need. An older leader cannot make any.
+pub(super) fn list_sequence_moves(
+    old: &StoredState<'_>,
+    reader: &DefinitionReader,
+    wanted: &SqlDefinitions,
+    changes: &[CollectionChange],
+) -> Vec<SqlSequenceMove> {
+    if old.stored.is_below_level_9 || old.stored.is_below_level_10 {
+        return Vec::new();
+    }
+    let named_before = list_named(&old.stored.definitions);
+    let named_after = list_named(wanted);
+    let model = &reader.model;
+    let mut moves = Vec::new();
+    for (key, sequence) in &model.sequences {
+        let Some(destination) = locate(model, &named_after, key) else { continue };
+        let origin = reader.sequence_origins.get(key).map_or(Some(key), Option::as_ref);
+        let source = origin.and_then(|it| locate(&old.model, &named_before, it));
+        let owner = sequence.owner.as_ref().and_then(|(table, _)| model.tables.get(table));
+        let is_needed = match (&source, &destination) {
+            (None, Kind::Sequence(_)) => false,
+            // The counter of a key without a default has followed the inserted keys.
+            (None, Kind::Counter(_)) => owner.is_some_and(|table| !table.is_unstored()),
+            // Another collection can take the name.
+            (Some(Kind::Counter(before)), Kind::Counter(after)) if before == after => {
+                owner.is_some_and(|table| table.is_new)
+                    || changes.iter().any(|it| it.is_recreated && it.name == *after)
+            }
+            (Some(source), _) => *source != destination,
+        };
+        if is_needed {
+            moves.push(SqlSequenceMove {
+                source: source.map(|kind| SqlSequenceLocation { kind: Some(kind) }),
+                destination: Some(SqlSequenceLocation { kind: Some(destination) }),
+            });
+        }
+    }
+    moves
+}

@@ -139,3 +139,14 @@ fn a_dump_infers_hashids_and_pgjwt_from_calls() {
     let script = plan_dump(&stored, &[]).unwrap().before_rows;
     assert!(script.contains("pgjwt schema extensions"), "{script}");
 }
+
+#[test]
+fn a_dump_keeps_the_collations_of_columns() {
+    let columns = [r#"code text collate "C""#, r#"tag name collate "default""#];
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, &format!("create table codes (id int primary key, {})", columns.join(", ")));
+    let script = plan_dump(&stored, &[]).unwrap().before_rows;
+    for column in columns {
+        assert!(script.contains(column), "{script}");
+    }
+}

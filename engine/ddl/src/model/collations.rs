@@ -29,6 +29,16 @@ impl DefinitionModel {
         }
     }
 
+    /// Whether `column` has the collation `C`, as its own or from its type.
+    pub(crate) fn has_c_collation(&self, column: &ModelColumn) -> bool {
+        match column.collation {
+            SqlCollation::OfType => {
+                self.find_type_collation(&column.column_type) == Some(SqlCollation::Bytes)
+            }
+            own => own == SqlCollation::Bytes,
+        }
+    }
+
     /// What a column of this type records in order to have the collation `wanted`.
     pub(crate) fn normalize_collation(
         &self,

@@ -9,7 +9,7 @@ use crate::derivation::index_forms::{find_form, is_marked};
 use crate::model::{DefinitionModel, ModelTable};
 use crate::rendering::render_type;
 use crate::syntax::tokens::tokenize;
-use crate::translation::indexes::is_json_key;
+use crate::translation::indexes::{changes_case, is_json_key, split_computed_column};
 
 /// Whether `condition` may test a JSON or array column of `table` for null. An ordinary filter
 /// would also accept JSON `null`, and an array that contains a null.
@@ -23,7 +23,13 @@ fn tests_container_for_null(model: &DefinitionModel, table: &ModelTable, conditi
         })
 }
 
-/// Whether a unique key of `table` has an interval, a JSON path or such a null test.
+/// Whether the index expression `source` changes the case of a column with the collation `C`.
+fn is_ascii_key(model: &DefinitionModel, table: &ModelTable, source: &str) -> bool {
+    let Some((name, functions)) = split_computed_column(source) else { return false };
+    changes_case(&functions) && table.find_column(&name).is_some_and(|it| model.has_c_collation(it))
+}
+
+/// Whether a unique key of `table` has an interval, a JSON path, or such a null test or expression.
 /// Equal values of these kinds can be stored differently, like `1 day` and `24 hours`, so the index
 /// must *normalize* them to detect duplicates.
 fn needs_normalized_keys(model: &DefinitionModel, table: &ModelTable) -> bool {
@@ -37,7 +43,11 @@ fn needs_normalized_keys(model: &DefinitionModel, table: &ModelTable) -> bool {
     table.primary_key.iter().any(is_interval)
         || conditions.any(|condition| tests_container_for_null(model, table, condition))
         || keys.any(|key| {
-            if key.is_expression { is_json_key(&key.source) } else { is_interval(&key.source) }
+            if key.is_expression {
+                is_json_key(&key.source) || is_ascii_key(model, table, &key.source)
+            } else {
+                is_interval(&key.source)
+            }
         })
 }
 

@@ -64,3 +64,20 @@ fn an_index_that_serves_no_query_has_a_warning() {
     let plan = apply(&mut stored, "create unique index on people (name, id)");
     assert!(plan.notices.iter().any(|notice| notice.level == "warning"));
 }
+
+#[test]
+fn a_unique_key_on_a_name_has_ascii_rules_from_feature_level_10() {
+    let script = "create table people (id int primary key, login name);
+        create unique index by_login on people (lower(login))";
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, script);
+    assert_eq!(list_paths(&stored), ["login.$lower.$ascii", "login.$lower"]);
+    check_unchanged_by_push(&stored);
+
+    // Only the upgrade replaces an existing index.
+    let mut older = StoredCatalog { is_below_level_10: true, ..StoredCatalog::default() };
+    apply(&mut older, script);
+    older.is_below_level_10 = false;
+    apply(&mut older, "alter table people add age int");
+    assert_eq!(list_paths(&older), ["login.$lower"]);
+}

@@ -7,7 +7,7 @@ use aerodb_sql::{RowType, SqlType, SqlValue};
 use serde_json::{Value, json};
 
 use crate::model::columns::{CollectionColumn, ColumnKind};
-use crate::model::{ColumnType, DefinitionModel, ElementType};
+use crate::model::{ColumnType, DefinitionModel, ElementType, ModelColumn};
 use crate::syntax::names::ObjectKey;
 
 impl ColumnKind {
@@ -32,16 +32,19 @@ pub struct ColumnField {
     pub type_name: String,
     /// The labels, if that type or its element is an enum.
     pub(super) labels: Option<Vec<String>>,
+    /// Whether the column has the collation `C`.
+    pub(super) has_c_collation: bool,
 }
 
 impl ColumnField {
-    pub(super) fn new(model: &DefinitionModel, name: String, column_type: &ColumnType) -> Self {
-        let base = model.resolve_type(column_type);
+    pub(super) fn new(model: &DefinitionModel, name: String, column: &ModelColumn) -> Self {
+        let base = model.resolve_type(&column.column_type);
         Self {
             name,
             kind: find_kind(model, base, &BTreeMap::new()),
             type_name: describe_type(base),
             labels: base.named().and_then(|key| model.enums.get(key)).cloned(),
+            has_c_collation: model.has_c_collation(column),
         }
     }
 

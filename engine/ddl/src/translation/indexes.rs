@@ -6,6 +6,7 @@
 //! Values that are equal in SQL can be stored differently, such as the intervals `1 day` and
 //! `24 hours`. If a table has *normalized keys*, its unique indexes compare them as SQL does, by
 //! adding `$interval`, `$text` or `$verbatim` (for `->>`), or `$json` (for `->`) to the path.
+//! `lower` and `upper` of a column with the collation `C` get `$ascii`.
 
 use aerodb_proto::{Index, IndexField};
 use sqlparser::ast::{
@@ -165,11 +166,16 @@ pub(crate) fn translate_indexes(
     indexes
 }
 
-/// Adds a plain index for each unique one with `$text` or `$json`. Queries filter on `data.city`,
-/// and cannot use an index on `data.city.$text`.
+/// Adds a plain index for each unique one with `$text`, `$json` or `$ascii`. Queries filter on
+/// `data.city`, and cannot use an index on `data.city.$text`.
 fn add_path_lookups(indexes: &mut Vec<Index>, indexes_max: usize) {
     let to_plain = |field: &IndexField| IndexField {
-        path: field.path.replace(".$text", "").replace(".$verbatim", "").replace(".$json", ""),
+        path: field
+            .path
+            .replace(".$text", "")
+            .replace(".$verbatim", "")
+            .replace(".$json", "")
+            .replace(".$ascii", ""),
         descending: field.descending,
     };
     for unique in indexes.clone() {
@@ -317,12 +323,22 @@ fn find_computed_path(expression: &Expr, table: &TableLayout) -> Option<String> 
             Some(_) => return None,
             None => {}
         }
+        if changes_case(&functions)
+            && table.fields.iter().any(|it| it.name == path && it.has_c_collation)
+        {
+            functions.push("$ascii");
+        }
     }
     // The string functions would not apply to the stored value of another type.
     let is_string = |column: &ColumnField| column.name != path || column.kind == ColumnKind::Text;
     let is_supported =
         (1..=KEY_FUNCTIONS_MAX).contains(&functions.len()) && table.fields.iter().all(is_string);
     is_supported.then(|| format!("{path}.{}", functions.join(".")))
+}
+
+/// Whether the native `functions` of a key depend on the collation.
+pub(crate) fn changes_case(functions: &[&str]) -> bool {
+    functions.iter().any(|it| matches!(*it, "$lower" | "$upper"))
 }
 
 /// The native function for `->>` at `path`. Unlike `jsonb`, `json` returns values as written.

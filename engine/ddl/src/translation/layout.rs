@@ -118,7 +118,7 @@ fn list_fields(model: &DefinitionModel, table: &ModelTable) -> Vec<ColumnField> 
     let id_name = find_id_name(table);
     let mut fields: Vec<ColumnField> = Vec::with_capacity(table.columns.len());
     for column in &table.columns {
-        let mut field = ColumnField::new(model, name_field(&column.name), &column.column_type);
+        let mut field = ColumnField::new(model, name_field(&column.name), column);
         // Different column names can map to the same field name, which must be unique.
         while id_name == Some(field.name.as_str()) || fields.iter().any(|it| it.name == field.name)
         {

@@ -210,7 +210,8 @@ impl QueryBinder<'_> {
         // Returns the test for one element, and the types to which the two sides are cast.
         let choose_test = |left: &BoundExpr, right: &BoundExpr, element: &SqlType| {
             let Some(comparison) = choose_comparison(symbol, left) else {
-                return super::operators::find_predicate(symbol, &left.result, element);
+                let collations = [left.derive_collation(), right.derive_collation()];
+                return super::operators::find_predicate(symbol, &left.result, element, collations);
             };
             let common = match require_comparison_type(symbol, &left.result, element) {
                 Err(_) if is_lenient => SqlType::Text,

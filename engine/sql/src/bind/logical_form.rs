@@ -173,7 +173,8 @@ impl<'p> LogicalConverter<'p> {
                 LogicalExpr::Cast(Box::new(self.convert(operand)), cast)
             }
             (ExprKind::BuiltIn(function), operands) => {
-                let (name, _) = list_overloads().find(|(_, overload)| overload == function)?;
+                let (name, _) =
+                    list_overloads().find(|(_, overload)| overload.has_form(function))?;
                 LogicalExpr::BuiltIn(name, self.convert_all(operands))
             }
             // The call must pass every argument, in the declared order.

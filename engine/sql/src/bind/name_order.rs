@@ -225,7 +225,7 @@ fn build_encoding() -> BoundExpr {
 
 impl QueryBinder<'_> {
     /// Whether `value` is a parameter without a declared type, whose `text` can stand for `name`.
-    fn is_statement_parameter(&self, value: &BoundExpr) -> bool {
+    pub(super) fn is_statement_parameter(&self, value: &BoundExpr) -> bool {
         let ExprKind::Variable(index) = &value.kind else { return false };
         self.program.parameter_types.is_empty()
             && self.program.column_types.is_empty()

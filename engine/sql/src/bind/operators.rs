@@ -7,7 +7,7 @@ use super::casts::convert;
 use super::overloads::{CallForm, CallTarget, list_types, resolve_built_in};
 use crate::plan::*;
 use crate::value::types::TypeCategory;
-use crate::{SqlResult, SqlType, absent};
+use crate::{SqlResult, SqlType, TextOrder, absent};
 
 /// Returns the case-insensitive form of a `LIKE` (`~~`) or regex (`~`) operator if the left operand
 /// is `citext`.
@@ -27,6 +27,7 @@ pub(super) fn find_predicate(
     symbol: &str,
     left: &SqlType,
     right: &SqlType,
+    collations: [TextOrder; 2],
 ) -> SqlResult<(ElementTest, [SqlType; 2])> {
     let name = choose_pattern_operator(symbol, left);
     let candidate = resolve_built_in(name, &[left, right], CallForm::Operator)?;
@@ -35,7 +36,7 @@ pub(super) fn find_predicate(
         CallTarget::BuiltIn(function)
             if candidate.result == SqlType::Bool && types[1].element().is_none() =>
         {
-            Ok((ElementTest::BuiltIn(function), types))
+            Ok((ElementTest::BuiltIn(function.choose_form(collations.into_iter())), types))
         }
         _ => refuse!(format!("{symbol} with ANY or ALL"), "Use EXISTS over unnest."),
     }

@@ -332,6 +332,10 @@ impl CallCandidate {
                 super::polymorphic::find_declared_element(function, &self.parameters, &arguments);
             Arc::make_mut(function).declared_element = element;
         }
+        if let CallTarget::BuiltIn(function) = self.target {
+            let collations = arguments.iter().map(BoundExpr::derive_collation);
+            self.target = CallTarget::BuiltIn(function.choose_form(collations));
+        }
         let declared = match &self.target {
             CallTarget::BuiltIn(function) => find_polymorphic_result(function, &arguments),
             CallTarget::Defined(_) => crate::DeclaredType::default(),

@@ -14,7 +14,8 @@ const DISTANCES: [(&str, &str); 3] = [("<=>", "cosine"), ("<->", "euclidean"), (
 
 /// Whether `expr` calls the built-in function or operator `name`.
 pub(crate) fn is_call_of(expr: &BoundExpr, name: &str) -> bool {
-    matches!(expr.kind, ExprKind::BuiltIn(called) if find_overloads(name).contains(called))
+    let ExprKind::BuiltIn(called) = expr.kind else { return false };
+    find_overloads(name).iter().any(|it| it.has_form(called))
 }
 
 fn find_language(configuration: &BoundExpr) -> Option<TextLanguage> {

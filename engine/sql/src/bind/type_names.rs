@@ -228,6 +228,12 @@ impl QueryBinder<'_> {
         expr: &SyntaxExpr,
         mut bound: BoundExpr,
     ) -> SqlResult<BoundExpr> {
+        // A parameter that the client declares as `name` selects the ASCII form of a function.
+        if matches!(bound.kind, ExprKind::BuiltIn(function) if function.ascii_form.is_some())
+            && bound.operands.iter().any(|it| self.is_statement_parameter(it))
+        {
+            self.needs_declared_types = true;
+        }
         let mut collation = bound.derive_collation();
         let SyntaxExpr::Cast(_, target) = expr else { return Ok(bound.collated_as(collation)) };
         let mut declared = self.catalog.resolve_declared(target, self.path);

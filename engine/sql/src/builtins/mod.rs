@@ -18,6 +18,7 @@
 mod accents;
 mod array_shapes;
 mod arrays;
+mod ascii_forms;
 mod binary_strings;
 mod clock;
 mod connections;
@@ -97,6 +98,8 @@ pub(crate) struct CallContext<'c, 'a> {
     /// The result type of the call.
     pub(crate) result: &'c SqlType,
     pub(crate) path: SearchPath<'c>,
+    /// Whether only ASCII characters have a case or a class, as under the collation `C`.
+    pub(crate) has_ascii_rules: bool,
 }
 
 impl CallContext<'_, '_> {
@@ -193,7 +196,7 @@ pub(crate) enum TypePattern {
     Any,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct BuiltInParameter {
     pub(crate) name: &'static str,
     pub(crate) pattern: TypePattern,
@@ -201,7 +204,7 @@ pub(crate) struct BuiltInParameter {
 }
 
 /// One overload of a function, operator or aggregate.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct BuiltInFunction {
     pub(crate) parameters: Vec<BuiltInParameter>,
     pub(crate) result: TypePattern,
@@ -224,6 +227,10 @@ pub(crate) struct BuiltInFunction {
     pub(crate) reads_arguments: bool,
     /// The fixed cost of a call.
     pub(crate) steps: usize,
+    /// The form that is called under the collation `C`, if the result depends on that.
+    pub(crate) ascii_form: Option<Box<Self>>,
+    /// Whether this is the `ascii_form` of another function.
+    pub(crate) has_ascii_rules: bool,
 }
 
 impl PartialEq for BuiltInFunction {
@@ -353,6 +360,8 @@ impl FunctionRegistry {
                     reads_arguments: true,
                     // A named function costs more than an operator.
                     steps: if name.starts_with(char::is_alphabetic) { 6 } else { 1 },
+                    ascii_form: None,
+                    has_ascii_rules: false,
                 };
                 for pattern in function
                     .parameters
@@ -477,6 +486,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         vault::register,
     ];
     modules.iter().for_each(|register| register(&mut registry));
+    registry.add_ascii_forms();
     registry
 });
 

@@ -15,7 +15,14 @@ fn match_like(
     arguments: &[SqlValue],
     ignores_case: bool,
 ) -> SqlResult<bool> {
-    let fold = |it: char| if ignores_case { change_case(it, false) } else { it };
+    let has_ascii_rules = context.has_ascii_rules;
+    let fold = |it: char| {
+        if ignores_case && (it.is_ascii() || !has_ascii_rules) {
+            change_case(it, false)
+        } else {
+            it
+        }
+    };
     let (mut text, mut pattern) = (arguments[0].str().chars(), arguments[1].str().chars());
     // The backtracking point: the text and pattern just after the last `%`. After a mismatch, that
     // `%` consumes one more character and matching resumes there.

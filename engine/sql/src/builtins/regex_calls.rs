@@ -81,8 +81,10 @@ impl<'a> RegexCall<'a> {
         if let Some(regex) = shared.lock().unwrap_or_else(PoisonError::into_inner).get(key) {
             return Ok(regex.clone());
         }
+        let mut options = self.read_options()?;
+        options.has_ascii_rules = context.has_ascii_rules;
         let meter = &mut context.session.meter;
-        let regex = Arc::new(CompiledRegex::compile(self.pattern, self.read_options()?, meter)?);
+        let regex = Arc::new(CompiledRegex::compile(self.pattern, options, meter)?);
         if regex.bytes + key.len() <= CACHED_REGEX_BYTES_MAX {
             let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
             if shared.len() >= CACHED_REGEXES_MAX {
@@ -107,8 +109,9 @@ impl<'a> RegexCall<'a> {
                 PATTERN_BYTES_MAX,
             ));
         }
+        let collation = if context.has_ascii_rules { "C" } else { "" };
         // The length prefix keeps the flags apart from the pattern.
-        let key = format!("{}:{}{}", self.flags.len(), self.flags, self.pattern);
+        let key = format!("{collation}{}:{}{}", self.flags.len(), self.flags, self.pattern);
         context.spend(CALL_STEPS)?;
         // Charge for compiling at a session's first use of the pattern, even if the catalog has
         // cached it. The cost of a call then does not depend on the state of that cache.

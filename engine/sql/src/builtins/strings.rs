@@ -384,21 +384,26 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("length", "bytea -> int4", |_, a| Ok(Int(a[0].bytes().len() as i64)));
     r.add("octet_length", "text -> int4; bytea -> int4", |_, a| Ok(Int(a[0].bytes().len() as i64)));
     r.add("octet_length", "bpchar -> int4", |_, a| Ok(Int(a[0].to_string().len() as i64)));
-    r.add("lower", "text -> text", |_, a| {
+    r.add("lower", "text -> text", |c, a| {
+        if c.has_ascii_rules {
+            return text(a[0].str().to_ascii_lowercase());
+        }
         text(a[0].str().chars().map(|it| change_case(it, false)).collect::<String>())
     });
-    r.add("upper", "text -> text", |_, a| {
+    r.add("upper", "text -> text", |c, a| {
+        if c.has_ascii_rules {
+            return text(a[0].str().to_ascii_uppercase());
+        }
         text(a[0].str().chars().map(|it| change_case(it, true)).collect::<String>())
     });
-    r.add("initcap", "text -> text", |_, a| {
+    r.add("initcap", "text -> text", |c, a| {
+        let has_class = |it: char| it.is_ascii() || !c.has_ascii_rules;
+        let capitalize = |(it, previous): (char, char)| {
+            let is_in_word = has_class(previous) && previous.is_alphanumeric();
+            if has_class(it) { change_case(it, !is_in_word) } else { it }
+        };
         let previous = std::iter::once(' ').chain(a[0].str().chars());
-        text(
-            a[0].str()
-                .chars()
-                .zip(previous)
-                .map(|(it, previous)| change_case(it, !previous.is_alphanumeric()))
-                .collect::<String>(),
-        )
+        text(a[0].str().chars().zip(previous).map(capitalize).collect::<String>())
     });
     r.add("btrim", TRIMMED, |c, a| trim(c, a, true, true));
     r.add("ltrim", TRIMMED, |c, a| trim(c, a, true, false));

@@ -84,6 +84,9 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("is_normalized", "text, text -> bool", |c, a| Ok(Bool(normalize(c, a)? == a[0].str())));
     r.add("casefold", "text -> text", |c, a| {
         c.spend(a[0].str().len())?;
+        if c.has_ascii_rules {
+            return Ok(SqlValue::text(a[0].str().to_ascii_lowercase()));
+        }
         Ok(SqlValue::text(fold_case(a[0].str())))
     });
     r.add("unicode_assigned", "text -> bool", |c, a| {

@@ -43,7 +43,10 @@ impl RegexSearch<'_> {
             return Ok(vec![range.start]);
         }
         let ignores_case = self.regex.ignores_case;
-        let fold = |it: char| if ignores_case { list_cases(it)[0] } else { it };
+        let has_ascii_rules = self.regex.has_ascii_rules;
+        let fold = |it: char| {
+            if ignores_case && (it.is_ascii() || !has_ascii_rules) { list_cases(it)[0] } else { it }
+        };
         let mut rest = self.text[range.clone()].chars();
         let mut ends = Vec::new();
         for copies in 0..=count.max.unwrap_or(usize::MAX) {

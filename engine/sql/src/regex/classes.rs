@@ -4,6 +4,8 @@ use std::sync::OnceLock;
 
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 
+use super::tree::RegexOptions;
+
 /// The name and the members of each class, in the bracket syntax of the `regex` crate. The first
 /// three must stay in this order, because `\d`, `\s` and `\w` are found by position. The members
 /// are those of PostgreSQL with an ICU collation, which is also how text is ordered.
@@ -29,6 +31,8 @@ const CLASSES: [(&str, &str); 14] = [
 pub(super) struct NamedClass {
     index: usize,
     is_negated: bool,
+    /// Whether it has the members of the POSIX class instead of those in [`CLASSES`].
+    is_posix: bool,
 }
 
 fn has_member(class: &ClassUnicode, character: char) -> bool {
@@ -46,28 +50,44 @@ fn mask_ascii(class: &ClassUnicode) -> u128 {
 }
 
 impl NamedClass {
-    pub(super) const WORD: Self = Self { index: 2, is_negated: false };
+    pub(super) const WORD: Self = Self { index: 2, is_negated: false, is_posix: false };
 
     pub(super) fn from_name(name: &str) -> Option<Self> {
-        Some(Self { index: CLASSES.iter().position(|it| it.0 == name)?, is_negated: false })
+        Some(Self {
+            index: CLASSES.iter().position(|it| it.0 == name)?,
+            is_negated: false,
+            is_posix: false,
+        })
     }
 
     /// The class of `\d`, `\s` or `\w`. A capital letter negates it.
     pub(super) fn from_escape(letter: char) -> Option<Self> {
         let index = "dsw".find(letter.to_ascii_lowercase())?;
-        Some(Self { index, is_negated: letter.is_ascii_uppercase() })
+        Some(Self { index, is_negated: letter.is_ascii_uppercase(), is_posix: false })
+    }
+
+    /// Adapts the class to the collation. PostgreSQL's `cntrl` does not depend on it.
+    pub(super) fn with_rules(self, has_ascii_rules: bool) -> Self {
+        Self { is_posix: has_ascii_rules && CLASSES[self.index].0 != "cntrl", ..self }
     }
 
     /// The class in the syntax of the `regex` crate.
     pub(super) fn translate(self) -> String {
-        format!("[{}{}]", if self.is_negated { "^" } else { "" }, CLASSES[self.index].1)
+        let (name, members) = CLASSES[self.index];
+        let negation = if self.is_negated { "^" } else { "" };
+        if self.is_posix {
+            format!("[{negation}[:{name}:]]")
+        } else {
+            format!("[{negation}{members}]")
+        }
     }
 
     /// Returns the character ranges of the class, which are parsed on first use.
     fn load(self) -> &'static ClassUnicode {
-        static LOADED: [[OnceLock<ClassUnicode>; 2]; CLASSES.len()] =
-            [const { [const { OnceLock::new() }; 2] }; CLASSES.len()];
-        LOADED[self.index][usize::from(self.is_negated)].get_or_init(|| {
+        static LOADED: [[OnceLock<ClassUnicode>; 4]; CLASSES.len()] =
+            [const { [const { OnceLock::new() }; 4] }; CLASSES.len()];
+        let variant = 2 * usize::from(self.is_posix) + usize::from(self.is_negated);
+        LOADED[self.index][variant].get_or_init(|| {
             let parsed = regex_syntax::parse(&self.translate()).expect("a valid class");
             match parsed.into_kind() {
                 HirKind::Class(Class::Unicode(class)) => class,
@@ -106,26 +126,31 @@ pub(super) struct CharacterSet {
     pub(super) ranges: ClassUnicode,
     pub(super) classes: Vec<NamedClass>,
     pub(super) is_negated: bool,
+    /// Whether the case of non-ASCII characters is ignored.
     ignores_case: bool,
     /// The result of [`Self::contains`] for each ASCII character.
     ascii: u128,
 }
 
 impl CharacterSet {
-    pub(super) fn new(members: SetMembers, ignores_case: bool) -> Self {
+    pub(super) fn new(members: SetMembers, options: RegexOptions) -> Self {
         const CAPITALS: u128 = ((1 << 26) - 1) << b'A';
         let SetMembers { ranges, mut classes, is_negated } = members;
         let ranges = ClassUnicode::new(ranges.iter().map(|it| ClassUnicodeRange::new(it.0, it.1)));
+        for class in &mut classes {
+            *class = class.with_rules(options.has_ascii_rules);
+        }
         classes.sort_by_key(|it| (it.index, it.is_negated));
         classes.dedup();
         let mut ascii =
             classes.iter().fold(mask_ascii(&ranges), |all, it| all | mask_ascii(it.load()));
-        if ignores_case {
+        if options.ignores_case {
             // Fold the lowercase bits onto the capitals, and then set both cases of each letter.
             let letters = (ascii | (ascii >> (b'a' - b'A'))) & CAPITALS;
             ascii |= letters | (letters << (b'a' - b'A'));
         }
         let ascii = if is_negated { !ascii } else { ascii };
+        let ignores_case = options.ignores_case && !options.has_ascii_rules;
         Self { ranges, classes, is_negated, ignores_case, ascii }
     }
 

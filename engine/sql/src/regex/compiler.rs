@@ -75,6 +75,7 @@ pub(crate) struct CompiledRegex {
     pub(super) group_count: usize,
     pub(super) is_anchored: bool,
     pub(super) ignores_case: bool,
+    pub(super) has_ascii_rules: bool,
     pub(super) has_back_references: bool,
     /// Its approximate memory.
     pub(crate) bytes: usize,
@@ -107,6 +108,7 @@ impl CompiledRegex {
             group_count: parsed.group_count,
             is_anchored: parsed.root.is_anchored(),
             ignores_case: parsed.ignores_case,
+            has_ascii_rules: options.has_ascii_rules,
             has_back_references: parsed.root.traits.has_back_references,
             // Each byte of the pattern can have produced at most one character set.
             bytes: compiler.bytes + pattern.len() * size_of::<CharacterSet>(),

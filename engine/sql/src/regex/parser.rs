@@ -105,7 +105,9 @@ impl RegexParser<'_> {
     fn skip_comments(&mut self) {
         loop {
             if self.options.is_expanded {
-                self.rest = self.rest.trim_start();
+                let has_ascii_rules = self.options.has_ascii_rules;
+                let is_space = |it: char| it.is_whitespace() && (it.is_ascii() || !has_ascii_rules);
+                self.rest = self.rest.trim_start_matches(is_space);
             }
             let end = match self.rest.as_bytes() {
                 [b'(', b'?', b'#', ..] => ')',
@@ -141,7 +143,7 @@ impl RegexParser<'_> {
         if members.is_negated && self.options.stops_at_lines {
             members.ranges.push(('\n', '\n'));
         }
-        NodeKind::Set(Arc::new(CharacterSet::new(members, self.options.ignores_case))).into()
+        NodeKind::Set(Arc::new(CharacterSet::new(members, self.options))).into()
     }
 
     fn build_literal(&self, character: char) -> RegexNode {

@@ -106,8 +106,9 @@ impl ScanState<'_> {
 impl<'s> RegexSearch<'s> {
     fn is_at_anchor(&self, anchor: RegexAnchor, at: usize) -> bool {
         let (before, after) = self.text.split_at(at);
-        let follows_word = || before.ends_with(|it| NamedClass::WORD.contains(it));
-        let precedes_word = || after.starts_with(|it| NamedClass::WORD.contains(it));
+        let word = NamedClass::WORD.with_rules(self.regex.has_ascii_rules);
+        let follows_word = || before.ends_with(|it| word.contains(it));
+        let precedes_word = || after.starts_with(|it| word.contains(it));
         match anchor {
             RegexAnchor::TextStart => before.is_empty(),
             RegexAnchor::TextEnd => after.is_empty(),

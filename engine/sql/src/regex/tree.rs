@@ -17,6 +17,8 @@ pub(crate) struct RegexOptions {
     /// Whether white space and comments are ignored.
     pub(super) is_expanded: bool,
     pub(super) is_literal: bool,
+    /// Whether only ASCII characters have a case or a class. The collation selects this.
+    pub(crate) has_ascii_rules: bool,
 }
 
 impl RegexOptions {

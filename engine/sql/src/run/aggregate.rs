@@ -292,7 +292,12 @@ impl<'a> SqlSession<'a> {
                 let collected = state.buffers.as_ref().map_or(&[][..], |it| &it.collected[..]);
                 self.meter.reserve(SqlValue::count_bytes(collected))?;
                 build(
-                    &mut CallContext { session: self, result: &call.result, path: None },
+                    &mut CallContext {
+                        session: self,
+                        result: &call.result,
+                        path: None,
+                        has_ascii_rules: false,
+                    },
                     collected,
                 )?
             }

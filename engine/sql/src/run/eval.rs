@@ -413,7 +413,8 @@ impl SqlSession<'_> {
         self.poll_interrupt()?;
         let value = match function.body {
             FunctionBody::Scalar(body) => {
-                body(&mut CallContext { session: self, result, path }, arguments)?
+                let has_ascii_rules = function.has_ascii_rules;
+                body(&mut CallContext { session: self, result, path, has_ascii_rules }, arguments)?
             }
             FunctionBody::System(name) => {
                 self.call_system_function(name, arguments, result, path)?

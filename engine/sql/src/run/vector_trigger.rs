@@ -36,7 +36,7 @@ impl SqlSession<'_> {
         let strings: Vec<String> = values.map(ToString::to_string).collect();
         let strings: Vec<&str> = strings.iter().map(String::as_str).collect();
         let result = &table.field_types[columns.target];
-        let mut context = CallContext { session: self, result, path: None };
+        let mut context = CallContext { session: self, result, path: None, has_ascii_rules: false };
         let vector = convert_columns(&mut context, &configuration, &strings)?;
         row[columns.target] =
             if *result == SqlType::Text { SqlValue::text(vector.to_string()) } else { vector };

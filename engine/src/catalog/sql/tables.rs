@@ -488,6 +488,7 @@ impl TableDraft {
             // undeclared field, because `ON CONFLICT` without a target must still see its index.
             let fields = index.fields.iter().map(|it| {
                 let path = it.path.trim_end_matches(".$nulls").trim_end_matches(".$interval");
+                let path = path.trim_end_matches(".$ascii");
                 // The index of a `citext` column holds its values in lowercase.
                 if let Some(field) = path.strip_suffix(".$lower")
                     && let Some(TableField::Column(at)) = layout.find_column(definition, field)

@@ -20,6 +20,8 @@ const SHORTENED_BYTES_MAX: usize = 256;
 pub(crate) enum KeyFunction {
     Lower,
     Upper,
+    /// Makes `Lower` and `Upper` change only ASCII letters, as under the SQL collation `C`.
+    Ascii,
     /// Removes spaces from both ends, as SQL's `trim` does.
     Trim,
     /// Replaces a SQL interval by its length, so that `1 day` equals `24:00:00`.
@@ -50,7 +52,7 @@ impl KeyFunction {
 
     /// Whether it gives a unique index the equality of a SQL type.
     fn is_sql_equality(&self) -> bool {
-        matches!(self, Self::Interval | Self::Text | Self::Verbatim | Self::Json)
+        matches!(self, Self::Ascii | Self::Interval | Self::Text | Self::Verbatim | Self::Json)
     }
 }
 
@@ -111,9 +113,9 @@ pub(crate) fn find_function_problem(index: &Index) -> Option<&'static str> {
             _ if index.ttl_seconds.is_some() => {
                 Some("an index with `ttl_seconds` cannot have functions such as `$lower`")
             }
-            _ if function.is_sql_equality() && !index.unique => {
-                Some("`$interval`, `$text`, `$verbatim` and `$json` require a unique index")
-            }
+            _ if function.is_sql_equality() && !index.unique => Some(
+                "`$ascii`, `$interval`, `$text`, `$verbatim` and `$json` require a unique index",
+            ),
             KeyFunction::Interval
                 if TextTransform::compose(functions.iter().copied()).is_some() =>
             {
@@ -140,6 +142,7 @@ pub(crate) fn split_key_functions(mut path: &str) -> (&str, Vec<KeyFunction>) {
         let function = match name {
             "lower" => KeyFunction::Lower,
             "upper" => KeyFunction::Upper,
+            "ascii" => KeyFunction::Ascii,
             "trim" => KeyFunction::Trim,
             "interval" => KeyFunction::Interval,
             "text" => KeyFunction::Text,
@@ -169,7 +172,10 @@ pub(crate) fn has_key_function(path: &str) -> bool {
 /// Applies `functions` to `value`. Returns `None` if no string transform applies.
 pub(super) fn apply_key_functions(functions: &[KeyFunction], value: &Value) -> Option<Value> {
     let text = value.as_str().filter(|_| functions.iter().any(KeyFunction::is_lossy))?;
+    let is_ascii = functions.contains(&KeyFunction::Ascii);
     let apply = |text: String, function: &KeyFunction| match function {
+        KeyFunction::Lower if is_ascii => text.to_ascii_lowercase(),
+        KeyFunction::Upper if is_ascii => text.to_ascii_uppercase(),
         KeyFunction::Lower => text.to_lowercase(),
         KeyFunction::Upper => text.to_uppercase(),
         KeyFunction::Trim => text.trim_matches(' ').to_owned(),
@@ -178,7 +184,8 @@ pub(super) fn apply_key_functions(functions: &[KeyFunction], value: &Value) -> O
             Ok(SqlValue::Interval(interval)) => format!("{} us", interval.total_micros()),
             _ => text,
         },
-        KeyFunction::Text
+        KeyFunction::Ascii
+        | KeyFunction::Text
         | KeyFunction::Verbatim
         | KeyFunction::Json
         | KeyFunction::Nulls

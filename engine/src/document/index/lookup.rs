@@ -107,6 +107,10 @@ impl IndexedField {
         if self.path.is_date_time() || self.is_collated() || self.path.segments().len() > 1 {
             return None;
         }
+        // A hint can come from a query that also changes the case of non-ASCII letters.
+        if self.functions.contains(&KeyFunction::Ascii) {
+            return None;
+        }
         let mut intervals = Vec::new();
         match hint {
             HintKind::Elements(elements) if !self.is_transformed() => {
@@ -133,10 +137,16 @@ impl IndexedField {
     ///
     /// The index key can differ from `result`. SQL maps case one character at a time, whereas index
     /// keys use the full Unicode mapping: `ß` uppercases to `SS`, a final `Σ` lowercases to `ς`,
-    /// and `İ` lowercases to `i` with a combining dot.
+    /// and `İ` lowercases to `i` with a combining dot. Under the collation `C`, SQL leaves
+    /// non-ASCII letters unchanged.
     fn add_keys(&self, result: &str, mut is_prefix: bool, intervals: &mut IntervalSet) {
         let has = |function| self.functions.contains(&function);
-        let mut key = if has(KeyFunction::Upper) { result.to_uppercase() } else { result.into() };
+        let result: String = if has(KeyFunction::Lower) {
+            result.chars().filter_map(|it| it.to_lowercase().next()).collect()
+        } else {
+            result.to_owned()
+        };
+        let mut key = if has(KeyFunction::Upper) { result.to_uppercase() } else { result.clone() };
         if has(KeyFunction::Shorten) {
             key = normalize_and_truncate(&key);
         } else if has(KeyFunction::Lower) {

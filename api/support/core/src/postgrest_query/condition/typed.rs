@@ -63,8 +63,8 @@ impl RowCondition {
         })
     }
 
-    /// Whether it depends on what ordinary JSON lacks in a row of this type: the length and order
-    /// of a `name`, the spacing of `json`, or the bounds of an array.
+    /// Whether it depends on what ordinary JSON lacks in a row of this type: the collation `C`,
+    /// the length of a `name`, the spacing of `json`, or the bounds of an array.
     pub fn has_inexact_filter(&self, row_type: &RowType) -> bool {
         self.has(&|condition| matches!(condition, Self::Compare(it) if it.is_inexact(row_type)))
     }
@@ -74,13 +74,15 @@ impl ColumnCondition {
     fn is_inexact(&self, row_type: &RowType) -> bool {
         use ColumnOperator::{Distinct, Equal, In, Like, Match, Range};
         let Some(at) = row_type.find(self.column()) else { return false };
+        let uses_collation =
+            matches!(self.operator, Range(_) | Like { any_case: true } | Match { .. });
+        if uses_collation && row_type.declared_types()[at].has_byte_order() {
+            return true;
+        }
         let is_equality = matches!(self.operator, Equal | Distinct | In);
         if let Some(bytes_max) = self.find_name_bytes_max(row_type) {
             return matches!(self.operator, Range(_))
                 || (is_equality && self.operand.len() > bytes_max);
-        }
-        if matches!(self.operator, Range(_)) && row_type.declared_types()[at].has_byte_order() {
-            return true;
         }
         match &row_type.fields()[at].1 {
             // Only objects and arrays have spacing.

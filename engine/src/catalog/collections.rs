@@ -12,7 +12,7 @@ use aerodb_sql::RowOperation;
 use prost::Message;
 
 use crate::catalog::credential::USERS;
-use crate::catalog::policy::CollectionPolicies;
+use crate::catalog::policy::{CollectionPolicies, PredicateInputs};
 use crate::catalog::schema::Schema;
 use crate::catalog::schema::versions::SchemaVersions;
 use crate::catalog::sql::{
@@ -336,6 +336,11 @@ impl Catalog {
     /// Policies of a collection, if it has any.
     pub(crate) fn policies(&self, collection: u32) -> Option<&Arc<CollectionPolicies>> {
         self.policies.get(&collection)
+    }
+
+    /// What the policies that select the rows of a collection can read.
+    pub(crate) fn policy_inputs(&self, collection: u32) -> Arc<PredicateInputs> {
+        self.sql.load_policy_inputs(collection, || PredicateInputs::of_policies(self, collection))
     }
 
     /// The default fields of new documents in a collection.

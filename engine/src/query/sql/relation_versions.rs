@@ -19,7 +19,6 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::ScanError;
 use crate::catalog::Catalog;
-use crate::catalog::policy::PredicateInputs;
 use crate::catalog::sql::errors::with_hint;
 use crate::catalog::sql::{SQL_COLLECTION, TableKind};
 use crate::storage::error::Error;
@@ -103,9 +102,9 @@ pub(crate) struct CommittedRelations<'a> {
 impl CommittedRelations<'_> {
     /// Adds the tables that the policies of the `used` ones can read.
     pub(super) fn add_policy_inputs(&self, used: &mut BTreeMap<u32, Arc<SqlTable>>) {
-        let list_inputs = |id: &u32| PredicateInputs::of_policies(self.catalog, *id).collections;
-        let inputs: Vec<u32> = used.keys().flat_map(list_inputs).collect();
-        for input in inputs.into_iter().filter_map(|id| self.catalog.sql().table(id)) {
+        let inputs: Vec<_> = used.keys().map(|id| self.catalog.policy_inputs(*id)).collect();
+        let ids = inputs.iter().flat_map(|it| &it.collections);
+        for input in ids.filter_map(|id| self.catalog.sql().table(*id)) {
             used.insert(input.id(), input.table.clone());
         }
     }

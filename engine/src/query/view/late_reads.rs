@@ -7,7 +7,6 @@ use aerodb_sql::wire::pack_values;
 use aerodb_sql::{LateRead, TableField};
 
 use super::{EventImages, FeedCursor, FeedEvent, QueryError, StateView};
-use crate::catalog::policy::PredicateInputs;
 use crate::catalog::sql::MappedTable;
 use crate::document::body;
 use crate::document::filter::Filter;
@@ -136,7 +135,7 @@ impl StateView {
         collection: &Collection,
         since: u64,
     ) -> Result<bool, QueryError> {
-        for id in PredicateInputs::of_policies(&self.catalog, collection.id).collections {
+        for &id in &self.catalog.policy_inputs(collection.id).collections {
             if let Some(input) = self.catalog.by_id(id)
                 && self.has_events_since(input, since)?
             {

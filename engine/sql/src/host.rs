@@ -481,6 +481,11 @@ pub trait SqlHost {
         Ok(())
     }
 
+    /// Whether the running writes stand for `TRUNCATE`, or for DDL that rewrites their table.
+    fn is_rewriting(&self) -> bool {
+        false
+    }
+
     /// Records that the table with this ID is truncated, refreshed or rewritten. In PostgreSQL,
     /// that waits for the transactions that have read it.
     fn record_rewrite(&mut self, _table: u32) -> SqlResult<()> {

@@ -280,10 +280,7 @@ impl SqlSession<'_> {
             first_write
                 .map(|first_write| self.finish_statement(first_write, frame.events))
                 .transpose()?;
-            // `TRUNCATE` and the rewrites of DDL run as writes with all triggers off.
-            if self.write_count > earlier_write_count
-                && self.host.trigger_mode() == crate::TriggerMode::Off
-            {
+            if self.write_count > earlier_write_count && self.host.is_rewriting() {
                 query
                     .written_tables
                     .iter()

@@ -117,6 +117,7 @@ impl<'c> CatalogChanges<'c> {
     ) -> Result<(), DecideError> {
         let is_also_dropped = |name: &str| is_later(&self.dropped, name, at);
         let collection = catalog::find_droppable(writer.overlay, &drop.name, is_also_dropped)?;
+        catalog::delete_rewrite_marker(writer.overlay, collection.id)?;
         self.waiting.retain(|waiting| waiting.collection != drop.name);
         if !self.effects.is_new(collection.id) {
             self.at_risk.insert(collection.id);

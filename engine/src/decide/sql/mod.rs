@@ -53,6 +53,7 @@ use proto::{Command, Effect, RunSql, outcome};
 
 use super::audit::DocumentReads;
 use super::error::DecideError;
+use super::locks::is_migration_step;
 use super::writer::OverlayWriter;
 use super::{OperationDecision, system};
 use crate::catalog::credential::{AccessOperation, Principal};
@@ -87,6 +88,8 @@ pub(super) struct OverlaySql {
     trace: Option<Box<SqlTrace>>,
     /// The command migrates or restores data, so no trigger fires.
     pub(super) skips_triggers: bool,
+    /// The DDL planner has decided whether triggers fire, and not the client.
+    is_planned_step: bool,
     /// The command has updated or deleted a row that contains a NUL character.
     has_changed_row_with_nul: bool,
     /// The settings that describe the HTTP request of the command, if its route has them.
@@ -136,6 +139,7 @@ impl OverlaySql {
         self.expected_revision = None;
         self.has_secrets.set(false);
         self.skips_triggers = command.skips_triggers;
+        self.is_planned_step = is_migration_step(command);
         self.request_settings = match &command.op {
             Some(Op::RunSql(run)) => Some(run.settings.clone()),
             Some(Op::ApplyMigration(_) | Op::SqlTransaction(_)) => Some(BTreeMap::new()),

@@ -91,13 +91,22 @@ pub struct DetachedRun {
     result: Box<RunResult>,
     /// The changes of sequences, which even a failed run can have.
     sequences: Vec<RunSequence>,
+    /// Set if the result is an error that needs validation.
+    failure: Option<Box<LockingFailure>>,
 }
 
 enum RunResult {
-    /// A refusal or a no-op. It needs no validation, because it is equivalent to a read at the
-    /// snapshot's revision.
+    /// A refusal or a no-op. Unless it is a [`LockingFailure`], it needs no validation, because it
+    /// is equivalent to a read at the snapshot's revision.
     Read(Outcome),
     Staged(Box<StagedRun>),
+}
+
+/// A run that has failed after its SQL asked for locks. Their holders can change what it has read,
+/// so the error stands only if the locks are free and the reads are still valid.
+struct LockingFailure {
+    reads: ReadSet,
+    locks: CommandLocks,
 }
 
 /// A run that has writes or locks to validate and commit.
@@ -167,7 +176,13 @@ impl DetachedRun {
         let locks = &run.overlay().locks;
         let is_undone = result.is_err() && locks.sequences.is_transactional;
         let sequences = if is_undone { Vec::new() } else { locks.list_run_sequences() };
-        Ok(Self { result: Box::new(run.finish(result)?), sequences })
+        let failure = match &result {
+            Err(DecideError::Refused(refused)) if is_failed_statement(command, refused) => {
+                run.take_locking_failure().map(Box::new)
+            }
+            _ => None,
+        };
+        Ok(Self { result: Box::new(run.finish(result)?), sequences, failure })
     }
 
     /// Whether it exceeds the limits of an ordinary write. It then needs a log entry of its own,
@@ -235,7 +250,12 @@ impl Decider {
                           return less, retry later, or send the request without a key";
             return Ok(Ok(self.refuse(refusal("idempotency_full", detail))));
         }
+        let find_hold = |reads: &ReadSet, first_revision: u64| match &journal {
+            Some(journal) => journal.find_conflicts(reads, first_revision),
+            None => Ok(WriteHold::All),
+        };
         let sequences = run.sequences;
+        let failure = run.failure;
         let decided = match *run.result {
             RunResult::Read(Outcome { result: Some(result), revision, .. })
                 if !matches!(result, outcome::Result::Refusal(_)) =>
@@ -243,6 +263,18 @@ impl Decider {
                 Ok(OperationDecision::Noop { revision, result })
             }
             RunResult::Read(outcome) => {
+                if let Some(failure) = failure
+                    && let Some(outcome::Result::Refusal(refused)) = &outcome.result
+                {
+                    let hold = find_hold(&failure.reads, outcome.revision + 1)?;
+                    if hold != WriteHold::Nothing {
+                        return Ok(Err(CommandDeferral::Conflict(hold)));
+                    }
+                    self.overlay.locks.adopt(failure.locks);
+                    if let Some(blocked) = self.admit_refusal(command, refused) {
+                        return Ok(blocked);
+                    }
+                }
                 if let Some(outcome::Result::Refusal(refused)) = &outcome.result
                     && is_failed_statement(command, refused)
                     && self.overlay.catalog().revision <= outcome.revision
@@ -253,10 +285,7 @@ impl Decider {
                 return Ok(Ok(self.respond_as_read(outcome)));
             }
             RunResult::Staged(run) => {
-                let Some(journal) = journal else {
-                    return Ok(Err(CommandDeferral::Conflict(WriteHold::All)));
-                };
-                let hold = journal.find_conflicts(&run.reads, run.stamp.revision)?;
+                let hold = find_hold(&run.reads, run.stamp.revision)?;
                 if hold != WriteHold::Nothing {
                     return Ok(Err(CommandDeferral::Conflict(hold)));
                 }

@@ -20,15 +20,15 @@ use super::definitions::{self, DefinitionSteps};
 use super::read_set::ReadSet;
 use super::staged_catalog::StagedCatalog;
 use super::{
-    BATCH_ADVICE, DetachedState, RecordingSnapshot, RunResult, StagedRun, builds, check_entry_size,
-    is_large_result, may_write_large, measure_effects,
+    BATCH_ADVICE, DetachedState, LockingFailure, RecordingSnapshot, RunResult, StagedRun, builds,
+    check_entry_size, is_large_result, may_write_large, measure_effects,
 };
 use crate::base::work::WorkMeter;
 use crate::catalog::credential::Principal;
 use crate::catalog::policy::SettingScope;
 use crate::catalog::sql::to_refusal;
 use crate::decide::error::DecideError;
-use crate::decide::locks::LockRole;
+use crate::decide::locks::{CommandLocks, LockRole};
 use crate::decide::overlay::Overlay;
 use crate::decide::sql::StatementSteps;
 use crate::decide::writer::{CommitStamp, OverlayWriter};
@@ -241,6 +241,17 @@ impl OpenRun {
         self.context.write(|writer| statements.finish(writer, audit))
     }
 
+    /// Takes the reads and locks of a run that has failed, if its SQL has asked for a lock.
+    pub(super) fn take_locking_failure(&mut self) -> Option<LockingFailure> {
+        let overlay = self.overlay();
+        if !overlay.locks.has_explicit_request {
+            return None;
+        }
+        let reads = overlay.detached.as_ref()?.snapshot.take_reads();
+        let empty = CommandLocks::new(overlay.locks.table.clone());
+        Some(LockingFailure { reads, locks: std::mem::replace(&mut overlay.locks, empty) })
+    }
+
     /// Collects the reads and the staged changes, for validation on the decide task.
     pub(super) fn finish(
         self,
@@ -297,8 +308,7 @@ impl OpenRun {
     }
 }
 
-/// The result of a run that was refused or has changed nothing. Such a run needs no validation,
-/// because it is equivalent to a read of its snapshot.
+/// The result of a run that was refused or has changed nothing.
 fn finish_without_commit(stamp: CommitStamp, result: outcome::Result) -> RunResult {
     let snapshot_revision = stamp.revision - 1;
     RunResult::Read(Outcome {

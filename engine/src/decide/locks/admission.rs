@@ -254,14 +254,26 @@ impl Decider {
         command: &Command,
         refused: Refusal,
     ) -> Result<CommandVerdict, CommandDeferral> {
-        if self.overlay.locks.has_explicit_request {
-            let result = outcome::Result::Refusal(refused.clone());
-            let decision = OperationDecision::Noop { revision: self.revision, result };
-            if let Some(blocked) = self.admit(command, &decision) {
-                return blocked;
-            }
+        if self.overlay.locks.has_explicit_request
+            && let Some(blocked) = self.admit_refusal(command, &refused)
+        {
+            return blocked;
         }
         Ok(self.refuse(refused))
+    }
+
+    /// Like [`Self::admit`], for a command that has failed and whose writes will be discarded.
+    pub(in crate::decide) fn admit_refusal(
+        &mut self,
+        command: &Command,
+        refused: &Refusal,
+    ) -> Option<Result<CommandVerdict, CommandDeferral>> {
+        if !self.overlay.locks.is_tracked() {
+            return None;
+        }
+        let result = outcome::Result::Refusal(refused.clone());
+        let decision = OperationDecision::Noop { revision: self.revision, result };
+        self.admit(command, &decision)
     }
 
     /// Records the commit of an interactive transaction, and passes its locks on.

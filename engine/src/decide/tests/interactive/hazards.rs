@@ -229,6 +229,31 @@ fn a_table_has_a_rewrite_marker_from_its_truncation_until_its_drop() {
 }
 
 #[test]
+fn a_detached_run_that_fails_on_a_locked_row_runs_again() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    let block = "do $$ declare v int; begin select n into v from c where id = '1' for update;
+        if v < 50 then raise 'too low'; end if; end $$";
+    let request = script(&[block]);
+    let run = clients.leader.run_detached(&request, WriteHold::Nothing);
+    assert_eq!(clients.submit(request.clone(), WorkGrant::Detached(run)), "error P0001");
+
+    // The holder commits during the run.
+    clients.play("a update c set n = 40 where id = '1'");
+    let grant = WorkGrant::Detached(clients.leader.run_detached(&request, WriteHold::Nothing));
+    clients.play("a commit");
+    let now_ms = clients.leader.clock_ms;
+    let decided = clients.leader.decider.decide_within(None, &request, now_ms, grant).unwrap();
+    assert!(matches!(decided.verdict, Err(CommandDeferral::Conflict(_))));
+
+    // The holder commits after the run.
+    clients.play("a update c set n = 50 where id = '1'");
+    let run = clients.leader.run_detached(&request, WriteHold::Nothing);
+    assert_eq!(clients.submit(request, WorkGrant::Detached(run)), "waits");
+    clients.play("a commit \n http resume");
+    clients.finish();
+}
+
+#[test]
 fn expiry_skips_locked_rows() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     clients

@@ -110,6 +110,13 @@ async fn results_that_can_differ_from_postgres_have_a_warning() -> Result<()> {
                lateral (select id from test where id >= g order by id for update) t; fetch queue",
             "unfetched rows",
         ),
+        // A loop that runs to its end has no warning before its own notice.
+        (
+            "do $$ declare r record; begin for r in select id from generate_series(1, 20) g,
+               lateral (select id from test where id <= g order by id for update) t
+               loop null; end loop; raise notice 'finished'; end $$",
+            "finished",
+        ),
     ] {
         client.batch_execute(&format!("begin; {statement}; rollback")).await?;
         let message = timeout(SOON, messages.recv()).await?.unwrap_or_default();

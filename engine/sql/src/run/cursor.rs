@@ -91,6 +91,8 @@ pub(super) struct CursorProgress {
     /// The accesses of a source that runs ahead, until the last row that has caused side effects.
     early_accesses: Option<Arc<EarlyAccesses>>,
     last_early_row: usize,
+    /// Whether the source has locked or written for rows beyond the first fetch.
+    pub(super) has_early_work: bool,
 }
 
 impl CursorProgress {
@@ -391,7 +393,7 @@ impl SqlSession<'_> {
             let temporary_time = self.temporary.now();
             let known_locks = self.lock_count;
             self.load_cursor_source(&frame, plan, &mut query.progress)?;
-            self.warn_of_early_work(query, known_locks, count);
+            query.progress.has_early_work = self.has_worked_ahead(query, known_locks, count);
             // The host cannot tell whether these are read between the fetches.
             if query.progress.last_early_row > count
                 && (settings != self.settings || temporary_time != self.temporary.now())
@@ -433,13 +435,18 @@ impl SqlSession<'_> {
         Ok(rows)
     }
 
-    /// Warns if the source has locked or written for rows beyond the first fetch of `count`. The
-    /// checks of later fetches miss what other transactions see, and a transaction that rolls back.
-    fn warn_of_early_work(&mut self, query: &SuspendedQuery, known_locks: usize, count: usize) {
+    /// Whether the source has locked or written for rows beyond the first fetch of `count`.
+    fn has_worked_ahead(&self, query: &SuspendedQuery, known_locks: usize, count: usize) -> bool {
         let holds_early_locks =
             query.plan.locks_ahead && self.lock_count > known_locks && self.host.is_interactive();
         let progress = &query.progress;
-        if progress.rows.len() > count && (holds_early_locks || progress.last_writing_row > count) {
+        progress.rows.len() > count && (holds_early_locks || progress.last_writing_row > count)
+    }
+
+    /// Warns if a cursor stops before the rows for which its source has locked or written. The
+    /// checks of later fetches miss what other transactions see, and a transaction that rolls back.
+    pub(super) fn warn_of_early_work(&mut self, progress: &CursorProgress) {
+        if progress.has_early_work && !progress.is_finished() {
             let message = "a nested part of the cursor's query has locked or changed data for \
                            unfetched rows; move it to the outermost SELECT";
             self.host.report_notice("warning", message);

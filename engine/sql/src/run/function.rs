@@ -298,7 +298,7 @@ impl SqlSession<'_> {
         self.call_stack.push(CallFrame::new(program, None));
         let result = self.run_statements(&mut run, &program.body);
         self.call_stack.pop();
-        result.and_then(|_| run.check_open_cursors())
+        result.and_then(|_| self.check_open_cursors(&run))
     }
 
     /// Calls `run` one level deeper, and enforces the limit on call depth.
@@ -370,7 +370,7 @@ impl SqlSession<'_> {
         self.set_definer(was_definer);
         self.meter.function_bytes = outer_bytes;
         let flow = flow?;
-        run.check_open_cursors()?;
+        self.check_open_cursors(&run)?;
         // A SQL function that finds no row returns null, even if its result domain forbids nulls.
         let has_no_row = options.is_sql && run.results.is_empty();
         let mut result = match flow {

@@ -141,6 +141,8 @@ impl SqlSession<'_> {
         let rows =
             self.fetch_suspended(&mut suspended, frame.variables, frame.path, fetch.row_count)?;
         let mut after = suspended.progress;
+        self.warn_of_early_work(&after);
+        after.has_early_work = false;
         if let Some(connection) = &mut self.connection {
             connection.last_writing_row = std::mem::take(&mut after.last_writing_row);
             connection.is_suspended = !after.is_finished();

@@ -236,7 +236,7 @@ impl SqlSession<'_> {
             StatementKind::Close(cursor) => {
                 let cursor = run.cursors.remove(cursor).ok_or_else(report_closed_cursor)?;
                 self.meter.function_bytes -= cursor.held_bytes;
-                cursor.check_end()?;
+                self.check_cursor_end(&cursor)?;
             }
             StatementKind::Query { query, into, is_strict, discards_rows } => {
                 self.run_sql_statement(run, query, into, *is_strict, *discards_rows)?;
@@ -544,7 +544,7 @@ impl SqlSession<'_> {
                 });
                 self.meter.function_bytes -= cursor.held_bytes;
                 if flow.is_ok() {
-                    cursor.check_end()?;
+                    self.check_cursor_end(&cursor)?;
                 }
                 flow
             }

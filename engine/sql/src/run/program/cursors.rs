@@ -36,16 +36,6 @@ pub(super) struct OpenCursor {
     variables: Vec<SqlValue>,
 }
 
-impl OpenCursor {
-    /// Fails if ending the cursor now would keep side effects that PostgreSQL has not had.
-    pub(super) fn check_end(&self) -> SqlResult<()> {
-        if self.reached_row < self.last_writing_row {
-            return Err(SqlError::unfetched_writes());
-        }
-        Ok(())
-    }
-}
-
 impl SqlError {
     /// The refusal of a cursor that ends before the rows for which its query has written.
     pub fn unfetched_writes() -> Self {
@@ -56,14 +46,24 @@ impl SqlError {
     }
 }
 
-impl ProgramRun<'_> {
-    /// Checks the cursors that are still open when the program ends.
-    pub(in crate::run) fn check_open_cursors(&self) -> SqlResult<()> {
-        self.cursors.values().try_for_each(OpenCursor::check_end)
-    }
-}
-
 impl SqlSession<'_> {
+    /// Fails if ending `cursor` now would keep side effects that PostgreSQL has not had. Warns if
+    /// that is uncertain.
+    pub(super) fn check_cursor_end(&mut self, cursor: &OpenCursor) -> SqlResult<()> {
+        if cursor.reached_row < cursor.last_writing_row {
+            return Err(SqlError::unfetched_writes());
+        }
+        if let Some(query) = &cursor.suspended {
+            self.warn_of_early_work(&query.progress);
+        }
+        Ok(())
+    }
+
+    /// Checks the cursors that are still open when the program ends.
+    pub(in crate::run) fn check_open_cursors(&mut self, run: &ProgramRun<'_>) -> SqlResult<()> {
+        run.cursors.values().try_for_each(|cursor| self.check_cursor_end(cursor))
+    }
+
     /// Opens a cursor, which does not see later writes. `source` is set for that of a loop.
     pub(super) fn start_cursor(
         &mut self,

@@ -87,6 +87,7 @@ impl MigrationRunner<'_> {
             }
         }
         let conditions = proto::ApplyMigration {
+            statements: definitions::list_sequence_restores(view, plan, run)?,
             unchanged_collections: endangered.into_iter().map(|it| it.collection).collect(),
             checked_revision: if examines_rows { view.revision() } else { plan.start_revision },
             ..Default::default()

@@ -15,7 +15,7 @@ use aerodb_engine::StateView;
 use aerodb_engine::decide::read_last_id;
 use aerodb_engine::prepare::SystemCollection;
 use aerodb_engine::sql::interpreter::SessionZone;
-use aerodb_engine::sql::{SQL_COLLECTION, quote_always};
+use aerodb_engine::sql::{SQL_COLLECTION, quote_always, quote_string};
 use aerodb_proto as proto;
 use proto::sql_sequence_location::Kind;
 use serde_json::Value;
@@ -312,7 +312,7 @@ fn note_replaced_counters(
         let destination = moved.destination.as_ref().and_then(|it| it.kind.as_ref());
         if !matches!(source, Some(Kind::Counter(_)))
             && let Some(Kind::Counter(owner)) = destination
-            && let Some(collection) = view.collection(owner)
+            && let Some(collection) = view.collection(find_stored_name(plan, owner))
             && let Some((schema, name)) = migration.counters.get(&collection.id.to_string())
         {
             let last = read_last_id(view, collection.id)?.cast_signed();
@@ -323,6 +323,40 @@ fn note_replaced_counters(
         }
     }
     Ok(())
+}
+
+/// The name that the collection `name` has before `plan`.
+fn find_stored_name<'p>(plan: &'p DefinitionPlan, name: &'p str) -> &'p str {
+    let change = plan.collections.iter().find(|it| it.name == name && it.after.is_some());
+    change.map_or(name, CollectionChange::stored_name)
+}
+
+/// The `setval` calls with which a revert restores dropped sequences and replaced counters.
+pub(super) fn list_sequence_restores(
+    view: &StateView,
+    migration: &MigrationPlan,
+    run: &RunState,
+) -> Result<Vec<String>, Problem> {
+    if view.feature_level() < proto::FEATURE_LEVEL_9 {
+        return Ok(Vec::new());
+    }
+    let mut values = run.dropped_sequences.clone();
+    for (id, (schema, name)) in &migration.counters {
+        let quoted = format!("{}.{}", quote_always(schema), quote_always(name));
+        let id = id.parse::<u32>().map_err(Problem::internal)?;
+        // Lowering a counter that has passed its earlier value would repeat keys.
+        if let Some(last) = values.get(&quoted).copied()
+            && view.collection_by_id(id).is_some()
+            && read_last_id(view, id)?.cast_signed() >= last
+        {
+            values.remove(&quoted);
+        }
+    }
+    let restores = values.iter().map(|(name, last)| match run.restarted_sequences.get(name) {
+        Some(next) => format!("select setval({}, {next}, false)", quote_string(name)),
+        None => format!("select setval({}, {last})", quote_string(name)),
+    });
+    Ok(restores.collect())
 }
 
 /// Plans the return to the earlier definitions. While `awaits_rows`, the tables stay closed, and

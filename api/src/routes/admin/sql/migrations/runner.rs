@@ -7,7 +7,7 @@ use aerodb_ddl::{DefinitionPlan, MigrationStep, RowSelection, StepAction};
 use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::{SessionZone, SqlState, TriggerMode, sqlstate};
-use aerodb_engine::sql::{quote_string, require_vault_key, to_failure};
+use aerodb_engine::sql::{require_vault_key, to_failure};
 use aerodb_engine::{StateView, VaultKey};
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
@@ -516,15 +516,10 @@ impl MigrationRunner<'_> {
             }
             Ok((reverted, next.save()?))
         };
-        let has_level_9 = current.view.feature_level() >= proto::FEATURE_LEVEL_9;
-        let sequences = current.run.dropped_sequences.iter().filter(|_| has_level_9);
-        let restarts =
-            sequences.map(|(name, last)| match current.run.restarted_sequences.get(name) {
-                Some(next) => format!("select setval({}, {next}, false)", quote_string(name)),
-                None => format!("select setval({}, {last})", quote_string(name)),
-            });
+        let restores =
+            definitions::list_sequence_restores(&current.view, &current.plan, &current.run)?;
         let (started, revision) =
-            self.define(&current, "sql_defined", restarts.collect(), plan_revert).await?;
+            self.define(&current, "sql_defined", restores, plan_revert).await?;
         started.wait(self.state, revision).await?;
         Ok(current.plan.affected.iter().filter(|_| has_writes).cloned().collect())
     }

@@ -159,7 +159,7 @@ pub(crate) fn plan_changes(
     add_role_notice(old, &mut reader);
     let recreated_sequences = list_recreated_sequences(old, &wanted, &mut reader);
     let sequence_moves = if is_incremental {
-        list_sequence_moves(old, &reader, &wanted.definitions, &collections)
+        list_sequence_moves(old, &mut reader, &wanted.definitions, &collections)
     } else {
         Vec::new()
     };

@@ -31,7 +31,7 @@ fn locate(model: &DefinitionModel, named: &BTreeSet<ObjectKey>, key: &ObjectKey)
 /// The moves that the statements of `reader` need. An older leader cannot make any.
 pub(super) fn list_sequence_moves(
     old: &StoredState<'_>,
-    reader: &DefinitionReader,
+    reader: &mut DefinitionReader,
     wanted: &SqlDefinitions,
     changes: &[CollectionChange],
 ) -> Vec<SqlSequenceMove> {
@@ -42,6 +42,7 @@ pub(super) fn list_sequence_moves(
     let named_after = list_named(wanted);
     let model = &reader.model;
     let mut moves = Vec::new();
+    let mut warnings = Vec::new();
     for (key, sequence) in &model.sequences {
         let Some(destination) = locate(model, &named_after, key) else { continue };
         let origin = reader.sequence_origins.get(key).map_or(Some(key), Option::as_ref);
@@ -58,12 +59,25 @@ pub(super) fn list_sequence_moves(
             }
             (Some(source), _) => *source != destination,
         };
+        // An ID counter cannot be negative, and only the leader knows the current value.
+        if matches!((&source, &destination), (Some(Kind::Sequence(_)), Kind::Counter(_)))
+            && origin.is_some_and(|it| *old.model.find_sequence_range(it).start() < 1)
+        {
+            warnings.push(format!(
+                "sequence {} now numbers a primary key and skips any remaining values below 1; \
+                 to use them, give it a START below 1 and call setval",
+                key.1
+            ));
+        }
         if is_needed {
             moves.push(SqlSequenceMove {
                 source: source.map(|kind| SqlSequenceLocation { kind: Some(kind) }),
                 destination: Some(SqlSequenceLocation { kind: Some(destination) }),
             });
         }
+    }
+    for message in warnings {
+        reader.notify("warning", message);
     }
     moves
 }

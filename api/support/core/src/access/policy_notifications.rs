@@ -5,7 +5,7 @@
 //! row can neither fail the subscription nor hold up its events.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use aerodb_api_http::budget::SocketBacklog;
 use aerodb_api_http::error::Problem;
@@ -15,16 +15,19 @@ use aerodb_engine::filter::Filter;
 use aerodb_engine::policy::PolicySide;
 use aerodb_engine::view::{ChangeKind, ReadNotifications, StateView};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, watch};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::caller::Caller;
 use crate::feed::{CollectionAccess, EventBatch, GroupEvent, GroupFollower};
-use crate::state::ApiState;
+use crate::state::{ApiState, QueryPermits};
 
 /// The maximum number of patterns that a node tests on hidden rows at a time.
 const PATTERNS_RUNNING_MAX: usize = 1;
 /// No request or delivery waits for these permits, so none can time the patterns through them.
-static PATTERN_PERMITS: Semaphore = Semaphore::const_new(PATTERNS_RUNNING_MAX);
+/// Callers take turns, however many subscriptions each has.
+static PATTERN_PERMITS: LazyLock<QueryPermits> =
+    LazyLock::new(|| QueryPermits::new(PATTERNS_RUNNING_MAX, 1));
 
 /// The changes for which a subscriber's policies run. They include hidden rows.
 pub struct PolicyChanges {
@@ -69,6 +72,7 @@ type RenewalSlot = Mutex<Option<Box<PolicyChanges>>>;
 /// The handle of the task that notifies for one subscription. Dropping it stops the task.
 pub struct PolicyNotifier {
     renewals: watch::Sender<RenewalSlot>,
+    _task: AbortOnDropHandle<()>,
 }
 
 impl PolicyNotifier {
@@ -79,10 +83,9 @@ impl PolicyNotifier {
         kinds: Vec<Vec<ChangeKind>>,
     ) -> Self {
         let (renewals, receiver) = watch::channel(RenewalSlot::default());
-        let backlog = state.front().budgets().sockets.open(changes.caller.budget_caller());
+        let backlog = state.front().budgets().policy_changes.open(changes.caller.budget_caller());
         let task = NotifierTask { state: state.clone(), changes, kinds, backlog };
-        panics::spawn(task.run(receiver));
-        Self { renewals }
+        Self { renewals, _task: AbortOnDropHandle::new(panics::spawn(task.run(receiver))) }
     }
 
     /// False once the task's change feed has ended.
@@ -143,7 +146,9 @@ impl NotifierTask {
                 continue;
             }
             let matched = match self.changes.patterns.get(group) {
-                Some(pattern) => test_pattern(pattern.clone(), event.clone()).await,
+                Some(pattern) => {
+                    test_pattern(&self.changes.caller, pattern.clone(), event.clone()).await
+                }
                 None => Ok(true),
             };
             if matched.inspect_err(log_failure).unwrap_or(false) {
@@ -163,9 +168,19 @@ fn log_failure(problem: &Problem) {
 }
 
 /// Whether the new row of `event` matches `pattern`, which runs at a low priority.
-async fn test_pattern(pattern: Arc<Filter>, event: Arc<GroupEvent>) -> Result<bool, Problem> {
-    let _permit = PATTERN_PERMITS.acquire().await.map_err(Problem::internal)?;
-    let test = panics::spawn_background(move || event.matches_new_document(&pattern));
+async fn test_pattern(
+    caller: &Caller,
+    pattern: Arc<Filter>,
+    event: Arc<GroupEvent>,
+) -> Result<bool, Problem> {
+    let holder = caller.quota_key();
+    let permit = PATTERN_PERMITS.acquire(holder.as_deref(), || false).await;
+    let permit = permit.map_err(Problem::internal)?;
+    let test = panics::spawn_background(move || {
+        // The thread keeps the permit, because it outlives an aborted task.
+        let _permit = permit;
+        event.matches_new_document(&pattern)
+    });
     Ok(test.await.map_err(Problem::from_join_error)??)
 }
 

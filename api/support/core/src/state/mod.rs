@@ -63,7 +63,7 @@ pub use node_settings::{LiveLimits, NodeSetting, NodeSettings, SettingSource};
 pub use options::ApiOptions;
 use query_memory::QueryMemory;
 pub use query_permits::QueryPermit;
-use query_permits::QueryPermits;
+pub(crate) use query_permits::QueryPermits;
 use query_threads::QueryThreads;
 pub use query_threads::choose_read_priority;
 pub(crate) use query_threads::keep_priority;

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 
 /// The permits of a node.
-pub(super) struct QueryPermits {
+pub(crate) struct QueryPermits {
     all: Arc<Semaphore>,
     /// Maximum permits per caller.
     share: usize,
@@ -23,14 +23,14 @@ pub struct QueryPermit {
 }
 
 impl QueryPermits {
-    pub(super) fn new(all: usize, share: usize) -> Self {
+    pub(crate) fn new(all: usize, share: usize) -> Self {
         let all = Arc::new(Semaphore::new(all.min(Semaphore::MAX_PERMITS)));
         Self { all, share: share.clamp(1, Semaphore::MAX_PERMITS), shares: Mutex::default() }
     }
 
     /// Waits for a permit, within `holder`'s share if given. A holder that `is_throttled` runs only
     /// one query at a time.
-    pub(super) async fn acquire(
+    pub(crate) async fn acquire(
         &self,
         holder: Option<&str>,
         is_throttled: impl FnOnce() -> bool,

@@ -11,8 +11,8 @@ pub(super) struct BudgetMetrics {
 
 impl BudgetMetrics {
     /// Registers the metrics, and returns those of each budget.
-    pub(super) fn register(registry: &Registry) -> Result<[Self; 5], prometheus::Error> {
-        let help = "Memory reserved for request bodies, unread responses, downloads, WebSocket backlogs or queries, in bytes.";
+    pub(super) fn register(registry: &Registry) -> Result<[Self; 6], prometheus::Error> {
+        let help = "Memory reserved in each memory budget, in bytes.";
         let reserved = IntGaugeVec::new(Opts::new("aerodb_http_budget_bytes", help), &["budget"])?;
         let help = "Transfers rejected because a memory budget or a caller's share was full.";
         let refused =
@@ -23,7 +23,8 @@ impl BudgetMetrics {
         registry.register(Box::new(reserved.clone()))?;
         registry.register(Box::new(refused.clone()))?;
         registry.register(Box::new(cut.clone()))?;
-        Ok(["bodies", "responses", "downloads", "sockets", "queries"].map(|budget| Self {
+        let budgets = ["bodies", "responses", "downloads", "sockets", "policy_changes", "queries"];
+        Ok(budgets.map(|budget| Self {
             reserved: reserved.with_label_values(&[budget]),
             refused: refused.with_label_values(&[budget]),
             cut: cut.with_label_values(&[budget]),

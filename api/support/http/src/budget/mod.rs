@@ -61,6 +61,8 @@ const BUILD_SLOTS_MAX: usize = 32;
 const BUILD_SLOTS_PER_CORE: usize = 4;
 /// The working memory of all queries, as they count it. They can allocate about twice as much.
 const QUERIES_BYTES_MAX: usize = 128 << 20;
+/// The changes that wait for policies that call `pg_notify`.
+const POLICY_CHANGES_BYTES_MAX: usize = 32 << 20;
 
 tokio::task_local! {
     /// The account of the request that this task serves.
@@ -78,6 +80,9 @@ pub struct MemoryBudgets {
     pub downloads: Arc<MemoryBudget>,
     /// Messages and changes that wait for WebSocket clients. As large as `responses`.
     pub sockets: Arc<BacklogBudget>,
+    /// Changes that wait for policies that call `pg_notify`. They include hidden rows and can wait
+    /// long, so they must not keep deliveries out of `sockets`.
+    pub policy_changes: Arc<BacklogBudget>,
     /// The working memory of running queries.
     pub queries: Arc<MemoryBudget>,
     build_slots: BuildSlots,
@@ -94,7 +99,8 @@ impl MemoryBudgets {
         response_bytes_max: usize,
         download_bytes_max: usize,
     ) -> Result<Self, prometheus::Error> {
-        let [bodies, responses, downloads, sockets, queries] = BudgetMetrics::register(registry)?;
+        let [bodies, responses, downloads, sockets, policy_changes, queries] =
+            BudgetMetrics::register(registry)?;
         aerodb_engine::work::install_runner(expensive_work::run_for_request);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let slots =
@@ -104,6 +110,7 @@ impl MemoryBudgets {
             responses: MemoryBudget::new("unread responses", response_bytes_max, 0, responses),
             downloads: MemoryBudget::new("downloads", download_bytes_max, 0, downloads),
             sockets: BacklogBudget::new(response_bytes_max, sockets),
+            policy_changes: BacklogBudget::new(POLICY_CHANGES_BYTES_MAX, policy_changes),
             queries: MemoryBudget::new("queries", QUERIES_BYTES_MAX, 0, queries),
             build_slots: BuildSlots::new(slots.clamp(BUILD_SLOTS_MIN, BUILD_SLOTS_MAX)),
             handler_threads: HandlerThreads::new(cores),

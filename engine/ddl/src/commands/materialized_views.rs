@@ -102,15 +102,6 @@ impl DefinitionReader {
         Ok(())
     }
 
-    pub(super) fn is_materialized_view(&mut self, key: &ObjectKey) -> bool {
-        // Collecting the triggers is costly, and most projects have no materialized view.
-        if !self.model.schemas.contains(MATERIALIZED_SCHEMA) {
-            return false;
-        }
-        self.collect_routines();
-        self.model.find_query_view(key).is_some()
-    }
-
     pub(super) fn drop_materialized_views(
         &mut self,
         keys: &[ObjectKey],

@@ -38,10 +38,6 @@ impl DefinitionReader {
         let (name, key) = read_policy_name(cursor)?;
         let mut policy = read_new_policy(cursor, name)?;
         policy.place = format_origin(self.origin);
-        if self.is_strict() && self.is_materialized_view(&key) {
-            let message = format!("\"{}\" is not a table", key.1);
-            return Err(SqlError::new(sqlstate::WRONG_OBJECT_TYPE, message));
-        }
         let is_for_select = policy.operation == "select";
         let policies = self.edit_policies(&key)?;
         require_free_name(policies, &policy.name, &key)?;

@@ -77,7 +77,7 @@ enum AdvisorKind {
     FunctionCallChanged,
     /// An upgrade has changed an index or the references of a SQL table.
     IndexTranslationChanged,
-    /// Unique keys on intervals or JSON paths still compare as an earlier release did.
+    /// Unique keys on intervals, names or JSON paths still compare as an earlier release did.
     UniqueKeyOutdated,
     /// The stored values of a generated column differ from the result of its expression.
     GeneratedValueStale,

@@ -78,14 +78,15 @@ fn describe_findings(collection: &Collection, translation: &SqlTranslation) -> V
             SqlUpgradeOutcome::KeysPending => (
                 AdvisorKind::UniqueKeyOutdated,
                 AdvisorSeverity::Info,
-                "An upgrade is converting the keys on intervals and JSON paths to compare as SQL \
-                 does. They stay enforced meanwhile.",
+                "An upgrade is converting the keys on intervals, JSON paths and `name` columns to \
+                 compare as SQL does. They stay enforced meanwhile.",
             ),
             SqlUpgradeOutcome::KeysKept => (
                 AdvisorKind::UniqueKeyOutdated,
                 AdvisorSeverity::Warning,
                 "The keys on intervals and JSON paths still compare stored values, so '24 hours' \
-                 differs from '1 day', and 1 from \"1\".",
+                 differs from '1 day', and 1 from \"1\". Keys on lower() or upper() of a `name` \
+                 column still convert non-ASCII letters.",
             ),
             SqlUpgradeOutcome::ValuesPending => (
                 AdvisorKind::GeneratedValueStale,

@@ -6,6 +6,7 @@ mod failover;
 mod messages;
 mod point_lookups;
 mod scenarios;
+mod script_locks;
 mod sequences;
 mod sleeps;
 

@@ -274,7 +274,7 @@ async fn a_batch_that_exceeds_a_limit_is_halved_and_runs_each_statement_once() -
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_is_reported_if_it_is_ignored_or_its_file_runs_in_steps() -> Result<()> {
+async fn a_lock_is_reported_only_if_its_file_runs_in_steps() -> Result<()> {
     let cluster = Cluster::start(1, Options::unproxied()).await?;
     for head in FILE_HEADS {
         for lock in ["lock table unused", "do $$ begin lock unused; end $$"] {
@@ -282,8 +282,7 @@ async fn a_lock_is_reported_if_it_is_ignored_or_its_file_runs_in_steps() -> Resu
             let (is_applied, messages) = apply_seed(&cluster, &seed).await?;
             ensure!(is_applied, "{messages}");
             assert_eq!(messages.contains("LOCK does not block"), !head.is_empty(), "{messages}");
-            let is_ignored = lock.starts_with("lock");
-            assert_eq!(messages.contains("LOCK is ignored"), is_ignored, "{messages}");
+            assert!(!messages.contains("LOCK is ignored"), "{messages}");
         }
     }
     Ok(())

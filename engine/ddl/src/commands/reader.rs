@@ -34,6 +34,9 @@ const STATEMENT_BYTES_MAX: usize = 1 << 20;
 const DEFINITION_STEPS_MAX: usize = 5_000_000;
 /// The maximum number of notices in one plan.
 const NOTICES_MAX: usize = 200;
+/// Only the steps of a transaction can take locks, and those need feature level 10.
+pub(crate) const IGNORED_LOCK_WARNING: &str =
+    "LOCK is ignored here, and does not wait for open transactions; stop the writers first";
 
 /// Settings that are accepted and ignored, in addition to PostgreSQL's tuning settings.
 const INERT_SETTINGS: [&str; 6] = [
@@ -275,6 +278,10 @@ impl DefinitionReader {
             Some("vacuum") if read_full_vacuum(text)?.is_some() => {
                 let message = "VACUUM FULL has no effect in a migration or block; run it by itself";
                 self.notify("warning", message.to_owned());
+                cursor.take_until(&[]);
+            }
+            Some("lock") if self.is_strict() => {
+                self.notify("warning", IGNORED_LOCK_WARNING.to_owned());
                 cursor.take_until(&[]);
             }
             Some("set") => {

@@ -54,7 +54,7 @@ impl ScriptStatement<'_> {
     }
 
     /// Whether it is `LOCK`, or a `DO` block that contains or executes one.
-    pub(crate) fn locks_tables(&self) -> bool {
+    pub fn locks_tables(&self) -> bool {
         if self.command != "DO" {
             return self.command == "LOCK";
         }

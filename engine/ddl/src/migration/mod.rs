@@ -15,6 +15,7 @@ mod expansion;
 mod identity;
 mod integer_keys;
 mod key_changes;
+mod locks;
 mod pending;
 mod reloads;
 mod rewrite;
@@ -268,11 +269,6 @@ impl MigrationPlanner<'_, '_> {
         }
         statements.iter().try_for_each(ScriptStatement::check_transaction_options)?;
         self.planned.locks_tables = statements.iter().any(ScriptStatement::locks_tables);
-        if statements.iter().any(|it| it.kind == StatementKind::Definition && it.locks_tables()) {
-            let message = "LOCK is ignored here, and does not wait for open transactions; \
-                           put it in a DO block of its own";
-            self.warn(message.to_owned())?;
-        }
         let sets_replica_role = dumps::sets_replica_role(&statements);
         let mut loads = Vec::new();
         if self.inputs.is_transaction {
@@ -325,7 +321,7 @@ impl MigrationPlanner<'_, '_> {
                 self.check_suspended_keys(&suspensions, group)?;
             }
             if group[0].kind == StatementKind::Definition {
-                self.plan_definitions(group)?;
+                self.plan_locks_and_definitions(group)?;
                 self.plan_resets(group);
             } else if self.replica_sections.contains(group[0].position) {
                 self.plan_load(group)?;

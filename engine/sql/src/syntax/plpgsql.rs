@@ -456,7 +456,9 @@ impl<'a> ProgramParser<'a> {
             Some("move") => StatementKind::Fetch(self.read_motion()?),
             // Only `close` remains.
             Some(_) => StatementKind::Close(self.read_cursor_name()?),
-            None if self.is_delegated && !starts_query(&self.cursor) => {
+            None if self.is_delegated
+                && (self.cursor.is_at("lock") || !starts_query(&self.cursor)) =>
+            {
                 StatementKind::Definition(write_tokens(self.cursor.take_until(&[])))
             }
             None if super::settings::SettingSyntax::is_next(&self.cursor) => {

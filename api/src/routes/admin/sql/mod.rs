@@ -210,6 +210,7 @@ pub(super) async fn run(
     let parameters = parameters::convert_parameters(&params, &script)?;
     let script = Arc::new(script);
     let mut sets = vec![proto::SqlResultSet::default(); script.statements.len()];
+    response.add_notices(script.list_lock_warnings());
     if dry_run {
         response.add_notices(notices);
     } else {

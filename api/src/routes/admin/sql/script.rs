@@ -48,7 +48,7 @@ pub(super) enum TransactionKind {
     Data,
     /// One change of the catalog, whose constraints are validated in the background.
     Definitions,
-    /// A `BEGIN` block with definitions, or data statements with `TRUNCATE`.
+    /// A `BEGIN` block with definitions, or statements with `TRUNCATE` or `LOCK`.
     Steps,
     /// `VACUUM FULL`, which runs by itself.
     Vacuum(FullVacuum),
@@ -79,6 +79,11 @@ pub(super) struct CheckedScript {
 }
 
 impl ScriptTransaction {
+    /// Whether it starts with `BEGIN`.
+    fn is_block(&self) -> bool {
+        self.committed_before < self.statements.start
+    }
+
     fn is_planned(&self) -> bool {
         matches!(self.kind, TransactionKind::Definitions | TransactionKind::Steps)
     }
@@ -92,6 +97,10 @@ impl OwnedStatement {
     /// Whether the planner replaces it by steps, whose results are not its own.
     pub(super) fn is_planned(&self) -> bool {
         self.is_definition() || self.as_borrowed().is_planned_write()
+    }
+
+    fn locks_tables(&self) -> bool {
+        self.as_borrowed().locks_tables()
     }
 
     fn choose_transaction_kind(&self) -> Result<TransactionKind, SqlError> {
@@ -137,6 +146,20 @@ impl CheckedScript {
             Some((_, plan)) => changes::check_all_empty(view, plan),
             None => Ok(()),
         }
+    }
+
+    /// Warns if a lock ends before the script does, although no `COMMIT` asks for that.
+    pub(super) fn list_lock_warnings(&self) -> Vec<proto::SqlNotice> {
+        let ends_early = self.transactions.iter().rev().skip(1).any(|transaction| {
+            let statements = &self.statements[transaction.statements.clone()];
+            !transaction.is_block() && statements.iter().any(OwnedStatement::locks_tables)
+        });
+        if !ends_early {
+            return Vec::new();
+        }
+        let message = "LOCK does not block writers between the transactions of this script; \
+                       enclose it in BEGIN and COMMIT";
+        vec![proto::SqlNotice { level: "warning".to_owned(), message: message.to_owned() }]
     }
 
     /// Whether one idempotency key can cover the script.
@@ -329,6 +352,15 @@ pub(super) fn split_statements(sql: &str) -> Result<Vec<OwnedStatement>, Problem
     Ok(owned)
 }
 
+/// The data statement after the leading `LOCK` statements of `rest`, whose transaction they join.
+fn find_locked_statement(rest: &[OwnedStatement], feature_level: u32) -> Option<&OwnedStatement> {
+    if feature_level < proto::FEATURE_LEVEL_10 {
+        return None;
+    }
+    let next = rest.iter().find(|statement| statement.command != "LOCK")?;
+    (next.kind == StatementKind::Data).then_some(next)
+}
+
 /// Groups consecutive statements of one kind, and all statements of a `BEGIN` block.
 fn group_statements(
     statements: &[OwnedStatement],
@@ -369,7 +401,8 @@ fn group_statements(
                 );
             }
             (StatementKind::Definition | StatementKind::Data, _) => {
-                let kind = statement
+                let kind = find_locked_statement(&statements[index..], feature_level)
+                    .unwrap_or(statement)
                     .choose_transaction_kind()
                     .map_err(|error| ScriptFailure::before_start(convert_error(&error), index))?;
                 if matches!(kind, TransactionKind::Vacuum(_)) && open_block.is_some() {
@@ -410,11 +443,11 @@ fn group_statements(
         let statements = &statements[transaction.statements.clone()];
         transaction.audit_detail = describe_for_audit(statements);
         let start = transaction.statements.start;
-        let is_block = transaction.committed_before < start;
+        let has_locks = statements.iter().any(OwnedStatement::locks_tables);
         let is_planned = statements.iter().any(OwnedStatement::is_planned);
         let has_data = !statements.iter().all(OwnedStatement::is_definition);
         if feature_level >= proto::FEATURE_LEVEL_10 {
-            if is_planned && (is_block || has_data) {
+            if is_planned && (transaction.is_block() || has_data || has_locks) {
                 transaction.kind = TransactionKind::Steps;
             }
         } else if is_planned && has_data {

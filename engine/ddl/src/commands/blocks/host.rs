@@ -15,7 +15,7 @@ use std::sync::Arc;
 use aerodb_sql::names::quote_string;
 use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
-    BlockQuery, CodeFacts, CodeFeature, ErrorKind, FieldUse, QualifiedName, QueryResult,
+    BlockQuery, CodeFacts, CodeFeature, ErrorKind, FieldUse, LockCall, QualifiedName, QueryResult,
     RowOperation, RowType, ScanPage, ScanRequest, SqlCaller, SqlCatalog, SqlError, SqlHost,
     SqlLimits, SqlMeter, SqlResult, SqlSession, SqlState, SqlTable, SqlType, SqlValue, StoredRow,
     sqlstate,
@@ -405,6 +405,10 @@ impl SqlHost for BlockHost<'_> {
             self.defer(render_statements(part, &query.variables()))?;
             return build_result(Some(false));
         }
+        if TokenCursor(&tokens).starts_with("lock") {
+            self.apply_definition(source)?;
+            return build_result(None);
+        }
         let effect_count = self.effects.len();
         let facts = CodeFacts::of_script(source);
         let is_write = !facts.writes.is_empty();
@@ -454,6 +458,15 @@ impl SqlHost for BlockHost<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The `LOCK` of a function that the block calls is taken later, in the strongest mode.
+    fn lock(&mut self, call: LockCall<'_>) -> SqlResult<bool> {
+        if let LockCall::Table(table, ..) = call {
+            let key = (table.definition.schema.clone(), table.definition.name.clone());
+            self.apply_definition(&format!("lock table {}", quote_key(&key)))?;
+        }
+        Ok(true)
     }
 
     fn open_savepoint(&mut self) {

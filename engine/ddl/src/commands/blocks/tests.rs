@@ -65,6 +65,19 @@ impl TestCluster {
 }
 
 #[test]
+fn locks_precede_adjacent_definitions_from_feature_level_10() {
+    let script = "create table fresh (id int); lock fresh, only teams in share mode nowait";
+    let creation = "create table fresh (id int)";
+    let lock = "lock table public.teams in share mode nowait";
+    assert_eq!(TestCluster::create().list_statements(script), [lock, creation]);
+
+    let mut older = TestCluster::default();
+    older.0.is_below_level_10 = true;
+    older.migrate("create table teams (id int primary key)").unwrap();
+    assert_eq!(older.list_statements(script), [creation]);
+}
+
+#[test]
 fn loops_execute_definitions() {
     let statements = TestCluster::create().list_statements(
         "do $$ declare t text; r record; begin

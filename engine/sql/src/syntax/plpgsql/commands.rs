@@ -123,9 +123,8 @@ impl ProgramParser<'_> {
         Ok(StatementKind::Query { query, into, is_strict, discards_rows })
     }
 
-    /// Skips `ANALYZE`, `NOTIFY pgrst`, the `SET` of a tuning setting or a migration's `LOCK`, and
-    /// returns whether it did. They have no effect: plans use no statistics, there is no schema
-    /// cache to reload, and definitions lock their own tables.
+    /// Skips `ANALYZE`, `NOTIFY pgrst` or the `SET` of a tuning setting, and returns whether it
+    /// did. They have no effect: plans use no statistics, and there is no schema cache to reload.
     pub(super) fn skip_no_op_statement(&mut self) -> bool {
         let mut ahead = self.cursor.clone();
         let is_no_op = match ahead.eat_any(&["lock", "notify pgrst", "analyze", "set local", "set"])
@@ -133,7 +132,8 @@ impl ProgramParser<'_> {
             Some("set local" | "set") => ahead
                 .read_list(".", TokenCursor::read_name)
                 .is_ok_and(|name| crate::is_tuning_setting(&name.join("."))),
-            Some("lock") => self.is_delegated,
+            // In an outline, it must make a block neither a definition nor dependent on rows.
+            Some("lock") => self.outline.is_some(),
             other => other.is_some(),
         };
         if is_no_op {

@@ -1,0 +1,114 @@
+//! Plans `LOCK` as a step that the interpreter runs.
+//!
+//! `LOCK` is classified as a definition, so that project files can have it, and so that it does not
+//! divide definitions that are validated together. Its step precedes those definitions.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::{CodeFacts, QualifiedName, SqlResult, SqlStatement};
+
+use super::{MigrationPlanner, StepAction};
+use crate::commands::reader::IGNORED_LOCK_WARNING;
+use crate::commands::script::ScriptStatement;
+use crate::derivation::CatalogDerivation;
+use crate::model::describe_key;
+use crate::planning::stored_state::StoredState;
+use crate::rendering::quote_key;
+use crate::syntax::cursor::StatementCursor;
+use crate::syntax::names::ObjectKey;
+use crate::syntax::tokens::tokenize;
+
+/// A parsed `LOCK`.
+struct LockStatement {
+    relations: Vec<ObjectKey>,
+    /// The mode and `NOWAIT`, as written.
+    options: String,
+}
+
+impl LockStatement {
+    fn parse(text: &str) -> SqlResult<Self> {
+        SqlStatement::parse(text)?;
+        let tokens = tokenize(text);
+        let mut cursor = StatementCursor::new(text, &tokens);
+        cursor.eat_any(&["lock table", "lock"]);
+        let relations = cursor.read_list(StatementCursor::read_table)?;
+        Ok(Self { relations, options: cursor.take_until(&[]).to_owned() })
+    }
+}
+
+/// The tables that store the rows of a table, partition or view.
+fn list_base_tables(derivation: &CatalogDerivation, key: &ObjectKey) -> BTreeSet<ObjectKey> {
+    let mut tables = derivation.model.tables.iter();
+    if let Some((parent, _)) = tables.find(|(_, table)| table.has_partition(key)) {
+        return BTreeSet::from([parent.clone()]);
+    }
+    let catalog = derivation.compiled.catalog();
+    let mut facts = CodeFacts::default();
+    facts.reads.insert(QualifiedName { schema: Some(key.0.clone()), name: key.1.clone() });
+    catalog.add_reachable_code(&mut facts);
+    facts
+        .reads
+        .iter()
+        .map(|read| (read.schema.as_deref().unwrap_or("public").to_owned(), read.name.clone()))
+        .filter(|(schema, name)| catalog.table(schema, name).is_some())
+        .collect()
+}
+
+impl MigrationPlanner<'_, '_> {
+    /// Plans the `LOCK` statements among consecutive definitions, and then the others.
+    pub(super) fn plan_locks_and_definitions(
+        &mut self,
+        group: &[ScriptStatement<'_>],
+    ) -> SqlResult<()> {
+        let mut definitions = Vec::new();
+        let mut unlocked = Vec::new();
+        for statement in group {
+            if statement.command == "LOCK" {
+                unlocked.extend(self.plan_lock(statement)?);
+            } else {
+                definitions.push(statement.clone());
+            }
+        }
+        if !definitions.is_empty() {
+            self.plan_definitions(&definitions)?;
+        }
+        for key in unlocked {
+            let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
+            // Creating or renaming a table locks it.
+            if !stored.model.tables.contains_key(&key) {
+                let name = describe_key(&key);
+                self.warn(format!("LOCK is ignored for \"{name}\", which is not a stored table"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the step for a `LOCK`. Returns its relations for which there is no table to lock.
+    fn plan_lock(&mut self, statement: &ScriptStatement<'_>) -> SqlResult<Vec<ObjectKey>> {
+        self.planned.locks_tables = true;
+        let LockStatement { relations, options } = match LockStatement::parse(statement.text) {
+            Ok(lock) if !self.catalog.is_below_level_10 => lock,
+            // 0.2.0 accepted any text after `LOCK`, so a syntax error only warns too.
+            _ => {
+                self.warn(IGNORED_LOCK_WARNING.to_owned())?;
+                return Ok(Vec::new());
+            }
+        };
+        let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
+        let derivation = stored.derivation;
+        let mut names = Vec::new();
+        let mut unlocked = Vec::new();
+        for key in relations {
+            let tables = list_base_tables(&derivation, &key);
+            names.extend(tables.iter().map(quote_key));
+            if tables.is_empty() {
+                unlocked.push(key);
+            }
+        }
+        if !names.is_empty() {
+            let lock = format!("lock table {} {options}", names.join(", "));
+            self.push(statement.position, StepAction::Run(vec![lock.trim_end().to_owned()]));
+        }
+        Ok(unlocked)
+    }
+}

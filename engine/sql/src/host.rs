@@ -317,6 +317,11 @@ pub trait SqlHost {
         Ok(None)
     }
 
+    /// The revision that identifies the transaction's rows, before and after its commit.
+    fn assign_xmin(&mut self) -> SqlResult<Option<u64>> {
+        Ok(None)
+    }
+
     /// The revision of the transaction's writes, if it can write. All its calls have one result.
     fn predict_revision(&mut self) -> Option<WriteRevision> {
         None

@@ -104,7 +104,7 @@ pub enum LockCall<'a> {
 pub enum RowVersion {
     /// Another transaction has written it.
     Committed {
-        /// The revision of that write.
+        /// The revision that identifies that transaction. It can precede the commit.
         revision: u64,
         /// Distinguishes the row from a later one with the same key.
         created_ms: u64,

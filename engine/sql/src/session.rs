@@ -56,8 +56,6 @@ pub struct SqlSession<'a> {
     pub(crate) effect_count: u64,
     /// Counts the requests for row locks and advisory locks.
     pub(crate) lock_count: usize,
-    /// Whether the session has warned that an `xmin` will change at the commit.
-    pub(crate) has_warned_of_xmin: bool,
     pub(crate) request_locks: crate::builtins::locks::RequestLocks,
     /// The last value of each sequence that this session advanced.
     pub(crate) sequence_values: crate::builtins::SequenceValues,
@@ -153,7 +151,6 @@ impl<'a> SqlSession<'a> {
             write_count: 0,
             effect_count: 0,
             lock_count: 0,
-            has_warned_of_xmin: false,
             request_locks: BTreeMap::new(),
             seeded_generator: None,
             sequence_values: crate::builtins::SequenceValues::default(),

@@ -265,7 +265,12 @@ impl<'a> EffectWriter<'a> {
         let (collection, revision) = (put.collection_id, self.meta.revision);
         let key = keys::doc(collection, &put.id);
         let replaced = self.copy_to_history(collection, &put.id, &key, put.previous_revision)?;
-        let document = DocumentRecord { revision, created_ms: put.created_ms, body: put.body };
+        let document = DocumentRecord {
+            revision,
+            created_ms: put.created_ms,
+            reserved_xmin: put.reserved_xmin,
+            body: put.body,
+        };
         let added_bytes = document.body.len();
         self.documents.insert(key, Some(document.encode().into()));
         let kind = if put.previous_revision == 0 { ChangeKind::Insert } else { ChangeKind::Update };

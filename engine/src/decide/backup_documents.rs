@@ -131,7 +131,7 @@ fn omit_pending_references(
     let document = NewDocument { id: saved.id.clone(), fields: fields_of(value).to_bytes().into() };
     let (revision, created_ms) = (writer.stamp.revision, saved.created_ms);
     let body = body::render(&document, created_ms, saved.updated_ms, revision);
-    let incomplete = DocumentRecord { revision, created_ms, body };
+    let incomplete = DocumentRecord { revision, created_ms, reserved_xmin: 0, body };
     writer.overlay.stage_document(collection, &saved.id, Some(staged), Some(incomplete));
     Ok(())
 }

@@ -35,6 +35,7 @@ pub(super) fn check(
                 | Op::EndRestore(_)
                 | Op::PurgeCollection(_)
                 | Op::EraseDroppedValues(_)
+                | Op::ReserveRevision(_)
         )
     );
     // A service writes either for itself or on behalf of a caller, who is then checked as usual.

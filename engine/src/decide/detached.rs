@@ -41,6 +41,7 @@ use super::locks::{CommandLocks, LockTable, RunSequence, is_failed_statement, is
 use super::overlay::{Overlay, StagedWrites};
 use super::sql::OverlaySql;
 use super::writer::{CommitStamp, OverlayWriter};
+use super::xmin::RunXmin;
 use super::{
     CommandDeferral, CommandVerdict, Decider, OperationDecision, audit, idempotency, quota,
     refusal, without_bodies,
@@ -152,6 +153,7 @@ pub(super) fn may_write_large(principal: Option<&Principal>, feature_level: u32)
 impl DetachedRun {
     /// Runs `command` on the applied state, which must contain all commands that were decided
     /// before [`Decider::begin_journal`]. `secret` must be unpredictable.
+    /// `reserved_xmin` comes from [`CommandDeferral::Reserved`].
     ///
     /// # Errors
     /// When the storage fails, or at the next read after `is_cancelled` is set.
@@ -160,11 +162,13 @@ impl DetachedRun {
         command: &Command,
         (now_ms, secret): (u64, [u8; 32]),
         leader_locks: &LockTable,
+        reserved_xmin: Option<u64>,
         is_cancelled: Arc<AtomicBool>,
     ) -> Result<Self, Error> {
         let mut run = OpenRun::begin(engine, engine.view()?, now_ms, is_cancelled);
         run.set_secret(secret);
         let overlay = run.overlay();
+        overlay.locks.xmin = reserved_xmin.map_or(RunXmin::Unused, RunXmin::Reserved);
         if overlay.feature_level() >= proto::FEATURE_LEVEL_10 {
             overlay.locks.copy_allocator(leader_locks);
             overlay.locks.sequences.is_transactional = is_migration_step(command);
@@ -286,6 +290,9 @@ impl Decider {
             }
             RunResult::Staged(run) => {
                 let hold = find_hold(&run.reads, run.stamp.revision)?;
+                if run.locks.xmin == RunXmin::Requested && run.stamp.revision <= self.revision {
+                    return Ok(Err(self.defer_for_xmin(hold, time_ms)));
+                }
                 if hold != WriteHold::Nothing {
                     return Ok(Err(CommandDeferral::Conflict(hold)));
                 }
@@ -306,7 +313,7 @@ impl Decider {
     fn stage_run(
         &mut self,
         (command, principal): (&Command, Option<&Principal>),
-        run: StagedRun,
+        mut run: StagedRun,
         time_ms: u64,
     ) -> Result<OperationDecision, DecideError> {
         let stamp = CommitStamp { revision: self.revision + 1, time_ms };
@@ -326,6 +333,9 @@ impl Decider {
         };
         let overlay = &mut *writer.overlay;
         overlay.sql.adopt(run.sql);
+        if let RunXmin::Reserved(revision) = run.locks.xmin {
+            run.writes.set_xmin(revision);
+        }
         overlay.adopt_staged(run.writes, run.stamp, stamp)?;
         if !run.locks.is_transaction() {
             overlay.request_staged_locks();

@@ -72,6 +72,7 @@ mod upsert;
 mod vacuum;
 mod work_shares;
 mod writer;
+mod xmin;
 
 use std::sync::Arc;
 
@@ -463,6 +464,10 @@ impl Decider {
             Op::EraseDroppedValues(step) => vacuum::erase_dropped_values(overlay, step, stamp)?,
             Op::RunSql(run) => sql::run(&mut writer, run, command)?,
             Op::ApplyMigration(apply) => migration::apply(&mut writer, apply, command)?,
+            Op::ReserveRevision(_) => {
+                overlay.require_level(proto::FEATURE_LEVEL_10, "Reserving a revision")?;
+                xmin::reserve_revision()
+            }
             Op::CommitTransaction(_) => return Err(error::refuse_lost_transaction().into()),
             Op::SqlTransaction(_) => {
                 overlay.require_level(proto::FEATURE_LEVEL_10, "A transaction with definitions")?;

@@ -13,8 +13,12 @@ impl Decider {
     /// Adds or removes an API key in the overlay, as a pending command would.
     pub(crate) fn note_key(&mut self, secret: &str, known: bool) {
         let (revision, created_ms) = (self.revision, self.times.clock_ms);
-        let document =
-            DocumentRecord { revision, created_ms, body: bytes::Bytes::from_static(b"{}") };
+        let document = DocumentRecord {
+            revision,
+            created_ms,
+            reserved_xmin: 0,
+            body: bytes::Bytes::from_static(b"{}"),
+        };
         self.overlay.stage_document(
             API_KEYS,
             &view::api_key_id(secret),

@@ -119,6 +119,13 @@ pub enum CommandDeferral {
     /// Its detached run conflicted with other writes. The hold describes the writes that must wait
     /// for a retry to succeed.
     Conflict(WriteHold),
+    /// Its detached run has read the `xmin` of its own rows, and another write took that revision.
+    Reserved {
+        /// The revision that is reserved for its later runs.
+        xmin: u64,
+        /// As in [`Self::Conflict`], or [`WriteHold::Nothing`] if the run had no conflict.
+        hold: WriteHold,
+    },
     /// It needs a lock that a connection holds. Pass the wait to [`Decider::resume_wait`].
     Locked(LockWait),
 }

@@ -423,7 +423,7 @@ impl OverlayWriter<'_> {
         }
         self.meter_partial_indexes(target, &body)?;
         let (created, revision) = (existing.is_none(), self.stamp.revision);
-        let now = DocumentRecord { revision, created_ms, body: body.clone() };
+        let now = DocumentRecord { revision, created_ms, reserved_xmin: 0, body: body.clone() };
         self.overlay.stage_document(target.id, &document.id, existing, Some(now));
         let reference = DocumentRef { id: document.id.clone(), revision, body };
         Ok(WrittenDocument { reference, created, is_skipped: false })

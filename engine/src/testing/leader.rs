@@ -73,12 +73,23 @@ impl TestLeader {
 
     /// Begins a journal, applies all earlier commands, and runs `command` as the worker would.
     pub(crate) fn run_detached(&mut self, command: &Command, hold: WriteHold) -> DetachedRun {
+        self.run_with_xmin(command, hold, None)
+    }
+
+    /// Like [`Self::run_detached`], with the revision that an earlier run has reserved.
+    pub(crate) fn run_with_xmin(
+        &mut self,
+        command: &Command,
+        hold: WriteHold,
+        xmin: Option<u64>,
+    ) -> DetachedRun {
         self.decider.begin_journal(command, hold);
         self.append();
         self.apply();
         let inputs = (self.clock_ms, [self.log.len() as u8; 32]);
         let locks = self.decider.locks();
-        DetachedRun::run(self.node.engine(), command, inputs, locks, Default::default()).unwrap()
+        DetachedRun::run(self.node.engine(), command, inputs, locks, xmin, Default::default())
+            .unwrap()
     }
 
     pub(crate) fn push(&mut self, payload: ApplyPayload) {

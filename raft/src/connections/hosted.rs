@@ -15,11 +15,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use aerodb_engine::decide::{LockWait, OpenTransaction, StepProgress, TransactionOptions};
+use aerodb_proto::command::Op;
 use aerodb_proto::connection_request::Action;
 use aerodb_proto::outcome::Result as CommandResult;
 use aerodb_proto::{
-    CommitPreparation, ConnectionFailure, ConnectionRequest, ConnectionResponse, IsolationLevel,
-    Outcome, Refusal, SqlConnectionState, SqlResults, TransactionStep,
+    Command, CommitPreparation, ConnectionFailure, ConnectionRequest, ConnectionResponse,
+    IsolationLevel, Outcome, Refusal, SqlConnectionState, SqlResults, TransactionStep,
 };
 use bytes::Bytes;
 use prost::Message;
@@ -315,7 +316,10 @@ impl HostedConnection {
                 StepProgress::Done(result) => return Ok(result),
                 StepProgress::Blocked(wait) => wait,
             };
-            let waited = wait_for_lock(&self.context.node, wait, interrupt, deadline).await;
+            let mut waited = wait_for_lock(&self.context.node, wait, interrupt, deadline).await;
+            if waited.is_ok() {
+                waited = self.reserve_xmin(interrupt, deadline).await;
+            }
             if waited.is_err()
                 && let Some(transaction) = &mut self.transaction
             {
@@ -327,6 +331,30 @@ impl HostedConnection {
             }
             waited?;
         }
+    }
+
+    /// Reserves a revision as the transaction's `xmin`, if its blocked step needs one.
+    async fn reserve_xmin(
+        &mut self,
+        interrupt: &RequestInterrupt,
+        deadline: Instant,
+    ) -> RequestResult<()> {
+        let Some(transaction) = self.transaction.as_mut().filter(|it| it.needs_xmin()) else {
+            return Ok(());
+        };
+        let command = Command { op: Some(Op::ReserveRevision(true)), ..Command::default() };
+        let submitter = &self.context.node.consensus.submitter;
+        // Few transactions get here, so keep this future out of every connection's task.
+        let reserving = Box::pin(submitter.submit_internal(command, deadline));
+        let reserved = tokio::select! {
+            biased;
+            failure = interrupt.wait(deadline) => return Err(failure),
+            () = self.context.ended.cancelled() => None,
+            result = reserving => result.ok(),
+        };
+        let outcome = reserved.filter(|it| it.changed).ok_or(ConnectionFailure::Lost)?;
+        transaction.set_xmin(outcome.revision);
+        Ok(())
     }
 
     /// Runs `work` once on a worker thread. If `interrupted` completes first, cancels the work and

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use aerodb_engine::decide::{
     CommandDeferral, CommandNumber, CommandVerdict, Decider, DenialReason, DetachedRun, LockWait,
-    PreparedCommit, SharedVerdict, WorkGrant,
+    PreparedCommit, SharedVerdict, WorkGrant, WriteHold,
 };
 use aerodb_engine::{Error, planted};
 use aerodb_proto::{NumberRange, Outcome};
@@ -302,14 +302,15 @@ impl<'a> Epoch<'a> {
 
     /// Starts a detached run on its own thread.
     fn start_run(&self, order: RunOrder) {
-        let RunOrder { command, is_low_priority, is_cancelled, result } = order;
+        let RunOrder { command, xmin, is_low_priority, is_cancelled, result } = order;
         let (engine, now_ms) = (self.context.engine.clone(), self.context.clock.now_ms());
         // The secret seeds the random values of SQL.
         let mut secret = [0; 32];
         (self.context.random)(&mut secret);
         let locks = self.decider.locks().clone();
         let run = move || {
-            let run = DetachedRun::run(&engine, &command, (now_ms, secret), &locks, is_cancelled);
+            let run =
+                DetachedRun::run(&engine, &command, (now_ms, secret), &locks, xmin, is_cancelled);
             // Sending fails if the epoch has ended meanwhile.
             drop(result.send(run));
         };
@@ -346,6 +347,14 @@ impl<'a> Epoch<'a> {
             }
             Err(CommandDeferral::Conflict(hold)) => {
                 self.callers.retry(held, hold, last_run.unwrap_or_default());
+            }
+            Err(CommandDeferral::Reserved { xmin, hold }) => {
+                held.runs.xmin = Some(xmin);
+                if hold == WriteHold::Nothing {
+                    self.callers.defer(held);
+                } else {
+                    self.callers.retry(held, hold, last_run.unwrap_or_default());
+                }
             }
             Err(CommandDeferral::Expensive(_, kind)) => {
                 held.runs.kind = kind;
@@ -482,9 +491,13 @@ impl<'a> Epoch<'a> {
                 self.wait_for_lock(task, wait)?;
                 None
             }
-            // The command must wait for the detached run in progress. `Conflict` does not occur
-            // here, because only the result of a run can conflict.
-            Err(CommandDeferral::Held | CommandDeferral::Conflict(_)) => {
+            // The command must wait for the detached run in progress. The other two deferrals do
+            // not occur here, because they apply only to the result of a run.
+            Err(
+                CommandDeferral::Held
+                | CommandDeferral::Conflict(_)
+                | CommandDeferral::Reserved { .. },
+            ) => {
                 self.blocked.push(task);
                 None
             }

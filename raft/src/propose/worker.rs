@@ -53,6 +53,8 @@ pub(super) struct RunHistory {
     pub(super) began: Option<Instant>,
     /// How long its last run took.
     pub(super) ran_for: Duration,
+    /// The revision that an earlier run has reserved as its `xmin`.
+    pub(super) xmin: Option<u64>,
 }
 
 impl RunHistory {
@@ -64,6 +66,7 @@ impl RunHistory {
             held_for: Duration::ZERO,
             began: None,
             ran_for: Duration::ZERO,
+            xmin: None,
         }
     }
 
@@ -94,6 +97,8 @@ impl RunHistory {
 /// A run for the epoch to start on a thread.
 pub(super) struct RunOrder {
     pub(super) command: Arc<Command>,
+    /// See [`RunHistory::xmin`].
+    pub(super) xmin: Option<u64>,
     /// Whether the thread gets a low CPU priority. Set for anonymous callers, unless the run has a
     /// hold: slowing it down would then block other writes for longer.
     pub(super) is_low_priority: bool,
@@ -149,7 +154,7 @@ impl DetachedWorker {
         let began = Instant::now();
         self.job = Some(RunningJob { result, is_cancelled: is_cancelled.clone(), payer, began });
         let is_low_priority = runs.kind == CallerKind::Anonymous && !runs.is_holding();
-        RunOrder { command, is_low_priority, is_cancelled, result: sender }
+        RunOrder { command, xmin: runs.xmin, is_low_priority, is_cancelled, result: sender }
     }
 
     /// Tells the running job to stop. The worker is busy until it has.

@@ -104,7 +104,6 @@ async fn results_that_can_differ_from_postgres_have_a_warning() -> Result<()> {
     let (client, mut messages) = listen(&login.url(cluster.node(1))).await?;
     for (statement, expected) in [
         ("do $$ begin perform http_get(''); exception when others then null; end $$", "http_get"),
-        ("update test set value = 0 returning xmin", "changes at the commit"),
         (
             "declare queue cursor for select id from generate_series(1, 2) g,
                lateral (select id from test where id >= g order by id for update) t; fetch queue",
@@ -210,39 +209,63 @@ async fn system_values_have_their_wire_types() -> Result<()> {
 }
 
 #[tokio::test]
-async fn an_xmin_from_before_its_commit_never_misses_silently() -> Result<()> {
-    let (cluster, login) = start_cluster(1).await?;
+async fn an_xmin_from_before_its_commit_holds_on_all_nodes() -> Result<()> {
+    let (cluster, login) = start_cluster(3).await?;
     let client = login.connect(cluster.node(1)).await?;
-    let other = login.connect(cluster.node(1)).await?;
+    let other = login.connect(cluster.node(2)).await?;
     client.batch_execute("create table stamps (id int primary key)").await?;
     client.batch_execute("create view versions as select id, xmin::text as v from stamps").await?;
     client.batch_execute("begin; insert into stamps values (1)").await?;
-    let read = "select xmin::text from stamps where id = 1";
-    let provisional: String = client.query_one(read, &[]).await?.get(0);
+    let xmin: String = client.query_one("select xmin::text from stamps", &[]).await?.get(0);
     other.batch_execute("insert into stamps values (2)").await?;
     client.batch_execute("commit").await?;
-    let committed: String = client.query_one(read, &[]).await?.get(0);
-    for (xmin, expected) in [(provisional, "40001"), (committed, "1")] {
-        for condition in [
-            format!("xmin = '{xmin}'"),
-            format!("xmin in ('0', '{xmin}')"),
-            format!("xmin = any ('{{NULL,{xmin}}}')"),
-            format!("xmin::text in (select '{xmin}')"),
-            format!("'{xmin}' in (select xmin::text from stamps)"),
-            format!("(id, xmin::text) = (1, '{xmin}')"),
-            format!("(id, xmin::text) in ((0, '0'), (1, '{xmin}'))"),
-            format!("(id, xmin::text) in (select 1, '{xmin}'::text)"),
-            format!("(3000000000, '{xmin}') = (id + 2999999999, xmin::text)"),
-            format!("case xmin when '{xmin}' then true end"),
-            format!("exists (select from (select xmin as v from stamps) s where v = '{xmin}')"),
-            format!("id in (with s as (table versions) select id from s where v = '{xmin}')"),
-            format!("id in (select id from versions where v = any ('{{{xmin}}}'))"),
-            format!("id in (select id from versions join (select '{xmin}'::text v) s using (v))"),
-        ] {
-            let query = format!("select id from stamps where id = 1 and {condition}");
-            expect(&client, &query, expected).await?;
-        }
+    for node in 1..=3 {
+        let reader = login.connect(cluster.node(node)).await?;
+        expect(&reader, &format!("select id from stamps where xmin = '{xmin}'"), "1").await?;
+        expect(&reader, &format!("select id from versions where v = '{xmin}'"), "1").await?;
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_expensive_rpc_returns_the_xmin_that_its_row_keeps() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let client = login.connect(cluster.node(1)).await?;
+    for statement in [
+        "create table stamps (id int primary key, n bigint)",
+        "create table amounts (id int primary key, n int)",
+        "insert into stamps values (1, 0)",
+        "insert into amounts select g, g from generate_series(1, 20000) g",
+        "grant all on stamps, amounts to authenticated",
+        "alter table stamps enable row level security",
+        "alter table amounts enable row level security",
+        "create policy everyone on stamps to authenticated using (true)",
+        "create policy everyone on amounts to authenticated using (true)",
+        "create function touch() returns text language sql as $$ update stamps
+           set n = n + (select sum(a.n) from amounts a) where id = 1 returning xmin::text $$",
+        "create function save(v text) returns bool language plpgsql as $$ declare c text;
+           begin select xmin::text into c from stamps where id = 1; return c = v; end $$",
+        "grant execute on function touch(), save(text) to authenticated",
+    ] {
+        client.batch_execute(statement).await?;
+    }
+    let anonymous = cluster.client(1).with_token(None);
+    let account = serde_json::json!({ "email": "ann@example.com", "password": "a long password" });
+    let session = anonymous.post("/auth/v1/signup", &account).await?.ok()?;
+    let token = session.body["access_token"].as_str().context("no access token")?;
+    let user = cluster.client(1).with_token(Some(token));
+
+    let arguments = serde_json::json!({});
+    let mut touching = pin!(user.post("/rest/v1/rpc/touch", &arguments));
+    // Other writes take the revision that the request expects.
+    let xmin = loop {
+        tokio::select! {
+            response = &mut touching => break response?.ok()?.body,
+            written = client.batch_execute("update test set value = value + 1") => written?,
+        }
+    };
+    let saved = user.post("/rest/v1/rpc/save", &serde_json::json!({ "v": xmin })).await?.ok()?;
+    ensure!(saved.body == Value::Bool(true), "{xmin}");
     Ok(())
 }
 

@@ -5,7 +5,6 @@ use super::QueryBinder;
 use super::casts::{convert, unify_types};
 use super::expr::{combine, evaluate_once};
 use super::name_order::{convert_key, describe_element, find_key_type, truncate_literal};
-use super::system_columns::{check_compared_xmins, locate_xmins, resolve_compared_xmin};
 use crate::plan::{BoundExpr, ElementTest, ExprKind, NullHandling, ValueComparison};
 use crate::syntax::tree::{SubqueryKind, SyntaxExpr};
 use crate::value::types::TypeCategory;
@@ -82,12 +81,8 @@ pub(super) fn compare(symbol: &str, a: BoundExpr, b: BoundExpr) -> SqlResult<Bou
     if common == SqlType::Text && ignores_padding(&a, &b) {
         common = SqlType::PADDED;
     }
-    let xmins_of_a = locate_xmins(symbol, &a);
-    let xmins_of_b = locate_xmins(symbol, &b);
-    let mut a = convert(a, &common)?;
-    let mut b = convert(b, &common)?;
-    check_compared_xmins(&mut a, &xmins_of_b);
-    check_compared_xmins(&mut b, &xmins_of_a);
+    let a = convert(a, &common)?;
+    let b = convert(b, &common)?;
     Ok(combine(ExprKind::Compare(comparison.for_type(&common)), vec![a, b]))
 }
 
@@ -147,8 +142,7 @@ fn compare_with_array(
     let test =
         ElementTest::Compare(choose_comparison("=", &subject).unwrap_or(ValueComparison::EQUAL));
     let items = items.into_iter().map(|item| convert(item, common)).collect::<SqlResult<_>>()?;
-    let mut array = BoundExpr::new(ExprKind::Array, items, common.to_array());
-    check_compared_xmins(&mut array, &locate_xmins("=", &subject));
+    let array = BoundExpr::new(ExprKind::Array, items, common.to_array());
     Ok(combine(
         ExprKind::Quantified { test, is_all: false },
         vec![convert(subject, common)?, array],
@@ -203,8 +197,6 @@ impl QueryBinder<'_> {
         let is_comparison = ValueComparison::from_symbol(symbol).is_some();
         let is_inequality = matches!(symbol, "<" | "<=" | ">" | ">=");
         let mut ordered_sides = Vec::new();
-        let left_xmins = locate_xmins(symbol, &left);
-        let right_xmins;
         let element_type;
         let is_lenient = self.is_lenient();
         // Returns the test for one element, and the types to which the two sides are cast.
@@ -233,9 +225,7 @@ impl QueryBinder<'_> {
             let (test, [left_type, common]) =
                 choose_test(&left, &subquery.output, &subquery.output.result)?;
             element_type = subquery.output.declared.truncating_type();
-            right_xmins = locate_xmins(symbol, &subquery.output);
             subquery.output = convert(subquery.output, &common)?;
-            check_compared_xmins(&mut subquery.output, &left_xmins);
             // `= ANY (subquery)` is a membership test, which can look up one key (a probe) instead
             // of comparing with every row.
             let is_search = !is_all && test == ElementTest::Compare(ValueComparison::EQUAL);
@@ -268,12 +258,7 @@ impl QueryBinder<'_> {
                     )
                 })?,
             )?;
-            right_xmins = locate_xmins(symbol, &array);
             let mut array = convert(array, &common.to_array())?;
-            if is_comparison {
-                resolve_compared_xmin(&left, &mut array)?;
-                check_compared_xmins(&mut array, &left_xmins);
-            }
             if is_comparison && !is_inequality {
                 self.resolve_compared_ctids(&mut left, std::slice::from_mut(&mut array))?;
             }
@@ -286,8 +271,7 @@ impl QueryBinder<'_> {
             self.infer_string_type(&left, element_type);
             left = truncate_literal(&left, target).unwrap_or(left);
         }
-        let mut left = convert(left, &common)?;
-        check_compared_xmins(&mut left, &right_xmins);
+        let left = convert(left, &common)?;
         let operands = match find_key_type(&common, &ordered_sides) {
             Some(key) => vec![convert_key(left, &key), convert_key(array, &key.to_array())],
             None => vec![left, array],

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::query::find_output;
-use super::system_columns::{find_compared_value, find_ctid_key};
+use super::system_columns::find_ctid_key;
 use super::{NameScope, QueryBinder};
 use crate::limits::with_stack;
 use crate::names::{NamePin, NameTarget};
@@ -47,10 +47,6 @@ pub(super) fn check_grouping(
 ) -> SqlResult<()> {
     if keys.contains(expr) {
         return Ok(());
-    }
-    // The other side of the comparison is `xmin`. If that is grouped, any row's key will do here.
-    if let Some(value) = find_compared_value(expr) {
-        return with_stack(|| check_grouping(value, keys, ungrouped));
     }
     if expr.operands.is_empty() && expr.reads(|slot| ungrouped.contains(&slot)) {
         bail!(

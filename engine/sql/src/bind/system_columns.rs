@@ -8,10 +8,8 @@ use super::QueryBinder;
 use super::casts::convert;
 use crate::builtins::find_overloads;
 use crate::builtins::relations::{
-    CHECK_XMIN_FUNCTION, CTID_FUNCTION, RESOLVE_CTID_FUNCTION, RESOLVE_XMIN_FUNCTION,
-    WRITTEN_XMIN_FUNCTION, XMIN_FUNCTION,
+    CTID_FUNCTION, RESOLVE_CTID_FUNCTION, WRITTEN_XMIN_FUNCTION, XMIN_FUNCTION,
 };
-use crate::limits::with_stack;
 use crate::plan::{BoundExpr, ExprKind, ValueComparison};
 use crate::syntax::program::TRANSITION_TABLES;
 use crate::syntax::tree::SyntaxExpr;
@@ -50,92 +48,6 @@ pub(super) fn find_ctid_key(expression: &BoundExpr) -> Option<&BoundExpr> {
     if is_call(expression, CTID_FUNCTION) { expression.operands.get(KEY_OPERAND) } else { None }
 }
 
-/// The value as it was written, if [`resolve_compared_xmin`] has produced `expression`.
-pub(super) fn find_compared_value(expression: &BoundExpr) -> Option<&BoundExpr> {
-    if is_call(expression, RESOLVE_XMIN_FUNCTION) { expression.operands.last() } else { None }
-}
-
-/// The call for `xmin`, if `expression` is that column or a cast of it.
-fn find_xmin(mut expression: &BoundExpr) -> Option<&BoundExpr> {
-    while matches!(expression.kind, ExprKind::Cast(..)) {
-        expression = &expression.operands[0];
-    }
-    is_call(expression, XMIN_FUNCTION).then_some(expression)
-}
-
-/// If `column` is `xmin`, makes the value that it is compared with account for a commit.
-pub(super) fn resolve_compared_xmin(column: &BoundExpr, value: &mut BoundExpr) -> SqlResult<()> {
-    let (Some(xmin), None) = (find_xmin(column), find_xmin(value)) else { return Ok(()) };
-    if value.result == SqlType::Unknown {
-        *value = convert(value.clone(), &column.result.base())?;
-    }
-    let mut operands = xmin.operands.clone();
-    operands.push(value.clone());
-    let kind = ExprKind::BuiltIn(&find_overloads(RESOLVE_XMIN_FUNCTION)[0]);
-    *value = BoundExpr::new(kind, operands, value.result.clone());
-    Ok(())
-}
-
-/// Whether `expression` is `xmin`, a column that a subquery or view selects it as, or their cast.
-pub(super) fn holds_xmin(mut expression: &BoundExpr) -> bool {
-    while !expression.declared.is_xmin && matches!(expression.kind, ExprKind::Cast(..)) {
-        expression = &expression.operands[0];
-    }
-    expression.declared.is_xmin
-}
-
-/// Where one side of a comparison has `xmin`.
-#[derive(Clone, Copy)]
-pub(super) enum XminPosition {
-    Whole,
-    Field(usize),
-}
-
-/// Finds `xmin` in a `side` of a comparison, before its conversion. An `xid` has no order, so the
-/// bound of a range is an ordinary number.
-pub(super) fn locate_xmins(symbol: &str, side: &BoundExpr) -> Vec<XminPosition> {
-    if !matches!(symbol, "=" | "<>" | "is distinct from" | "is not distinct from") {
-        return Vec::new();
-    }
-    if let SqlType::Row(row) = &side.result {
-        let fields = row.declared.iter().enumerate().filter(|(_, declared)| declared.is_xmin);
-        return fields.map(|(at, _)| XminPosition::Field(at)).collect();
-    }
-    if holds_xmin(side) { vec![XminPosition::Whole] } else { Vec::new() }
-}
-
-/// Makes `value`, the converted other side, fail if it has an `xmin` from before a commit at one of
-/// `positions`. Resolving that needs the row, which would rule out hash joins and key lookups.
-pub(super) fn check_compared_xmins(value: &mut BoundExpr, positions: &[XminPosition]) {
-    for &position in positions {
-        with_stack(|| check_compared_xmin(value, position));
-    }
-}
-
-fn check_compared_xmin(value: &mut BoundExpr, position: XminPosition) {
-    if find_xmin(value).is_some() || is_call(value, RESOLVE_XMIN_FUNCTION) {
-        return;
-    }
-    // Constructors stay visible to the planner.
-    match (&value.kind, position) {
-        (ExprKind::Array, _) => {
-            for item in &mut value.operands {
-                check_compared_xmins(item, &[position]);
-            }
-        }
-        (ExprKind::Row(_), XminPosition::Field(at)) if at < value.operands.len() => {
-            check_compared_xmins(&mut value.operands[at], &[XminPosition::Whole]);
-        }
-        _ => {
-            let field = if let XminPosition::Field(at) = position { at } else { 0 };
-            let field = BoundExpr::constant(SqlValue::Int(field as i64), SqlType::Int4);
-            let kind = ExprKind::BuiltIn(&find_overloads(CHECK_XMIN_FUNCTION)[0]);
-            let checked = BoundExpr::new(kind, vec![value.clone(), field], value.result.clone());
-            *value = checked.declared_as(value.declared.clone());
-        }
-    }
-}
-
 /// Whether `expression` contains a call of the built-in function `name`.
 fn calls_built_in(expression: &BoundExpr, name: &str) -> bool {
     expression.any(&mut |kind| match kind {
@@ -172,7 +84,7 @@ impl QueryBinder<'_> {
         Ok(())
     }
 
-    /// Rewrites the operands of a comparison or an `IN` list that tests `ctid` or `xmin`.
+    /// Rewrites the operands of a comparison or an `IN` list that tests `ctid`.
     pub(super) fn resolve_row_versions(
         &mut self,
         symbol: &str,
@@ -180,12 +92,9 @@ impl QueryBinder<'_> {
     ) -> SqlResult<()> {
         match operands {
             [column, values @ ..] if symbol == "in" => {
-                values.iter_mut().try_for_each(|value| resolve_compared_xmin(column, value))?;
                 self.resolve_compared_ctids(column, values)?;
             }
             [left, right] if ValueComparison::from_symbol(symbol).is_some() => {
-                resolve_compared_xmin(left, right)?;
-                resolve_compared_xmin(right, left)?;
                 if self.can_compare_keys(left, right) {
                     *left = left.operands.remove(KEY_OPERAND);
                     *right = right.operands.remove(KEY_OPERAND);
@@ -335,8 +244,7 @@ impl QueryBinder<'_> {
         } else {
             self.call_built_in(XMIN_FUNCTION, arguments)?
         };
-        let declared =
-            DeclaredType { is_transaction_id: true, is_xmin: true, ..DeclaredType::default() };
+        let declared = DeclaredType { is_transaction_id: true, ..DeclaredType::default() };
         Ok(Some(xmin.declared_as(declared)))
     }
 }

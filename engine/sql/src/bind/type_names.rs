@@ -236,8 +236,7 @@ impl QueryBinder<'_> {
         }
         let mut collation = bound.derive_collation();
         let SyntaxExpr::Cast(_, target) = expr else { return Ok(bound.collated_as(collation)) };
-        let mut declared = self.catalog.resolve_declared(target, self.path);
-        declared.is_xmin = super::system_columns::holds_xmin(&bound);
+        let declared = self.catalog.resolve_declared(target, self.path);
         self.needs_declared_types |= declared.string_type == Some(StringType::Name);
         // A cast keeps the collation of a typed string, but a domain imposes its own.
         if bound.declared.collation != TextOrder::Inherited || declared.domain.is_some() {

@@ -167,8 +167,6 @@ pub struct DeclaredType {
     pub is_catalog_vector: bool,
     /// Whether the `bigint` values are of the type `xid`, as those of `xmin` are.
     pub is_transaction_id: bool,
-    /// Whether the values are those of `xmin`, even after a cast.
-    pub is_xmin: bool,
     /// Whether the `bigint` values are of the type `xid8`.
     pub is_full_transaction_id: bool,
     /// Whether the `text` values or elements are of the type `aclitem`.

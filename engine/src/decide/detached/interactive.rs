@@ -33,6 +33,7 @@ use crate::decide::error::{DecideError, refuse_concurrent, refuse_with_sqlstate}
 use crate::decide::locks::{
     CommandLocks, LockConflict, LockTable, LockWait, StatementSnapshot, TransactionLocks,
 };
+use crate::decide::xmin::RunXmin;
 use crate::decide::{refusal, sql};
 use crate::engine::Engine;
 use crate::storage::error::Error;
@@ -54,6 +55,7 @@ pub enum StepProgress<T> {
     /// It has succeeded or failed.
     Done(T),
     /// Repeat the same call once the wait is over, or call [`OpenTransaction::cancel_step`].
+    /// Check [`OpenTransaction::needs_xmin`] first.
     Blocked(LockWait),
 }
 
@@ -173,6 +175,19 @@ impl OpenTransaction {
             result: Some(result),
             ..Outcome::default()
         }))
+    }
+
+    /// Whether the blocked step can continue only after [`Self::set_xmin`].
+    pub fn needs_xmin(&self) -> bool {
+        let Some(active) = &self.0 else { return false };
+        active.run.context.decider.overlay.locks.xmin == RunXmin::Requested
+    }
+
+    /// Gives the transaction the revision of a `ReserveRevision` command as its `xmin`.
+    pub fn set_xmin(&mut self, revision: u64) {
+        if let Some(active) = &mut self.0 {
+            active.run.overlay().locks.xmin = RunXmin::Reserved(revision);
+        }
     }
 
     /// The last values that the blocked step has drawn for temporary tables, by counter ID. They

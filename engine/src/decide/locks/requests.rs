@@ -20,6 +20,7 @@ use super::{FIRST_COMMAND_OWNER, LockRequest, LockTable, LockTarget, Transaction
 use crate::base::hash_maps::IndexMap;
 use crate::decide::error::refuse_with_sqlstate;
 use crate::decide::refusal;
+use crate::decide::xmin::RunXmin;
 
 /// The maximum number of locks of a statement that locks explicitly, as with `FOR UPDATE`.
 const STATEMENT_LOCKS_MAX: usize = 500_000;
@@ -98,6 +99,7 @@ pub(in crate::decide) struct CommandLocks {
     /// The running statement validates, rewrites or deletes all rows of a table for a definition.
     pub(in crate::decide) locks_scanned_tables: bool,
     pub(in crate::decide) sequences: SequenceDraws,
+    pub(in crate::decide) xmin: RunXmin,
 }
 
 impl CommandLocks {
@@ -117,6 +119,7 @@ impl CommandLocks {
             has_scanned: false,
             locks_scanned_tables: false,
             sequences: SequenceDraws::default(),
+            xmin: RunXmin::Unused,
         }
     }
 
@@ -181,7 +184,7 @@ impl CommandLocks {
     }
 
     /// Ends the attempt. No client sees the returned refusal.
-    pub(super) fn stop(&mut self) -> Refusal {
+    pub(in crate::decide) fn stop(&mut self) -> Refusal {
         if !self.must_stop() {
             self.conflict = Some(LockConflict::Blocked);
         }

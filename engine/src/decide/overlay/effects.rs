@@ -124,6 +124,7 @@ fn describe_write(
             body: now.body.clone(),
             previous_revision,
             created_ms: now.created_ms,
+            reserved_xmin: now.reserved_xmin,
             indexes,
         }),
     };

@@ -33,6 +33,13 @@ impl StagedWrites {
         &self.collections
     }
 
+    /// Makes the new versions keep `revision` as their `xmin`.
+    pub(in crate::decide) fn set_xmin(&mut self, revision: u64) {
+        for now in self.documents.values_mut().filter_map(|staged| staged.now.as_mut()) {
+            now.reserved_xmin = revision;
+        }
+    }
+
     /// Makes the commit compute all index changes and check all unique values again.
     pub(in crate::decide) fn require_reindexing(&mut self) {
         self.needs_reindexing = true;

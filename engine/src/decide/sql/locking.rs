@@ -147,7 +147,7 @@ impl OverlayHost<'_, '_> {
         };
         meter.charge_read(document.as_ref().map_or(0, |it| it.body.len()))?;
         Ok(document
-            .map(|it| RowVersion::Committed { revision: it.revision, created_ms: it.created_ms }))
+            .map(|it| RowVersion::Committed { revision: it.xmin(), created_ms: it.created_ms }))
     }
 
     /// Runs `LOCK TABLE`. In a transaction, the caller needs the `UPDATE` privilege, or another one

@@ -112,7 +112,7 @@ pub(super) struct OverlaySql {
     clock_micros: i64,
     /// The value of `txid_current()`, once SQL has asked for it. No savepoint resets this.
     transaction_id: Option<i64>,
-    /// The revision from which a detached run derives `xmin`, once SQL has asked for it.
+    /// The revision from which a detached run derives `ctid`, once SQL has asked for it.
     expected_revision: Option<u64>,
     /// The HTTP requests that were queued.
     request_count: usize,

@@ -74,7 +74,8 @@ impl OverlayHost<'_, '_> {
         let stamp = self.writer.stamp;
         let created_ms = existing.map_or(stamp.time_ms, |existing| existing.created_ms);
         let body = body::render(&document, created_ms, stamp.time_ms, stamp.revision);
-        let record = DocumentRecord { revision: stamp.revision, created_ms, body };
+        let record =
+            DocumentRecord { revision: stamp.revision, created_ms, reserved_xmin: 0, body };
         let mut row = ProposedRow { values, document, record, old, is_unchanged: false };
         match &self.statement.requested {
             Some(request) => request.authorize(self.writer, &mut row)?,

@@ -128,6 +128,29 @@ fn writes_to_what_a_run_has_read_are_conflicts() {
 }
 
 #[test]
+fn a_run_keeps_the_xmin_that_it_has_returned() {
+    let mut leader = open_shop(2, 20);
+    let write = script(&["insert into c (id) values ('x') returning xmin::text"]);
+    let read = script(&["select xmin::text from c where id = 'x'"]);
+    let alone = outcome(race(&mut leader, &write, &[]).unwrap());
+    assert_eq!(describe(&alone), describe(&leader.submit(&read)));
+    leader.submit(&delete("c", "x"));
+
+    let overtaken = race(&mut leader, &write, &[put("c", "d", "{}")]);
+    let Err(CommandDeferral::Reserved { xmin, hold }) = overtaken else { panic!("{overtaken:?}") };
+    assert_eq!(hold, WriteHold::Nothing);
+    let run = leader.run_with_xmin(&write, hold, Some(xmin));
+    leader.decide(&put("c", "e", "{}"));
+    let written = outcome(decide_within(&mut leader, &write, WorkGrant::Detached(run)).unwrap());
+    assert_eq!(written.revision, xmin + 2);
+    // The first read finds the row in the overlay, and the second one in the applied state.
+    for found in [written, leader.submit(&read), leader.submit(&read)] {
+        assert_eq!(describe(&found), format!(r#"[["{xmin}"]]"#));
+    }
+    assert_eq!(replay(&leader.log, &mut SeededRandom::new(1)).digest(), leader.node.digest());
+}
+
+#[test]
 fn a_hold_defers_only_writes_to_its_collections() {
     let mut leader = open_shop(2, 20);
     let (command, held) = (delete("c", "a"), put("lines", "9", r#"{"item":"a"}"#));

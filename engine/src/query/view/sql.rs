@@ -565,11 +565,11 @@ impl SqlHost for ReadingHost<'_> {
     ) -> SqlResult<Option<aerodb_sql::RowVersion>> {
         let name = &self.schema.mapped(table)?.collection;
         let Some(collection) = self.view.catalog.get(name) else { return Ok(None) };
-        let found = self.view.get(collection, key).map_err(|cause| self.fail(cause))?;
+        let found =
+            self.view.read_settled_record(collection, key).map_err(|cause| self.fail(cause))?;
         meter.charge_read(found.as_ref().map_or(0, |it| it.body.len()))?;
         // Only locks need the creation time.
-        Ok(found
-            .map(|it| aerodb_sql::RowVersion::Committed { revision: it.revision, created_ms: 0 }))
+        Ok(found.map(|it| aerodb_sql::RowVersion::Committed { revision: it.xmin(), created_ms: 0 }))
     }
 
     fn read_sequence(&mut self, name: &str) -> SqlResult<aerodb_sql::SequenceRow> {

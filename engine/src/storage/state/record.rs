@@ -1,4 +1,4 @@
-//! The state's value formats. A document is a small fixed header followed by the JSON that readers
+//! The state's value formats. A document is a small header followed by the JSON that readers
 //! receive, so a point read copies bytes without parsing.
 
 use bytes::{Buf, Bytes};
@@ -7,6 +7,8 @@ use crate::storage::kv::Error;
 use crate::storage::state::entry_role::EntryRole;
 
 const VERSION: u8 = 1;
+/// The format version of a document whose header ends with a reserved `xmin`.
+const VERSION_WITH_XMIN: u8 = 2;
 /// The format version of an event that lists former index entries.
 const VERSION_WITH_ENTRIES: u8 = 2;
 /// The format version of an event that includes the cumulative size of history.
@@ -25,45 +27,80 @@ pub(crate) struct DocumentRecord {
     pub(crate) revision: u64,
     /// The document's creation time, in Unix milliseconds.
     pub(crate) created_ms: u64,
+    /// The revision that its transaction had reserved as its `xmin`, or 0.
+    pub(crate) reserved_xmin: u64,
     /// The final JSON.
     pub(crate) body: Bytes,
 }
 
 impl DocumentRecord {
     const HEADER: usize = 17;
+    const HEADER_WITH_XMIN: usize = Self::HEADER + 8;
+
+    /// The revision by which SQL identifies the transaction that wrote this version.
+    pub(crate) fn xmin(&self) -> u64 {
+        if self.reserved_xmin == 0 { self.revision } else { self.reserved_xmin }
+    }
+
+    fn encoded_len(&self) -> usize {
+        let header = if self.reserved_xmin == 0 { Self::HEADER } else { Self::HEADER_WITH_XMIN };
+        header + self.body.len()
+    }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(Self::HEADER + self.body.len());
+        let mut bytes = Vec::with_capacity(self.encoded_len());
         self.encode_to(&mut bytes);
         bytes
     }
 
     fn encode_to(&self, bytes: &mut Vec<u8>) {
-        bytes.push(VERSION);
+        bytes.push(if self.reserved_xmin == 0 { VERSION } else { VERSION_WITH_XMIN });
         bytes.extend_from_slice(&self.revision.to_le_bytes());
         bytes.extend_from_slice(&self.created_ms.to_le_bytes());
+        if self.reserved_xmin != 0 {
+            bytes.extend_from_slice(&self.reserved_xmin.to_le_bytes());
+        }
         bytes.extend_from_slice(&self.body);
     }
 
     pub(crate) fn decode(bytes: impl Into<Bytes>) -> Result<Self, Error> {
         let mut body: Bytes = bytes.into();
-        let (revision, created_ms) = Self::parse_header(&body)?;
+        let DocumentHeader { revision, created_ms, reserved_xmin, size_bytes } =
+            DocumentHeader::parse(&body).ok_or_else(|| corruption_error("document"))?;
         // Advance in place, because slicing would create a second owner of the buffer.
-        body.advance(Self::HEADER);
-        Ok(Self { revision, created_ms, body })
+        body.advance(size_bytes);
+        Ok(Self { revision, created_ms, reserved_xmin, body })
     }
 
     /// Returns the revision and the body without copying.
     pub(crate) fn split(bytes: &[u8]) -> Result<(u64, &[u8]), Error> {
-        let (revision, _) = Self::parse_header(bytes)?;
-        Ok((revision, &bytes[Self::HEADER..]))
+        let header = DocumentHeader::parse(bytes).ok_or_else(|| corruption_error("document"))?;
+        Ok((header.revision, &bytes[header.size_bytes..]))
     }
+}
 
-    /// Returns the revision and creation time. Success implies that the header is complete.
-    fn parse_header(bytes: &[u8]) -> Result<(u64, u64), Error> {
-        let header =
-            (bytes.first() == Some(&VERSION)).then(|| read_u64(bytes, 1).zip(read_u64(bytes, 9)));
-        header.flatten().ok_or_else(|| corruption_error("document"))
+/// The part of an encoded [`DocumentRecord`] before its body.
+struct DocumentHeader {
+    revision: u64,
+    created_ms: u64,
+    reserved_xmin: u64,
+    size_bytes: usize,
+}
+
+impl DocumentHeader {
+    /// Success implies that the header is complete.
+    #[inline]
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let (reserved_xmin, size_bytes) = match *bytes.first()? {
+            VERSION => (0, DocumentRecord::HEADER),
+            VERSION_WITH_XMIN => {
+                (read_u64(bytes, DocumentRecord::HEADER)?, DocumentRecord::HEADER_WITH_XMIN)
+            }
+            _ => return None,
+        };
+        let revision = read_u64(bytes, 1)?;
+        let created_ms = read_u64(bytes, 9)?;
+        Some(Self { revision, created_ms, reserved_xmin, size_bytes })
     }
 }
 
@@ -78,7 +115,7 @@ pub(crate) struct HistoryRecord {
 
 impl HistoryRecord {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(8 + DocumentRecord::HEADER + self.document.body.len());
+        let mut bytes = Vec::with_capacity(8 + self.document.encoded_len());
         bytes.extend_from_slice(&self.to.to_le_bytes());
         self.document.encode_to(&mut bytes);
         bytes
@@ -255,8 +292,17 @@ mod tests {
 
     #[test]
     fn records_decode_as_encoded() {
-        let document =
-            DocumentRecord { revision: 7, created_ms: 9, body: Bytes::from_static(b"{}") };
+        let document = DocumentRecord {
+            revision: 7,
+            created_ms: 9,
+            reserved_xmin: 0,
+            body: Bytes::from_static(b"{}"),
+        };
+        let reserved = DocumentRecord { reserved_xmin: 5, ..document.clone() };
+        let encoded = reserved.encode();
+        assert_eq!(DocumentRecord::split(&encoded).ok(), Some((7, &b"{}"[..])));
+        assert!(DocumentRecord::split(&encoded[..DocumentRecord::HEADER]).is_err());
+        assert_eq!(DocumentRecord::decode(encoded).ok(), Some(reserved));
         let past = HistoryRecord { to: 8, document: document.clone() };
         assert_eq!(DocumentRecord::decode(document.encode()).ok(), Some(document));
         assert_eq!(HistoryRecord::decode_to(&past.encode()).ok(), Some(8));

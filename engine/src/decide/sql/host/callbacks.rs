@@ -157,6 +157,10 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.attempt(|host| host.find_exact_version(table, key, visibility, meter))
     }
 
+    fn assign_xmin(&mut self) -> SqlResult<Option<u64>> {
+        self.attempt(|host| Ok(Some(host.writer.assign_xmin()?)))
+    }
+
     fn predict_revision(&mut self) -> Option<WriteRevision> {
         let revision = self.writer.stamp.revision;
         let overlay = &mut *self.writer.overlay;

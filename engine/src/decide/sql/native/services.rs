@@ -127,7 +127,12 @@ impl OverlayWriter<'_> {
             return Ok(WrittenDocument::unchanged(id, existing.clone()));
         }
         let old = existing.clone().map(|record| DocumentVersion::new(id, record));
-        let record = DocumentRecord { revision: stamp.revision, created_ms, body: body.clone() };
+        let record = DocumentRecord {
+            revision: stamp.revision,
+            created_ms,
+            reserved_xmin: 0,
+            body: body.clone(),
+        };
         self.record_change(target.id, old, Some(DocumentVersion::new(id, record)));
         self.stage_created_at(&target.unchecked(), &document, body, created_ms, existing)
     }

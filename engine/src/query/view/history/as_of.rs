@@ -88,6 +88,17 @@ impl StateView {
             .collect()
     }
 
+    /// The record of the version that [`Self::get`] returns.
+    pub(crate) fn read_settled_record(
+        &self,
+        collection: &Collection,
+        id: &str,
+    ) -> Result<Option<DocumentRecord>, QueryError> {
+        let latest = self.document(collection.id, id.as_bytes())?;
+        let revision = self.settled_revision(collection);
+        self.find_version_at(collection.id, id.as_bytes(), latest, revision)
+    }
+
     /// The version of a document at `revision`; `latest` is the latest one.
     fn find_version_at(
         &self,

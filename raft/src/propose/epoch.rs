@@ -350,7 +350,8 @@ impl<'a> Epoch<'a> {
             }
             Err(CommandDeferral::Reserved { xmin, hold }) => {
                 held.runs.xmin = Some(xmin);
-                if hold == WriteHold::Nothing {
+                // A hold must still widen, so that the last run cannot conflict.
+                if hold == WriteHold::Nothing && !held.runs.is_holding() {
                     self.callers.defer(held);
                 } else {
                     self.callers.retry(held, hold, last_run.unwrap_or_default());

@@ -64,6 +64,33 @@ async fn sessions_survive_the_leader_and_open_transactions_fail() -> Result<()> 
 }
 
 #[tokio::test]
+async fn a_reserved_xmin_survives_the_leader_and_is_never_reused() -> Result<()> {
+    let (cluster, login) = start_cluster(3).await?;
+    let leader = cluster.wait_leader(SOON).await?;
+    let follower = cluster.node(cluster.ids().find(|id| *id != leader.id).context("a follower")?);
+    let client = login.connect(follower).await?;
+    let update = "update test set value = 0 where id = $1 returning xmin::text";
+    expect(&client, "begin", OK).await?;
+    let committed: String = client.query_one(update, &[&1_i32]).await?.get(0);
+    expect(&client, "commit; begin", OK).await?;
+    let lost: String = client.query_one(update, &[&2_i32]).await?.get(0);
+
+    cluster.node(leader.id).kill()?;
+    cluster.wait_leader_after(leader.term, SOON).await?;
+    let writer = login.connect(follower).await?;
+    let insert = format!("insert into test values (3, 30) returning xmin::text::bigint > {lost}");
+    expect(&writer, &insert, "t").await?;
+
+    cluster.node(leader.id).start()?;
+    cluster.wait_ready(SOON).await?;
+    let query = format!("select id from test where xmin::text in ('{committed}', '{lost}')");
+    for node in cluster.nodes() {
+        expect(&login.connect(node).await?, &query, "1").await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn an_idle_transaction_ends_only_its_connection() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
     let idle = login.connect(cluster.node(1)).await?;

@@ -81,6 +81,15 @@ async fn each_isolation_level_prevents_the_anomalies_that_postgres_prevents() ->
 }
 
 #[tokio::test]
+async fn a_transaction_can_read_its_own_xmin_at_any_point() -> Result<()> {
+    let runner = ScenarioRunner::start().await?;
+    for level in 0..LEVELS.len() {
+        runner.run_file(include_str!("row_versions.txt"), level).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn transactions_settings_and_definitions_behave_as_in_postgres() -> Result<()> {
     ScenarioRunner::start().await?.run_file(include_str!("sessions.txt"), 0).await
 }

@@ -1,7 +1,9 @@
 //! Detached runs: their limits, their validation, and the holds that let them commit.
 
+use super::levels::raise;
 use super::sql_host::{describe, script};
 use super::*;
+use crate::storage::state::keys;
 use crate::testing::{delete, insert, keyed, replay, user_caller};
 
 const SHOP: &str = r#"
@@ -148,6 +150,59 @@ fn a_run_keeps_the_xmin_that_it_has_returned() {
         assert_eq!(describe(&found), format!(r#"[["{xmin}"]]"#));
     }
     assert_eq!(replay(&leader.log, &mut SeededRandom::new(1)).digest(), leader.node.digest());
+}
+
+/// The applied record of the document `id` in the collection `c`.
+fn read_record(node: &TestEngine, id: &str) -> DocumentRecord {
+    let view = node.view();
+    let key = keys::doc(view.collection("c").unwrap().id, id.as_bytes());
+    view.read_stored_document(&key).unwrap().unwrap()
+}
+
+#[test]
+fn a_reserved_xmin_survives_a_snapshot_install_and_a_crash() {
+    let mut leader = TestLeader::new();
+    let write = script(&["insert into c (id) values ('x') returning xmin::text"]);
+    let xmin = leader.submit(&crate::testing::command(Op::ReserveRevision(true))).revision;
+    let run = leader.run_with_xmin(&write, WriteHold::Nothing, Some(xmin));
+    decide_within(&mut leader, &write, WorkGrant::Detached(run)).unwrap();
+    leader.append();
+    leader.apply();
+
+    let directory = tempfile::TempDir::new().unwrap();
+    let snapshot = directory.path().join("snapshot");
+    leader.node.engine().checkpoint(&snapshot).unwrap();
+    let mut follower = TestEngine::new();
+    follower.engine().install(&snapshot).unwrap();
+    follower.crash();
+    let record = read_record(&follower, "x");
+    assert_eq!(record.xmin(), xmin);
+    assert_eq!(record.revision, xmin + 1);
+
+    // The next version has its own `xmin`, and moves this one to the history.
+    let replaced = leader.submit(&put("c", "x", r#"{"n":1}"#));
+    follower.apply(&leader.log, leader.log.len() as u64);
+    assert_eq!(read_record(&follower, "x").xmin(), replaced.revision);
+    assert_eq!(follower.digest(), leader.node.digest());
+}
+
+#[test]
+fn level_9_holds_other_writes_instead_of_reserving_an_xmin() {
+    let mut leader = TestLeader::at_first_level();
+    leader.submit(&raise(proto::FEATURE_LEVEL_9));
+    let before = leader.node.view().revision();
+    assert!(!leader.submit(&crate::testing::command(Op::ReserveRevision(true))).changed);
+
+    let write = script(&["insert into c (id) values ('x') returning xmin::text"]);
+    let overtaken = race(&mut leader, &write, &[put("c", "d", "{}")]);
+    assert_eq!(overtaken, Err(CommandDeferral::Conflict(WriteHold::All)));
+    let run = leader.run_detached(&write, WriteHold::All);
+    let written = outcome(decide_within(&mut leader, &write, WorkGrant::Detached(run)).unwrap());
+    leader.append();
+    leader.apply();
+    assert_eq!(written.revision, before + 2);
+    assert_eq!(describe(&written), format!(r#"[["{}"]]"#, written.revision));
+    assert_eq!(read_record(&leader.node, "x").encode()[0], 1, "older nodes read only format 1");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use super::*;
 use crate::apply::ApplyPayload;
 use crate::testing::{START_MS, command, insert, keyed};
 
-fn raise(feature_level: u32) -> Command {
+pub(super) fn raise(feature_level: u32) -> Command {
     command(Op::RaiseFeatureLevel(proto::RaiseFeatureLevel { feature_level }))
 }
 

@@ -7,14 +7,13 @@ use proto::{Collection, Effect, effect::Kind, outcome};
 
 use super::error::{DecideError, collection_not_found};
 use super::overlay::Overlay;
+use super::sql::delete_rewrite_marker;
 use super::target::TargetCollection;
 use super::writer::{CommitStamp, OverlayWriter};
 use super::{OperationDecision, numbers, references, refusal, schema, snapshots, system};
 use crate::base::limits::Limits;
 use crate::catalog::index_replacements;
-use crate::catalog::sql::SQL_COLLECTION;
 use crate::catalog::{API_KEYS, API_KEYS_NAME, is_system};
-use crate::query::sql::relation_versions::name_rewrite_marker;
 
 pub(super) fn create(
     overlay: &mut Overlay,
@@ -117,19 +116,6 @@ pub(super) fn drop(
         effects: snapshots::drop_collection(writer, &collection)?,
         result: outcome::Result::Done(proto::Done::default()),
     })
-}
-
-/// Deletes the [rewrite marker](crate::query::sql::relation_versions) of a dropped table.
-pub(super) fn delete_rewrite_marker(overlay: &mut Overlay, table: u32) -> Result<(), DecideError> {
-    let Some(markers) = overlay.catalog().get(SQL_COLLECTION).map(|it| it.id) else {
-        return Ok(());
-    };
-    let id = name_rewrite_marker(table);
-    let existing = overlay.document(markers, &id)?;
-    if existing.is_some() {
-        overlay.stage_document(markers, &id, existing, None);
-    }
-    Ok(())
 }
 
 /// The collection called `name`, or a refusal if it cannot be dropped. A referring collection

@@ -4,7 +4,7 @@
 
 mod callbacks;
 mod failures;
-mod relation_versions;
+pub(super) mod relation_versions;
 
 use std::collections::BTreeMap;
 

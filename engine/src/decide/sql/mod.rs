@@ -66,6 +66,7 @@ use crate::query::sql::{SqlTrace, run_traced, trace_session};
 use assumed_callers::{ASSUMED_CALLERS_MAX, AssumedCallers};
 pub(super) use deferred::{DeferredChecks, DeferredSavepoint};
 use host::OverlayHost;
+pub(super) use host::relation_versions::delete_rewrite_marker;
 pub use outbox::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 pub(super) use shares::rate_limit_key;
 use shares::{CommandBudget, SqlShares};

@@ -7,6 +7,7 @@ use super::{OverlayHost, stage_system_document};
 use crate::catalog::Catalog;
 use crate::catalog::sql::SQL_COLLECTION;
 use crate::decide::error::DecideError;
+use crate::decide::overlay::Overlay;
 use crate::prepare::SystemCollection;
 use crate::query::sql::relation_versions::{VersionedHost, name_rewrite_marker};
 use crate::storage::error::Error;
@@ -27,6 +28,22 @@ impl OverlayHost<'_, '_> {
         let existing = self.writer.overlay.document(target.id, &id)?;
         stage_system_document(self.writer, &target, (id, b"{}".to_vec()), existing)
     }
+}
+
+/// Deletes the marker of a dropped table.
+pub(in crate::decide) fn delete_rewrite_marker(
+    overlay: &mut Overlay,
+    table: u32,
+) -> Result<(), DecideError> {
+    let Some(markers) = overlay.catalog().get(SQL_COLLECTION).map(|it| it.id) else {
+        return Ok(());
+    };
+    let id = name_rewrite_marker(table);
+    let existing = overlay.document(markers, &id)?;
+    if existing.is_some() {
+        overlay.stage_document(markers, &id, existing, None);
+    }
+    Ok(())
 }
 
 impl VersionedHost for OverlayHost<'_, '_> {

@@ -270,11 +270,12 @@ async fn an_expensive_rpc_returns_the_xmin_that_its_row_keeps() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_copied_name_keeps_its_collation_or_is_refused() -> Result<()> {
+async fn a_copied_name_keeps_its_collation() -> Result<()> {
     let (cluster, login) = start_cluster(1).await?;
     let client = login.connect(cluster.node(1)).await?;
     let query = "select word::name from unnest(array['B', 'a']) as word";
-    expect(&client, &format!("create table stored_words as {query}"), "0A000").await?;
+    expect(&client, &format!("create table stored_words as {query}"), OK).await?;
+    expect(&client, "select word from stored_words order by word", "a B").await?;
     let function = format!(
         "create function copy_words() returns int language plpgsql as $$
          begin create temp table words as {query}; return 1; end $$"

@@ -50,6 +50,9 @@ pub(super) fn check_round_trip(stored: &StoredCatalog) {
         model.identities.objects.clear();
         model.inherit_key_order(None);
         model.lenient_helpers.clear();
+        for table in model.tables.values_mut() {
+            table.has_normalized_keys = false;
+        }
         model
     });
     // Comparing each table first gives a shorter message on failure.

@@ -220,7 +220,20 @@ fn a_table_has_a_rewrite_marker_from_its_truncation_until_its_drop() {
     let insert = script(&["insert into bookings (id, room, n) values ('a', 1, 1)"]);
     assert!(clients.leader.submit(&Command { skips_triggers: true, ..insert }).changed);
     assert!(!has_marker(&clients));
-    clients.play("http do $$ begin truncate bookings; end $$");
+    // The planner turns `TRUNCATE` into this step.
+    let action = proto::sql_transaction_step::Action::Run(proto::SqlStatementStep {
+        statements: vec!["delete from bookings".to_owned()],
+        is_internal: true,
+        skips_triggers: true,
+        ..Default::default()
+    });
+    let truncation = proto::SqlTransaction {
+        time_zone: String::new(),
+        catalog_revision: clients.leader.node.view().catalog_revision(),
+        steps: vec![proto::SqlTransactionStep { action: Some(action) }],
+    };
+    clients.run(b'b'.into(), Action::Define(truncation));
+    clients.play("b commit");
     assert!(has_marker(&clients));
     let dropping = command(Op::DropCollection(proto::DropCollection { name: "bookings".into() }));
     assert!(clients.leader.submit(&dropping).changed);

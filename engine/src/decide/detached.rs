@@ -168,6 +168,7 @@ impl DetachedRun {
         let mut run = OpenRun::begin(engine, engine.view()?, now_ms, is_cancelled);
         run.set_secret(secret);
         let overlay = run.overlay();
+        overlay.locks.leader_table = Some(leader_locks.clone());
         overlay.locks.xmin = reserved_xmin.map_or(RunXmin::Unused, RunXmin::Reserved);
         if overlay.feature_level() >= proto::FEATURE_LEVEL_10 {
             overlay.locks.copy_allocator(leader_locks);

@@ -1,13 +1,13 @@
-//! `LOCK` in HTTP scripts and migrations, while a connection has an open transaction.
+//! Locks in HTTP scripts, large RPCs and migrations, while a connection has an open transaction.
 
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::{OK, RESET_ROWS, expect, start_cluster};
+use super::{OK, RESET_ROWS, SOON, expect, start_cluster};
 
 /// How long a request must stay unfinished to count as waiting.
 const BLOCKED_FOR: Duration = Duration::from_millis(500);
@@ -18,6 +18,9 @@ const SCHEMA: &str = "
     create table first_events partition of events for values in (1)";
 const COPY_ROWS: &str = "insert into archive select * from test";
 const DEFINITION: &str = "create table if not exists other (id int)";
+const HOLD_LOCKS: &str =
+    "begin; update test set value = 11 where id = 1; select pg_advisory_xact_lock(1)";
+const LOCK_NOT_AVAILABLE: &str = "55P03";
 
 #[tokio::test]
 async fn a_lock_in_a_script_or_migration_waits_for_an_open_insert() -> Result<()> {
@@ -74,4 +77,88 @@ async fn a_script_can_lock_any_relation_and_warns_if_the_lock_cannot_last() -> R
         assert_eq!(notices.contains("LOCK"), warns, "{sql}: {response}");
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn nowait_fails_a_script_or_migration_at_once() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let holder = login.connect(cluster.node(1)).await?;
+    let client = cluster.client(1);
+    client.query_rows(SCHEMA).await?;
+    holder.batch_execute(HOLD_LOCKS).await?;
+    for sql in [
+        format!("lock archive; {COPY_ROWS}; select * from test for update nowait"),
+        format!("begin; lock test nowait; {COPY_ROWS}; commit"),
+        format!("begin; {COPY_ROWS}; lock test nowait; alter table test add extra int; commit"),
+    ] {
+        let file = json!({ "version": "1", "name": "copy", "sql": sql });
+        let migration = json!({ "action": "start", "file": file, "snapshot": "none" });
+        let script = json!({ "sql": sql });
+        for (path, body) in [("/admin/sql", script), ("/admin/sql/migrations", migration)] {
+            let response = timeout(SOON, client.post(path, &body)).await??;
+            // A lock timeout has the same SQLSTATE, but the status 429.
+            ensure!(response.status != 200 && response.status != 429, "{body}: {response}");
+            ensure!(response.body.to_string().contains(LOCK_NOT_AVAILABLE), "{body}: {response}");
+        }
+    }
+    expect(&holder, "select count(*) from archive", "0").await
+}
+
+#[tokio::test]
+async fn a_script_skips_the_locks_of_a_connection_but_not_its_own() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let holder = login.connect(cluster.node(1)).await?;
+    let client = cluster.client(1);
+    client.query_rows(SCHEMA).await?;
+    holder.batch_execute(HOLD_LOCKS).await?;
+    for filter in ["for update skip locked", "where pg_try_advisory_xact_lock(id)"] {
+        let sql = format!("lock archive; delete from archive where true; {COPY_ROWS} {filter}");
+        timeout(SOON, client.run_sql(&sql)).await??.ok()?;
+        let reader = login.connect(cluster.node(1)).await?;
+        expect(&reader, "select id from archive", "2").await?;
+    }
+
+    let mut request = pin!(client.run_sql("lock test; lock test in share mode nowait"));
+    ensure!(timeout(BLOCKED_FOR, &mut request).await.is_err(), "the first lock did not wait");
+    expect(&holder, "commit", OK).await?;
+    request.await?.ok()?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_large_rpc_of_a_user_sees_the_locks_of_a_connection() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let holder = login.connect(cluster.node(1)).await?;
+    for statement in [
+        "create table filler (id int primary key)",
+        "grant all on test, filler to authenticated",
+        "alter table test enable row level security",
+        "alter table filler enable row level security",
+        "create policy everyone on test to authenticated using (true)",
+        "create policy everyone on filler to authenticated using (true)",
+        "create function claim(needs_all boolean) returns jsonb language plpgsql as $$
+         declare free_id int;
+         begin
+           insert into filler select g from generate_series(1, 5000) g;
+           if needs_all then perform id from test for update nowait; end if;
+           select id into free_id from test order by id limit 1 for update skip locked;
+           return jsonb_build_array(free_id, pg_try_advisory_xact_lock(1));
+         end $$",
+        "grant execute on function claim(boolean) to authenticated",
+    ] {
+        holder.batch_execute(statement).await?;
+    }
+    let anonymous = cluster.client(1).with_token(None);
+    let account = json!({ "email": "ann@example.com", "password": "a long password" });
+    let session = anonymous.post("/auth/v1/signup", &account).await?.ok()?;
+    let token = session.body["access_token"].as_str().context("no access token")?;
+    let user = cluster.client(1).with_token(Some(token));
+
+    holder.batch_execute(HOLD_LOCKS).await?;
+    let path = "/rest/v1/rpc/claim";
+    let response = user.post(path, &json!({ "needs_all": true })).await?;
+    ensure!(response.status != 429 && response.body["code"] == LOCK_NOT_AVAILABLE, "{response}");
+    let response = user.post(path, &json!({ "needs_all": false })).await?.ok()?;
+    assert_eq!(response.body, json!([2, false]));
+    expect(&holder, "select count(*) from filler", "5000").await
 }

@@ -78,6 +78,9 @@ pub(in crate::decide) struct StatementSnapshot {
 /// An overlay's use of the lock table.
 pub(in crate::decide) struct CommandLocks {
     pub(in crate::decide) table: LockTable,
+    /// The leader's table, if this is a detached run, whose own `table` is private. The run only
+    /// reads it, for `NOWAIT`, `SKIP LOCKED` and try-locks.
+    pub(in crate::decide) leader_table: Option<LockTable>,
     pub(in crate::decide) role: LockRole,
     owner: u64,
     /// Identifies an interactive transaction in its epoch.
@@ -106,6 +109,7 @@ impl CommandLocks {
     pub(in crate::decide) fn new(table: LockTable) -> Self {
         Self {
             table,
+            leader_table: None,
             role: LockRole::Untracked,
             owner: FIRST_COMMAND_OWNER,
             transaction_number: 0,
@@ -240,9 +244,12 @@ impl CommandLocks {
 
     /// Whether `SKIP LOCKED` returns a row. It also skips one released since the snapshot.
     pub(in crate::decide) fn probe(&self, request: &LockRequest) -> bool {
-        let state = self.table.state();
+        let state = self.leader_table.as_ref().unwrap_or(&self.table).state();
         if !self.is_transaction() {
-            return !state.is_held_against(self.owner, request);
+            // A lock that the command has requested counts as its own. Commands never conflict with
+            // each other, so neither does a lock that an earlier attempt has waited for.
+            return self.requests.borrow().contains_key(request)
+                || !state.is_held_against(self.owner, request);
         }
         state.is_grantable(self.owner, request)
             && (self.snapshot.is_fixed

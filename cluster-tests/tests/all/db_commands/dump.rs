@@ -96,3 +96,16 @@ async fn a_dump_equals_the_project_on_postgres() -> Result<()> {
     developer.get("/admin/backups/dump").await?.expect_status(403)?;
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dump_warns_of_a_sequence_behind_its_keys() -> Result<()> {
+    let node = ProjectNode::start().await?;
+    let seed = "create table seeded (id serial primary key); insert into seeded values (1), (7);
+        create table counted (id serial primary key); insert into counted default values;
+        create table unused (id serial primary key)";
+    node.cluster.define_sql(seed).await?;
+    let report = node.run("db dump --file dump.sql", 0).await?;
+    assert_contains(&report, &["select setval('public.seeded_id_seq', 7)"]);
+    assert!(!report.contains("counted_id_seq") && !report.contains("unused_id_seq"), "{report}");
+    Ok(())
+}

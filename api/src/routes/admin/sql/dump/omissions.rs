@@ -124,5 +124,13 @@ pub(super) fn describe_findings(findings: &RowFindings) -> impl Iterator<Item = 
     let repeated = findings.repeated_keys.iter().map(|key| {
         format!("the uniqueness of the key {key}: merge its rows before loading the dump")
     });
-    found.map(|(count, it)| format!("{it} ({count})")).chain(repeated)
+    let lagging = findings.key_sequences.values().filter(|it| it.last_value < it.highest_key);
+    let lagging = lagging.map(|it| {
+        format!(
+            "the skipping of taken keys, so inserts can fail: after loading, run \
+             select setval({}, {})",
+            it.expression, it.highest_key
+        )
+    });
+    found.map(|(count, it)| format!("{it} ({count})")).chain(repeated).chain(lagging)
 }

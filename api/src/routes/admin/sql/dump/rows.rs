@@ -1,5 +1,6 @@
 //! Converts the documents of a collection to the rows of a table in the dump.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aerodb_ddl::DumpedTable;
@@ -37,6 +38,14 @@ enum RowForm {
     OtherUser,
 }
 
+/// A sequence that generates a table's keys. It skips taken keys here, but not on PostgreSQL.
+pub(super) struct KeySequence {
+    /// The expression that names it in `setval`.
+    pub(super) expression: String,
+    pub(super) last_value: i64,
+    pub(super) highest_key: i64,
+}
+
 /// What the rows so far have shown.
 #[derive(Default)]
 pub(super) struct RowFindings {
@@ -44,6 +53,8 @@ pub(super) struct RowFindings {
     pub(super) repeated_keys: Vec<String>,
     /// The latest `numeric` key, with its collection. Rows come in the order of their IDs.
     last_decimal_key: String,
+    /// By the name of the collection.
+    pub(super) key_sequences: BTreeMap<String, KeySequence>,
     pub(super) other_users: u64,
     pub(super) users_with_factors: u64,
     pub(super) replaced_nuls: u64,
@@ -155,6 +166,11 @@ impl RowSource {
     ) -> Result<(), Problem> {
         let document = parse_document(body)?;
         let id = read_text(&document, "id");
+        if let Some(sequence) = findings.key_sequences.get_mut(&self.collection.name)
+            && let Some(key) = parse_integer_id(id)
+        {
+            sequence.highest_key = sequence.highest_key.max(key);
+        }
         // Rows can reference an admin, who therefore becomes a user without a password.
         let is_admin = self.collection.name == USERS.name && read_text(&document, "role") == ADMIN;
         let read_hash = |findings: &mut RowFindings| {

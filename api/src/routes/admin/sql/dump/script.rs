@@ -15,7 +15,7 @@ use super::super::errors::convert_error;
 use super::super::stored::read_catalog;
 use super::copy_text::CopyText;
 use super::omissions::{NativeDefinitions, describe_findings};
-use super::rows::{RowFindings, RowSource};
+use super::rows::{KeySequence, RowFindings, RowSource};
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::error::convert::refusal_problem;
 
@@ -76,6 +76,7 @@ impl DumpScript {
         let extension = "create extension if not exists pg_cron";
         statements.extend(jobs.first().map(|_| render_attempt("extension pg_cron", extension)));
         statements.extend(jobs.iter().map(|job| render_attempt("a cron job", job)));
+        let mut findings = RowFindings::default();
         if has_rows {
             let mut sources = RowSource::of_services(&view);
             for table in &plan.tables {
@@ -84,13 +85,19 @@ impl DumpScript {
             parts.extend(sources.into_iter().map(|source| DumpPart::Rows(source, None)));
             parts.push(DumpPart::OtherUsers);
             for sequence in &plan.sequences {
-                statements.extend(render_sequence_value(&view, sequence)?);
+                let Some(last_value) = read_sequence_value(&view, sequence)? else { continue };
+                statements.push(render_sequence_value(sequence, last_value));
+                if let Some(collection) = &sequence.counter {
+                    let expression = sequence.expression.clone();
+                    let tracked = KeySequence { expression, last_value, highest_key: i64::MIN };
+                    findings.key_sequences.insert(collection.clone(), tracked);
+                }
             }
         }
         after.extend(statements.iter().flat_map(|statement| [statement.as_str(), ";\n"]));
         parts.extend([DumpPart::Text(after), DumpPart::Trailer]);
         let omissions = [plan.omissions, native.omissions].concat();
-        Ok(Self { view, parts: parts.into(), omissions, findings: RowFindings::default() })
+        Ok(Self { view, parts: parts.into(), omissions, findings })
     }
 
     /// `None` after the last one.
@@ -159,22 +166,22 @@ fn run_generator(view: &StateView, query: &str, now_ms: u64) -> Result<Vec<Strin
 }
 
 /// `None` if the sequence was never used.
-fn render_sequence_value(
+fn read_sequence_value(
     view: &StateView,
     sequence: &DumpedSequence,
-) -> Result<Option<String>, Problem> {
-    let last = match sequence.counter.as_ref().and_then(|name| view.collection(name)) {
+) -> Result<Option<i64>, Problem> {
+    Ok(match sequence.counter.as_ref().and_then(|name| view.collection(name)) {
         Some(collection) => Some(read_last_id(view, collection.id)?.cast_signed()),
         None => view.sql_sequence_value(&sequence.stored_name)?,
-    };
-    let render = |last: i64| {
-        // `setval` with `is_called = false` stores the value before the next one.
-        let is_called = last >= *sequence.range.start();
-        let value = if is_called { last } else { last.saturating_add(sequence.increment) };
-        // Version 0.2.0 accepted values outside the range.
-        let value = value.max(*sequence.range.start()).min(*sequence.range.end());
-        let call = format!("setval({}, {value}, {is_called})", sequence.expression);
-        format!("do {}", quote_string(&format!("begin perform {call}; end")))
-    };
-    Ok(last.map(render))
+    })
+}
+
+fn render_sequence_value(sequence: &DumpedSequence, last: i64) -> String {
+    // `setval` with `is_called = false` stores the value before the next one.
+    let is_called = last >= *sequence.range.start();
+    let value = if is_called { last } else { last.saturating_add(sequence.increment) };
+    // Version 0.2.0 accepted values outside the range.
+    let value = value.max(*sequence.range.start()).min(*sequence.range.end());
+    let call = format!("setval({}, {value}, {is_called})", sequence.expression);
+    format!("do {}", quote_string(&format!("begin perform {call}; end")))
 }

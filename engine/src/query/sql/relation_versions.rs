@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use aerodb_proto::{SqlRelationVersion, SqlTableSchema, SqlViewSource};
+use aerodb_proto::{SqlColumnDeclaration, SqlRelationVersion, SqlTableSchema, SqlViewSource};
 use aerodb_sql::{SqlError, SqlHost, SqlTable, TableDefinition, sqlstate};
 use prost::Message;
 use xxhash_rust::xxh3::xxh3_64;
@@ -46,7 +46,11 @@ fn hash_table(table: &SqlTableSchema) -> u64 {
         return 0;
     };
     let mut bytes = vec![u8::from(declared.has_row_security)];
-    bytes.extend(declared.columns.iter().flat_map(Message::encode_length_delimited_to_vec));
+    for column in &declared.columns {
+        // A new foreign key on a table with rows records the stored form, which SQL cannot see.
+        let visible = SqlColumnDeclaration { is_stored_as_id: None, ..column.clone() };
+        bytes.extend(visible.encode_length_delimited_to_vec());
+    }
     bytes.extend(declared.policies.iter().flat_map(Message::encode_length_delimited_to_vec));
     bytes.extend(declared.partitioning.iter().flat_map(Message::encode_length_delimited_to_vec));
     let constraints = declared.indexes.iter().filter(|index| index.is_constraint);

@@ -20,7 +20,9 @@ use crate::decide::index_entries::refuse_duplicate;
 use crate::decide::locks::LockTarget;
 use crate::decide::stored::parse_members;
 use crate::document::ids::parse_integer_id;
-use crate::document::index::CompiledIndex;
+use crate::document::index::{
+    CompiledIndex, KeyFunction, apply_key_functions, split_key_functions,
+};
 use crate::document::json::{JsonType, Value};
 use crate::storage::error::Error;
 use crate::storage::state::keys;
@@ -287,6 +289,16 @@ impl OverlayHost<'_, '_> {
     }
 }
 
+/// An index key as SQL, such as `lower(email)`.
+fn render_key_expression(column: &str, functions: &[KeyFunction]) -> String {
+    functions.iter().fold(column.to_owned(), |inner, function| match function {
+        KeyFunction::Lower => format!("lower({inner})"),
+        KeyFunction::Upper => format!("upper({inner})"),
+        KeyFunction::Trim => format!("TRIM(BOTH FROM {inner})"),
+        _ => inner,
+    })
+}
+
 /// A document's values in an index, as in `Key (email)=(ann@example.com)`.
 pub(super) fn describe_key(
     index: &CompiledIndex,
@@ -295,7 +307,7 @@ pub(super) fn describe_key(
 ) -> Result<String, Error> {
     let members = parse_members(document, &index.members)?;
     let has_integer_ids = index.definition.reference.as_ref().is_some_and(|it| it.integer_ids);
-    let describe = |name: &&str| match members.get(name) {
+    let describe = |value: Option<&Value>| match value {
         Some(Value::String(id)) if has_integer_ids => {
             parse_integer_id(id).map_or_else(|| id.clone(), |number| number.to_string())
         }
@@ -303,18 +315,22 @@ pub(super) fn describe_key(
         Some(other) => String::from_utf8_lossy(&other.to_bytes()).into_owned(),
         None => "…".to_owned(),
     };
-    // The suffix `.$interval` is an index function, and not part of the column's name.
-    let fields: Vec<&str> = index
-        .definition
-        .fields
-        .iter()
-        .map(|field| field.path.trim_end_matches(".$interval"))
-        .collect();
-    let values: Vec<String> = fields.iter().map(describe).collect();
     let mut names = Vec::new();
-    for field in fields {
-        let column = columns.iter().find(|it| it.field == field);
-        names.push(column.map_or(field, |it| it.name.as_str()));
+    let mut values = Vec::new();
+    for field in &index.definition.fields {
+        let (path, mut functions) = split_key_functions(&field.path);
+        let column =
+            columns.iter().find(|it| it.field == path || (it.field.is_empty() && it.name == path));
+        // These functions implement the equality of a type, and are not part of the declared key.
+        if functions.contains(&KeyFunction::Interval)
+            || column.is_some_and(|it| it.sql_type == "citext")
+        {
+            functions.clear();
+        }
+        names.push(render_key_expression(column.map_or(path, |it| it.name.as_str()), &functions));
+        let stored = members.get(path);
+        let computed = stored.and_then(|value| apply_key_functions(&functions, value));
+        values.push(describe(computed.as_ref().or(stored)));
     }
     Ok(format!("Key ({})=({})", names.join(", "), values.join(", ")))
 }

@@ -170,7 +170,7 @@ pub(crate) fn has_key_function(path: &str) -> bool {
 }
 
 /// Applies `functions` to `value`. Returns `None` if no string transform applies.
-pub(super) fn apply_key_functions(functions: &[KeyFunction], value: &Value) -> Option<Value> {
+pub(crate) fn apply_key_functions(functions: &[KeyFunction], value: &Value) -> Option<Value> {
     let text = value.as_str().filter(|_| functions.iter().any(KeyFunction::is_lossy))?;
     let is_ascii = functions.contains(&KeyFunction::Ascii);
     let apply = |text: String, function: &KeyFunction| match function {

@@ -34,8 +34,8 @@ mod vector;
 pub(crate) use crate::storage::state::entry_role::{EntryRole, EntryRoles};
 pub(crate) use decode::EntryDecoder;
 pub(crate) use functions::{
-    KeyFunction, TextTransform, find_function_level, find_function_problem, has_key_function,
-    needs_whole_collation, split_key_functions,
+    KeyFunction, TextTransform, apply_key_functions, find_function_level, find_function_problem,
+    has_key_function, needs_whole_collation, split_key_functions,
 };
 pub(crate) use implication::FilterPremises;
 pub(crate) use place::{
@@ -452,7 +452,7 @@ impl IndexedField {
     }
 
     fn encode_ascending(&self, value: &Value, out: &mut Vec<u8>) {
-        let result = functions::apply_key_functions(&self.functions, value);
+        let result = apply_key_functions(&self.functions, value);
         match result.as_ref().unwrap_or(value) {
             value if self.path.is_date_time() => encode::encode(&comparable(value), out),
             Value::String(text) if self.collates_whole_strings => {

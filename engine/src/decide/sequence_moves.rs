@@ -55,7 +55,7 @@ impl SequenceMoves {
             }
             writer.write_sequence(&key, layout.encode_row(row))?;
             if writer.overlay.locks.is_transaction() {
-                // A value that somebody else draws before the commit would be issued again.
+                // A value that another session draws before the commit would be issued again.
                 for altered in source.into_iter().chain([key]) {
                     writer.overlay.locks.lock_altered_sequence(altered);
                 }

@@ -1,0 +1,182 @@
+//! Makes the same calls to the engine as a PostgreSQL connection at `READ COMMITTED`. Keep it in
+//! line with `api/postgres/src/session/queries.rs`.
+
+use std::sync::Arc;
+
+use aerodb_engine::decide::{OpenTransaction, WorkGrant};
+use aerodb_engine::sql::{
+    ConnectionRead, SqlInspection, SqlReadContext, encode_connection_state, pack_columns,
+    unpack_columns, update_connection_state,
+};
+use aerodb_proto::command::Op;
+use aerodb_proto::{Outcome, RunSql, SqlConnectionCall, SqlRelationVersion, SqlResults, outcome};
+use aerodb_sql::wire::{pack_parameter_types, pack_values, unpack_rows};
+use aerodb_sql::{ConnectionState, RowType, SqlType, SqlValue, sqlstate};
+
+use crate::Result;
+use crate::leader::{Leader, NOW_MS, SEED, describe_refusal, require_success};
+use crate::rows::{RowSink, StreamedRows};
+
+pub(crate) struct Connection<'a> {
+    leader: &'a mut Leader,
+    state: ConnectionState,
+    block: Option<TransactionBlock>,
+}
+
+/// The state between `BEGIN` and `COMMIT`.
+#[derive(Default)]
+struct TransactionBlock {
+    /// The transaction on the leader, which the first write or lock starts.
+    open: Option<OpenTransaction>,
+    used_relations: Vec<SqlRelationVersion>,
+}
+
+/// A statement with its parameters.
+pub(crate) struct Query<'a> {
+    pub(crate) source: &'a str,
+    pub(crate) types: &'a [SqlType],
+    pub(crate) values: &'a [SqlValue],
+}
+
+impl<'a> Connection<'a> {
+    pub(crate) fn open(leader: &'a mut Leader) -> Self {
+        Self { leader, state: ConnectionState::default(), block: None }
+    }
+
+    /// Runs statements without parameters.
+    pub(crate) fn run_script(&mut self, script: &str, sink: &mut dyn RowSink) -> Result<()> {
+        for source in aerodb_sql::split_script(script)? {
+            self.execute(&Query { source, types: &[], values: &[] }, sink)?;
+        }
+        Ok(())
+    }
+
+    /// Runs a statement, and returns the number of rows that it returned or changed.
+    pub(crate) fn execute(&mut self, query: &Query<'_>, sink: &mut dyn RowSink) -> Result<u64> {
+        if query.source.eq_ignore_ascii_case("begin") {
+            self.block.get_or_insert_default();
+            return Ok(0);
+        }
+        if query.source.eq_ignore_ascii_case("commit") {
+            if let Some(transaction) = self.block.take().and_then(|block| block.open) {
+                self.leader.commit(transaction)?;
+            }
+            self.state.settings.end_transaction();
+            return Ok(0);
+        }
+        match self.run_query(query, sink) {
+            Ok(0) => Err(format!("no row was returned or changed by: {}", query.source).into()),
+            Ok(row_count) => Ok(row_count),
+            Err(error) => Err(format!("{error}\nin: {}", query.source).into()),
+        }
+    }
+
+    fn run_query(&mut self, query: &Query<'_>, sink: &mut dyn RowSink) -> Result<u64> {
+        let view = self.leader.engine.view()?;
+        let catalog = view.sql_schema().catalog();
+        let path = self.state.settings.search_path();
+        let tables = &self.state.temporary_tables;
+        let prepared =
+            catalog.prepare_with_tables(query.source, query.types, &[], path.as_deref(), tables)?;
+        let columns = prepared.describe()?;
+        let results = if prepared.can_write()
+            || catalog.can_statement_lock(prepared.statement())
+            || self.block.as_ref().is_some_and(|block| block.open.is_some())
+        {
+            drop(view);
+            match require_success(self.run_on_leader(query, columns.as_ref())?)? {
+                outcome::Result::Sql(results) => results,
+                other => return Err(format!("expected SQL results, but got {other:?}").into()),
+            }
+        } else {
+            let who = view
+                .identify_caller(&self.leader.caller, NOW_MS)?
+                .or(Err("the service key was refused"))?;
+            let context =
+                SqlReadContext { who: &who, now_ms: NOW_MS, seed: SEED, is_cancelled: &|| false };
+            let mut read = ConnectionRead {
+                sink: Some(&mut StreamedRows(sink)),
+                wrap_catalog: &|catalog| catalog,
+                audited: Vec::new(),
+            };
+            let request = self.build_request(query, columns.as_ref());
+            let outcome =
+                view.stream_sql(&request, &context, &SqlInspection::default(), Some(&mut read))?;
+            outcome.result.map_err(describe_refusal)?
+        };
+        self.accept_results(results, sink)
+    }
+
+    /// Runs a step of the open transaction, or else a command. If the statement is too large for a
+    /// command, it runs again as a transaction.
+    fn run_on_leader(
+        &mut self,
+        query: &Query<'_>,
+        columns: Option<&Arc<RowType>>,
+    ) -> Result<Outcome> {
+        let request = self.build_request(query, columns);
+        if let Some(block) = &mut self.block {
+            let transaction = match &mut block.open {
+                Some(transaction) => transaction,
+                None => block.open.insert(self.leader.begin_transaction()?),
+            };
+            return self.leader.run_step(transaction, request);
+        }
+        let outcome = self.leader.propose(Op::RunSql(request), WorkGrant::Large)?;
+        if !needs_transaction(&outcome) {
+            return Ok(outcome);
+        }
+        let mut transaction = self.leader.begin_transaction()?;
+        let outcome = self.leader.run_step(&mut transaction, self.build_request(query, columns))?;
+        if matches!(outcome.result, Some(outcome::Result::Sql(_))) {
+            self.leader.commit(transaction)?;
+        }
+        Ok(outcome)
+    }
+
+    fn build_request(&self, query: &Query<'_>, columns: Option<&Arc<RowType>>) -> RunSql {
+        let mut types = Vec::new();
+        pack_parameter_types(query.types, &[], &mut types);
+        let mut values = Vec::new();
+        pack_values(query.values, &mut values);
+        let mut call = SqlConnectionCall {
+            parameter_types: types.into(),
+            parameters: values.into(),
+            state: Some(encode_connection_state(&self.state)),
+            row_type: columns.map(pack_columns).unwrap_or_default(),
+            ..SqlConnectionCall::default()
+        };
+        if let Some(block) = &self.block {
+            call.tracks_relations = true;
+            call.used_relations = block.used_relations.clone();
+            call.transaction_start_micros = NOW_MS.cast_signed() * 1_000;
+            call.statement_start_micros = call.transaction_start_micros;
+        }
+        let statements = vec![query.source.to_owned()];
+        RunSql { statements, connection: Some(Box::new(call)), ..RunSql::default() }
+    }
+
+    /// Updates the connection's state, and passes on the rows that the leader has returned.
+    fn accept_results(&mut self, mut results: SqlResults, sink: &mut dyn RowSink) -> Result<u64> {
+        let result = results.results.pop().unwrap_or_default();
+        let output = result.connection.ok_or("the statement has no result")?;
+        if let Some(changes) = &output.state {
+            update_connection_state(&mut self.state, changes);
+        }
+        match &mut self.block {
+            Some(block) => block.used_relations.extend(output.new_relations),
+            None => self.state.settings.end_transaction(),
+        }
+        if let Some(columns) = unpack_columns(&output.row_type)? {
+            sink.begin(&columns);
+            unpack_rows(&output.rows)?.iter().try_for_each(|row| sink.push(row))?;
+        }
+        Ok(result.row_count)
+    }
+}
+
+fn needs_transaction(outcome: &Outcome) -> bool {
+    let Some(outcome::Result::Refusal(refusal)) = &outcome.result else { return false };
+    let code = sqlstate::NO_ACTIVE_SQL_TRANSACTION;
+    refusal.sql.as_ref().is_some_and(|failure| failure.sqlstate == code)
+}

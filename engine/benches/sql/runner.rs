@@ -1,0 +1,149 @@
+//! Runs a case: warms it up, measures it, and computes its checksum.
+
+use std::ops::Range;
+
+use aerodb_sql::{SqlType, SqlValue};
+
+use crate::Result;
+use crate::cases::{Binding, Case};
+use crate::connection::{Connection, Query};
+use crate::costs;
+use crate::leader::Leader;
+use crate::report::Measurement;
+use crate::rows::{Checksum, CollectedRows};
+
+/// The runs of a case. They are generated in advance, so that this work is not measured.
+struct Workload {
+    types: Vec<SqlType>,
+    runs: Vec<Run>,
+}
+
+struct Run {
+    statements: Vec<String>,
+    values: Vec<SqlValue>,
+}
+
+impl Workload {
+    fn generate(leader: &mut Leader, case: &Case) -> Result<Self> {
+        // A case without parameters has one run.
+        let mut parameters = CollectedRows { types: Vec::new(), rows: vec![Vec::new()] };
+        Connection::open(leader).run_script(&case.parameters, &mut parameters)?;
+        let sources = aerodb_sql::split_script(&case.measure)?;
+        let statements: Vec<_> = sources.into_iter().map(str::to_owned).collect();
+        let runs = parameters
+            .rows
+            .into_iter()
+            .map(|values| Run { statements: statements.clone(), values });
+        Ok(match case.binding {
+            Binding::Parameters => Self { types: parameters.types, runs: runs.collect() },
+            Binding::Literals => {
+                Self { types: Vec::new(), runs: runs.map(paste_literals).collect::<Result<_>>()? }
+            }
+        })
+    }
+
+    /// Returns the number of rows that `runs` have returned or changed.
+    fn execute(
+        &self,
+        connection: &mut Connection<'_>,
+        runs: Range<usize>,
+        checksum: &mut Checksum,
+    ) -> Result<u64> {
+        let mut rows = 0;
+        for Run { statements, values } in &self.runs[runs] {
+            for source in statements {
+                rows +=
+                    connection.execute(&Query { source, types: &self.types, values }, checksum)?;
+            }
+        }
+        Ok(rows)
+    }
+
+    fn measure(&self, connection: &mut Connection<'_>, runs: Range<usize>) -> Result<Measurement> {
+        let mut checksum = Checksum::default();
+        let mut rows = 0;
+        let costs = costs::measure(&mut || {
+            rows = self.execute(connection, runs.clone(), &mut checksum)?;
+            Ok(())
+        })?;
+        Ok(Measurement { runs: runs.len() as u64, rows, costs, checksum: checksum.hash })
+    }
+}
+
+fn paste_literals(Run { mut statements, values }: Run) -> Result<Run> {
+    // In reverse, because `$1` is a prefix of `$10`.
+    for (position, value) in values.iter().enumerate().rev() {
+        let literal = match value {
+            SqlValue::Int(number) => number.to_string(),
+            SqlValue::Text(string) => aerodb_sql::names::quote_string(string),
+            _ => return Err(format!("invalid literal {value:?}: cast it to text").into()),
+        };
+        for statement in &mut statements {
+            *statement = statement.replace(&format!("${}", position + 1), &literal);
+        }
+    }
+    Ok(Run { statements, values: Vec::new() })
+}
+
+fn connect<'a>(leader: &'a mut Leader, case: &Case) -> Result<Connection<'a>> {
+    let mut connection = Connection::open(leader);
+    connection.run_script(&case.setup, &mut Checksum::default())?;
+    Ok(connection)
+}
+
+/// Runs a case only for its effect.
+pub(crate) fn load(leader: &mut Leader, case: &Case) -> Result<()> {
+    let workload = Workload::generate(leader, case)?;
+    let runs = 0..workload.runs.len();
+    workload.execute(&mut connect(leader, case)?, runs, &mut Checksum::default()).map(drop)
+}
+
+/// Measures a case `repeat` times on copies of `loaded`, and returns the fastest measurement.
+pub(crate) fn run_case(loaded: &Leader, case: &Case, repeat: u32) -> Result<Measurement> {
+    let mut leader = loaded.fork()?;
+    let workload = Workload::generate(&mut leader, case)?;
+    let count = workload.runs.len();
+    let is_read = case.check.is_empty();
+
+    let mut measurement = if is_read && case.binding == Binding::Parameters {
+        let mut connection = connect(&mut leader, case)?;
+        workload.execute(&mut connection, 0..count, &mut Checksum::default())?;
+        find_fastest(repeat, |_| workload.measure(&mut connection, 0..count))?
+    } else {
+        // A write cannot run twice on the same data, and literals must be new to the plan cache.
+        // The warm-up therefore uses up a tenth of the runs, and each repetition needs a new copy.
+        find_fastest(repeat, |repetition| {
+            if repetition > 0 {
+                leader = loaded.fork()?;
+            }
+            let mut connection = connect(&mut leader, case)?;
+            workload.execute(&mut connection, 0..count / 10, &mut Checksum::default())?;
+            workload.measure(&mut connection, count / 10..count)
+        })?
+    };
+    if is_read != (measurement.costs.log_bytes == 0) {
+        return Err("a case needs `-- check:` if it commits a write, and only then".into());
+    }
+
+    let mut effect = Checksum::default();
+    Connection::open(&mut leader).run_script(&case.check, &mut effect)?;
+    measurement.checksum = measurement.checksum.wrapping_add(effect.hash);
+    Ok(measurement)
+}
+
+fn find_fastest(
+    repeat: u32,
+    mut measure: impl FnMut(u32) -> Result<Measurement>,
+) -> Result<Measurement> {
+    let mut fastest = measure(0)?;
+    for repetition in 1..repeat {
+        let next = measure(repetition)?;
+        if !next.has_same_result(&fastest) {
+            return Err("the result differs between repetitions".into());
+        }
+        if next.costs.cpu_ns < fastest.costs.cpu_ns {
+            fastest = next;
+        }
+    }
+    Ok(fastest)
+}

@@ -17,6 +17,8 @@ use crate::backups::client_command;
 
 /// Lists the released binaries, oldest first, separated by `:`.
 const RELEASED: &str = "AERODB_RELEASED_BIN";
+/// The last feature level whose SQL definitions the leader must convert.
+const FEATURE_LEVEL_OF_0_2_0: u64 = 9;
 const SOON: Duration = Duration::from_secs(30);
 
 /// Writes between two steps: enough that each mix of versions decides, replicates and applies.
@@ -88,34 +90,74 @@ impl RollingUpgradeTest {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rolling_upgrade_replaces_released_nodes_one_by_one() {
-    let released = std::env::var_os(RELEASED).unwrap_or_default();
-    let released: Vec<PathBuf> =
-        std::env::split_paths(&released).filter(|path| !path.as_os_str().is_empty()).collect();
-    if released.is_empty() {
+/// A released binary.
+struct ReleasedBinary {
+    path: PathBuf,
+    /// The highest feature level that it supports.
+    feature_level: u64,
+}
+
+/// Returns the released binaries, oldest first, or reports the test as skipped.
+async fn list_releases() -> Vec<ReleasedBinary> {
+    let paths = std::env::var_os(RELEASED).unwrap_or_default();
+    let mut releases = Vec::new();
+    for path in std::env::split_paths(&paths).filter(|path| !path.as_os_str().is_empty()) {
+        let cluster = Cluster::start_binary(&path, 1, Options::unproxied()).await.unwrap();
+        let status = cluster.status(1).await.unwrap();
+        let feature_level = status["nodes"][0]["feature_level"].as_u64().unwrap();
+        releases.push(ReleasedBinary { path, feature_level });
+    }
+    if releases.is_empty() {
         skip_test(&format!("{RELEASED} lists no released binary to upgrade from"));
     }
-    for (position, binary) in released.iter().enumerate() {
-        eprintln!("testing {}", binary.display());
-        if position == 0 || position == released.len() - 1 {
-            upgrade_from(binary).await;
-        } else {
-            // The oldest release already passes through the feature levels of these.
-            let cluster = Cluster::start_binary(binary, 1, Options::unproxied()).await.unwrap();
-            restore_backup_of(binary, &cluster).await;
-        }
+    releases
+}
+
+/// Returns the release with a feature level, or reports the test as skipped.
+async fn find_release(feature_level: u64) -> Option<ReleasedBinary> {
+    let releases = list_releases().await;
+    let release = releases.into_iter().find(|release| release.feature_level == feature_level);
+    if release.is_none() {
+        skip_test(&format!("{RELEASED} lists no binary with feature level {feature_level}"));
+    }
+    release
+}
+
+/// This upgrade passes through the feature levels of all later releases.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rolling_upgrade_from_the_oldest_release() {
+    if let Some(release) = list_releases().await.first() {
+        upgrade_from(release).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rolling_upgrade_from_0_2_0() {
+    if let Some(release) = find_release(FEATURE_LEVEL_OF_0_2_0).await {
+        upgrade_from(&release).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rolling_upgrade_from_the_newest_release() {
+    if let Some(release) = list_releases().await.last() {
+        upgrade_from(release).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backups_of_all_releases_are_restored() {
+    for release in list_releases().await {
+        eprintln!("testing {}", release.path.display());
+        let cluster = Cluster::start_binary(&release.path, 1, Options::unproxied()).await.unwrap();
+        restore_backup_of(&release.path, &cluster).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sql_definitions_are_upgraded_although_the_leader_is_killed() {
-    let released = std::env::var_os(RELEASED).unwrap_or_default();
-    let latest = std::env::split_paths(&released).last();
-    let Some(latest) = latest.filter(|path| !path.as_os_str().is_empty()) else {
-        return skip_test(&format!("{RELEASED} lists no released binary to upgrade from"));
-    };
-    let cluster = Cluster::start_binary(&latest, 3, Options::unproxied()).await.unwrap();
+    let Some(release) = find_release(FEATURE_LEVEL_OF_0_2_0).await else { return };
+    let cluster = Cluster::start_binary(&release.path, 3, Options::unproxied()).await.unwrap();
     cluster.define_sql(OLDER_TABLE).await.unwrap();
     for node in cluster.nodes() {
         node.terminate(SOON).await.unwrap();
@@ -125,7 +167,7 @@ async fn sql_definitions_are_upgraded_although_the_leader_is_killed() {
     }
     let has_risen = || async {
         let status = cluster.status(1).await?;
-        ensure!(status["feature_level"].as_u64() > Some(POSTGRES_RULES_FEATURE_LEVEL), "{status}");
+        ensure!(status["feature_level"].as_u64() > Some(release.feature_level), "{status}");
         Ok(())
     };
     cluster.wait_until(SOON, "the feature level to rise", has_risen).await.unwrap();
@@ -133,7 +175,8 @@ async fn sql_definitions_are_upgraded_although_the_leader_is_killed() {
     leader.kill().unwrap();
     leader.start().unwrap();
     cluster.wait_ready(SOON).await.unwrap();
-    check_definitions_are_upgraded(&cluster).await;
+    wait_for_upgraded_definitions(&cluster).await;
+    check_sql_owns_its_policy(&cluster).await;
     cluster.wait_converged(SOON).await.unwrap();
 }
 
@@ -208,8 +251,8 @@ const OLDER_TABLE: &str = "
     create policy visible on drafts for select using (hidden_at isnull);
     insert into drafts values ('shown', null, 'a'), ('hidden', now(), 'b')";
 
-/// The leader converts the definitions by itself, and SQL then owns what it had created.
-async fn check_definitions_are_upgraded(cluster: &Cluster) {
+/// The leader converts the definitions by itself.
+async fn wait_for_upgraded_definitions(cluster: &Cluster) {
     let is_upgraded = || async {
         let entries = cluster.client(1).get("/admin/audit?target=sql").await?.ok()?.body;
         let mut items = entries["items"].as_array().into_iter().flatten();
@@ -220,6 +263,10 @@ async fn check_definitions_are_upgraded(cluster: &Cluster) {
         Ok(())
     };
     cluster.wait_until(SOON, "the upgrade of SQL definitions", is_upgraded).await.unwrap();
+}
+
+/// The policy of [`OLDER_TABLE`] is in force, and only SQL can drop it.
+async fn check_sql_owns_its_policy(cluster: &Cluster) {
     let anonymous = cluster.client(2).with_token(None);
     let rows = anonymous.get("/rest/v1/drafts?select=id").await.unwrap();
     assert_eq!(rows.body, json!([{ "id": "shown" }]));
@@ -230,17 +277,17 @@ async fn check_definitions_are_upgraded(cluster: &Cluster) {
     assert_eq!(rows.body, json!([]));
 }
 
-async fn upgrade_from(released: &Path) {
+async fn upgrade_from(release: &ReleasedBinary) {
+    let released = &release.path;
     let today = binary().unwrap();
     let cluster = Cluster::start_binary(released, 3, Options::unproxied()).await.unwrap();
     restore_backup_of(released, &cluster).await;
     write_times(&cluster).await;
-    let level = cluster.status(1).await.unwrap()["nodes"][0]["feature_level"].as_u64();
-    let has_sql = level >= Some(SQL_FEATURE_LEVEL);
+    let has_sql = release.feature_level >= SQL_FEATURE_LEVEL;
     if has_sql {
         cluster.define_sql(OLDER_TABLE).await.unwrap();
     }
-    let users = if level >= Some(POSTGRES_RULES_FEATURE_LEVEL) {
+    let users = if release.feature_level >= POSTGRES_RULES_FEATURE_LEVEL {
         Some(UserLoad::start(&cluster, cluster.install_user_app(3).await.unwrap()))
     } else {
         None
@@ -262,7 +309,10 @@ async fn upgrade_from(released: &Path) {
     upgrade.is_finished().await;
     upgrade.lead(3).await;
     if has_sql {
-        check_definitions_are_upgraded(&upgrade.cluster).await;
+        if release.feature_level <= FEATURE_LEVEL_OF_0_2_0 {
+            wait_for_upgraded_definitions(&upgrade.cluster).await;
+        }
+        check_sql_owns_its_policy(&upgrade.cluster).await;
     }
     wait_for_order_of_moments(&upgrade.cluster).await;
     upgrade.cluster.define_sql(SQL_DEFINITION).await.unwrap();

@@ -2,7 +2,7 @@
 //! answers all others with `NotImplemented`.
 
 use aerodb_engine::credential::AccessOperation;
-use async_trait::async_trait;
+use futures::future::BoxFuture;
 use s3s::dto::{
     AbortMultipartUploadInput, AbortMultipartUploadOutput, CompleteMultipartUploadInput,
     CompleteMultipartUploadOutput, CopyObjectInput, CopyObjectOutput, CreateBucketInput,
@@ -98,13 +98,26 @@ impl S3Operations {
 
 /// Hands each operation to the method of the same name. A third column says what it counts as in
 /// rate limits; a multipart upload counts once, when it is created.
+///
+/// The signatures are those of `#[async_trait]`. Under their lifetime bounds, the compiler proves
+/// `Send` from scratch for each method, which is slow, so a plain function creates the future.
 macro_rules! operations {
     ($($name:ident: $input:ident => $output:ident $(, $counted:expr)?;)*) => {
-        #[async_trait]
         impl S3 for S3Operations {
-            $(async fn $name(&self, request: S3Request<$input>) -> S3Result<S3Response<$output>> {
-                $(self.count_request(&request.input.bucket, $counted)?;)?
-                Ok(S3Response::new(self.$name(request.input).await?))
+            $(fn $name<'service: 'future, 'future>(
+                &'service self,
+                request: S3Request<$input>,
+            ) -> BoxFuture<'future, S3Result<S3Response<$output>>> {
+                fn run(
+                    service: &S3Operations,
+                    request: S3Request<$input>,
+                ) -> BoxFuture<'_, S3Result<S3Response<$output>>> {
+                    Box::pin(async move {
+                        $(service.count_request(&request.input.bucket, $counted)?;)?
+                        Ok(S3Response::new(service.$name(request.input).await?))
+                    })
+                }
+                run(self, request)
             })*
         }
     };

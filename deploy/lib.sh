@@ -16,6 +16,9 @@ readonly NODE_MIN=20.19 NODE_WHEEL=22.20.0
 say() { printf '\n==> %s\n' "$*"; }
 note() { printf '    %s\n' "$*"; }
 
+# print_usage SCRIPT: prints the comment at the top of a script
+print_usage() { sed -n '2,/^set -/{/^#/s/^# \{0,1\}//p}' "$1"; }
+
 # plan_steps COUNT: starts the numbering of announce_step
 plan_steps() {
     STEP_COUNT=$1
@@ -231,6 +234,13 @@ build_libraries_and_assets() {
     cat "$log"
     ((cargo_status == 0)) || die 1 "the build failed (see above)"
     ((npm_status == 0)) && "$ROOT/deploy/build-steps/dashboard"
+}
+
+# cargo_fast COMMAND ARGUMENTS..: runs Cargo with the optimization levels of deploy/fast.toml. It shares
+# its intermediate files with the development build, but puts its binaries in fast/release.
+cargo_fast() {
+    CARGO_BUILD_BUILD_DIR=$TARGET CARGO_TARGET_DIR=$TARGET/fast CARGO_INCREMENTAL=1 \
+        cargo "$1" --release --locked --config "$ROOT/deploy/fast.toml" "${@:2}"
 }
 
 # --- small tools ---------------------------------------------------------------------------------------------------

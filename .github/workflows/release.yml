@@ -37,7 +37,7 @@ jobs:
               git config --global --add safe.directory /aerodb
               curl -fsSL https://sh.rustup.rs | sh -s -- -y --profile minimal
               source ~/.cargo/env
-              deploy/build
+              CARGO_PROFILE_DIST_LTO=thin deploy/build
               deploy/package'
       - name: Install the package and start a node
         run: |

@@ -1,4 +1,4 @@
-# Runs deploy/test on pushes to main and on pull requests. A missing prerequisite is a failure.
+# Runs `deploy/test all` on pushes to main and on pull requests. A missing prerequisite is a failure.
 name: test
 
 on:
@@ -49,4 +49,4 @@ jobs:
               apt-get update
               apt-get install -y --no-install-recommends postgresql-15 python3-venv systemd
               curl -fsSL https://get.nexte.st/0.9/linux | tar -xz -C /usr/local/bin
-              deploy/test'
+              deploy/test all'

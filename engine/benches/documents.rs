@@ -2,11 +2,10 @@
 //! For work on the engine; `compare documents` measures these operations over HTTP beside
 //! PostgreSQL.
 //!
-//! `cargo test --release -p aerodb-engine --bench documents -- 100000`: so many documents, made of
-//! the data set of the quickstart with another population for each repetition. A second number says
-//! for how many seconds each row is worked on, and a word asks only for the rows that begin with
-//! it. Shown are the time that passes and the processor time of the thread that works: the latter
-//! says something on a machine that others use too. Neither includes RocksDB's background threads.
+//! `deploy/bench documents 100000` loads that many documents, by repeating the quickstart's cities
+//! with other populations. A second number sets the seconds for each row, and a word selects the
+//! rows that begin with it. It prints the elapsed time and the working thread's CPU time, which is
+//! more reliable on a shared machine. Neither includes RocksDB's background threads.
 
 #![allow(
     clippy::unwrap_used,

@@ -11,11 +11,7 @@ mod tools;
 
 use std::process::ExitCode;
 
-/// A seventh of a write's processor time was spent in the system's allocator. RocksDB goes on using
-/// that: in the place of `malloc` itself this one does not get along with `libfaketime`, by which
-/// the fault harness sets clocks.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use aerodb_allocator as _;
 
 fn main() -> ExitCode {
     shared::os::record_binary_path();

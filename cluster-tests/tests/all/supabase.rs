@@ -17,7 +17,7 @@ pub(crate) fn packages() -> Option<PathBuf> {
     folder.join("@supabase/supabase-js").is_dir().then_some(folder)
 }
 
-/// The interpreter that has the library for Python; `deploy/test` makes it.
+/// The interpreter that has the library for Python; `deploy/test all` makes it.
 fn python() -> Option<PathBuf> {
     std::env::var_os("AERODB_PYTHON").map(PathBuf::from).filter(|program| program.is_file())
 }

@@ -10,9 +10,12 @@ use crate::shared::output::CommandOutput;
 pub(crate) const NUMBER: &str = env!("CARGO_PKG_VERSION");
 /// Digits of the commit's hash: enough to find it.
 const COMMIT_CHARS: usize = 10;
-/// The Cargo profile of this build.
-const PROFILE: &str = env!("AERODB_PROFILE");
-/// False for a development build.
+/// The Cargo profile of this build, or the name that `deploy/fast.toml` gives to its variant.
+const PROFILE: &str = match option_env!("AERODB_PROFILE_VARIANT") {
+    Some(variant) => variant,
+    None => env!("AERODB_PROFILE"),
+};
+/// True only for a production build.
 pub(crate) const IS_OPTIMIZED: bool = matches!(env!("AERODB_OPT_LEVEL").as_bytes(), b"3");
 
 /// This program's version, as it tells other nodes.

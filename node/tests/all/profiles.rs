@@ -1,7 +1,7 @@
 //! Production builds inherit the package overrides of the development build.
 //!
 //! `release` is the development profile, which lowers the optimization level of some packages to
-//! compile faster. Production builds derive from `profiling`, which must override each of them.
+//! compile faster. The production profile, `dist`, must override each of them.
 
 #[test]
 fn production_does_not_inherit_a_low_optimization_level() {
@@ -11,8 +11,8 @@ fn production_does_not_inherit_a_low_optimization_level() {
     let read_level = |settings: &toml::Value| settings.get("opt-level")?.as_integer();
     for (package, settings) in list_overrides("release") {
         if read_level(settings).is_some_and(|level| level < 3) {
-            let level = list_overrides("profiling").get(package).and_then(read_level);
-            assert!(level.is_some(), "set the level of {package} in [profile.profiling.package]");
+            let level = list_overrides("dist").get(package).and_then(|it| it.get("opt-level"));
+            assert!(level.is_some(), "set the level of {package} in [profile.dist.package]");
         }
     }
 }

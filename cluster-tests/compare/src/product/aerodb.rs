@@ -33,10 +33,10 @@ fn warn_unless_optimized(binary: &Path) -> Result<()> {
     let output = Command::new(binary).args(["version", "--output", "json"]).output();
     let output = output.with_context(|| format!("cannot run {}", binary.display()))?;
     let version: serde_json::Value = serde_json::from_slice(&output.stdout)?;
-    if version["optimized"] == false {
+    if version["optimized"] == false && version["profile"] != "fast" {
         eprintln!(
             "warning: {} is not fully optimized (profile {}); measure the result of deploy/build \
-             or of `cargo build --profile profiling`",
+             or deploy/build --fast",
             binary.display(),
             version["profile"]
         );

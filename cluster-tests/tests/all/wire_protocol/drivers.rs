@@ -15,7 +15,7 @@ use super::{SOON, read_sqlstate, start_cluster};
 async fn psql_and_psycopg_work() -> Result<()> {
     let tools = PostgresServer::find_binaries().ok().zip(std::env::var_os("AERODB_PYTHON"));
     let Some((binaries, python)) = tools else {
-        skip_test("psql or AERODB_PYTHON is missing; run deploy/test");
+        skip_test("psql or AERODB_PYTHON is missing; run deploy/test all");
         return Ok(());
     };
     let (cluster, login) = start_cluster(1).await?;

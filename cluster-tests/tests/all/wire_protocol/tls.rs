@@ -24,7 +24,7 @@ async fn read_output(command: &mut Command) -> Result<String> {
 #[tokio::test]
 async fn psql_verifies_the_certificate_and_early_plaintext_is_refused() -> Result<()> {
     let Ok(binaries) = PostgresServer::find_binaries() else {
-        skip_test("psql is missing; run deploy/test");
+        skip_test("psql is missing; run deploy/test all");
         return Ok(());
     };
     let directory = tempfile::tempdir()?;

@@ -23,19 +23,23 @@ jobs:
           persist-credentials: false
       - name: Free disk space and add swap
         run: .github/prepare-runner
-      - name: Download the latest release for the upgrade test
+      - name: Download the releases for the upgrade tests
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
           mkdir "$RUNNER_TEMP/released"
-          tag=$(gh release list --exclude-drafts --limit 1 --json tagName --jq '.[].tagName')
-          if [[ -z $tag ]]; then
-            echo "::warning::The upgrade test is skipped because this repository has no release."
+          tags=$(gh release list --exclude-drafts --limit 1000 --order asc --json tagName --jq '.[].tagName')
+          binaries=
+          for tag in $tags; do
+            mkdir "$RUNNER_TEMP/released/$tag"
+            gh release download "$tag" --pattern 'aerodb-*-linux-x86_64.tar.gz' --dir "$RUNNER_TEMP/$tag"
+            tar -xzf "$RUNNER_TEMP/$tag"/aerodb-*.tar.gz --strip-components=1 -C "$RUNNER_TEMP/released/$tag"
+            binaries+=${binaries:+:}/released/$tag/aerodb
+          done
+          echo "AERODB_RELEASED_BIN=$binaries" >>"$GITHUB_ENV"
+          if ! grep -qxF v0.2.0 <<<"$tags"; then
+            echo "::warning::Upgrade tests are skipped for the releases that this repository lacks."
             echo AERODB_ALLOW_SKIP=AERODB_RELEASED_BIN >>"$GITHUB_ENV"
-          else
-            gh release download "$tag" --pattern 'aerodb-*-linux-x86_64.tar.gz' --dir "$RUNNER_TEMP"
-            tar -xzf "$RUNNER_TEMP"/aerodb-*.tar.gz --strip-components=1 -C "$RUNNER_TEMP/released"
-            echo AERODB_RELEASED_BIN=/released/aerodb >>"$GITHUB_ENV"
           fi
       # The tests use Debian 12's packages, and the instruction counts depend on the Rust version.
       # Fault injection needs root, network namespaces, loop devices and FUSE.

@@ -108,9 +108,10 @@ install_conda_rocksdb() {
     return 1
 }
 
-# Makes Cargo link our own static library, unless ROCKSDB_LIB_DIR is set. Compiles it on first use.
+# Makes Cargo link our own static library, unless the environment names another static one. Compiles
+# it on first use.
 use_compiled_rocksdb() {
-    [[ -z ${ROCKSDB_LIB_DIR:-} && $(uname -s) == Linux ]] || return 0
+    [[ (-z ${ROCKSDB_LIB_DIR:-} || -z ${ROCKSDB_STATIC:-}) && $(uname -s) == Linux ]] || return 0
     if [[ ! -s $ROCKSDB_COMPILED_DIR/librocksdb.a ]]; then
         say "Compiling RocksDB"
         if ! compile_rocksdb "$(crate_dir librocksdb-sys)" "$ROCKSDB_COMPILED_DIR"; then
@@ -123,15 +124,17 @@ use_compiled_rocksdb() {
     export ROCKSDB_LIB_DIR=$ROCKSDB_COMPILED_DIR ROCKSDB_STATIC=1
 }
 
-# Makes Cargo link the library that is quickest to get, unless ROCKSDB_LIB_DIR is set. Later runs
-# make the same choice, because another library would recompile the engine and all crates above it.
+# Makes Cargo link the library that is quickest to get, unless ROCKSDB_LIB_DIR is set. Ours is
+# preferred once it exists, because each switch recompiles the engine and all crates above it.
 use_development_rocksdb() {
     [[ -z ${ROCKSDB_LIB_DIR:-} && $(uname -s) == Linux ]] || return 0
     local directory
     mkdir -p "$TARGET"
-    if directory=$(find_shared_rocksdb); then
+    if [[ -s $ROCKSDB_COMPILED_DIR/librocksdb.a ]]; then
+        use_compiled_rocksdb
+    elif directory=$(find_shared_rocksdb); then
         export ROCKSDB_LIB_DIR=$directory
-    elif [[ ! -s $ROCKSDB_COMPILED_DIR/librocksdb.a ]] && install_conda_rocksdb; then
+    elif install_conda_rocksdb; then
         export ROCKSDB_LIB_DIR=$ROCKSDB_CONDA_DIR/lib
     else
         use_compiled_rocksdb

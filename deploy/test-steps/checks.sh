@@ -35,9 +35,10 @@ check_end_to_end() {
     if has_nextest; then
         run_nextest "$END_TO_END_TESTS" "${END_TO_END_TARGETS[@]}"
     else
-        # A new user need not install nextest.
-        run_cargo_test --test sql_cases || status=$?
-        run_cargo_test --test cluster -- --exact "${END_TO_END_NAMES[@]}" || status=$?
+        # A new user need not install nextest. This follows the scheduling in nextest.toml.
+        run_cargo_test --test sql_cases -- --test-threads 3 --skip statements/planning.slt || status=$?
+        run_cargo_test --test sql_cases -- statements/planning.slt || status=$?
+        run_cargo_test --test cluster -- --test-threads 3 --exact "${END_TO_END_NAMES[@]}" || status=$?
         return "$status"
     fi
 }
@@ -50,6 +51,7 @@ check_simulation() { run_nextest "$SIMULATION_TESTS"; }
 sample_simulation() { run_nextest "($SIMULATION_TESTS) & test(=seeds::each_workload_holds)"; }
 check_model() { run_nextest "$MODEL_TESTS"; }
 check_benchmarks() { run_nextest "$BENCHMARK_TESTS"; }
+sample_benchmarks() { run_nextest "($BENCHMARK_TESTS) & test(mixed_app_load)"; }
 check_doc_tests() { run_cargo_test --doc; }
 check_sql_benchmark() { run_cargo_test --bench sql -- --smoke; }
 

@@ -10,6 +10,8 @@ prepare_tools() {
     command -v rustup >/dev/null || die 2 "missing ${missing[*]}, and rustup is not installed" "install it with your package manager"
     say "Adding ${missing[*]}"
     rustup component add "${missing[@]}" || die 2 "could not add ${missing[*]}"
+    # A plain deploy/test may have compiled these without the lints.
+    cargo clean --release --package cluster-tests --package sql-tests
 }
 
 # Installs the real Supabase, S3 and tus clients for the compatibility tests.
@@ -59,11 +61,12 @@ prepare_helm() {
         report_missing "failed to install helm-python-sdk and kubernetes-validate"
 }
 
+PATH=$PATH:$TARGET/tools/nextest/bin
+
 has_nextest() { cargo nextest --version >/dev/null 2>&1; }
 
 # The larger tiers select and schedule their tests with nextest.
 prepare_nextest() {
-    PATH=$PATH:$TARGET/tools/nextest/bin
     ! has_nextest || return 0
     say "Compiling cargo-nextest"
     env -u CARGO_TARGET_DIR cargo install --locked --debug --root "$TARGET/tools/nextest" cargo-nextest@0.9.143 ||

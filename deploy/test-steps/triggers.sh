@@ -5,15 +5,16 @@
 # shellcheck shell=bash
 
 readonly PASSED_DIR=$TARGET/passed
-readonly COMMON_INPUTS='Cargo.lock Cargo.toml .cargo deploy/nextest.toml deploy/test-steps/checks.sh'
+readonly COMMON_INPUTS='Cargo.lock Cargo.toml .cargo deploy/nextest.toml deploy/test-steps/checks.sh
+    deploy/test-steps/prerequisites.sh'
 readonly DASHBOARD_INPUTS='api/client api/dashboard deploy/build-steps/dashboard'
-readonly REPLICATION_INPUTS='proto raft engine/src/apply engine/src/decide engine/src/engine engine/src/storage
-    engine/model cluster-tests/simulation cluster-tests/src jepsen'
+readonly REPLICATION_INPUTS='proto raft engine/src/apply engine/src/base engine/src/decide engine/src/engine
+    engine/src/prepare engine/src/storage engine/model cluster-tests/simulation cluster-tests/src jepsen'
 
 # The expensive checks, and the paths whose changes trigger them.
 declare -rA CHECK_INPUTS=(
     [benchmarks]='cluster-tests/compare cluster-tests/src node/load'
-    [browser]=$DASHBOARD_INPUTS
+    [browser]="$DASHBOARD_INPUTS api/src/routes/dashboard docs/examples"
     [dashboard]=$DASHBOARD_INPUTS
     [faults]=$REPLICATION_INPUTS
     [model]='cluster-tests/model'

@@ -17,6 +17,8 @@ use crate::backups::client_command;
 
 /// Lists the released binaries, oldest first, separated by `:`.
 const RELEASED: &str = "AERODB_RELEASED_BIN";
+/// The first release does not report its feature level.
+const FIRST_RELEASED_FEATURE_LEVEL: u64 = 5;
 /// The last feature level whose SQL definitions the leader must convert.
 const FEATURE_LEVEL_OF_0_2_0: u64 = 9;
 const SOON: Duration = Duration::from_secs(30);
@@ -104,7 +106,8 @@ async fn list_releases() -> Vec<ReleasedBinary> {
     for path in std::env::split_paths(&paths).filter(|path| !path.as_os_str().is_empty()) {
         let cluster = Cluster::start_binary(&path, 1, Options::unproxied()).await.unwrap();
         let status = cluster.status(1).await.unwrap();
-        let feature_level = status["nodes"][0]["feature_level"].as_u64().unwrap();
+        let reported = status["nodes"][0]["feature_level"].as_u64();
+        let feature_level = reported.unwrap_or(FIRST_RELEASED_FEATURE_LEVEL);
         releases.push(ReleasedBinary { path, feature_level });
     }
     if releases.is_empty() {

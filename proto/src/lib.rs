@@ -16,7 +16,7 @@ pub use v1::*;
 
 /// The highest feature level that this binary can read in log entries and stored records. A node
 /// that encounters a higher one stops (A9).
-pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_10;
+pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_11;
 /// The level of a cluster that has never raised it: that of the first release.
 pub const FEATURE_LEVEL_FIRST: u32 = 5;
 /// From this level on, entries may have parts that the first release cannot apply identically.
@@ -33,6 +33,9 @@ pub const FEATURE_LEVEL_9: u32 = 9;
 /// From this level on, the log may have operations and fields that nodes at level 9 do not know,
 /// such as requests to compact a collection.
 pub const FEATURE_LEVEL_10: u32 = 10;
+/// From this level on, the log and messages between nodes may have operations and fields that nodes
+/// at level 10 do not know.
+pub const FEATURE_LEVEL_11: u32 = 11;
 /// The value of `Index::replaces` that makes a `CreateIndex` command rebuild the existing text
 /// index of the same name. It is never stored.
 pub const REPLACES_BY_NAME: u32 = u32::MAX;

@@ -75,7 +75,7 @@ pub use propose::{CommandObserver, LeaderStages};
 pub use read::fresh_view::{FreshView, ReadConsistency};
 pub use runtime::Random;
 pub use runtime::openraft_runtime::seed_this_thread;
-pub use runtime::process_stats::{ResourceMonitor, SystemResourceMonitor};
+pub use runtime::process_stats::{ResourceMonitor, SystemResourceMonitor, required_free_bytes};
 pub use runtime::spawn::{Spawner, TaskSpawner, ThreadSpawner};
 pub use start::bootstrap::{REMOVED, SUPERSEDED};
 pub use start::disaster_recovery::{RecoveryError, SurvivingState, recover};

@@ -283,6 +283,7 @@ impl RaftNode {
             cpu_micros: self.upkeep.process.cpu_micros(),
             memory_bytes: self.upkeep.process.memory_bytes(),
             disk_free_bytes: self.upkeep.process.disk_free_bytes(),
+            is_disk_full: self.upkeep.process.is_disk_full(),
             disk_used_bytes: self.upkeep.process.disk_used_bytes(),
             revision: meta.revision,
             zone: self.options.zone.clone(),

@@ -13,10 +13,6 @@ use tokio::time::sleep;
 use super::run::{NodeFenced, wait_for_stop_signal};
 use crate::shared::os;
 
-/// Room that makes starting again worth while, bytes: for a log file and a table or two.
-const ROOM_BYTES: u64 = 256 << 20;
-/// On a small disk this part of it will do.
-const ROOM_PART: u64 = 10;
 /// Tells the restarted process the reason.
 const VARIABLE: &str = "AERODB_DISK_WAS_FULL";
 /// How often it is looked for.
@@ -86,7 +82,7 @@ fn free(dir: &Path) -> Option<u64> {
 
 fn wanted(dir: &Path) -> u64 {
     let all = rustix::fs::statvfs(dir).map_or(u64::MAX, |found| found.f_blocks * found.f_frsize);
-    ROOM_BYTES.min(all / ROOM_PART)
+    aerodb_raft::required_free_bytes(all)
 }
 
 #[cfg(test)]

@@ -62,6 +62,16 @@ fn usable_blocks(all: u64, free: u64, available: u64) -> u64 {
     all.saturating_sub(free).saturating_add(available)
 }
 
+/// The free space that a node needs for a log file and a table or two.
+const DISK_FREE_BYTES_MIN: u64 = 256 << 20;
+/// On a small disk, this fraction of its size is enough.
+const SMALL_DISK_DIVISOR: u64 = 10;
+
+/// The free space below which a disk of this size counts as full.
+pub fn required_free_bytes(disk_size_bytes: u64) -> u64 {
+    DISK_FREE_BYTES_MIN.min(disk_size_bytes / SMALL_DISK_DIVISOR)
+}
+
 /// The statistics of this process. Expensive ones are cached from the last measurement.
 pub(crate) struct ProcessStats {
     machine: Arc<dyn ResourceMonitor>,
@@ -98,6 +108,11 @@ impl ProcessStats {
         self.disk_free_bytes.load(Ordering::Relaxed)
     }
 
+    /// Whether the disk was full at the last measurement.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.disk_free_bytes() < required_free_bytes(self.disk_size_bytes())
+    }
+
     /// Disk space of the data at the last measurement.
     pub(crate) fn disk_used_bytes(&self) -> u64 {
         self.disk_used_bytes.load(Ordering::Relaxed)
@@ -105,8 +120,9 @@ impl ProcessStats {
 
     /// Measures the files under `dir` and their disk. Blocks.
     pub(crate) fn measure(&self, dir: &Path) {
-        self.disk_size_bytes.store(self.machine.disk_size_bytes(dir), Ordering::Relaxed);
+        // Free space first, so that the disk does not look full during the first measurement.
         self.disk_free_bytes.store(self.machine.disk_free_bytes(dir), Ordering::Relaxed);
+        self.disk_size_bytes.store(self.machine.disk_size_bytes(dir), Ordering::Relaxed);
         self.disk_used_bytes.store(self.machine.disk_used_bytes(dir), Ordering::Relaxed);
     }
 }

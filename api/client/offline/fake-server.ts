@@ -47,15 +47,15 @@ export class FakeServer implements Server {
   }
 
   /** Takes a backup. Returns a function that restores it as `aerodb backup restore` does. */
-  backUp(): () => void {
+  backUp(): (skipped?: number) => void {
     const [documents, accepted] = [new Map(this.documents), new Map(this.accepted)];
     const { revision } = this;
-    return () => {
+    return (skipped = 2 ** 32) => {
       this.documents.clear();
       for (const [id, document] of documents) this.documents.set(id, document);
       this.accepted.clear();
       for (const [client, record] of accepted) this.accepted.set(client, record);
-      this.revision = revision + 2 ** 32;
+      this.revision = revision + skipped;
       this.log = [];
       this.epoch += 1;
       this.show(this.access, this.sees);

@@ -245,6 +245,20 @@ describe('a server restore', () => {
     expect((await store.problems.toArray()).map(({ id }) => id)).toEqual(['a', 'b']);
   });
 
+  test.each([true, false])('reports a second restore (pulled: %s)', async (isPulled) => {
+    const server = new FakeServer();
+    const restore = server.backUp();
+    restore(2 ** 40);
+    const store = new Store(`second-restore-${isPulled}`);
+    const exchange = new Exchange(store, server);
+    await store.edit([insert('a', { n: 1 })]);
+    await (isPulled ? exchange.run() : exchange.send(Infinity));
+    restore(2 ** 36);
+    await exchange.run();
+    expect(await store.problems.toArray()).toMatchObject([{ ...lost, mine: { n: 1 } }]);
+    expect(await store.documents.toArray()).toEqual([]);
+  });
+
   test('reports a write that was accepted before the initial sync', async () => {
     const server = new FakeServer();
     const restore = server.backUp();

@@ -6,7 +6,7 @@ import { appliedAll, changedFields, type StoredDocument } from './merge';
 import type { Reason } from './server';
 import type { CopyState, Store } from './store';
 
-/** A restore adds 2^32 to the backup's revision. Half of that separates it from ordinary writes. */
+/** A restore skips at least 2^32 revisions. Half of that separates it from ordinary writes. */
 const RESTORE_GAP = 2 ** 31;
 /** The prefix of the candidates' keys in the `state` table. */
 const CANDIDATE_PREFIX = 'replaced:';
@@ -33,8 +33,9 @@ export function isRestoredSince(revision: number, current: number): boolean {
 
 /** Whether a change was accepted before a restore and has not been pulled since. */
 export async function hasOrphanedChanges(store: Store, current: number): Promise<boolean> {
-  const orphaned = store.changes.filter(({ accepted }) =>
-    isBeforeGap(accepted ?? current, current),
+  // A second restore of a backup can continue at a lower revision than the first.
+  const orphaned = store.changes.filter(
+    ({ accepted }) => Math.abs(current - (accepted ?? current)) > RESTORE_GAP,
   );
   return (await orphaned.count()) > 0;
 }
@@ -87,7 +88,8 @@ export async function saveReplacedVersions(
     } else if (theirs) {
       // It existed at the last pull and the copy does not have it, so it had been deleted.
       const createdMs = Date.parse(String(theirs._created_at));
-      if ((theirs._revision ?? 0) <= since || createdMs <= sinceMs)
+      const revision = theirs._revision ?? 0;
+      if ((revision <= since && isBeforeGap(revision, current)) || createdMs <= sinceMs)
         await saveCandidate(store, { id, document: null, revision: since });
     }
   }

@@ -18,9 +18,19 @@ use aerodb_api_core::caller::{Caller, RouteAccess};
 use aerodb_api_core::request::authenticate;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
+use aerodb_engine::view::RevisionOrigin;
 
 /// Any caller can open a socket. Access is checked per channel and collection.
 const ACCESS: RouteAccess = RouteAccess::OPEN;
+
+/// A channel whose join has not been confirmed yet.
+struct OpenedChannel {
+    channel: JoinedChannel,
+    /// The revision from which the channel continues, if it cannot resume where the client asked.
+    gap_end: Option<u64>,
+    /// Whether the client expects a readiness message.
+    awaits_replication: bool,
+}
 
 /// Authenticates an API key or access token.
 pub(super) async fn caller(state: &ApiState, secret: Option<&str>) -> Result<Caller, Problem> {
@@ -33,10 +43,10 @@ pub(super) async fn join(
     received: ClientMessage,
 ) -> Result<(), SocketClose> {
     match open_channel(connection, &received).await {
-        Ok((channel, awaits_replication)) => {
+        Ok(OpenedChannel { channel, gap_end, awaits_replication }) => {
             connection.open.connections.count(|metrics| metrics.joined.inc());
             let (topic, name) = (channel.topic.clone(), channel.id.topic.clone());
-            confirm_join(connection, &received, channel).await?;
+            confirm_join(connection, &received, channel, gap_end).await?;
             if awaits_replication {
                 // There is no separate replication connection, so the channel is ready immediately.
                 let message = Ok("Replication connection established");
@@ -54,11 +64,11 @@ pub(super) async fn join(
     }
 }
 
-/// Sets up the channel. Also returns whether the client expects a readiness message.
+/// Sets up the channel.
 async fn open_channel(
     connection: &mut WebSocketConnection,
     received: &ClientMessage,
-) -> Result<(JoinedChannel, bool), Problem> {
+) -> Result<OpenedChannel, Problem> {
     let Some(name) = received.topic.strip_prefix(PREFIX).filter(|name| !name.is_empty()) else {
         let detail =
             format!("unmatched topic: expected `{PREFIX}<name>`, got {:?}", received.topic);
@@ -78,7 +88,7 @@ async fn open_channel(
     let MessageBody::Json(payload) = &received.payload else {
         return Err(Problem::new(Code::BadRequest, "a join message requires a JSON payload"));
     };
-    let join = JoinPayload::read(payload.clone())?;
+    let mut join = JoinPayload::read(payload.clone())?;
     let state = connection.open.connections.state().clone();
     let caller = match join.token() {
         Some(token) => caller(&state, Some(token)).await?,
@@ -95,6 +105,7 @@ async fn open_channel(
     for binding in &bindings {
         meter.count_read(binding.interest.collection.as_deref())?;
     }
+    let restarted_at = restart_after_restore(&state, &mut join)?;
     let changes = match bindings.is_empty() {
         true => None,
         false => {
@@ -110,6 +121,10 @@ async fn open_channel(
                 .await?,
             )
         }
+    };
+    let gap_end = match &changes {
+        Some(changes) if changes.has_gap => Some(changes.since()),
+        _ => restarted_at,
     };
     let options = JoinOptions {
         own: join.receives_own_messages(),
@@ -130,21 +145,33 @@ async fn open_channel(
         progress: join.resume.map(|_| ResumePoint::default()),
         changes,
     };
-    Ok((channel, join.awaits_replication()))
+    Ok(OpenedChannel { channel, gap_end, awaits_replication: join.awaits_replication() })
+}
+
+/// Replaces a resume position from before a restore with the current revision, and returns that.
+/// Even a position that the backup contains is unsafe, because progress reports trail the events.
+fn restart_after_restore(state: &ApiState, join: &mut JoinPayload) -> Result<Option<u64>, Problem> {
+    let Some(since) = join.resume.as_mut().and_then(|resume| resume.since.as_mut()) else {
+        return Ok(None);
+    };
+    let view = state.local()?;
+    if view.find_revision_origin(*since)? == RevisionOrigin::Own {
+        return Ok(None);
+    }
+    *since = view.revision();
+    Ok(Some(*since))
 }
 
 async fn confirm_join(
     connection: &mut WebSocketConnection,
     received: &ClientMessage,
     mut channel: JoinedChannel,
+    gap_end: Option<u64>,
 ) -> Result<(), SocketClose> {
     let bindings = channel.changes.as_ref().map(ChangeSubscription::bindings).unwrap_or_default();
     let response = serde_json::json!({ "postgres_changes": bindings }).to_string();
     let (topic, name) = (channel.topic.clone(), channel.id.topic.clone());
-    let changes = channel
-        .changes
-        .as_ref()
-        .map(|it| (it.unpublished.clone(), it.has_gap.then_some(it.since())));
+    let changes = channel.changes.as_ref().map(|it| it.unpublished.clone());
     let revision = channel.unreported_revision();
     connection
         .open
@@ -153,18 +180,21 @@ async fn confirm_join(
     connection.open.entry.has_joined.store(true, Ordering::Relaxed);
     connection.channels.push(channel);
     connection.reply(received, &response).await?;
-    let Some((unpublished, gap_end)) = changes else { return Ok(()) };
-    let failure = unpublished.map(|table| {
-        format!("Unable to subscribe to changes: add table {table:?} to the publication supabase_realtime")
-    });
-    let message = failure.as_deref().map_or(Ok("Subscribed to PostgreSQL"), Err);
-    // A client that misses the next message must not resume after the gap.
-    let revision = revision.filter(|_| gap_end.is_none());
-    connection.send_system_message(&topic, &name, "postgres_changes", message, revision).await?;
+    let extension = if changes.is_some() { "postgres_changes" } else { "broadcast" };
+    if let Some(unpublished) = changes {
+        let failure = unpublished.map(|table| {
+            format!(
+                "Unable to subscribe to changes: add table {table:?} to the publication \
+                 supabase_realtime"
+            )
+        });
+        let message = failure.as_deref().map_or(Ok("Subscribed to PostgreSQL"), Err);
+        // A client that misses the next message must not resume after the gap.
+        let revision = revision.filter(|_| gap_end.is_none());
+        connection.send_system_message(&topic, &name, extension, message, revision).await?;
+    }
     if gap_end.is_some() {
-        connection
-            .send_system_message(&topic, &name, "postgres_changes", Ok(COMPACTED), gap_end)
-            .await?;
+        connection.send_system_message(&topic, &name, extension, Ok(COMPACTED), gap_end).await?;
     }
     Ok(())
 }

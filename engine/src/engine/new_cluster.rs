@@ -7,9 +7,10 @@ use std::sync::Arc;
 use aerodb_proto::effect::Kind;
 use aerodb_proto::{
     Batch, DropCollectionEffect, Effect, Effects, FEATURE_LEVEL, Identity, LogId, Membership,
-    StoredMembership,
+    RevisionGap, StoredMembership,
 };
 use prost::Message;
+use sha2::{Digest as _, Sha256};
 
 use super::{Engine, load_state};
 use crate::apply::{ApplyEntry, ApplyPayload};
@@ -20,9 +21,12 @@ use crate::storage::kv::WriteBatch;
 use crate::storage::state::{META, SPEC, keys};
 use crate::storage::state_dir::StateDir;
 
-/// The increase of the revision, so that the new cluster never issues a revision that a client of
-/// the former cluster has seen.
-const REVISIONS_SKIPPED: u64 = 1 << 32;
+/// The minimum increase of the revision, so that the new cluster never issues a revision that a
+/// client of the former cluster has seen.
+const REVISIONS_SKIPPED_MIN: u64 = 1 << 32;
+/// A restore also skips up to this fraction of the unused revisions, which leaves enough for
+/// thousands of successive restores.
+const UNUSED_REVISIONS_DIVISOR: u64 = 512;
 /// Revisions are JSON numbers, which represent integers exactly up to this value.
 const REVISION_MAX: u64 = 1 << 53;
 /// Collections that do not apply to a new cluster: the former members and their settings, user
@@ -72,6 +76,8 @@ impl Engine {
     /// # Errors
     /// When nothing was ever written to the state, or the storage fails.
     pub fn convert_to_new_cluster(&self, identity: &Identity) -> Result<(), Error> {
+        let last_kept = self.meta().revision;
+        let mut skipped = self.view()?.read_revision_gaps()?;
         self.drop_collections_of_the_former_cluster()?;
         let _writing = self.writing.lock();
         self.state_dir.lock_out_older_binaries(FEATURE_LEVEL)?;
@@ -86,7 +92,8 @@ impl Engine {
         // Skip past the last applied entry, which makes the former cluster's log and snapshots
         // obsolete.
         meta.applied = Some(LogId { index: applied.index + 1, ..applied });
-        meta.revision += REVISIONS_SKIPPED;
+        meta.revision = choose_first_revision(meta.revision, identity);
+        skipped.gaps.push(RevisionGap { after: last_kept, before: meta.revision });
         if meta.revision >= REVISION_MAX {
             return Err(Error::Inconsistent(format!(
                 "cannot create a new cluster: revision {} is too close to the maximum revision",
@@ -99,6 +106,7 @@ impl Engine {
         let mut batch = WriteBatch::new();
         batch.put(META, keys::STATE, meta.encode_to_vec());
         batch.put(META, keys::IDENTITY, identity.encode_to_vec());
+        batch.put(META, keys::REVISION_GAPS, skipped.encode_to_vec());
         batch.delete(META, keys::MEMBERSHIP);
         // The backup record belongs to the former cluster.
         batch.delete(META, keys::BACKUP);
@@ -164,4 +172,13 @@ impl Engine {
         current.store.write(batch, false)?;
         Ok(current.store.flush()?)
     }
+}
+
+/// The revision at which a new cluster starts. It depends on the random cluster ID, so that two
+/// restores of one backup do not use the same revisions for different writes.
+fn choose_first_revision(last: u64, identity: &Identity) -> u64 {
+    let digest = Sha256::digest(identity.cluster_id.as_bytes());
+    let random = u64::from_be_bytes(std::array::from_fn(|index| digest[index]));
+    let spread = REVISION_MAX.saturating_sub(last) / UNUSED_REVISIONS_DIVISOR;
+    last + REVISIONS_SKIPPED_MIN + random % (spread + 1)
 }

@@ -41,8 +41,8 @@ use sha2::{Digest as _, Sha256};
 
 pub use aggregate::{AGGREGATES_MAX, Aggregate, GROUP_PATHS_MAX, Grouping};
 pub use history::{
-    DocumentVersion, EventImages, FeedCursor, FeedEvent, FeedPage, FeedRange, VersionsPage,
-    VersionsQuery,
+    DocumentVersion, EventImages, FeedCursor, FeedEvent, FeedPage, FeedRange, RevisionOrigin,
+    VersionsPage, VersionsQuery,
 };
 pub use index_advice::{ADVISED_ROWS_MIN, IndexAdvice};
 pub use list::{CountMode, DocumentPage, ListQuery, QueryCost, QueryPlan};

@@ -17,6 +17,8 @@ pub(crate) const STATE: &[u8] = b"S";
 pub(crate) const MEMBERSHIP: &[u8] = b"M";
 /// The cluster's identity.
 pub(crate) const IDENTITY: &[u8] = b"I";
+/// The revisions that restores have skipped ([`aerodb_proto::RevisionGaps`]).
+pub(crate) const REVISION_GAPS: &[u8] = b"G";
 
 /// The last backup ([`aerodb_proto::BackupNote`]).
 pub(crate) const BACKUP: &[u8] = b"B";

@@ -10,7 +10,7 @@ use std::time::Duration;
 use aerodb_engine::Limits;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json::Value;
-use aerodb_engine::view::{ChangeKind, ListQuery};
+use aerodb_engine::view::{ChangeKind, ListQuery, RevisionOrigin};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use bytes::Bytes;
@@ -168,6 +168,11 @@ async fn pulled(
             answer.documents = raw(found)?;
         }
         PullPosition::Changes { access, .. } if access != answer.access => answer.compare = true,
+        PullPosition::Changes { since, .. }
+            if state.local()?.find_revision_origin(since)? == RevisionOrigin::Discarded =>
+        {
+            answer.compare = true;
+        }
         // There is nothing that could change.
         PullPosition::Changes { .. } if seen.is_closed => {}
         PullPosition::Changes { since, .. } => {

@@ -2,12 +2,12 @@
 
 use aerodb_engine::InCollection;
 use aerodb_engine::filter::Filter;
-use aerodb_engine::view::{EventImages, QueryError};
+use aerodb_engine::view::{EventImages, QueryError, RevisionOrigin};
 
 use super::{DocumentReader, find_readable, refuse_field};
 use crate::audit::AuditedReader;
 use crate::caller::Caller;
-use crate::feed::{Subscription, SubscriptionEnd, SubscriptionRequest};
+use crate::feed::{Subscription, SubscriptionEnd, SubscriptionRequest, refuse_restored};
 use crate::state::{ApiState, CollectionView, Freshness, FreshnessMode};
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::headers::ReadRevision;
@@ -38,6 +38,9 @@ pub async fn subscribe(
     let ChangesRequest { mode, since, filter, images, follows, limit } = changes;
     let mut reading =
         state.read_collection(&caller, Freshness { mode, as_of: None }, collection).await?;
+    if reading.view.find_revision_origin(since)? == RevisionOrigin::Discarded {
+        return Err(refuse_restored(&reading.view));
+    }
     if reading.view.revision() < since {
         // This node may be lagging. Wait for the revision, or confirm that the cluster has not
         // reached it either.

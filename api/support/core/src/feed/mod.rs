@@ -143,11 +143,17 @@ impl SubscriptionRequest {
             return Err(Problem::collection_not_found(&self.collection.name));
         }
         if view.epoch() != self.epoch {
-            let detail = "the cluster was restored, so earlier revisions are no longer valid: read the collection again and resume from the revision of that read";
-            return Err(Problem::new(Code::Compacted, detail).with("oldest", view.revision()));
+            return Err(refuse_restored(view));
         }
         Ok(())
     }
+}
+
+/// The error for a position that a restore of the cluster has invalidated.
+pub(crate) fn refuse_restored(view: &StateView) -> Problem {
+    let detail = "the cluster was restored, so earlier revisions are no longer valid: read the \
+                  collection again and resume from the revision of that read";
+    Problem::new(Code::Compacted, detail).with("oldest", view.revision())
 }
 
 /// Whether the collection still exists, as opposed to a new one with the same name.

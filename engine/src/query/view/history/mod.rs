@@ -4,9 +4,11 @@
 pub(super) mod as_of;
 mod changes;
 mod clients;
+mod restores;
 #[cfg(test)]
 mod tests;
 mod versions;
 
 pub use changes::{EventImages, FeedCursor, FeedEvent, FeedPage, FeedRange};
+pub use restores::RevisionOrigin;
 pub use versions::{DocumentVersion, VersionsPage, VersionsQuery};

@@ -211,6 +211,7 @@ mod tests {
             ("/cluster/lag", &["get"]),
             ("/cluster/events", &["get"]),
             ("/cluster/nodes/{node}", &["get", "delete"]),
+            ("/cluster/nodes/{node}/make-voter", &["post"]),
             ("/cluster/nodes/{node}/drain", &["post"]),
             ("/cluster/nodes/{node}/restart", &["post"]),
             ("/cluster/nodes/{node}/pause", &["post"]),

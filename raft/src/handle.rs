@@ -3,6 +3,7 @@
 
 mod applied_entries;
 mod maintenance;
+mod membership;
 mod scrub;
 mod vacuum;
 
@@ -21,10 +22,11 @@ use tokio::time::{Instant, sleep};
 use crate::error::Error;
 use crate::fence::Fence;
 use crate::members::promotion::{EligibilityCheck, LeaderPromotion, PromoteError, Promotion};
-use crate::members::topology::{FileStatus, Lag, LagSample, NodeStatus, Quorum, Topology};
-use crate::members::{RemoveError, reports};
+use crate::members::reports;
+use crate::members::topology::{
+    FileStatus, Lag, LagSample, NodeStatus, Outsider, Quorum, Topology,
+};
 use crate::messages::Messages;
-use crate::network::Lane;
 use crate::node::RaftNode;
 use crate::propose::{CommandObserver, LeaderStages};
 use crate::read::fresh_view::{FreshView, ReadConsistency};
@@ -51,8 +53,6 @@ pub struct Readiness {
 
 /// The delay between retries, such as during an election.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
-/// How long the leader may take to say whether a member can be removed.
-const REMOVE_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Handle {
     pub(crate) fn new(node: Arc<RaftNode>) -> Self {
@@ -366,12 +366,16 @@ impl Handle {
             } else {
                 report.as_ref().map(|report| report.status.clone())
             };
+            let measured_ahead_ms =
+                report.as_ref().and_then(|report| node.upkeep.time.measure_ahead_ms(report.clock));
+            let outsider = node.upkeep.outsiders.lock().get(&id).copied();
             let contact = if is_self {
                 Some(Duration::ZERO)
             } else {
                 report.map(|report| now.saturating_sub(report.at))
             };
-            let reachable = contact.is_some_and(|age| age <= reports::SILENCE_MAX);
+            let reachable =
+                outsider.is_none() && contact.is_some_and(|age| age <= reports::SILENCE_MAX);
             let status = status.unwrap_or_default();
             let lag = self.measure_lag(&status).await;
             let learner = !voters.contains(&id);
@@ -393,6 +397,7 @@ impl Handle {
                     }
                     (true, false) => "healthy",
                 },
+                unreachable_reason: outsider.map(Outsider::describe),
                 http_addr: if status.http_addr.is_empty() {
                     peer.http_addr
                 } else {
@@ -402,7 +407,7 @@ impl Handle {
                 version: status.version,
                 is_optimized: status.is_optimized,
                 feature_level: status.feature_level,
-                clock_ahead_ms: status.clock_ahead_ms,
+                clock_ahead_ms: status.clock_ahead_ms.or(measured_ahead_ms),
                 certificate_expires_ms: status.certificate_expires_ms,
                 https_certificate_expires_ms: status.https_certificate_expires_ms,
                 zone: status.zone,
@@ -411,6 +416,7 @@ impl Handle {
                 cpu_micros: status.cpu_micros,
                 memory_bytes: status.memory_bytes,
                 disk_free_bytes: status.disk_free_bytes,
+                is_disk_full: status.is_disk_full,
                 disk_used_bytes: status.disk_used_bytes,
                 last_contact_ms: contact.map(|age| age.as_millis() as u64),
                 last_index: status.last_log_id.map_or(0, |last| last.index),
@@ -429,6 +435,7 @@ impl Handle {
                 },
                 recovery: status.recovery,
                 mismatched_settings: settings.list_mismatches(id),
+                has_vault_key: !status.vault_key_fingerprint.is_empty(),
                 is_diverged: diverged.contains(&id),
                 integrity: status.integrity.unwrap_or_default(),
                 snapshot_transfer: if is_self {
@@ -526,68 +533,21 @@ impl Handle {
         })
     }
 
-    /// Removes a member. Returns true once it is removed, or false if the removal is still in
-    /// progress after `timeout`. It is safe to retry.
-    ///
-    /// # Errors
-    /// If there is no such member, or the cluster needs it.
-    pub async fn remove_node(&self, id: u64, timeout: Duration) -> Result<bool, RemoveError> {
-        let deadline = Instant::now() + timeout;
-        loop {
-            match self.request_removal(id).await {
-                // An election may be in progress.
-                Err(RemoveError::Failed(error)) if Instant::now() + RETRY_DELAY >= deadline => {
-                    return Err(error.into());
-                }
-                Err(RemoveError::Failed(_)) => sleep(RETRY_DELAY).await,
-                Err(error) => return Err(error),
-                Ok(()) => break,
-            }
-        }
-        // A removed node may never learn of its own removal.
-        while id != self.node_id() && Instant::now() < deadline {
-            if !self.node.network.peers.all().contains_key(&id) {
-                return Ok(true);
-            }
-            sleep(RETRY_DELAY).await;
-        }
-        Ok(false)
-    }
-
-    async fn request_removal(&self, node_id: u64) -> Result<(), RemoveError> {
-        if self.node.consensus.is_leader() {
-            return self.node.remove_as_leader(node_id).await;
-        }
-        let leader = self.node.consensus.leadership.borrow().leader.ok_or(Error::NoLeader)?;
-        let mut client =
-            self.node.network.peers.client(leader, Lane::Control).ok_or(Error::NoLeader)?;
-        let request = proto::RemoveNodeRequest {
-            target: Some(self.node.network.peers.target(leader)),
-            node_id,
-        };
-        let response = tokio::time::timeout(REMOVE_TIMEOUT, client.remove_node(request)).await;
-        let Ok(Ok(response)) = response else { return Err(Error::NoLeader.into()) };
-        let response = response.into_inner();
-        match (response.not_leader, response.unknown, response.refused.is_empty()) {
-            (true, ..) => Err(Error::NoLeader.into()),
-            (_, true, _) => Err(RemoveError::UnknownNode(node_id)),
-            (.., false) => Err(RemoveError::Refused(response.refused)),
-            _ => Ok(()),
-        }
-    }
-
     async fn send_promote_request(
         &self,
         request: impl FnOnce(Option<proto::Target>) -> proto::PromoteRequest,
         timeout: Duration,
     ) -> Result<proto::PromoteResponse, PromoteError> {
-        let leader = self.node.consensus.leadership.borrow().leader.ok_or(Error::NoLeader)?;
-        let mut client =
-            self.node.network.peers.client(leader, Lane::Control).ok_or(Error::NoLeader)?;
-        let request = request(Some(self.node.network.peers.target(leader)));
-        match tokio::time::timeout(timeout, client.promote(request)).await {
-            Ok(Ok(response)) if !response.get_ref().not_leader => Ok(response.into_inner()),
-            _ => Err(Error::NoLeader.into()),
+        let (mut client, target) = self.connect_to_leader().await?;
+        let request = request(Some(target));
+        let no_response = if request.dry_run { Error::NoLeader } else { Error::OutcomeUnknown };
+        let Ok(Ok(response)) = tokio::time::timeout(timeout, client.promote(request)).await else {
+            return Err(no_response.into());
+        };
+        match response.into_inner() {
+            response if response.is_outcome_unknown => Err(Error::OutcomeUnknown.into()),
+            response if response.not_leader => Err(Error::NoLeader.into()),
+            response => Ok(response),
         }
     }
 

@@ -67,7 +67,7 @@ pub use log::LogOptions;
 pub use maintenance::MaintenanceKind;
 pub use members::promotion::{EligibilityCheck, LeaderPromotion, PromoteError, Promotion};
 pub use members::topology::{FileStatus, Lag, LagSample, NodeStatus, Quorum, Topology};
-pub use members::{PauseError, RemoveError};
+pub use members::{MembershipError, PauseError};
 pub use messages::{Inbox, MESSAGE_BYTES_MAX, Message, MessageError, Messages};
 pub use network::{BoxedIo, Connector, PeerListener, Refusals, RemotePeer, TcpConnector, Traffic};
 pub use options::Options;

@@ -22,7 +22,7 @@ use crate::maintenance::MaintenancePlans;
 use crate::members::CertificateNames;
 use crate::members::peers::Peers;
 use crate::members::settings::SettingsMonitor;
-use crate::members::topology::{FileStatus, LagSample, MemberReport};
+use crate::members::topology::{FileStatus, LagSample, MemberReport, Outsider};
 use crate::messages::Messages;
 use crate::metrics::Metrics;
 use crate::network::{Connector, NodeIdentity, VoteGate};
@@ -172,6 +172,8 @@ pub(crate) struct NodeUpkeep {
     /// The latest status of each other member, polled by upkeep. Used by promotions, membership
     /// changes and the topology.
     pub(crate) member_reports: Mutex<BTreeMap<u64, MemberReport>>,
+    /// The members at whose addresses another process responded to the latest poll.
+    pub(crate) outsiders: Mutex<BTreeMap<u64, Outsider>>,
     /// Whether this node has the settings that the cluster needs. Upkeep compares them.
     pub(crate) settings: SettingsMonitor,
     /// Commit indexes reported by leaders with a quorum. Upkeep records them, and a follower

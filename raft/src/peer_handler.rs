@@ -14,8 +14,9 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use crate::convert;
+use crate::error::Error;
 use crate::maintenance::MaintenanceKind;
-use crate::members::RemoveError;
+use crate::members::MembershipError;
 use crate::members::promotion::{EligibilityCheck, PromoteError};
 use crate::network::{GROUP, Lane, NodeIdentity, PeerHandler, RemotePeer};
 use crate::node::{NodeNetwork, RaftNode};
@@ -175,8 +176,12 @@ impl PeerHandler for Handler {
         request: proto::StatusRequest,
     ) -> BoxFuture<'_, Result<proto::StatusResponse, Status>> {
         Box::pin(async move {
+            let sender = request.target.unwrap_or_default();
+            let is_foreign = self.identity.check_cluster(&sender.cluster_id).is_err();
             let Some(node) = self.node.get() else {
-                self.learned_membership.record(request.membership.as_ref());
+                if !is_foreign {
+                    self.learned_membership.record(request.membership.as_ref());
+                }
                 let (node_id, cluster_id) =
                     (self.identity.node_id(), self.identity.cluster_id().to_string());
                 let (recovery, startup_response) =
@@ -190,8 +195,9 @@ impl PeerHandler for Handler {
             };
             let mut status = node.status();
             let membership = node.network.peers.membership();
-            let requester = request.target.map_or(0, |target| target.from);
+            let requester = sender.from;
             if requester != 0
+                && !is_foreign
                 && membership
                     .as_ref()
                     .is_some_and(|membership| membership.get_node(&requester).is_none())
@@ -251,7 +257,10 @@ impl PeerHandler for Handler {
                         "node {id} is not a member of the cluster"
                     )));
                 }
-                Err(PromoteError::Failed(_)) => response.not_leader = true,
+                Err(PromoteError::Failed(error)) => {
+                    response.not_leader = true;
+                    response.is_outcome_unknown = error == Error::OutcomeUnknown;
+                }
             }
             Ok(response)
         })
@@ -303,13 +312,17 @@ impl PeerHandler for Handler {
             let mut response = proto::RemoveNodeResponse { group: GROUP, ..Default::default() };
             if !node.consensus.is_leader() {
                 response.not_leader = true;
+                response.is_unchanged = true;
                 return Ok(response);
             }
             match node.remove_as_leader(request.node_id).await {
                 Ok(()) => {}
-                Err(RemoveError::UnknownNode(_)) => response.unknown = true,
-                Err(RemoveError::Refused(why)) => response.refused = why,
-                Err(RemoveError::Failed(_)) => response.not_leader = true,
+                Err(MembershipError::UnknownNode(_)) => response.unknown = true,
+                Err(MembershipError::Refused(why)) => response.refused = why,
+                Err(MembershipError::Failed(error)) => {
+                    response.not_leader = true;
+                    response.is_unchanged = error != Error::OutcomeUnknown;
+                }
             }
             Ok(response)
         })

@@ -182,6 +182,7 @@ const ROUTES: &[(&str, &str, [u16; 5])] = &[
     ("GET", "/cluster/lag", [401, 403, 403, IN, IN]),
     ("GET", "/cluster/nodes/{node}", [401, 403, 403, IN, IN]),
     ("DELETE", "/cluster/nodes/{node}", [401, 403, 403, IN, IN]),
+    ("POST", "/cluster/nodes/{node}/make-voter", [401, 403, 403, IN, IN]),
     ("POST", "/cluster/nodes/{node}/drain", [401, 403, 403, IN, IN]),
     ("POST", "/cluster/nodes/{node}/restart", [401, 403, 403, IN, IN]),
     ("POST", "/cluster/nodes/{node}/pause", [401, 403, 403, IN, IN]),

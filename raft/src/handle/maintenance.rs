@@ -41,6 +41,11 @@ impl Handle {
         let Some(mut client) = node.network.peers.client(id, Lane::Control) else {
             return Err(PromoteError::UnknownNode(id));
         };
+        if !node.network.peers.is_running(id).await {
+            let why =
+                format!("node {id} is not responding: check that it is running and reachable");
+            return Err(Error::DeadlineExceeded(why).into());
+        }
         let request = proto::PlanRequest {
             target: Some(node.network.peers.target(id)),
             restart: planned == MaintenanceKind::Restart,
@@ -50,10 +55,7 @@ impl Handle {
         };
         match timeout(REQUEST_TIMEOUT, client.plan(request)).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(Error::DeadlineExceeded(format!(
-                "node {id} is not responding: check that it is running and reachable"
-            ))
-            .into()),
+            Ok(Err(_)) | Err(_) => Err(Error::OutcomeUnknown.into()),
         }
     }
 
@@ -73,7 +75,8 @@ impl Handle {
         // Of two concurrent pauses, at least one now sees the other and is rolled back.
         reports::poll_all_statuses(&self.node).await;
         if let Err(refused) = self.node.check_others_serve(id) {
-            self.request_maintenance(id, MaintenanceKind::Resume).await?;
+            let resumed = self.request_maintenance(id, MaintenanceKind::Resume).await;
+            resumed.map_err(|_| PauseError::Failed(Error::OutcomeUnknown))?;
             return Err(refused);
         }
         Ok(())

@@ -13,6 +13,7 @@
 mod join;
 pub(crate) mod leader_fitness;
 pub(crate) mod leader_zone;
+mod make_voter;
 mod names;
 pub(crate) mod pause;
 pub(crate) mod peers;
@@ -30,4 +31,5 @@ pub(crate) mod vault_keys;
 pub(crate) use names::CertificateNames;
 pub use pause::PauseError;
 pub(crate) use reconcile::reconcile_members;
-pub use remove::RemoveError;
+pub(crate) use record::list_recorded_addresses;
+pub use remove::MembershipError;

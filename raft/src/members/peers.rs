@@ -139,6 +139,26 @@ impl Peers {
         Some(response.ok()?.ok()?.into_inner())
     }
 
+    /// Requests the status of node `id`. A response from another cluster does not count.
+    pub(crate) async fn fetch_status(
+        &self,
+        id: u64,
+        mut client: PeerRpcClient,
+        wait: Duration,
+    ) -> Option<proto::StatusResponse> {
+        let request = proto::StatusRequest { target: Some(self.target(id)), ..Default::default() };
+        let status = timeout(wait, client.status(request)).await.ok()?.ok()?.into_inner();
+        self.identity.check_cluster(&status.cluster_id).is_ok().then_some(status)
+    }
+
+    /// Whether member `id` has started and responds now. Commands check this first, because a
+    /// frozen process would carry out a request long after its sender has reported a failure.
+    pub(crate) async fn is_running(&self, id: u64) -> bool {
+        let Some(client) = self.client(id, Lane::Control) else { return false };
+        let status = self.fetch_status(id, client, PROBE_TIMEOUT).await;
+        status.is_some_and(|status| status.started_ms > 0)
+    }
+
     /// The target header for a message to node `to`.
     pub(crate) fn target(&self, to: u64) -> proto::Target {
         self.identity.target(to)

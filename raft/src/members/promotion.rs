@@ -84,11 +84,12 @@ impl RaftNode {
     /// Whether `node` can be made the leader, as this leader sees it.
     pub(crate) fn eligibility(&self, node: u64) -> Promotion {
         let voter = self.network.peers.voters().contains(&node);
-        let mut checks = vec![check(
-            "voter",
-            voter,
-            format!("node {node} {} a voter", if voter { "is" } else { "is not" }),
-        )];
+        let role = if voter {
+            format!("node {node} is a voter")
+        } else {
+            format!("node {node} is not a voter: run `aerodb cluster make-voter {node}`")
+        };
+        let mut checks = vec![check("voter", voter, role)];
         if node == self.options.node_id {
             return Promotion::from_checks(checks);
         }
@@ -219,7 +220,7 @@ impl RaftNode {
                 let detail = format!("node {} was elected instead", now.leader.unwrap_or_default());
                 Err(PromoteError::NotEligible(vec![check("transfer", false, detail)]))
             }
-            Ok(Err(_)) | Err(_) => Err(Error::NoLeader.into()),
+            Ok(Err(_)) | Err(_) => Err(Error::OutcomeUnknown.into()),
         }
     }
 
@@ -243,15 +244,13 @@ impl NodeNetwork {
     /// Whether the replica responds right now. A transfer to one that has just crashed would leave
     /// the cluster without a leader.
     async fn is_responding(&self, node: u64, timeout: Duration) -> bool {
-        let Some(mut client) = self.peers.client(node, crate::network::Lane::Control) else {
+        let Some(client) = self.peers.client(node, crate::network::Lane::Control) else {
             return false;
         };
-        let request = aerodb_proto::StatusRequest {
-            target: Some(self.peers.target(node)),
-            ..Default::default()
-        };
-        let response = tokio::time::timeout(timeout, client.status(request)).await;
-        matches!(response, Ok(Ok(status)) if !status.get_ref().recovering)
+        self.peers
+            .fetch_status(node, client, timeout)
+            .await
+            .is_some_and(|status| !status.recovering)
     }
 }
 

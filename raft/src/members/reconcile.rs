@@ -242,12 +242,8 @@ impl RaftNode {
             .iter()
             .filter(|(id, record)| record.wanted != DesiredRole::Removed && !is_member(id))
         {
-            let mut client = self.network.peers.client_at(id, &record.peer_addr, Lane::Control);
-            let request = proto::StatusRequest {
-                target: Some(self.network.peers.target(id)),
-                ..Default::default()
-            };
-            if matches!(timeout(RESPONSE_TIMEOUT, client.status(request)).await, Ok(Ok(_))) {
+            let client = self.network.peers.client_at(id, &record.peer_addr, Lane::Control);
+            if self.network.peers.fetch_status(id, client, RESPONSE_TIMEOUT).await.is_some() {
                 up.insert(id);
             }
         }

@@ -12,15 +12,15 @@ use crate::node::RaftNode;
 use crate::read::fresh_view::ReadConsistency;
 
 /// The timeout of the linearizable read of `_nodes`.
-const READ_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why a member cannot be removed.
+/// Why a member's role was not changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RemoveError {
+pub enum MembershipError {
     /// There is no such member.
     #[error("node {0} is not a member of the cluster")]
     UnknownNode(u64),
-    /// The cluster currently needs the node. The message says what to do first.
+    /// The change is not possible now. The message says what to do first.
     #[error("{0}")]
     Refused(String),
     /// The request could not be carried out.
@@ -39,7 +39,7 @@ fn format_ids(ids: impl IntoIterator<Item = u64>) -> String {
 
 impl RaftNode {
     /// Marks a member for removal. The reconciler then changes the membership.
-    pub(crate) async fn remove_as_leader(self: &Arc<Self>, id: u64) -> Result<(), RemoveError> {
+    pub(crate) async fn remove_as_leader(self: &Arc<Self>, id: u64) -> Result<(), MembershipError> {
         let _guard = self.consensus.joining.lock().await;
         loop {
             self.read(ReadConsistency::Linearizable, READ_TIMEOUT).await?;
@@ -50,7 +50,7 @@ impl RaftNode {
     }
 
     /// Returns `Ok(false)` on a conflict with a concurrent write.
-    async fn mark_for_removal(self: &Arc<Self>, id: u64) -> Result<bool, RemoveError> {
+    async fn mark_for_removal(self: &Arc<Self>, id: u64) -> Result<bool, MembershipError> {
         let ((revision, records), members) =
             (self.storage.records().await?, self.network.peers.all());
         let known = records.get(&id).cloned();
@@ -59,10 +59,10 @@ impl RaftNode {
         }
         let known = known
             .or_else(|| members.get(&id).map(|peer| MemberRecord::new(peer, DesiredRole::Voter)));
-        let Some(record) = known else { return Err(RemoveError::UnknownNode(id)) };
+        let Some(record) = known else { return Err(MembershipError::UnknownNode(id)) };
         reports::refresh_statuses(self).await;
         if let Some(why) = self.find_removal_obstacle(id) {
-            return Err(RemoveError::Refused(why));
+            return Err(MembershipError::Refused(why));
         }
         let removed = MemberRecord { wanted: DesiredRole::Removed, replaces: None, ..record };
         Ok(self

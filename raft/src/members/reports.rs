@@ -9,7 +9,7 @@ use std::time::Duration;
 use aerodb_proto as proto;
 use tokio::time::{sleep, timeout};
 
-use super::topology::MemberReport;
+use super::topology::{MemberReport, Outsider};
 use crate::convert;
 use crate::network::Lane;
 use crate::node::{NodeUpkeep, RaftNode};
@@ -76,23 +76,17 @@ pub(crate) async fn poll_status(node: Arc<RaftNode>, id: u64) {
         membership: membership.map(|membership| convert::stored_membership_proto(&membership)),
         asks_membership: false,
     };
+    let leadership = *node.consensus.leadership.borrow();
     // The response is dated conservatively, from when the request was sent.
     let sent_at = node.upkeep.clock.monotonic();
     if let Ok(Ok(response)) = timeout(STATUS_POLL_INTERVAL, client.status(request)).await {
         let status = response.into_inner();
+        // Nothing that another cluster says applies to this one.
+        if node.network.identity.check_cluster(&status.cluster_id).is_err() {
+            return node.upkeep.record_outsider(id, Outsider::OtherCluster);
+        }
         if let Some(problem) = bootstrap::describe_unsupported_level(&status) {
             return node.storage.fence.fence(&problem);
-        }
-        let has_changed = || {
-            node.upkeep.member_report(id).is_none_or(|it| it.status.cluster_id != status.cluster_id)
-        };
-        if node.network.identity.check_cluster(&status.cluster_id).is_err() && has_changed() {
-            tracing::warn!(
-                peer = id,
-                cluster = status.cluster_id,
-                "node {id} belongs to another cluster and rejects this node's messages; if that \
-                 cluster was recovered or restored, let this node join it with an empty data directory"
-            );
         }
         if status.removed {
             return node.storage.fence.retire(bootstrap::REMOVED);
@@ -100,9 +94,21 @@ pub(crate) async fn poll_status(node: Arc<RaftNode>, id: u64) {
         if status.requester_generation > node.network.identity.generation() {
             return node.storage.fence.retire(bootstrap::SUPERSEDED);
         }
+        // A recovering node may not know its generation yet, and never counts as healthy.
+        let generation = node.network.peers.all().get(&id).map_or(0, |member| member.generation);
+        if status.generation < generation && !status.recovering {
+            return node.upkeep.record_outsider(id, Outsider::FormerGeneration);
+        }
+        node.upkeep.outsiders.lock().remove(&id);
+        // An old copy of a single node has a quorum by itself, but does not lead this cluster.
+        let term = status.vote.map_or(0, |vote| vote.term);
+        let is_deposed = term < leadership.term
+            || (term == leadership.term && leadership.leader.is_some_and(|leader| leader != id));
         // Only a leader reports a quorum age. Date its commit index from when it last had a quorum,
         // because it may be partitioned together with this node and miss newer writes.
-        if let Some(age) = status.quorum_age_ms {
+        if let Some(age) = status.quorum_age_ms
+            && !is_deposed
+        {
             let dates_from_arrival = aerodb_engine::planted!("age-from-arrival");
             let at = if dates_from_arrival {
                 node.upkeep.clock.monotonic()
@@ -124,10 +130,18 @@ pub(crate) async fn poll_status(node: Arc<RaftNode>, id: u64) {
         };
         node.upkeep.member_reports.lock().insert(id, MemberReport { status, at, clock });
         super::vault_keys::compare_vault_keys(&node);
+    } else {
+        node.upkeep.outsiders.lock().remove(&id);
     }
 }
 
 impl NodeUpkeep {
+    fn record_outsider(&self, id: u64, outsider: Outsider) {
+        if self.outsiders.lock().insert(id, outsider) != Some(outsider) {
+            tracing::warn!(peer = id, "node {id} is unreachable: {}", outsider.describe());
+        }
+    }
+
     /// The last status of `node`.
     pub(crate) fn member_report(&self, node: u64) -> Option<MemberReport> {
         self.member_reports.lock().get(&node).cloned()

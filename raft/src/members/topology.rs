@@ -45,6 +45,8 @@ pub struct NodeStatus {
     pub role: &'static str,
     /// `healthy`, `lagging`, `recovering`, `paused`, `unreachable`.
     pub state: &'static str,
+    /// Why the process that responds at its address does not count as this member.
+    pub unreachable_reason: Option<&'static str>,
     /// Its client address.
     pub http_addr: String,
     /// Its peer address.
@@ -55,7 +57,8 @@ pub struct NodeStatus {
     pub is_optimized: Option<bool>,
     /// The highest feature level that its binary supports; 0 if unknown.
     pub feature_level: u32,
-    /// How far its clock is ahead of the majority's, milliseconds, as far as it knows.
+    /// How far its clock is ahead of the majority's, in milliseconds. If no majority agrees, it is
+    /// compared with this node's cluster time.
     pub clock_ahead_ms: Option<i64>,
     /// When its peer certificate expires, in Unix milliseconds.
     pub certificate_expires_ms: Option<u64>,
@@ -73,6 +76,8 @@ pub struct NodeStatus {
     pub memory_bytes: u64,
     /// Free space on its disk.
     pub disk_free_bytes: u64,
+    /// Whether its disk has so little free space that writes are about to fail.
+    pub is_disk_full: bool,
     /// Disk space used by its data.
     pub disk_used_bytes: u64,
     /// Milliseconds since this node last heard from it.
@@ -101,6 +106,8 @@ pub struct NodeStatus {
     pub is_diverged: bool,
     /// The settings that must be the same on all nodes but differ on this one.
     pub mismatched_settings: Vec<String>,
+    /// Whether it has a Vault key.
+    pub has_vault_key: bool,
 }
 
 /// Whether a node has all files that documents refer to. The user of this crate stores the files.
@@ -140,4 +147,30 @@ pub(crate) struct MemberReport {
     pub(crate) at: std::time::Duration,
     /// Its reported clock.
     pub(crate) clock: VoterClock,
+}
+
+/// A process that responds at a member's address but is not that member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outsider {
+    /// It has another cluster ID, as after a restore.
+    OtherCluster,
+    /// It runs on data from before the member's last move.
+    FormerGeneration,
+}
+
+impl Outsider {
+    /// The cause and its remedy, for an operator.
+    pub(crate) fn describe(self) -> &'static str {
+        match self {
+            Self::OtherCluster => {
+                "the process at its address belongs to another cluster, as after a restore or \
+                 recovery; choose the cluster to keep, and let the other nodes join it with empty \
+                 data directories"
+            }
+            Self::FormerGeneration => {
+                "the process at its address has data from before the node's last address change; \
+                 complete `aerodb cluster readdress`, or start it with its current data directory"
+            }
+        }
+    }
 }

@@ -8,6 +8,7 @@ mod error;
 pub(crate) mod joining;
 pub(crate) mod loss_marker;
 mod moving;
+mod outdated_copy;
 pub(crate) mod readdress;
 mod relearn;
 pub(crate) mod startup_status;
@@ -106,6 +107,7 @@ pub async fn start(options: Options, services: Services) -> Result<Handle, Start
     if let Some(pending_move) = &pending_move {
         starting.complete_move(pending_move).await?;
     }
+    starting.detect_outdated_copy(&port.learned).await?;
     if starting.needs_snapshot {
         starting.receive_snapshot(&port).await?;
     }
@@ -547,6 +549,7 @@ impl StartingNode {
                 process,
                 plans: MaintenancePlans::default(),
                 member_reports: Mutex::default(),
+                outsiders: Mutex::default(),
                 settings: SettingsMonitor::default(),
                 commit_reports: Mutex::default(),
                 last_quorum: Mutex::default(),

@@ -80,7 +80,7 @@ impl StartingNode {
             "the cluster expects this node at {former_addr}, but its peer address is {new_addr}"
         );
         self.options.starting.set_step(&mismatch);
-        let mut contacts = self.list_contacts(pending);
+        let mut contacts = self.list_contacts(pending.membership.as_ref());
         let mut has_started = false;
         let admission = loop {
             if self.is_only_voter(pending, &contacts).await {
@@ -119,10 +119,13 @@ impl StartingNode {
     }
 
     /// The addresses of all members, including this node's original, from its data and options.
-    fn list_contacts(&self, pending: &PendingMove) -> BTreeSet<String> {
+    pub(super) fn list_contacts(
+        &self,
+        membership: Option<&proto::StoredMembership>,
+    ) -> BTreeSet<String> {
         let mut contacts: BTreeSet<String> =
             self.options.peers.values().chain(&self.options.join).cloned().collect();
-        let members = pending.membership.iter().flat_map(|stored| &stored.membership);
+        let members = membership.into_iter().flat_map(|stored| &stored.membership);
         for (&id, node) in members.flat_map(|members| &members.nodes) {
             let listed = convert::member_addresses(node);
             contacts.insert(self.identity.locate_member(id, &listed).peer_addr);
@@ -134,10 +137,8 @@ impl StartingNode {
     /// Whether no other voter has to accept the move. The contacts are asked too, because the
     /// directory may have been copied before the cluster grew.
     async fn is_only_voter(&self, pending: &PendingMove, contacts: &BTreeSet<String>) -> bool {
-        let lists_only_this_node = |stored: &proto::StoredMembership| {
-            let mut configs = stored.membership.iter().flat_map(|members| &members.configs);
-            configs.all(|voters| voters.ids == [self.options.node_id])
-        };
+        let lists_only_this_node =
+            |stored: &proto::StoredMembership| !self.lists_other_voters(stored);
         if !pending.membership.as_ref().is_some_and(lists_only_this_node) {
             return false;
         }

@@ -42,7 +42,7 @@ impl LearnedMembership {
         self.newest().and_then(|newest| newest.log_id).is_some_and(|id| id.index > 0)
     }
 
-    fn newest(&self) -> Option<proto::StoredMembership> {
+    pub(super) fn newest(&self) -> Option<proto::StoredMembership> {
         self.0.lock().clone()
     }
 }

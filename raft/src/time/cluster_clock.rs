@@ -80,6 +80,13 @@ impl ClusterClock {
         self.state.lock().agreed_ms.is_some()
     }
 
+    /// The least by which another node's clock is ahead of cluster time, in milliseconds.
+    pub(crate) fn measure_ahead_ms(&self, other: VoterClock) -> Option<i64> {
+        let VoterClock::Offset((lower, upper)) = other else { return None };
+        let own = self.now_ms() as i64 - millis(self.monotonic());
+        Some(own.max(lower).min(upper) - own)
+    }
+
     /// Compares this node's clock with those of the other voters, and logs changes in agreement.
     pub(crate) fn compare(&self, others: &[VoterClock]) {
         let own = self.own.now_ms() as i64 - millis(self.own.monotonic());

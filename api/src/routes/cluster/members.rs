@@ -1,8 +1,8 @@
-//! Removing nodes, and planned work on them.
+//! Changing the roles of nodes, and planned work on them.
 
 use std::time::Duration;
 
-use aerodb_raft::{MaintenanceKind, PauseError, RemoveError};
+use aerodb_raft::{MaintenanceKind, MembershipError, PauseError};
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::{not_promoted, unknown};
+use super::{describe_failure, not_promoted, unknown};
 use aerodb_api_core::audit::record_action;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::params::NoQuery;
@@ -21,8 +21,8 @@ use aerodb_api_http::panics::of_cluster;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
-/// How long a removal is waited for. It goes on after that.
-const REMOVE_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long a request waits for a membership change, which continues after that.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The status of a node removal.
 #[derive(Serialize, ToSchema)]
@@ -31,6 +31,14 @@ pub(crate) struct NodeRemoval {
     node: u64,
     /// False while the removal is in progress. Repeat the request or check `/cluster`.
     removed: bool,
+}
+
+/// The status of a read replica that is becoming a voter.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct VoterStatus {
+    node: u64,
+    /// False while the node is catching up. Repeat the request or check `/cluster`.
+    voter: bool,
 }
 
 /// A maintenance operation that has started.
@@ -60,15 +68,43 @@ pub(super) async fn remove(
     NodePath(node): NodePath,
     _: NoQuery,
 ) -> Result<Response, Problem> {
-    let removed = of_cluster(state.handle().remove_node(node, REMOVE_TIMEOUT)).await;
+    let removed = of_cluster(state.handle().remove_node(node, CHANGE_TIMEOUT)).await;
     let removed = removed.map_err(|error| match error {
-        RemoveError::UnknownNode(_) => unknown(node),
-        RemoveError::Refused(why) => Problem::new(Code::NotRemovable, why),
-        RemoveError::Failed(error) => error.into(),
+        MembershipError::UnknownNode(_) => unknown(node),
+        MembershipError::Refused(why) => Problem::new(Code::NotRemovable, why),
+        MembershipError::Failed(error) => describe_failure(node, error),
     })?;
     record_action(&state, &caller, "node_removed", &node.to_string(), Value::Null).await;
     let status = if removed { StatusCode::OK } else { StatusCode::ACCEPTED };
     serialized(status, &NodeRemoval { node, removed })
+}
+
+/// Makes a read replica a voter, so that it counts towards the quorum and can be promoted. Returns
+/// 409 if the node does not respond. The request is idempotent.
+#[utoipa::path(
+    post, path = "/cluster/nodes/{node}/make-voter", tag = "cluster", operation_id = "makeVoter",
+    params(("node" = u64, Path, description = "The node ID")),
+    responses(
+        (status = 200, body = VoterStatus, description = "The node is a voter"),
+        (status = 202, body = VoterStatus, description = "The node votes once it has caught up"),
+        ProblemResponses
+    )
+)]
+pub(super) async fn make_voter(
+    State(state): State<ApiState>,
+    caller: Caller,
+    NodePath(node): NodePath,
+    _: NoQuery,
+) -> Result<Response, Problem> {
+    let voter = of_cluster(state.handle().make_voter(node, CHANGE_TIMEOUT)).await;
+    let voter = voter.map_err(|error| match error {
+        MembershipError::UnknownNode(_) => unknown(node),
+        MembershipError::Refused(why) => Problem::new(Code::NotEligible, why),
+        MembershipError::Failed(error) => describe_failure(node, error),
+    })?;
+    record_action(&state, &caller, "node_made_voter", &node.to_string(), Value::Null).await;
+    let status = if voter { StatusCode::OK } else { StatusCode::ACCEPTED };
+    serialized(status, &VoterStatus { node, voter })
 }
 
 /// Drains a node for maintenance. The node reports not ready, continues to serve for
@@ -146,7 +182,7 @@ fn not_paused(node: u64, error: PauseError) -> Problem {
     match error {
         PauseError::UnknownNode(_) => unknown(node),
         PauseError::Refused(why) => Problem::new(Code::NotPausable, why),
-        PauseError::Failed(error) => error.into(),
+        PauseError::Failed(error) => describe_failure(node, error),
     }
 }
 

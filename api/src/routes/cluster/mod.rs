@@ -44,6 +44,7 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(events))
         .routes(routes!(lag))
         .routes(routes!(node, members::remove))
+        .routes(routes!(members::make_voter))
         .routes(routes!(members::drain))
         .routes(routes!(members::restart))
         .routes(routes!(members::pause))
@@ -63,6 +64,8 @@ pub struct Topology {
     /// The leader's node ID, or null if no leader with a quorum is known.
     pub leader: Option<u64>,
     pub revision: u64,
+    /// The cluster time, in milliseconds since the epoch.
+    pub time_ms: Option<u64>,
     /// The data format level. It increases automatically when all nodes support a higher one.
     pub feature_level: u32,
     /// Null unless some nodes run a newer version than others.
@@ -102,6 +105,8 @@ pub struct ClusterNode {
     pub role: String,
     /// `healthy`, `lagging`, `recovering`, `paused` or `unreachable`.
     pub state: String,
+    /// Why the process that responds at the node's address does not count as this member.
+    pub unreachable_reason: Option<String>,
     pub http_addr: String,
     pub peer_addr: String,
     pub version: String,
@@ -129,6 +134,9 @@ pub struct ClusterNode {
     pub memory_bytes: Option<u64>,
     pub disk_used_bytes: Option<u64>,
     pub disk_free_bytes: Option<u64>,
+    /// Whether less than 256 MiB is free, or less than a tenth of a small disk.
+    #[serde(default)]
+    pub disk_full: bool,
     /// The time since the node last responded.
     pub last_contact_ms: Option<u64>,
     /// The index of the last entry in the node's Raft log.
@@ -156,6 +164,9 @@ pub struct ClusterNode {
     /// The settings that must be the same on all nodes but differ on this one, such as `vault_key`.
     #[serde(default)]
     pub mismatched_settings: Vec<String>,
+    /// Whether the node has a Vault key, which a new node then needs too.
+    #[serde(default)]
+    pub has_vault_key: bool,
     pub integrity: integrity::NodeIntegrity,
 }
 
@@ -241,7 +252,8 @@ fn checks(checks: Vec<raft::EligibilityCheck>) -> Vec<PromotionCondition> {
 }
 
 pub(super) async fn topology(state: &ApiState) -> Topology {
-    shapes::topology(state.handle().node_id(), of_cluster(state.handle().topology()).await)
+    let topology = of_cluster(state.handle().topology()).await;
+    shapes::topology(state.handle().node_id(), state.now_ms(), topology)
 }
 
 /// Returns the leader, the quorum and the state of each node.
@@ -432,8 +444,20 @@ fn not_promoted(id: u64, error: PromoteError) -> Problem {
                 .with("checks", serde_json::to_value(failed).unwrap_or_default())
         }
         PromoteError::UnknownNode(_) => unknown(id),
-        PromoteError::Failed(error) => error.into(),
+        PromoteError::Failed(error) => describe_failure(id, error),
     }
+}
+
+/// The problem for a failed operation on node `id`. Unlike a write, it has no idempotency key.
+fn describe_failure(id: u64, error: raft::Error) -> Problem {
+    if error != raft::Error::OutcomeUnknown {
+        return error.into();
+    }
+    let detail = format!(
+        "the operation on node {id} was not confirmed and may still take effect: check \
+         `aerodb cluster status` or GET /cluster"
+    );
+    Problem::new(Code::OutcomeUnknown, detail)
 }
 
 /// From what replication reports to what is shown.
@@ -444,13 +468,24 @@ mod shapes {
     };
     use crate::ProgramVersion;
 
-    pub(super) fn topology(node: u64, topology: raft::Topology) -> Topology {
+    pub(super) fn topology(node: u64, now_ms: u64, topology: raft::Topology) -> Topology {
         let raft::Topology { cluster_id, term, leader, revision, feature_level, quorum, nodes } =
             topology;
         let upgrade = upgrade(feature_level, &nodes);
         let quorum = quorum_status(quorum.size, leader, &nodes);
         let nodes = nodes.into_iter().map(member).collect();
-        Topology { cluster_id, node, term, leader, revision, feature_level, upgrade, quorum, nodes }
+        Topology {
+            cluster_id,
+            node,
+            term,
+            leader,
+            revision,
+            time_ms: Some(now_ms),
+            feature_level,
+            upgrade,
+            quorum,
+            nodes,
+        }
     }
 
     /// A recovering voter cannot elect a leader, but it acknowledges entries from an existing one.
@@ -492,12 +527,14 @@ mod shapes {
             id: node.id,
             role: node.role.to_owned(),
             state: node.state.to_owned(),
+            unreachable_reason: node.unreachable_reason.map(str::to_owned),
             // A node that is still starting says nothing of it.
             uptime_ms: Some(node.uptime_ms).filter(|uptime_ms| *uptime_ms > 0),
             cpu_seconds: heard.then_some(node.cpu_micros as f64 / 1e6),
             memory_bytes: figure(node.memory_bytes),
             disk_used_bytes: on_disk(node.disk_used_bytes),
             disk_free_bytes: on_disk(node.disk_free_bytes),
+            disk_full: node.is_disk_full,
             last_contact_ms: node.last_contact_ms,
             last_index: figure(node.last_index),
             matched_index: node.matched_index,
@@ -513,6 +550,7 @@ mod shapes {
             recovery: Some(node.recovery).filter(|reason| !reason.is_empty()),
             diverged: node.is_diverged,
             mismatched_settings: node.mismatched_settings,
+            has_vault_key: node.has_vault_key,
             integrity: node.integrity.into(),
             http_addr: node.http_addr,
             peer_addr: node.peer_addr,

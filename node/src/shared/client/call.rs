@@ -106,6 +106,12 @@ impl ApiRequest {
         self.header("idempotency-key", key)
     }
 
+    /// Reports an unknown outcome to the caller instead of repeating the request.
+    pub(crate) fn without_repeats(mut self) -> Self {
+        self.repeatable = false;
+        self
+    }
+
     /// Gives up after this time instead of the client's.
     pub(crate) fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);

@@ -1,12 +1,12 @@
-//! `aerodb cluster …`: status, lag, settings, promote, remove, drain, pause, resume, restart,
-//! scrub, readdress, recover, release, wait-ready.
+//! `aerodb cluster …`: status, lag, settings, promote, make-voter, remove, drain, pause, resume,
+//! restart, scrub, readdress, recover, release, wait-ready.
 
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use serde_json::Value;
 
-use super::{items, members, node_settings, readdress, scrub, status, wait_ready};
+use super::{items, members, node_settings, readdress, role_changes, scrub, status, wait_ready};
 use crate::shared::client::{ApiRequest, ConnectArgs, Problem};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
@@ -38,8 +38,10 @@ pub(crate) enum ClusterClientCommand {
     Settings(node_settings::SettingsCommand),
     /// Transfer leadership to a node without losing writes or failing requests
     Promote(PromoteCommand),
+    /// Make a read replica a voter, so that it can be promoted
+    MakeVoter(role_changes::RoleChangeCommand),
     /// Permanently remove a node from the cluster, whether or not it is running
-    Remove(members::RemoveCommand),
+    Remove(role_changes::RoleChangeCommand),
     /// Take a node out of service for maintenance: transfer leadership and close its connections
     Drain(members::NodeCommand),
     /// Stop serving application requests on a node; it continues to replicate and vote
@@ -96,7 +98,8 @@ pub(crate) async fn run(
         }
         ClusterClientCommand::Settings(command) => node_settings::run(command, output).await,
         ClusterClientCommand::Promote(command) => promote(command, output).await,
-        ClusterClientCommand::Remove(command) => members::remove(command, output).await,
+        ClusterClientCommand::MakeVoter(command) => role_changes::make_voter(command, output).await,
+        ClusterClientCommand::Remove(command) => role_changes::remove(command, output).await,
         ClusterClientCommand::Drain(command) => members::drain(command, output).await,
         ClusterClientCommand::Pause(command) => members::pause(command, output).await,
         ClusterClientCommand::Resume(command) => members::resume(command, output).await,
@@ -124,7 +127,7 @@ async fn promote(command: PromoteCommand, output: CommandOutput) -> anyhow::Resu
                 .map(|p| refusal(command.id, p));
             return Err(match reason {
                 Some(reason) => anyhow::Error::from(error).context(reason),
-                None => error.into(),
+                None => members::explain_failure(error),
             });
         }
     };
@@ -144,8 +147,13 @@ fn promoted(answer: &Value, waited: Duration) -> String {
 
 /// Which checks failed, with their figures.
 fn refusal(id: u64, problem: &Problem) -> UserError {
-    let mut text = format!("cannot promote node {id}; the leader is unchanged");
-    for check in items(&problem.body["checks"], "checks") {
+    let checks = items(&problem.body["checks"], "checks");
+    let mut text = format!("cannot promote node {id}");
+    // A failed transfer ends in an election.
+    if checks.iter().all(|check| check["name"] != "transfer") {
+        text.push_str("; the leader is unchanged");
+    }
+    for check in checks {
         let ok = check["ok"].as_bool().or(check["passed"].as_bool()).unwrap_or(false);
         let name = crate::shared::output::cell(check.get("name").or(check.get("check")));
         let detail = crate::shared::output::cell(check.get("detail").or(check.get("message")));

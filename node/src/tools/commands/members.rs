@@ -1,5 +1,4 @@
-//! `aerodb cluster remove | drain | pause | resume | restart`: taking nodes out of the cluster, for
-//! ever or for a while.
+//! `aerodb cluster drain | pause | resume | restart`: taking nodes out of service temporarily.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +7,7 @@ use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, decode};
+use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, Error, decode};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::shared::units;
@@ -23,19 +22,6 @@ const REACH_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Why a restart of the cluster ends early.
 const NOT_WELL: &str = "rolling restart stopped: the cluster is not healthy";
-
-/// Which node is meant.
-#[derive(Debug, Args)]
-pub(crate) struct RemoveCommand {
-    /// The node ID
-    #[arg(value_name = "NODE")]
-    id: u64,
-    /// How long to wait for the removal to complete
-    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = units::parse_duration)]
-    timeout: Duration,
-    #[command(flatten)]
-    connect: ConnectArgs,
-}
 
 /// Which node is to be drained, paused or resumed.
 #[derive(Debug, Args)]
@@ -60,27 +46,13 @@ pub(crate) struct RestartCommand {
     connect: ConnectArgs,
 }
 
-/// Removes a node, and waits until it is gone.
-pub(crate) async fn remove(command: RemoveCommand, output: CommandOutput) -> anyhow::Result<()> {
-    let RemoveCommand { id, timeout, connect } = command;
-    let (client, deadline) = (connect.client()?, Instant::now() + timeout);
-    let removed = json!({ "node": id, "removed": true });
-    loop {
-        let answer: Value =
-            client.send(&ApiRequest::delete(format!("/cluster/nodes/{id}"))).await?.json()?;
-        if answer["removed"] == true {
-            return Ok(
-                output.result(&removed, || format!("node {id} was removed from the cluster"))?
-            );
-        }
-        if Instant::now() >= deadline {
-            return Err(UserError::failed(format!("node {id} is still being removed"))
-                .why("the removal completes when a majority of the remaining nodes is available")
-                .remedy("check `aerodb cluster status`, or run this command again to keep waiting")
-                .into());
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
+/// Adds to an unknown outcome how the operator can find out what happened.
+pub(super) fn explain_failure(error: Error) -> anyhow::Error {
+    let Error::OutcomeUnknown { url, why } = error else { return error.into() };
+    UserError::failed("the outcome is unknown: the command may still take effect")
+        .why(format!("{url}: {why}"))
+        .remedy("check `aerodb cluster status` and the node's /health/ready before you retry")
+        .into()
 }
 
 /// Drains a node.
@@ -107,7 +79,8 @@ async fn ask(
 ) -> anyhow::Result<()> {
     let id = command.id;
     let request = ApiRequest::post(format!("/cluster/nodes/{id}/{work}"));
-    let answer: Value = command.connect.client()?.send(&request).await?.json()?;
+    let answer: Value =
+        command.connect.client()?.send(&request).await.map_err(explain_failure)?.json()?;
     Ok(output.result(&answer, || format!("node {id} {done}"))?)
 }
 
@@ -127,7 +100,8 @@ pub(crate) async fn restart(command: RestartCommand, output: CommandOutput) -> a
     wait_until_well(&client, command.timeout, None).await?;
     for &id in &nodes {
         let begun = Instant::now();
-        client.send(&ApiRequest::post(format!("/cluster/nodes/{id}/restart"))).await?;
+        let request = ApiRequest::post(format!("/cluster/nodes/{id}/restart"));
+        client.send(&request).await.map_err(explain_failure)?;
         wait_until_well(&client, command.timeout, Some((id, begun))).await?;
         if !output.is_json() {
             output.note(format!(

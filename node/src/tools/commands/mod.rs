@@ -22,6 +22,7 @@ pub(crate) mod query;
 pub(crate) mod query_args;
 pub(crate) mod rate_limit;
 mod readdress;
+mod role_changes;
 mod scrub;
 mod service_key;
 pub(crate) mod snapshot;

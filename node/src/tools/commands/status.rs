@@ -14,6 +14,8 @@ use crate::shared::units;
 
 /// A clock that is further from the majority's counts for nothing.
 const CLOCK_AHEAD_MS_MAX: i64 = 2_000;
+/// How far cluster time may be from this machine's clock, which may not be synchronized.
+const CLUSTER_AHEAD_MS_MAX: i64 = 300_000;
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
@@ -87,19 +89,45 @@ fn notes(cluster: &Topology) -> String {
             unoptimized.join(", ")
         );
     }
-    for node in &cluster.nodes {
-        let problems = describe_data_problems(node).into_iter().chain(describe_mismatches(node));
-        for line in problems.chain(describe_repairs(node)) {
-            notes += &format!("{line}\n");
-        }
-        let ahead_ms = node.clock_ahead_ms.unwrap_or(0);
-        if ahead_ms.abs() > CLOCK_AHEAD_MS_MAX {
-            let by = units::millis(ahead_ms.abs() as f64);
-            let how = if ahead_ms > 0 { "ahead" } else { "behind" };
-            notes += &format!("the clock of node {} is {by} {how}; check NTP\n", node.id);
-        }
+    let problems =
+        cluster.nodes.iter().flat_map(|node| [describe_problems(node), describe_repairs(node)]);
+    for line in problems.flatten().chain(describe_cluster_time(cluster)) {
+        notes += &format!("{line}\n");
     }
     notes
+}
+
+/// Lists what fails `--check` on a node, apart from its state and its certificates.
+fn describe_problems(node: &ClusterNode) -> Vec<String> {
+    let id = node.id;
+    let mut problems = describe_data_problems(node);
+    problems.extend(describe_mismatches(node));
+    if let Some(reason) = &node.unreachable_reason {
+        problems.push(format!("node {id}: {reason}"));
+    }
+    if node.disk_full {
+        let free = units::bytes(node.disk_free_bytes.unwrap_or(0));
+        problems.push(format!("the disk of node {id} is full: {free} free"));
+    }
+    if let Some(offset) = describe_offset(node.clock_ahead_ms.unwrap_or(0), CLOCK_AHEAD_MS_MAX) {
+        problems.push(format!("the clock of node {id} is {offset}; check NTP"));
+    }
+    problems
+}
+
+/// Compares cluster time with this machine's clock, because the nodes cannot detect an error that
+/// most of them share.
+fn describe_cluster_time(cluster: &Topology) -> Option<String> {
+    let ahead_ms = cluster.time_ms? as i64 - now_ms() as i64;
+    let offset = describe_offset(ahead_ms, CLUSTER_AHEAD_MS_MAX)?;
+    Some(format!("the cluster's clock is {offset}, compared with this machine; check NTP on both"))
+}
+
+/// Describes a clock offset that exceeds the limit, such as `3.0 s behind`.
+fn describe_offset(ahead_ms: i64, limit_ms: i64) -> Option<String> {
+    let direction = if ahead_ms > 0 { "ahead" } else { "behind" };
+    (ahead_ms.abs() > limit_ms)
+        .then(|| format!("{} {direction}", format_duration(ahead_ms.unsigned_abs())))
 }
 
 /// The table of `aerodb cluster lag`: what each replica lacks.
@@ -165,9 +193,13 @@ pub(crate) fn check_health(response: &Value) -> Result<(), UserError> {
         if node.state != "healthy" {
             problems.push(format!("node {} is {}", node.id, node.state));
         }
-        problems.extend(describe_data_problems(node));
-        problems.extend(describe_mismatches(node));
+        problems.extend(describe_problems(node));
+        let expiries = [node.certificate_expires_ms, node.https_certificate_expires_ms];
+        if expiries.into_iter().flatten().any(|expires_ms| expires_ms < now_ms()) {
+            problems.push(format!("a certificate of node {} has expired", node.id));
+        }
     }
+    problems.extend(describe_cluster_time(&cluster));
     if problems.is_empty() {
         return Ok(());
     }
@@ -235,13 +267,15 @@ fn describe_last_scrub(node: &ClusterNode) -> String {
 }
 
 fn format_age(time_ms: u64) -> String {
-    let age_ms = now_ms().saturating_sub(time_ms);
-    let age = match age_ms / HOUR_MS {
-        0 => units::millis(age_ms as f64),
+    format!("{} ago", format_duration(now_ms().saturating_sub(time_ms)))
+}
+
+fn format_duration(duration_ms: u64) -> String {
+    match duration_ms / HOUR_MS {
+        0 => units::millis(duration_ms as f64),
         hours @ 1..48 => units::plural(hours, "hour"),
-        _ => units::plural(age_ms / DAY_MS, "day"),
-    };
-    format!("{age} ago")
+        _ => units::plural(duration_ms / DAY_MS, "day"),
+    }
 }
 
 fn now_ms() -> u64 {
@@ -283,6 +317,14 @@ mod tests {
         let recovering = [up, "recovering", "recovering"];
         check(None, false, recovering, "QUORUM LOST (1 of 3 healthy, 2 recovering)", down);
         assert!(check_health(&serde_json::json!({})).is_err());
+    }
+
+    #[test]
+    fn check_fails_on_an_expired_certificate() {
+        let cluster = serde_json::json!({"leader":1,"quorum":{"ok":true},
+            "nodes":[{"id":1,"state":"healthy","https_certificate_expires_ms":1}]});
+        let error = check_health(&cluster).unwrap_err().to_string();
+        assert!(error.contains("a certificate of node 1 has expired"), "{error}");
     }
 
     #[test]

@@ -140,7 +140,7 @@ codes! {
     LastServiceKey "last_service_key" 409 "Last service key": "The last service key cannot be removed. Create another one first.";
     NotRemovable "not_removable" 409 "Node cannot be removed": "The node cannot be removed safely now, and nothing was changed. See `detail` for what to do first.";
     NotPausable "not_pausable" 409 "Node cannot be paused": "The node cannot be paused safely now, or its version does not support pausing. Nothing was changed. See `detail` for what to do first.";
-    NotEligible "not_eligible" 409 "Node not eligible": "The node cannot become the leader now, and nothing was changed. See `checks` for the reason.";
+    NotEligible "not_eligible" 409 "Node not eligible": "The node cannot become the leader or a voter now, and nothing was changed. See `detail` or `checks` for the reason.";
     Compacted "compacted" 410 "Revision compacted": "The revision is older than the retained history. `oldest` is the earliest revision that can be read.";
     PreconditionFailed "precondition_failed" 412 "Precondition failed": "The document's revision does not satisfy `If-Match` or `If-None-Match`. Read the document again and retry.";
     BodyTooLarge "body_too_large" 413 "Body too large": "The request body exceeds the size limit of this route.";

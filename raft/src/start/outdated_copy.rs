@@ -1,0 +1,123 @@
+//! Keeps a copy of a single node, taken before its cluster grew, from leading alone.
+//!
+//! Such a directory lists itself as the only voter, so Raft would elect it at once. The node first
+//! asks the addresses that it knows. If they show that voters were added later, it starts as a
+//! member that has lost the end of its log.
+
+use std::time::Duration;
+
+use aerodb_proto::{self as proto, LogLoss};
+use futures::future::join_all;
+use tokio::time::sleep;
+
+use super::loss_marker::{self, LossMarker};
+use super::survey::LearnedMembership;
+use super::{StartError, StartingNode};
+use crate::convert;
+use crate::members::list_recorded_addresses;
+
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+const DIVERGED: &str = "this data directory is a copy from before the cluster grew, and has run \
+    alone since; export any writes that you need from it, then start the node with an empty data \
+    directory and --join";
+
+impl StartingNode {
+    /// Records a loss of log entries if this directory wrongly lists itself as the only voter.
+    ///
+    /// # Errors
+    /// If the directory has entries that the cluster cannot have.
+    pub(super) async fn detect_outdated_copy(
+        &self,
+        learned: &LearnedMembership,
+    ) -> Result<(), StartError> {
+        let storage = &self.storage;
+        let marker = loss_marker::read(&*storage.log_db).map_err(|e| storage.data_error(e))?;
+        let applied = storage.engine.membership().map_err(|e| storage.data_error(e))?;
+        if marker.is_some_and(|marker| marker.has_vote) || self.lists_other_voters(&applied) {
+            return Ok(());
+        }
+        let Some(own) = storage.find_newest_membership()? else { return Ok(()) };
+        if self.lists_other_voters(&own) {
+            return Ok(());
+        }
+        let Some(change) = self.find_missed_change(&own, learned).await? else { return Ok(()) };
+        let last = storage.log.last_log_id().as_ref().map(convert::log_id_proto);
+        if last.is_some_and(|last| last.term > change.term || last.index >= change.index) {
+            return Err(StartError::Refused(DIVERGED.to_owned()));
+        }
+        tracing::warn!("this data directory is a copy from before the cluster grew");
+        let marker = LossMarker { loss: LogLoss::Entries, has_vote: false };
+        loss_marker::write(&*storage.log_db, marker).map_err(|e| storage.data_error(e))
+    }
+
+    pub(super) fn lists_other_voters(&self, stored: &proto::StoredMembership) -> bool {
+        let mut configs = stored.membership.iter().flat_map(|members| &members.configs);
+        configs.any(|voters| voters.ids != [self.options.node_id])
+    }
+
+    /// The log ID of a membership that is newer than `own` and has other voters. Waits while such a
+    /// membership is likely but no member responds.
+    async fn find_missed_change(
+        &self,
+        own: &proto::StoredMembership,
+        learned: &LearnedMembership,
+    ) -> Result<Option<proto::LogId>, StartError> {
+        let contacts = self.list_contacts(Some(own));
+        let suspects = self.list_suspected_voters()?;
+        let position = |stored: &proto::StoredMembership| stored.log_id.map(|id| id.index);
+        loop {
+            let probes = contacts.iter().map(|addr| self.peers.probe_address(addr));
+            let mut silent = Vec::new();
+            let mut has_member_responded = false;
+            for (addr, status) in contacts.iter().zip(join_all(probes).await) {
+                match status {
+                    Some(status) if *status.cluster_id != *self.identity.cluster_id() => {}
+                    // Another name of this node.
+                    Some(status) if status.node_id == self.options.node_id => {}
+                    Some(proto::StatusResponse { membership: Some(theirs), .. }) => {
+                        learned.record(Some(&theirs));
+                        has_member_responded = true;
+                    }
+                    _ if suspects.contains(addr) => silent.push(addr.as_str()),
+                    _ => {}
+                }
+            }
+            if let Some(newest) = learned.newest()
+                && position(&newest) > position(own)
+                && self.lists_other_voters(&newest)
+            {
+                return Ok(newest.log_id);
+            }
+            if has_member_responded || silent.is_empty() {
+                return Ok(None);
+            }
+            let reason = format!(
+                "this node's data lists it as the only voter, but may be an old copy; waiting for \
+                 {} to respond; if it is the only voter, start it without --join",
+                silent.join(" or ")
+            );
+            if self.options.starting.set_step(&reason) {
+                tracing::warn!("{reason}");
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// The addresses in `join` that this directory cannot account for. A node that joined or was
+    /// restored can have any address left in its configuration, whereas a founder never needed one.
+    fn list_suspected_voters(&self) -> Result<Vec<String>, StartError> {
+        let storage = &self.storage;
+        if self.options.join.is_empty() || self.own.is_joining() || storage.engine.meta().epoch > 0
+        {
+            return Ok(Vec::new());
+        }
+        let view = storage.engine.view().map_err(|e| storage.data_error(e))?;
+        let mut known = list_recorded_addresses(&view).map_err(|e| storage.data_error(e))?;
+        // The membership keeps the former address of an only voter that has moved.
+        let applied = storage.engine.membership().map_err(|e| storage.data_error(e))?;
+        let members = applied.membership.unwrap_or_default().nodes;
+        known.extend(members.into_values().map(|member| member.peer_addr));
+        Ok(self.options.join.iter().filter(|addr| !known.contains(addr)).cloned().collect())
+    }
+}

@@ -41,6 +41,7 @@ export default async function start(): Promise<() => Promise<void>> {
     stdio: 'ignore',
   });
   process.env.AERODB_TEST_SUPERVISOR = String(up.pid);
+  process.env.AERODB_TEST_CLUSTER_DIR = dir;
   const run = (...words: string[]) => execFileSync(program, words, { stdio: 'pipe' });
   const stop = async () => {
     const ended = new Promise((resolve) => up.once('exit', resolve));

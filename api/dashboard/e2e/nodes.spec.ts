@@ -1,5 +1,5 @@
 import { spawn } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { ask, cluster, expect, pages, test } from './user';
@@ -16,6 +16,11 @@ test('a node joins with the command that the page shows', async ({ signedIn: pag
   await section.getByRole('button', { name: 'Show the commands' }).click();
   await expect(section.getByText('No node has joined at 127.0.0.1:')).toBeVisible();
 
+  const keyFile = await section
+    .getByText(/^\/.*\/vault-key$/)
+    .first()
+    .innerText();
+  cpSync(join(process.env.AERODB_TEST_CLUSTER_DIR ?? '', 'vault-key'), keyFile);
   const command = await section.getByRole('region', { name: /^Command for/ }).innerText();
   const path = `${dirname(process.env.AERODB_BIN ?? '')}:${process.env.PATH}`;
   const options = { env: { ...process.env, PATH: path }, stdio: 'ignore' } as const;
@@ -29,7 +34,11 @@ test('a node joins with the command that the page shows', async ({ signedIn: pag
     await expect(section.getByText(/^Node \d+ has joined as a voter/)).toBeVisible();
     await section.getByRole('button', { name: 'Add another' }).click();
     await expect(section.getByLabel('Address of the new machine')).toBeVisible();
-    const id = Math.max(...(await cluster()).nodes.map((one) => one.id));
+    const { nodes } = await cluster();
+    expect(nodes.at(-1)).toMatchObject({
+      mismatched_settings: expect.not.arrayContaining(['vault_key']),
+    });
+    const id = Math.max(...nodes.map((one) => one.id));
     await ask('DELETE', `/cluster/nodes/${id}`);
     await ended;
   } finally {

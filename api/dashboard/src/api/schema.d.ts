@@ -6481,6 +6481,10 @@ export interface components {
             memory_bytes?: number | null;
             /** @description The settings that must be the same on all nodes but differ on this one, such as `vault_key`. */
             mismatched_settings?: string[];
+            /** @description Whether the node has a Vault key, which a new node then needs too. */
+            has_vault_key?: boolean;
+            /** @description Why the process that responds at the node's address does not count as this member. */
+            unreachable_reason?: string | null;
             /** @description Whether the binary is fully optimized. False for a development build, which is slower. */
             optimized?: boolean | null;
             peer_addr: string;

@@ -50,6 +50,7 @@ const ACTIONS = [
   'sql_run_as_user',
   'node_promoted',
   'node_drained',
+  'node_made_voter',
   'node_paused',
   'node_resumed',
   'node_restarted',

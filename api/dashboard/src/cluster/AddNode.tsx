@@ -16,6 +16,7 @@ import {
   progress,
   refusal,
   toSearch,
+  vaultKeyFile,
 } from './joining';
 
 const route = getRouteApi('/cluster');
@@ -118,6 +119,8 @@ function Steps(props: { wanted: NewNode; nodes: Node[]; onEnd: () => void }) {
   const { done, text } = progress(wanted, nodes);
   const steps: [string, ReactNode][] = [];
   if (isSecure(nodes)) steps.push(['Issue a certificate', certificate(wanted)]);
+  const keyFile = vaultKeyFile(wanted, nodes);
+  if (keyFile) steps.push(['Copy the Vault key', vaultKey(wanted, keyFile)]);
   steps.push([
     `Start it on ${wanted.host}`,
     <Stack key="join" gap="xs">
@@ -175,6 +178,23 @@ function certificate(wanted: NewNode): ReactNode {
         <code>ca.key</code>, in the directory that contains <code>aerodb-certs</code>:
       </Text>
       <Code text={certificateCommands(wanted)} label="Commands for the certificate" />
+    </>
+  );
+}
+
+function vaultKey({ host }: NewNode, keyFile: string): ReactNode {
+  return (
+    <>
+      <Text size="sm">
+        Copy the cluster’s key to <code>{keyFile}</code> on {host}. All nodes need the same key, and
+        the API never returns it.
+      </Text>
+      <Text size="sm">
+        It is the file <code>vault-key</code> in the directory that <code>aerodb cluster init</code>{' '}
+        wrote, or in the data directory of the quickstart or <code>aerodb cluster up</code>. Each
+        member reads it from its <code>vault_key_file</code>, from <code>AERODB_VAULT_KEY</code>, or
+        from <code>vault-key</code> in its data directory.
+      </Text>
     </>
   );
 }

@@ -111,3 +111,12 @@ test('the new node is followed until it votes', () => {
   expect(at({ state: 'unreachable' }).text).toMatch(/is unreachable/);
   expect(at({})).toEqual({ done: true, text: 'Node 4 has joined as a voter.' });
 });
+
+test('the command names the Vault key if the cluster has one', () => {
+  const build = (nodes: Node[]) => {
+    const withKey = nodes.map((one) => ({ ...one, has_vault_key: true }));
+    return joinCommand(newNode('127.0.0.1', withKey, REST), withKey);
+  };
+  expect(build(machines)).toContain('--vault-key-file /etc/aerodb/certs/vault-key');
+  expect(build(local)).toContain('--vault-key-file /var/lib/aerodb/vault-key');
+});

@@ -124,6 +124,12 @@ export function certificateCommands({ host }: NewNode): string {
   ].join('\n');
 }
 
+/** Where the new node reads its copy of the Vault key; undefined if the cluster has none. */
+export function vaultKeyFile({ dir }: NewNode, nodes: Node[]): string | undefined {
+  if (!nodes.some((node) => node.has_vault_key)) return undefined;
+  return `${isSecure(nodes) ? CERTIFICATES : dir}/vault-key`;
+}
+
 /** For the new machine: starts the node, which joins the members that are up. */
 export function joinCommand(node: NewNode, nodes: Node[]): string {
   const { host, httpPort, peerPort, dir, learner, otherCa } = node;
@@ -144,6 +150,9 @@ export function joinCommand(node: NewNode, nodes: Node[]): string {
   if (speaksHttps)
     words.push(`--https-cert ${CERTIFICATES}/node.crt`, `--https-key ${CERTIFICATES}/node.key`);
   if (isSecure(nodes) && otherCa) words.push(`--join-token-file ${JOIN_TOKEN}`);
+  // With the flag, a node whose key was not copied refuses to start.
+  const keyFile = vaultKeyFile(node, nodes);
+  if (keyFile) words.push(`--vault-key-file ${quoted(keyFile)}`);
   if (learner) words.push('--learner');
   return words.join(' \\\n  ');
 }

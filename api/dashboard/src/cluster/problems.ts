@@ -68,6 +68,10 @@ export function problems(topology: Topology): Problem[] {
 export const isStarting = ({ uptime_ms }: Node): boolean => (uptime_ms ?? 0) < STARTED_MS;
 
 function ofNode(node: Node): Problem[] {
+  if (node.unreachable_reason) {
+    const title = `Another process responds in place of node ${node.id}`;
+    return [{ severity: 'critical', title, advice: `Cause: ${node.unreachable_reason}.` }];
+  }
   if (node.state === 'unreachable') return [];
   const found: Problem[] = [];
   if (node.state === 'recovering') {

@@ -4,8 +4,7 @@
 //!
 //! The caller (`raft`) manages epochs, which are the lifetimes of a [`Decider`]. It creates one
 //! when the first entry of its term is applied, submits every batch to the log in order, and drops
-//! the decider when Raft rejects an entry or an entry is void. Numbered rules refer to
-//! `docs/design/replication.md`.
+//! the decider when it stops leading. Numbered rules refer to `docs/design/replication.md`.
 //!
 //! Terms used throughout this module:
 //!
@@ -132,8 +131,7 @@ pub enum CommandVerdict {
     EntryFull,
 }
 
-/// Decides commands during one epoch. An epoch starts with the first entry of a term, or once it is
-/// confirmed that no entry is in flight. It ends at the first rejected or void entry.
+/// Decides commands during one epoch, which starts when the first entry of a term is applied.
 pub struct Decider {
     engine: Arc<Engine>,
     term: u64,

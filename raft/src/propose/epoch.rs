@@ -1,14 +1,15 @@
-//! The leader's write loop. An *epoch* is an uninterrupted period of deciding commands within one
-//! term. Each iteration of [`Epoch::run`]:
+//! The leader's write loop. An *epoch* is the part of a term in which its leader decides commands.
+//! Each iteration of [`Epoch::run`]:
 //!
 //! 1. Decides queued commands, which adds their effects to the entry under construction. Expensive
 //!    commands are set aside in the [`CallerQueue`].
 //! 2. Submits that entry to Raft, if the pipeline has capacity.
 //! 3. Responds to the commands whose entries have been applied.
 //!
-//! Each entry builds on the previous one, and `seq` numbers them. The epoch therefore ends when
-//! Raft rejects an entry, or one is *void*: ignored because it was decided against a different
-//! state. Commands that had no effect are requeued. Rule numbers refer to
+//! Each entry builds on the previous one, and `seq` numbers them. If Raft rejects an entry, those
+//! after it are therefore *void*: every node ignores them. Raft rejects entries while the followers
+//! do not respond. The epoch then *stalls*, and submits the same entries again once a quorum has
+//! confirmed it, so open transactions keep their locks. Rule numbers refer to
 //! `docs/design/replication.md`.
 //!
 //! An expensive command gets a *detached run*: it executes on a snapshot in another thread, while a
@@ -29,6 +30,7 @@ use aerodb_engine::decide::{
 };
 use aerodb_engine::{Error, planted};
 use aerodb_proto::{NumberRange, Outcome};
+use bytes::Bytes;
 use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
@@ -48,7 +50,11 @@ use super::{
 };
 use crate::connections::ConnectionRegistry;
 use crate::leadership::Leadership;
+use crate::read::read_index::LeaderReads;
 use crate::types::{CommittedLeaderId, EntryResult, Proposal, TypeConfig};
+
+/// The pause between two attempts to reach a quorum during a stall.
+const QUORUM_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Why an epoch ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,9 +63,6 @@ pub(super) enum EpochEnd {
     TermOver,
     /// Leadership is being transferred, so nothing more is proposed in this term.
     Barred,
-    /// openraft rejected an entry because the lease expired. The term can continue once a ReadIndex
-    /// succeeds.
-    LeaseExpired,
 }
 
 type CommitReceiver = oneshot::Receiver<ClientWriteResult<TypeConfig>>;
@@ -67,6 +70,7 @@ type CommitReceiver = oneshot::Receiver<ClientWriteResult<TypeConfig>>;
 /// An entry that was submitted to Raft.
 struct InFlightEntry {
     seq: u64,
+    batch: Bytes,
     began: Instant,
     /// The weight of its bulk commands.
     bulk: usize,
@@ -88,15 +92,15 @@ struct LargeCommit {
 }
 
 /// The highest attempt number seen in this term, by session and command number.
-pub(super) type SeenAttempts = HashMap<(u64, u64), u32>;
+type SeenAttempts = HashMap<(u64, u64), u32>;
 
 pub(super) struct Epoch<'a> {
     context: &'a mut ProposerContext,
     depth: &'a mut PipelineDepth,
     decider: Decider,
     /// Commands to be decided before those of the intake.
-    waiting: &'a mut VecDeque<PendingCommand>,
-    seen: &'a mut SeenAttempts,
+    waiting: VecDeque<PendingCommand>,
+    seen: SeenAttempts,
     callers: CallerQueue,
     /// Commands that are blocked until a detached run ends (see `worker.rs`), in order.
     blocked: Vec<PendingCommand>,
@@ -116,8 +120,8 @@ pub(super) struct Epoch<'a> {
     /// Responses that write nothing, such as rejections. Each waits until the entry with the given
     /// `seq`, whose effects it may have observed, is applied (rule 4).
     read_responses: VecDeque<(u64, PendingCommand, Outcome)>,
-    /// Commands that had no effect in this epoch, in order.
-    to_retry: Vec<PendingCommand>,
+    /// The entries that were rejected or void, in order. They precede those in flight.
+    stalled: Vec<InFlightEntry>,
     applied_seq: u64,
     batch_delay: BatchDelay,
     /// Notified once no entry is in flight, to complete a drain.
@@ -133,8 +137,6 @@ impl<'a> Epoch<'a> {
         depth: &'a mut PipelineDepth,
         decider: Decider,
         connections: Arc<ConnectionRegistry>,
-        waiting: &'a mut VecDeque<PendingCommand>,
-        seen: &'a mut SeenAttempts,
     ) -> Self {
         Self {
             applied_seq: context.engine.meta().seq,
@@ -143,8 +145,8 @@ impl<'a> Epoch<'a> {
             context,
             depth,
             decider,
-            waiting,
-            seen,
+            waiting: VecDeque::new(),
+            seen: SeenAttempts::new(),
             callers: CallerQueue::default(),
             blocked: Vec::new(),
             large_commit: None,
@@ -153,7 +155,7 @@ impl<'a> Epoch<'a> {
             in_flight: VecDeque::new(),
             acknowledged: VecDeque::new(),
             read_responses: VecDeque::new(),
-            to_retry: Vec::new(),
+            stalled: Vec::new(),
             batch_delay: BatchDelay::new(),
             draining: None,
             paused: false,
@@ -174,10 +176,11 @@ impl<'a> Epoch<'a> {
             self.fill_entry(tasks).await?;
             self.respond_to_reads();
             if let Some(end) = self.end.filter(|_| self.in_flight.is_empty()) {
-                self.requeue_unanswered();
+                self.abandon_term();
                 return Ok(end);
             }
             if self.in_flight.is_empty()
+                && self.stalled.is_empty()
                 && let Some(drained) = self.draining.take()
             {
                 // The requester may have timed out. It then sends `Resume`, which ends the pause.
@@ -186,10 +189,15 @@ impl<'a> Epoch<'a> {
             let (is_accepting, bulk) = (self.accepts_commands(), self.bulk_in_flight());
             let until =
                 self.batch_delay.deadline().filter(|_| is_accepting && self.decider.has_work());
-            let ProposerContext { leadership, .. } = &mut *self.context;
+            let can_resubmit = !self.stalled.is_empty() && self.in_flight.is_empty();
+            let ProposerContext { leadership, reads, .. } = &mut *self.context;
             tokio::select! {
                 result = wait_for_oldest(&mut self.in_flight) => {
-                    self.handle_entry_result(result, &mut tasks.bulk)
+                    self.handle_entry_result(result, &mut tasks.bulk)?;
+                }
+                () = wait_for_quorum(reads, self.decider.term()), if can_resubmit => {
+                    tasks.reset_queue_age();
+                    self.resubmit_stalled().await;
                 }
                 task = tasks.recv(bulk), if is_accepting => match task {
                     Some(task) => self.waiting.push_back(task),
@@ -225,6 +233,7 @@ impl<'a> Epoch<'a> {
     fn accepts_commands(&self) -> bool {
         self.end.is_none()
             && !self.paused
+            && self.stalled.is_empty()
             && self.large_commit.is_none()
             && self.in_flight.len() < self.depth.allowed()
     }
@@ -582,31 +591,22 @@ impl<'a> Epoch<'a> {
         }
     }
 
-    /// Submits the entry under construction to Raft, bound to this term.
+    /// Submits the entry under construction to Raft.
     async fn submit_entry(&mut self) {
         let Some((seq, batch)) = self.decider.close() else { return };
         self.batch_delay.entry_sent();
         let tasks = std::mem::take(&mut self.building);
-        let bytes = batch.encode_to_vec();
+        let batch = Bytes::from(batch.encode_to_vec());
         self.context.metrics.entry_commands.observe(tasks.len() as f64);
-        self.context.metrics.entry_bytes.observe(bytes.len() as f64);
-        self.depth.record_submission(bytes.len());
+        self.context.metrics.entry_bytes.observe(batch.len() as f64);
+        self.depth.record_submission(batch.len());
         let began = Instant::now();
-        let (responder, result) = ProgressResponder::complete_only();
-        let request = self
-            .context
-            .raft
-            .write(Proposal(bytes.into()))
-            .with_leader(CommittedLeaderId::new(self.decider.term()))
-            .responder(responder);
-        if let Err(fatal) = request.await {
-            tracing::error!(%fatal, "the Raft log no longer accepts entries");
-            self.end = Some(EpochEnd::TermOver);
-        }
+        let result = self.propose(batch.clone()).await;
         let is_free_of_bulk = self.bulk_in_flight() == 0;
         let bulk = std::mem::take(&mut self.building_bulk);
         self.in_flight.push_back(InFlightEntry {
             seq,
+            batch,
             began,
             bulk,
             is_free_of_bulk,
@@ -616,14 +616,40 @@ impl<'a> Epoch<'a> {
         self.context.metrics.entries_in_flight.set(self.in_flight.len() as i64);
     }
 
+    /// Ends a stall. The entries are unchanged, so the overlay and the lock table remain valid.
+    async fn resubmit_stalled(&mut self) {
+        tracing::debug!(entries = self.stalled.len(), "resubmitting stalled entries");
+        for entry in std::mem::take(&mut self.stalled) {
+            let result = self.propose(entry.batch.clone()).await;
+            self.in_flight.push_back(InFlightEntry { began: Instant::now(), result, ..entry });
+        }
+        self.context.metrics.entries_in_flight.set(self.in_flight.len() as i64);
+    }
+
+    /// Passes an encoded batch to Raft, bound to this term.
+    async fn propose(&mut self, batch: Bytes) -> CommitReceiver {
+        let (responder, result) = ProgressResponder::complete_only();
+        let request = self
+            .context
+            .raft
+            .write(Proposal(batch))
+            .with_leader(CommittedLeaderId::new(self.decider.term()))
+            .responder(responder);
+        if let Err(fatal) = request.await {
+            tracing::error!(%fatal, "the Raft log no longer accepts entries");
+            self.end = Some(EpochEnd::TermOver);
+        }
+        result
+    }
+
     /// Handles the result of the oldest entry in flight.
     fn handle_entry_result(
         &mut self,
         result: Option<ClientWriteResult<TypeConfig>>,
         bulk_queue: &mut BulkQueue,
-    ) {
+    ) -> Result<(), Error> {
         let in_flight = self.in_flight.len();
-        let Some(entry) = self.in_flight.pop_front() else { return };
+        let Some(entry) = self.in_flight.pop_front() else { return Ok(()) };
         self.context.metrics.entries_in_flight.set(self.in_flight.len() as i64);
         match result {
             Some(Ok(response))
@@ -645,27 +671,21 @@ impl<'a> Epoch<'a> {
                     task.reply.send(ProposeResult::Outcome(outcome, Some(stages)));
                 }
             }
-            // The entry was void on every node. Its commands are decided again, transparently to
-            // clients.
-            Some(Ok(_)) => {
-                if self.end.is_none() {
-                    tracing::error!(
-                        seq = entry.seq,
-                        "an entry was voided although no earlier entry was rejected"
-                    );
-                    // Recover as after an expired lease: confirm leadership, and start a new epoch.
-                    self.end = Some(EpochEnd::LeaseExpired);
-                }
-                self.retry_later(entry.tasks);
+            Some(Ok(_)) if self.end.is_none() && self.stalled.is_empty() => {
+                let problem =
+                    format!("entry {} is void, but no earlier one was rejected", entry.seq);
+                return Err(Error::Inconsistent(problem));
             }
+            // The entry was void on every node.
+            Some(Ok(_)) => self.stalled.push(entry),
             // Raft rejected the entry without appending it.
             Some(Err(ClientWriteError::ForwardToLeader(refusal))) => {
-                self.end.get_or_insert(match refusal.reason {
-                    ForwardReason::LeaseExpired => EpochEnd::LeaseExpired,
-                    ForwardReason::LeadershipTransfer => EpochEnd::Barred,
-                    ForwardReason::NotLeader => EpochEnd::TermOver,
+                self.end = self.end.or(match refusal.reason {
+                    ForwardReason::LeaseExpired => None,
+                    ForwardReason::LeadershipTransfer => Some(EpochEnd::Barred),
+                    ForwardReason::NotLeader => Some(EpochEnd::TermOver),
                 });
-                self.retry_later(entry.tasks);
+                self.stalled.push(entry);
             }
             // The entry may still be committed. The sender finds out by resending the command.
             Some(Err(_)) | None => {
@@ -675,6 +695,7 @@ impl<'a> Epoch<'a> {
                 }
             }
         }
+        Ok(())
     }
 
     /// Reports an entry's latency to the bulk queue, and whether reads are waiting.
@@ -689,11 +710,6 @@ impl<'a> Epoch<'a> {
             bulk_queue.record_other_request(Instant::now());
         }
         bulk_queue.record_bulk_entry(entry.began, self.context.engine.compaction_backlog());
-    }
-
-    /// Commands that had no effect are decided again, before all others and in their order.
-    fn retry_later(&mut self, tasks: Vec<(PendingCommand, Outcome)>) {
-        self.to_retry.extend(tasks.into_iter().map(|(task, _)| task));
     }
 
     /// Sends the responses that write nothing, once their entries are applied and a ReadIndex that
@@ -722,19 +738,6 @@ impl<'a> Epoch<'a> {
         });
     }
 
-    /// At the end of an epoch, requeues all commands that have no response yet.
-    fn requeue_unanswered(&mut self) {
-        let building = std::mem::take(&mut self.building);
-        self.retry_later(building);
-        self.to_retry.extend(self.read_responses.drain(..).map(|(_, task, _)| task));
-        self.to_retry.append(&mut self.blocked);
-        self.to_retry.extend(self.lock_waiters.take_all());
-        self.to_retry.extend(self.callers.take_all());
-        for task in self.to_retry.drain(..).rev() {
-            self.waiting.push_front(task);
-        }
-    }
-
     /// At the end of the term, reports the outcome of submitted commands as unknown. The others
     /// were never accepted.
     fn abandon_term(&mut self) {
@@ -744,12 +747,31 @@ impl<'a> Epoch<'a> {
             }
         }
         self.context.metrics.entries_in_flight.set(0);
-        self.requeue_unanswered();
+
+        let stalled = self.stalled.drain(..).flat_map(|entry| entry.tasks);
+        let mut untaken: Vec<_> =
+            stalled.chain(self.building.drain(..)).map(|(task, _)| task).collect();
+        untaken.extend(self.read_responses.drain(..).map(|(_, task, _)| task));
+        untaken.append(&mut self.blocked);
+        untaken.extend(self.lock_waiters.take_all());
+        untaken.extend(self.callers.take_all());
+        untaken.extend(self.waiting.drain(..));
+        for task in untaken {
+            task.reply.send(ProposeResult::NotTaken { overloaded: false });
+        }
     }
 }
 
 fn is_large(grant: &WorkGrant) -> bool {
     matches!(grant, WorkGrant::Detached(run) if run.is_large())
+}
+
+/// Waits until a quorum has confirmed the leader of `term`. It uses heartbeats, because only those
+/// make Raft accept entries again.
+async fn wait_for_quorum(reads: &LeaderReads, term: u64) {
+    while !Box::pin(reads.confirm_by_heartbeats()).await.is_ok_and(|point| point.term == term) {
+        tokio::time::sleep(QUORUM_RETRY_DELAY).await;
+    }
 }
 
 /// The result of the oldest entry in flight. Never resolves if there is none.

@@ -2,17 +2,15 @@
 //! order.
 //!
 //! ```text
-//! waiting ──first entry of my term applied──▶ epoch ──refused or void──▶ standstill
-//!    ▲                                         │ ▲                          │ │
-//!    │                     term over, transfer │ └────────confirmed─────────┘ │ term over
-//!    └─────────────────────────────────────────┴──────────────────────────────┘
+//! waiting ──first entry of my term applied──▶ epoch
+//!    ▲                                          │
+//!    └───────────term over, or transfer─────────┘
 //! ```
 //!
 //! Commands that arrive while entries are in flight are batched into the next entry, together with
 //! those of clients that have just received a response.
 //!
-//! An *epoch* is an uninterrupted period of deciding within one term ([`epoch`]). In a
-//! *standstill*, the leader decides nothing until a quorum has confirmed it again.
+//! An *epoch* is the part of a term in which its leader decides commands ([`epoch`]).
 
 mod batch_delay;
 mod bulk_queue;
@@ -25,7 +23,6 @@ mod refusals;
 mod task;
 mod worker;
 
-use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use aerodb_engine::Engine;
@@ -38,7 +35,7 @@ use crate::connections::ConnectionHost;
 use crate::fence::Fence;
 use crate::leadership::Leadership;
 use crate::metrics::Metrics;
-use crate::read::read_index::{LeaderReads, ReadPoint};
+use crate::read::read_index::LeaderReads;
 use crate::runtime::spawn::Spawner;
 use crate::time::clock::Clock;
 use crate::time::sleep_until_deadline;
@@ -185,10 +182,8 @@ impl ProposerLoop {
         }
     }
 
-    /// Runs one epoch after another until `term` ends, then rejects the remaining commands.
+    /// Runs the epoch of `term`.
     async fn lead(&mut self, term: u64) -> Result<(), aerodb_engine::Error> {
-        let mut waiting = VecDeque::new();
-        let mut seen = HashMap::new();
         // Latencies from an earlier term do not apply, because the followers are different.
         self.depth = PipelineDepth::new(
             self.context.entries_in_flight_min,
@@ -196,61 +191,23 @@ impl ProposerLoop {
         );
         self.tasks.bulk.forget_round_trips();
         self.tasks.begin_grace_period();
-        loop {
-            let mut decider = Decider::begin(self.context.engine.clone(), term)?;
-            let random = self.context.random.clone();
-            decider.set_secret_source(move || {
-                let mut secret = [0; 32];
-                random(&mut secret);
-                secret
-            });
-            self.tasks.reset_queue_age();
-            let connections = self.host.begin_epoch(term, decider.locks().clone());
-            let mut epoch = Epoch::new(
-                &mut self.context,
-                &mut self.depth,
-                decider,
-                connections,
-                &mut waiting,
-                &mut seen,
-            );
-            let end = epoch.run(&mut self.tasks, &mut self.controls).await;
-            self.host.end_epoch();
-            let end = end?;
-            tracing::debug!(term, ?end, "an epoch ended");
-            match end {
-                EpochEnd::TermOver => break,
-                EpochEnd::Barred => {
-                    self.barred = Some(term);
-                    break;
-                }
-                EpochEnd::LeaseExpired if self.confirm_leadership(term).await => {}
-                EpochEnd::LeaseExpired => break,
-            }
-        }
-        for task in waiting.drain(..) {
-            let task: PendingCommand = task;
-            task.reply.send(ProposeResult::NotTaken { overloaded: false });
+        let mut decider = Decider::begin(self.context.engine.clone(), term)?;
+        let random = self.context.random.clone();
+        decider.set_secret_source(move || {
+            let mut secret = [0; 32];
+            random(&mut secret);
+            secret
+        });
+        self.tasks.reset_queue_age();
+        let connections = self.host.begin_epoch(term, decider.locks().clone());
+        let mut epoch = Epoch::new(&mut self.context, &mut self.depth, decider, connections);
+        let end = epoch.run(&mut self.tasks, &mut self.controls).await;
+        self.host.end_epoch();
+        let end = end?;
+        tracing::debug!(term, ?end, "an epoch ended");
+        if end == EpochEnd::Barred {
+            self.barred = Some(term);
         }
         Ok(())
-    }
-
-    /// After a standstill, waits for a ReadIndex of this term. It uses heartbeats, because an
-    /// expired lease would end the next epoch immediately. Returns false if the term is over.
-    async fn confirm_leadership(&mut self, term: u64) -> bool {
-        loop {
-            let leadership = *self.context.leadership.borrow_and_update();
-            if leadership != (Leadership { term, leader: Some(self.context.node_id) }) {
-                return false;
-            }
-            tokio::select! {
-                changed = self.context.leadership.changed() => if changed.is_err() { return false },
-                point = self.context.reads.confirm_by_heartbeats() => match point {
-                    Ok(ReadPoint { term: confirmed, .. }) if confirmed == term => return true,
-                    // Retry: the next heartbeats show whether this node still leads.
-                    _ => tokio::time::sleep(std::time::Duration::from_millis(20)).await,
-                },
-            }
-        }
     }
 }

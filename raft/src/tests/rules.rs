@@ -10,7 +10,7 @@ use super::{Outcome, PATIENCE, create, insert};
 const PAST_THE_LEASE: Duration = Duration::from_millis(800);
 
 /// Rule 3: openraft rejects entries while the lease is expired. Once a quorum confirms the leader,
-/// their commands are decided again in the same term, transparently to the client.
+/// they are submitted again in the same term, transparently to the client.
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_3_an_expired_lease_is_a_standstill_and_no_error() {
     let group = RaftGroup::start(3, |_| ()).await;

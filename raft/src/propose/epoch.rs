@@ -215,8 +215,8 @@ impl<'a> Epoch<'a> {
                     self.waiting.extend(self.lock_waiters.take_due());
                 }
                 control = controls.recv() => match control {
-                    Some(ProposerControl::Drain(drained)) => self.drain(drained).await,
-                    Some(ProposerControl::Resume) => (self.paused, self.draining) = (false, None),
+                    Some(ProposerControl::Drain(drained)) => self.drain(drained).await?,
+                    Some(ProposerControl::Resume) => self.resume(),
                     Some(ProposerControl::Bar) => self.end = Some(EpochEnd::Barred),
                     None => self.end = Some(EpochEnd::TermOver),
                 },
@@ -244,11 +244,20 @@ impl<'a> Epoch<'a> {
     }
 
     /// Stops accepting commands, and signals `drained` once all accepted ones are applied.
-    async fn drain(&mut self, drained: oneshot::Sender<()>) {
+    async fn drain(&mut self, drained: oneshot::Sender<()>) -> Result<(), Error> {
         if self.end.is_none() {
+            self.decider.begin_handover(self.context.clock.now_ms())?;
             self.submit_entry().await;
         }
         (self.paused, self.draining) = (true, Some(drained));
+        Ok(())
+    }
+
+    /// Ends a drain whose promotion did not happen.
+    fn resume(&mut self) {
+        self.decider.cancel_handover();
+        self.paused = false;
+        self.draining = None;
     }
 
     /// Decides waiting commands while the pipeline has capacity, and submits the entry unless more

@@ -136,6 +136,8 @@ pub(super) struct LockState {
     pub(super) undecided_setvals: BTreeMap<LockTarget, SequenceState>,
     /// The sequences that transactions have drawn from, until their documents are seen to match.
     pub(super) unstored_sequences: BTreeSet<DocKey>,
+    /// Statements wait, because the sequences have been stored for the next leader.
+    pub(super) is_handing_over: bool,
     /// The last revision that has changed a primary key, by collection.
     pub(super) key_changes: BTreeMap<u32, u64>,
     /// The counter behind the IDs of transactions, outbox requests and waiting commands.
@@ -315,6 +317,7 @@ impl LockState {
         is_command(owner)
             || (state.needed_revision <= self.applied_revision
                 && !self.has_untracked_command
+                && !self.is_handing_over
                 && self.undecided_setvals.is_empty())
     }
 

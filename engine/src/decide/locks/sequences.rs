@@ -7,8 +7,10 @@
 //! as `RESTART`, takes an ordinary row lock, whose commit resets the allocator.
 //!
 //! A new leader continues from the documents, so it can repeat only values that were not committed.
+//! A planned [handover] stores those too.
 
 mod detached;
+mod handover;
 mod private;
 
 use std::cell::RefCell;
@@ -273,6 +275,10 @@ impl CommandLocks {
             return Ok(());
         }
         let mut state = self.table.state();
+        if self.is_transaction() && state.is_handing_over {
+            drop(state);
+            return Err(self.stop().into());
+        }
         // A command is atomic, which restores rely on for `setval(s, greatest(nextval(s), n))`. It
         // must not give back the values that a transaction has drawn between these two calls.
         if !self.is_transaction()
@@ -314,7 +320,9 @@ impl CommandLocks {
         }
 
         let mut state = self.table.state();
-        if self.is_transaction() && state.undecided_setvals.contains_key(&sequence) {
+        if self.is_transaction()
+            && (state.is_handing_over || state.undecided_setvals.contains_key(&sequence))
+        {
             drop(state);
             return Err(self.stop().into());
         }

@@ -16,6 +16,10 @@ pub(crate) const CONNECTIONS_MAX: usize = 1_000;
 pub(crate) const RESERVED_CONNECTIONS: usize = 100;
 /// The maximum time that a client can take to authenticate.
 pub(crate) const STARTUP_TIME_MAX: Duration = Duration::from_secs(15);
+/// The part of [`STARTUP_TIME_MAX`] in which a new connection retries to reach a leader.
+pub(crate) const STARTUP_LEADER_WAIT_MAX: Duration = Duration::from_secs(9);
+/// The pause between two attempts to reach a leader.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// The maximum size of a message before authentication.
 pub(crate) const STARTUP_MESSAGE_BYTES_MAX: usize = 10_000;
 /// The maximum size of a message, and of a row of `COPY FROM`.

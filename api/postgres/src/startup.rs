@@ -11,18 +11,21 @@ use std::sync::Arc;
 use aerodb_api_core::caller::{Caller, Identity, RouteAccess, ScramVerifier};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
-use aerodb_engine::levels;
+use aerodb_engine::{StateView, levels};
 use aerodb_proto::FEATURE_LEVEL_10;
 use aerodb_raft::ReadConsistency;
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
 use pgwire::api::auth::sasl::scram::{ScramSecret, ScramServerAuth};
 use pgwire::messages::startup::{Authentication, NegotiateProtocolVersion, SASLInitialResponse};
+use tokio::time::{Instant, sleep};
 use tokio_rustls::TlsAcceptor;
 
 use crate::activity::{ActivityRegistry, ConnectionSignal, signal_connection};
 use crate::connection::AuthenticatedClient;
+use crate::limits::{RETRY_INTERVAL, STARTUP_LEADER_WAIT_MAX};
 use crate::logins::{DATABASE_NAME, THROTTLE_DELAY, find_login};
 use crate::service::PostgresService;
+use crate::session::is_transient;
 use crate::wire::errors::{ConnectionError, ConnectionResult, report_violation};
 use crate::wire::messages::{
     MessageFrame, PROTOCOL_VERSION, StartupMessage, StartupParameters, reject_tag, tag,
@@ -146,13 +149,12 @@ impl ClientStartup<'_> {
         let state = self.state;
         let is_throttled = self.service.logins.is_throttled(address, state.now_ms());
         if is_throttled {
-            tokio::time::sleep(THROTTLE_DELAY).await;
+            sleep(THROTTLE_DELAY).await;
         }
         let login = {
-            let fresh =
-                state.fresh(ReadConsistency::Linearizable).await.map_err(report_unavailable)?;
-            check_level(fresh.view.feature_level())?;
-            find_login(state, &fresh.view, user, address).map_err(report_unavailable)?
+            let view = wait_for_current_view(state).await?;
+            check_level(view.feature_level())?;
+            find_login(state, &view, user, address).map_err(report_unavailable)?
         };
         let verifier = match &login {
             Some(login) => login.verifier.clone(),
@@ -217,6 +219,21 @@ impl ClientStartup<'_> {
             tag::TERMINATE => Err(ConnectionError::Disconnected),
             other => Err(reject_tag(other)),
         }
+    }
+}
+
+/// Returns a linearizable snapshot. During an election, it waits as statements do.
+async fn wait_for_current_view(state: &ApiState) -> SqlResult<Arc<StateView>> {
+    let deadline = Instant::now() + STARTUP_LEADER_WAIT_MAX;
+    loop {
+        let problem = match state.fresh(ReadConsistency::Linearizable).await {
+            Ok(fresh) => return Ok(fresh.view),
+            Err(problem) => problem,
+        };
+        if !is_transient(&problem) || Instant::now() >= deadline {
+            return Err(report_unavailable(problem));
+        }
+        sleep(RETRY_INTERVAL).await;
     }
 }
 

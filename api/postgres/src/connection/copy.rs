@@ -168,6 +168,7 @@ impl ClientConnection<'_> {
         table: &CopiedTable,
         options: &[CopyOption],
         condition: Option<&str>,
+        is_last: bool,
     ) -> ConnectionResult<u64> {
         let (insert, row_type) = self.prepare_insert(table, condition).await?;
         let format = CopyFormat::new(options, &row_type, CopyDirection::FromClient)?;
@@ -195,7 +196,7 @@ impl ClientConnection<'_> {
         let input = StatementInput {
             parameters,
             output: RowOutput::Packed,
-            is_last: false,
+            is_last,
             rows_max: None,
             fetch: None,
         };

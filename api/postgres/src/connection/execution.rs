@@ -167,7 +167,7 @@ impl ClientConnection<'_> {
             ProtocolCommand::CopyFrom { table, options, condition } => {
                 format!(
                     "COPY {}",
-                    self.copy_from_client(table, options, condition.as_deref()).await?
+                    self.copy_from_client(table, options, condition.as_deref(), is_last).await?
                 )
             }
             ProtocolCommand::CopyTo { source, options } => {

@@ -56,7 +56,7 @@ pub(super) fn report_unknown_outcome() -> SqlError {
 }
 
 /// Whether the request had no effect, and can succeed once the cluster has a leader or less load.
-pub(super) fn is_transient(problem: &Problem) -> bool {
+pub(crate) fn is_transient(problem: &Problem) -> bool {
     use Code::{DeadlineExceeded, NoLeader, Overloaded, QuorumLost, RateLimited};
     matches!(problem.code(), NoLeader | QuorumLost | DeadlineExceeded | Overloaded | RateLimited)
 }

@@ -6,9 +6,10 @@ use aerodb_sql::{SqlError, SqlResult, sqlstate};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use crate::limits::RETRY_INTERVAL;
+
 /// How long a statement is retried while the cluster has no leader.
 const FAILOVER_WAIT_MAX: Duration = Duration::from_secs(15);
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The cancellation and the `statement_timeout` of one statement. The default never interrupts.
 #[derive(Clone, Default)]

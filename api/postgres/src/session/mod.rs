@@ -39,6 +39,7 @@ use tokio::time::Instant;
 use crate::quota::ByteQuota;
 pub use definitions::{DefinitionService, PlannedDefinition, RewriteMode, StagedDefinitions};
 pub use errors::convert_problem;
+pub(crate) use errors::is_transient;
 pub use execution::{ResultSink, StatementDescription, StatementOutcome, StatementRun};
 use interrupt::StatementInterrupt;
 pub use notifications::ChannelNotification;

@@ -325,7 +325,8 @@ impl DatabaseSession {
             return Err(SqlError::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, message));
         }
         let notice_count = self.notices.len();
-        if effect == QueryEffect::Write && !self.leader.holds_session_locks() {
+        // The rows of `COPY` may exceed the size of a command.
+        if effect == QueryEffect::Write && !query.is_copy && !self.leader.holds_session_locks() {
             match self.submit_autocommit(query).await {
                 // With this code, the leader asks for a transaction instead: the statement has to
                 // wait, or is too large for a single command.

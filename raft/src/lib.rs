@@ -56,7 +56,7 @@ mod upkeep;
 
 pub use checkpoint::Checkpoint;
 pub use connections::{
-    LeaderConnection, StatementControl, TRANSACTION_IDLE_MAX, TRANSACTION_TIME_MAX,
+    LeaderConnection, LockWatch, StatementControl, TRANSACTION_IDLE_MAX, TRANSACTION_TIME_MAX,
     TransactionError,
 };
 pub use error::Error;

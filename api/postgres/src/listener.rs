@@ -127,8 +127,7 @@ fn serve_client(
     })
 }
 
-/// Authenticates a client and handles its messages. Returns why the connection ended, after
-/// dropping the session and thereby releasing its locks.
+/// Authenticates a client and handles its messages. Returns the error that remains to be reported.
 async fn run_client(
     state: &ApiState,
     service: &PostgresService,
@@ -141,7 +140,8 @@ async fn run_client(
     match opened {
         Ok(connection) => {
             count_login("accepted");
-            connection.serve().await
+            connection.serve().await;
+            ConnectionError::Disconnected
         }
         Err(ConnectionError::Disconnected) => ConnectionError::Disconnected,
         Err(ConnectionError::Statement(error) | ConnectionError::Fatal(error)) => {

@@ -84,3 +84,9 @@ pub(super) struct LockRequest {
     target: LockTarget,
     mode: LockMode,
 }
+
+impl LockRequest {
+    fn is_advisory(&self) -> bool {
+        matches!(self.target, LockTarget::Advisory(_))
+    }
+}

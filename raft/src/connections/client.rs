@@ -10,17 +10,21 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use aerodb_engine::sql::HeldAdvisoryLocks;
+use aerodb_engine::sql::interpreter::LockScope;
 use aerodb_proto::command::Op;
 use aerodb_proto::connection_request::Action;
 use aerodb_proto::{
     Command, CommitPreparation, ConnectionLock, ConnectionRequest, ConnectionResponse,
-    IsolationLevel, Outcome, SqlConnectionState, TransactionEnd, TransactionStep,
+    EarlierLocks, IsolationLevel, Outcome, SqlConnectionState, TransactionEnd, TransactionStep,
 };
 use bytes::Bytes;
 use prost::Message;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use super::claims::{LockClaim, LockWatch};
 use super::error::TransactionError;
 use super::lease::{ConnectionLease, LeaderLink, build_request};
 use super::limits::{COMMIT_TIMEOUT, LEADER_WAIT_MAX, RETRY_DELAY};
@@ -101,8 +105,10 @@ pub struct LeaderConnection {
     /// Present while the leader has state for this connection.
     lease: Option<ConnectionLease>,
     stage: TransactionStage,
-    /// Whether the client believes that it has session-level locks, even if the lease is lost.
-    holds_session_locks: bool,
+    /// The scope of the longest-lived advisory lock, as of the leader's last response.
+    lock_scope: Option<LockScope>,
+    /// Present while the client relies on advisory locks, even if the lease is lost.
+    claim: watch::Sender<Option<LockClaim>>,
     /// See [`Self::take_drawn_serials`].
     drawn_serials: BTreeMap<i64, i64>,
 }
@@ -116,7 +122,8 @@ impl Handle {
             process_id,
             lease: None,
             stage: TransactionStage::Idle,
-            holds_session_locks: false,
+            lock_scope: None,
+            claim: watch::Sender::default(),
             drawn_serials: BTreeMap::new(),
         }
     }
@@ -126,14 +133,31 @@ impl Handle {
     /// # Errors
     /// If no leader responds within `timeout`.
     pub async fn list_locks(&self, timeout: Duration) -> Result<Vec<ConnectionLock>, Error> {
+        Ok(self.ask_for_locks(timeout).await?.locks)
+    }
+
+    /// Lists the advisory locks for a read to test. Returns `None` if there are too many.
+    ///
+    /// # Errors
+    /// If no leader responds within `timeout`.
+    pub async fn list_advisory_locks(
+        &self,
+        timeout: Duration,
+    ) -> Result<Option<HeldAdvisoryLocks>, Error> {
+        let response = self.ask_for_locks(timeout).await?;
+        Ok(HeldAdvisoryLocks::from_list(&response.locks, response.earlier_locks()))
+    }
+
+    async fn ask_for_locks(&self, timeout: Duration) -> Result<ConnectionResponse, Error> {
         let mut request = build_request(Action::ListLocks(true));
         let listing = async {
             loop {
                 if let Some(link) = LeaderLink::find(self.node())
                     && let Ok(response) = link.ask(link.encode(&mut request)).await
                     && TransactionError::from_wire(response.failure).is_none()
+                    && response.earlier_locks() != EarlierLocks::Revoking
                 {
-                    return response.locks;
+                    return response;
                 }
                 sleep(RETRY_DELAY).await;
             }
@@ -150,7 +174,7 @@ impl LeaderConnection {
 
     /// Whether the connection has acquired session-level locks and not released them.
     pub fn holds_session_locks(&self) -> bool {
-        self.holds_session_locks
+        self.lock_scope == Some(LockScope::Session)
     }
 
     /// The last values that a step drew for temporary tables before its wait for a lock failed, by
@@ -159,13 +183,42 @@ impl LeaderConnection {
         std::mem::take(&mut self.drawn_serials)
     }
 
-    /// Completes if the session-level locks are lost. The connection must then close. Cancel-safe.
-    pub async fn wait_for_lock_loss(&self) {
-        if !self.holds_session_locks {
-            return std::future::pending().await;
+    /// Returns the observer of the locks that [`Self::claim_locks`] claims.
+    pub fn watch_locks(&self) -> LockWatch {
+        LockWatch(self.claim.subscribe())
+    }
+
+    /// Must be called before the client sees the result of a statement. If the connection holds
+    /// advisory locks, no leader then grants them to others until their loss has been reported.
+    ///
+    /// # Errors
+    /// If the locks are already lost.
+    pub fn claim_locks(&mut self) -> Result<(), TransactionError> {
+        let Some(scope) = self.lock_scope else { return Ok(()) };
+        if self.find_claimed_scope() == Some(scope) {
+            return Ok(());
         }
-        if let Some(lease) = &self.lease {
-            lease.ended.cancelled().await;
+        let Some(claim) = self.lease.as_ref().and_then(|lease| lease.claim(scope)) else {
+            return Err(self.abandon_lease(TransactionError::Lost));
+        };
+        self.claim.send_replace(Some(claim));
+        Ok(())
+    }
+
+    fn find_claimed_scope(&self) -> Option<LockScope> {
+        self.claim.borrow().as_ref().map(|claim| claim.scope)
+    }
+
+    fn end_claim(&self) {
+        self.claim.send_if_modified(|claim| claim.take().is_some());
+    }
+
+    /// Stops relying on the advisory locks of a transaction that is ending. A commit thus survives
+    /// a failover, and is never reported as rolled back.
+    fn give_up_transaction_locks(&mut self) {
+        self.lock_scope.take_if(|scope| *scope == LockScope::Transaction);
+        if self.find_claimed_scope() != self.lock_scope {
+            self.end_claim();
         }
     }
 
@@ -201,8 +254,9 @@ impl LeaderConnection {
         command: Command,
         control: &StatementControl,
     ) -> Result<Outcome, TransactionError> {
+        self.give_up_transaction_locks();
         let result = self.prepare_and_commit(command, &control.start()).await;
-        if self.holds_session_locks {
+        if self.holds_session_locks() {
             // Dropping the lease normally ends the transaction on the leader. Session locks keep
             // the lease alive, so end the transaction explicitly.
             self.end_transaction(TransactionEnd::default()).await;
@@ -221,7 +275,7 @@ impl LeaderConnection {
 
     /// Rolls back, and releases all session-level locks.
     pub async fn release_session_locks(&mut self) {
-        self.holds_session_locks = false;
+        self.lock_scope = None;
         self.end_transaction(TransactionEnd { releases_session_locks: true }).await;
     }
 
@@ -235,7 +289,7 @@ impl LeaderConnection {
         let mut time_left = LEADER_WAIT_MAX;
         loop {
             self.handle.node().check_fence()?;
-            if !self.holds_session_locks {
+            if !self.holds_session_locks() {
                 self.lease = LeaderLink::find(self.handle.node()).map(ConnectionLease::start);
             }
             let began = Instant::now();
@@ -296,6 +350,7 @@ impl LeaderConnection {
 
     /// Waits for the leader, so that the locks are free when the client continues.
     async fn end_transaction(&mut self, end: TransactionEnd) {
+        self.give_up_transaction_locks();
         self.stage = TransactionStage::Idle;
         let mut request = build_request(Action::EndTransaction(end));
         // A failure ends the lease, which rolls back too.
@@ -330,7 +385,16 @@ impl LeaderConnection {
         if failure == Some(TransactionError::Lost) {
             return Err(self.abandon_lease(TransactionError::Lost));
         }
-        self.holds_session_locks = response.holds_session_locks;
+        self.lock_scope = if response.holds_session_locks {
+            Some(LockScope::Session)
+        } else if response.holds_transaction_locks && response.is_in_transaction {
+            Some(LockScope::Transaction)
+        } else {
+            None
+        };
+        if self.lock_scope.is_none() {
+            self.end_claim();
+        }
         if response.is_in_transaction {
             self.stage = TransactionStage::Open;
         } else if self.is_in_transaction() {
@@ -371,16 +435,23 @@ impl LeaderConnection {
 
     /// Gives up everything on the leader because of `cause`, and returns the error to report.
     fn abandon_lease(&mut self, cause: TransactionError) -> TransactionError {
-        self.lease = None;
+        if let Some(lease) = &self.lease {
+            lease.ended.cancel();
+        }
+        // With a claim, the leader keeps the locks until the client has been told.
+        if self.find_claimed_scope().is_none() {
+            self.lease = None;
+            self.give_up_transaction_locks();
+        }
         if self.is_in_transaction() {
             self.stage = TransactionStage::Aborted;
             self.handle.node().upkeep.metrics.transactions.lost.inc();
         }
-        if self.holds_session_locks { TransactionError::LocksLost } else { cause }
+        if self.holds_session_locks() { TransactionError::LocksLost } else { cause }
     }
 
     fn drop_unused_lease(&mut self) {
-        if !self.is_in_transaction() && !self.holds_session_locks {
+        if !self.is_in_transaction() && self.lock_scope.is_none() {
             self.lease = None;
         }
     }

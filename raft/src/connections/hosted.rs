@@ -213,7 +213,12 @@ impl HostedConnection {
             commit_ticket: self.ticket,
             is_in_transaction: self.transaction.is_some(),
             holds_session_locks: self.context.registry.locks.holds_session_locks(self.owner),
-            locks: Vec::new(),
+            holds_transaction_locks: self
+                .context
+                .registry
+                .locks
+                .holds_transaction_locks(self.owner),
+            ..ConnectionResponse::default()
         }
     }
 

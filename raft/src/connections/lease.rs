@@ -7,13 +7,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aerodb_engine::sql::interpreter::LockScope;
 use aerodb_proto::connection_request::Action;
 use aerodb_proto::{ConnectionRequest, ConnectionResponse};
 use bytes::Bytes;
 use prost::Message;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::claims::LockClaim;
 use super::error::TransactionError;
 use super::limits::{
     LEADER_WAIT_MAX, LEASE_DURATION, RENEWAL_INTERVAL, RETRY_DELAY, SMALL_REQUEST_BYTES_MAX,
@@ -126,14 +128,21 @@ pub(super) struct ConnectionLease {
     pub(super) number: u64,
     /// Cancelled when the lease is lost or dropped.
     pub(super) ended: CancellationToken,
+    _release: DropGuard,
 }
 
 impl ConnectionLease {
     /// Starts to renew a lease. The leader learns of it from its first request.
     pub(super) fn start(link: LeaderLink) -> Self {
         let began = Instant::now();
-        let ended = link.node.upkeep.stop.child_token();
-        let lease = Self { link: link.clone(), number: 0, ended: ended.clone() };
+        let released = link.node.upkeep.stop.child_token();
+        let ended = released.child_token();
+        let lease = Self {
+            link: link.clone(),
+            number: 0,
+            ended: ended.clone(),
+            _release: released.clone().drop_guard(),
+        };
         tokio::spawn(async move {
             tokio::select! {
                 biased;
@@ -142,15 +151,21 @@ impl ConnectionLease {
                 () = link.keep_renewing(began) => {}
             }
             ended.cancel();
+            // The client must learn of the loss before the leader grants its locks to others.
+            released.cancelled().await;
             link.tell(build_request(Action::EndLease(true)));
         });
         lease
     }
-}
 
-impl Drop for ConnectionLease {
-    fn drop(&mut self) {
-        self.ended.cancel();
+    /// Claims the advisory locks of this lease, unless it is lost.
+    pub(super) fn claim(&self, scope: LockScope) -> Option<LockClaim> {
+        let LeaderLink { node, term, .. } = &self.link;
+        let claim =
+            node.consensus.proposer.host().claims.register(*term, scope, self.ended.clone());
+        // Check the term afterwards: a revocation that has missed the claim has seen a later one.
+        let is_current = node.consensus.leadership.borrow().term == *term;
+        (is_current && !self.ended.is_cancelled()).then_some(claim)
     }
 }
 

@@ -26,6 +26,10 @@ pub(super) const LEASE_DURATION: Duration = Duration::from_secs(5);
 pub(super) const LEASE_EXPIRY: Duration = Duration::from_secs(6);
 /// The interval between renewals.
 pub(super) const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long try-locks wait while a new leader revokes the locks of its predecessors.
+pub(super) const REVOCATION_WAIT_MAX: Duration = Duration::from_millis(500);
+/// The delay before a node that has not responded to a revocation is asked again.
+pub(super) const REVOCATION_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// How long a new transaction waits for a leader, and a request for space in its inbox.
 pub(super) const LEADER_WAIT_MAX: Duration = Duration::from_secs(10);

@@ -9,6 +9,7 @@
 //! ordinary numbered command then names that ticket, so it can be resent: any leader finds the
 //! command's outcome, commits the ticket, or knows that no leader ever will.
 
+mod claims;
 mod client;
 mod error;
 mod hosted;
@@ -16,8 +17,10 @@ mod lease;
 mod limits;
 mod metrics;
 mod registry;
+mod revocation;
 mod server;
 
+pub use claims::LockWatch;
 pub use client::{LeaderConnection, StatementControl};
 pub use error::TransactionError;
 pub use limits::{TRANSACTION_IDLE_MAX, TRANSACTION_TIME_MAX};

@@ -8,17 +8,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use aerodb_engine::decide::{LockTable, PreparedCommit};
-use aerodb_proto::{ConnectionLock, ConnectionRequest, LockDescription};
+use aerodb_engine::decide::{Decider, LockTable, PreparedCommit};
+use aerodb_proto::{
+    ConnectionLock, ConnectionRequest, EarlierLocks, FEATURE_LEVEL_10, LeaseHolders,
+    LockDescription,
+};
 use futures::future::maybe_done;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::claims::LockClaims;
 use super::limits::{
-    COMMIT_THREADS_MAX, DRAIN_TIME_MAX, LEASE_EXPIRY, LISTED_LOCKS_MAX, STEP_THREADS_MAX,
-    TRANSACTIONS_MAX,
+    COMMIT_THREADS_MAX, DRAIN_TIME_MAX, LISTED_LOCKS_MAX, STEP_THREADS_MAX, TRANSACTIONS_MAX,
 };
 use crate::messages::Message;
 
@@ -26,10 +29,20 @@ use crate::messages::Message;
 /// process, so a resent commit cannot match a ticket of another leader.
 const TICKET_COUNTER_BITS: u32 = 40;
 
+/// An epoch of this node that outlasted all locks of earlier leaders.
+struct EndedEpoch {
+    term: u64,
+    /// The nodes that had leases when it ended.
+    holders: LeaseHolders,
+}
+
 /// A node's resources for transactions, which outlast its epochs.
 pub(crate) struct ConnectionHost {
     /// Present while this node decides commands.
-    current: Mutex<Option<Arc<ConnectionRegistry>>>,
+    pub(super) current: watch::Sender<Option<Arc<ConnectionRegistry>>>,
+    last_epoch: Mutex<Option<EndedEpoch>>,
+    /// The advisory locks of this node's own clients.
+    pub(super) claims: LockClaims,
     last_id: AtomicU64,
     pub(super) step_threads: Semaphore,
     pub(super) commit_threads: Semaphore,
@@ -38,7 +51,9 @@ pub(crate) struct ConnectionHost {
 impl ConnectionHost {
     pub(crate) fn new() -> Self {
         Self {
-            current: Mutex::default(),
+            current: watch::Sender::default(),
+            last_epoch: Mutex::default(),
+            claims: LockClaims::default(),
             last_id: AtomicU64::new(0),
             step_threads: Semaphore::new(STEP_THREADS_MAX),
             commit_threads: Semaphore::new(COMMIT_THREADS_MAX),
@@ -55,29 +70,46 @@ impl ConnectionHost {
     }
 
     /// Accepts connections until [`ConnectionHost::end_epoch`].
-    pub(crate) fn begin_epoch(&self, term: u64, locks: LockTable) -> Arc<ConnectionRegistry> {
+    pub(crate) fn begin_epoch(&self, decider: &Decider) -> Arc<ConnectionRegistry> {
+        let locks = decider.locks().clone();
+        // Lower levels have no connections.
+        if decider.feature_level() >= FEATURE_LEVEL_10 {
+            locks.set_earlier_locks(EarlierLocks::Revoking);
+        }
         let registry = Arc::new(ConnectionRegistry {
-            term,
+            term: decider.term(),
             locks,
             slots: Arc::new(Semaphore::new(TRANSACTIONS_MAX as usize)),
             leases: Mutex::default(),
             commits: Mutex::default(),
-            earlier_leases_end: Mutex::new(Some(Instant::now() + LEASE_EXPIRY)),
             ended: CancellationToken::new(),
         });
-        *self.current.lock() = Some(registry.clone());
+        self.current.send_replace(Some(registry.clone()));
         registry
     }
 
     /// Ends all leases, which rolls back their transactions.
     pub(crate) fn end_epoch(&self) {
-        if let Some(registry) = self.current.lock().take() {
-            registry.ended.cancel();
+        let Some(registry) = self.current.send_replace(None) else { return };
+        // The epoch ends under the mutex, so that no lease begins or is removed in between.
+        let leases = registry.leases.lock();
+        registry.ended.cancel();
+        if registry.locks.earlier_locks() == EarlierLocks::Released {
+            let mut node_ids: Vec<u64> = leases.keys().map(|key| key.node_id).collect();
+            node_ids.dedup();
+            *self.last_epoch.lock() =
+                Some(EndedEpoch { term: registry.term, holders: LeaseHolders { node_ids } });
         }
     }
 
+    /// The only nodes that can have locks from before `term`, if this node knows them.
+    pub(super) fn find_earlier_holders(&self, term: u64) -> Option<LeaseHolders> {
+        let last = self.last_epoch.lock();
+        last.as_ref().filter(|epoch| epoch.term + 1 == term).map(|epoch| epoch.holders.clone())
+    }
+
     pub(super) fn find_registry(&self, term: u64) -> Option<Arc<ConnectionRegistry>> {
-        self.current.lock().clone().filter(|registry| registry.term == term)
+        self.current.borrow().clone().filter(|registry| registry.term == term)
     }
 
     /// Waits a limited time for the open transactions of `term` to end. New ones wait until the
@@ -133,9 +165,6 @@ pub(crate) struct ConnectionRegistry {
     pub(super) leases: Mutex<BTreeMap<LeaseKey, GrantedLease>>,
     /// The prepared commits, by ticket.
     pub(super) commits: Mutex<BTreeMap<u64, PreparedCommit>>,
-    /// The time by which all leases of earlier epochs have expired. It becomes `None` at this
-    /// epoch's first lease, which pauses advisory locks until then.
-    pub(super) earlier_leases_end: Mutex<Option<Instant>>,
     /// Cancelled with the epoch.
     pub(super) ended: CancellationToken,
 }

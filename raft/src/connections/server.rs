@@ -14,13 +14,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::hosted::{HostedConnection, LeaseContext};
 use super::limits::{LEASE_EXPIRY, LEASES_MAX};
-use super::registry::{ConnectionRegistry, GrantedLease, HostedRequest, LeaseKey};
+use super::registry::{GrantedLease, HostedRequest, LeaseKey};
 use super::{LARGE_REQUEST_TOPIC, REQUEST_TOPIC};
 use crate::messages::Message;
 use crate::node::RaftNode;
 
 /// Serves requests until the node stops.
 pub(crate) fn start(node: &Arc<RaftNode>) {
+    super::revocation::start(node);
     for topic in [REQUEST_TOPIC, LARGE_REQUEST_TOPIC] {
         let mut inbox = node.network.messages.inbox(topic);
         let node = node.clone();
@@ -45,8 +46,10 @@ fn dispatch(node: &Arc<RaftNode>, message: Message) {
     };
     if matches!(request.action, Some(Action::ListLocks(_))) {
         return node.storage.spawner.blocking(Box::new(move || {
+            let earlier_locks = registry.locks.earlier_locks().into();
             let locks = registry.list_locks();
-            message.answer(ConnectionResponse { locks, ..Default::default() }.encode_to_vec());
+            let response = ConnectionResponse { locks, earlier_locks, ..Default::default() };
+            message.answer(response.encode_to_vec());
         }));
     }
     let key = LeaseKey { node_id: message.from, lease_id: request.lease_id };
@@ -59,7 +62,6 @@ fn dispatch(node: &Arc<RaftNode>, message: Message) {
         if leases.len() >= LEASES_MAX {
             return respond(message, ConnectionFailure::TooManyTransactions);
         }
-        pause_locks_for_earlier_leases(node, &registry);
         let context = build_context(registry.ended.child_token());
         leases.entry(key).or_insert_with(|| grant_lease(context, request.process_id));
     }
@@ -91,23 +93,6 @@ fn dispatch(node: &Arc<RaftNode>, message: Message) {
 fn respond(message: Message, failure: ConnectionFailure) {
     let response = ConnectionResponse { failure: failure.into(), ..ConnectionResponse::default() };
     message.answer(response.encode_to_vec());
-}
-
-/// Pauses advisory locks until the leases of earlier epochs have expired, because their nodes may
-/// still rely on such locks. Only the first call of an epoch has an effect.
-fn pause_locks_for_earlier_leases(node: &RaftNode, registry: &ConnectionRegistry) {
-    let Some(end) = registry.earlier_leases_end.lock().take() else { return };
-    if end <= Instant::now() || node.network.peers.others().is_empty() {
-        return;
-    }
-    let locks = registry.locks.clone();
-    let epoch_end = registry.ended.clone();
-    locks.pause_advisory_locks(true);
-    tokio::spawn(async move {
-        if epoch_end.run_until_cancelled(sleep_until(end)).await.is_some() {
-            locks.pause_advisory_locks(false);
-        }
-    });
 }
 
 /// Starts the task of a connection.

@@ -199,7 +199,7 @@ impl ProposerLoop {
             secret
         });
         self.tasks.reset_queue_age();
-        let connections = self.host.begin_epoch(term, decider.locks().clone());
+        let connections = self.host.begin_epoch(&decider);
         let mut epoch = Epoch::new(&mut self.context, &mut self.depth, decider, connections);
         let end = epoch.run(&mut self.tasks, &mut self.controls).await;
         self.host.end_epoch();

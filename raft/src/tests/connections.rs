@@ -181,6 +181,7 @@ async fn a_failover_aborts_transactions_and_never_grants_a_session_lock_twice() 
     run(&mut locker, "select pg_advisory_lock(7)").await.unwrap();
     commit(&mut locker).await;
     assert!(locker.holds_session_locks());
+    locker.claim_locks().unwrap();
     let mut survivor = group.node(leader % 3 + 1).handle.open_connection(2);
     run(&mut survivor, INCREMENT).await.unwrap();
 
@@ -190,8 +191,8 @@ async fn a_failover_aborts_transactions_and_never_grants_a_session_lock_twice() 
     }
     survivor.roll_back().await;
     assert_eq!(run(&mut survivor, INCREMENT).await.unwrap(), "[[2]]");
-    assert_eq!(run(&mut survivor, "select pg_try_advisory_lock(7)").await.unwrap(), "[[true]]");
-    assert!(futures::FutureExt::now_or_never(locker.wait_for_lock_loss()).is_some());
+    run(&mut survivor, "select pg_advisory_xact_lock(7)").await.unwrap();
+    assert!(futures::FutureExt::now_or_never(locker.watch_locks().wait_for_loss()).is_some());
     assert_eq!(run(&mut locker, "select 1").await, Err(TransactionError::LocksLost));
 }
 

@@ -144,8 +144,9 @@ impl<'a> ClientConnection<'a> {
         })
     }
 
-    /// Handles messages until the connection ends, and returns the reason.
-    pub(crate) async fn serve(mut self) -> ConnectionError {
+    /// Handles messages until the connection ends. As in PostgreSQL, the client is told why before
+    /// its locks are released.
+    pub(crate) async fn serve(mut self) {
         let shared = self.entry.shared.clone();
         self.send_changed_parameters();
         self.transport.send(&BackendKeyData::new(shared.process_id, SecretKey::I32(shared.secret)));
@@ -153,6 +154,7 @@ impl<'a> ClientConnection<'a> {
         let reason = tokio::select! {
             biased;
             () = shared.terminated.cancelled() => build_shutdown_error("administrator command"),
+            error = self.session.watch_locks() => ConnectionError::Fatal(error),
             Err(reason) = self.handle_messages() => reason,
         };
         if let ConnectionError::Fatal(error) = &reason {
@@ -160,7 +162,7 @@ impl<'a> ClientConnection<'a> {
             let code = error.code;
             tracing::info!(pid = shared.process_id, %code, "closed a PostgreSQL connection");
         }
-        reason
+        self.transport.report_end(&reason).await;
     }
 
     async fn handle_messages(&mut self) -> ConnectionResult<()> {

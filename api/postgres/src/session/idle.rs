@@ -1,9 +1,9 @@
 //! What can happen to a session while it waits for its client: notifications, timeouts, and the
-//! loss of its login or its locks.
+//! loss of its login.
 
 use std::time::Duration;
 
-use aerodb_raft::{TRANSACTION_IDLE_MAX, TRANSACTION_TIME_MAX, TransactionError};
+use aerodb_raft::{TRANSACTION_IDLE_MAX, TRANSACTION_TIME_MAX};
 use aerodb_sql::{SqlError, SqlResult, SqlState, sqlstate};
 use tokio::time::{Instant, sleep_until};
 
@@ -41,13 +41,9 @@ impl DatabaseSession {
                 self.enforce_deadline(deadline)?;
                 wakeup = wakeup.min(deadline.since + deadline.limit);
             }
-            let has_lost_locks = tokio::select! {
-                () = self.leader.wait_for_lock_loss() => true,
-                () = sleep_until(wakeup) => false,
-                Ok(()) = changed.changed(), if self.listener.is_listening() => false,
-            };
-            if has_lost_locks {
-                return Err(self.report_leader_error(&TransactionError::LocksLost));
+            tokio::select! {
+                () = sleep_until(wakeup) => {}
+                Ok(()) = changed.changed(), if self.listener.is_listening() => {}
             }
         }
     }

@@ -18,6 +18,7 @@ use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{Command, Outcome, SavepointChange, SqlResults, TransactionStep};
 use aerodb_raft::{StatementControl, TransactionError};
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
+use futures::FutureExt;
 use tokio::time::Instant;
 
 use super::interrupt::FailoverRetries;
@@ -45,6 +46,13 @@ impl LeaderTransaction {
 }
 
 impl DatabaseSession {
+    /// Completes when the client loses its advisory locks, whatever the session is doing. The
+    /// client must receive the error before the session is dropped, which lets others take them.
+    pub fn watch_locks(&self) -> impl Future<Output = SqlError> + use<> {
+        let loss = self.leader.watch_locks().wait_for_loss();
+        loss.map(|error| SqlError::new(error.sqlstate(), error.to_string()))
+    }
+
     /// Runs `action` in the transaction, which starts on the leader if it has not yet. The inner
     /// error is the leader's refusal.
     pub(super) async fn attempt_step(

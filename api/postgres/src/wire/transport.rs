@@ -214,9 +214,7 @@ impl ClientTransport {
 
     /// Tells the client why the connection ends, and closes it.
     pub(crate) async fn close(mut self, reason: ConnectionError) {
-        if let ConnectionError::Fatal(error) | ConnectionError::Statement(error) = &reason {
-            self.send(&build_error("FATAL", error, None));
-        }
+        self.report_end(&reason).await;
         let closing = async {
             self.flush().await?;
             self.stream.shutdown().await?;
@@ -225,6 +223,14 @@ impl ClientTransport {
             ConnectionResult::Ok(())
         };
         let _ = timeout(CLOSE_TIME_MAX, closing).await;
+    }
+
+    /// Sends the error that ends the connection, if there is one and the client is reading.
+    pub(crate) async fn report_end(&mut self, reason: &ConnectionError) {
+        if let ConnectionError::Fatal(error) | ConnectionError::Statement(error) = reason {
+            self.send(&build_error("FATAL", error, None));
+            let _ = timeout(CLOSE_TIME_MAX, self.flush()).await;
+        }
     }
 }
 

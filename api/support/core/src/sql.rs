@@ -243,8 +243,8 @@ async fn wait_for_locks(
         proto::SqlFailure { sqlstate, message: message.to_owned(), ..Default::default() }.into()
     };
     while Instant::now() < deadline {
-        let listed = state.handle().list_locks(state.options().read_timeout).await?;
-        let Some(held) = HeldAdvisoryLocks::from_list(&listed) else {
+        let listed = state.handle().list_advisory_locks(state.options().read_timeout).await?;
+        let Some(held) = listed else {
             let message = "connections hold too many advisory locks for a read to test one";
             return Err(fail(sqlstate::OUT_OF_MEMORY, message));
         };

@@ -14,7 +14,7 @@
 
 use aerodb_proto::command::Op;
 use aerodb_proto::effect::Kind;
-use aerodb_proto::{Command, Effect, FEATURE_LEVEL_10, Refusal, outcome};
+use aerodb_proto::{Command, EarlierLocks, Effect, FEATURE_LEVEL_10, Refusal, outcome};
 use aerodb_sql::{LockMode, SqlState, sqlstate};
 
 use super::queues::LockState;
@@ -128,7 +128,8 @@ impl Decider {
         let mut state = locks.table.state();
 
         // Connections sort before commands, so the first owner shows whether there is a connection.
-        let is_tracked = state.owners.keys().next().is_some_and(|owner| !is_command(*owner));
+        let is_tracked = state.owners.keys().next().is_some_and(|owner| !is_command(*owner))
+            || state.earlier_locks != EarlierLocks::Released;
         state.has_untracked_command = !is_tracked;
         locks.role = if is_tracked { LockRole::Inline } else { LockRole::Untracked };
         locks.has_explicit_request = false;
@@ -214,7 +215,8 @@ impl Decider {
 
         // `planted!` is false except in builds that inject a bug to test the Jepsen checkers.
         let is_held = |request: &&LockRequest| {
-            state.is_held_against(FIRST_COMMAND_OWNER, request)
+            (state.is_held_against(FIRST_COMMAND_OWNER, request)
+                || state.may_be_held_from_earlier(request))
                 && !crate::planted!("commit-unchecked")
         };
         let Some(blocked) = requests.keys().find(is_held) else {
@@ -240,9 +242,13 @@ impl Decider {
             LockWait::new(&table, FIRST_COMMAND_OWNER + state.last_number)
         });
         state.leave_queue(wait.owner());
-        let is_queued = state.begin_wait(wait.owner(), awaited).is_ok();
+        if state.may_be_held_from_earlier(awaited) {
+            state.pause_for_earlier_locks(wait.owner());
+        } else {
+            let is_queued = state.begin_wait(wait.owner(), awaited).is_ok();
+            debug_assert!(is_queued, "a command is never the victim of a deadlock");
+        }
         drop(state);
-        debug_assert!(is_queued, "a command is never the victim of a deadlock");
         self.overlay.discard();
         Some(Err(CommandDeferral::Locked(wait)))
     }

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::task::Waker;
 
+use aerodb_proto::EarlierLocks;
 use aerodb_sql::{LockMode, LockScope};
 
 use super::sequences::{SequenceState, SetvalState};
@@ -96,12 +97,14 @@ pub(super) struct LockOwner {
     pub(super) transaction: Option<TransactionUsage>,
     /// The locks of its transaction or command, in the order of their grants.
     pub(super) held: Vec<LockRequest>,
+    /// How many of `held` are advisory locks.
+    pub(super) advisory_count: usize,
     /// How often it has taken each lock of its session.
     pub(super) session: BTreeMap<LockRequest, u64>,
     /// The lock in whose queue the owner is waiting.
     pub(super) awaited: Option<LockRequest>,
-    /// Whether it has asked for a session lock while [`LockState::are_session_locks_paused`].
-    pub(super) is_paused: bool,
+    /// Its request for an advisory lock waits while [`LockState::earlier_locks`] has this value.
+    pub(super) paused_by: Option<EarlierLocks>,
     /// Its next snapshot must include this revision.
     pub(super) needed_revision: u64,
     pub(super) waker: Option<Waker>,
@@ -122,8 +125,8 @@ pub(super) struct LockState {
     pub(super) applied_revision: u64,
     /// The decide task is running a command that began without any connection in the table.
     pub(super) has_untracked_command: bool,
-    /// Set early in an epoch, while connections may still rely on locks of the previous one.
-    pub(super) are_session_locks_paused: bool,
+    /// No advisory lock is granted until those of earlier leaders are released.
+    pub(super) earlier_locks: EarlierLocks,
     /// The keys written after `journal_start`, while a serializable transaction is open.
     pub(super) journal: Option<WriteJournal>,
     pub(super) journal_start: u64,
@@ -184,6 +187,7 @@ impl LockState {
             entry.holders.push(holder);
             if scope == LockScope::Transaction {
                 state.held.push(request.clone());
+                state.advisory_count += usize::from(request.is_advisory());
             }
         }
     }
@@ -198,7 +202,7 @@ impl LockState {
     /// Cancels the wait of `owner`, which may unblock the waiters behind it.
     pub(super) fn leave_queue(&mut self, owner: u64) {
         let Some(state) = self.owners.get_mut(&owner) else { return };
-        state.is_paused = false;
+        state.paused_by = None;
         let Some(request) = state.awaited.take() else { return };
         if let Some(entry) = self.entries.get_mut(&request.target) {
             entry.queue.retain(|waiter| waiter.owner != owner);
@@ -235,6 +239,9 @@ impl LockState {
     }
 
     pub(super) fn release(&mut self, owner: u64, request: &LockRequest, scope: LockScope) {
+        if scope == LockScope::Transaction && request.is_advisory() {
+            self.owner_mut(owner).advisory_count -= 1;
+        }
         let holder = LockHolder { owner, mode: request.mode, scope };
         if let Some(entry) = self.entries.get_mut(&request.target) {
             entry.holders.retain(|other| *other != holder);
@@ -307,10 +314,24 @@ impl LockState {
         }
     }
 
+    /// Whether a connection may still hold `request` from an earlier leader.
+    pub(super) fn may_be_held_from_earlier(&self, request: &LockRequest) -> bool {
+        self.earlier_locks != EarlierLocks::Released && request.is_advisory()
+    }
+
+    /// Makes `owner` wait until more is known about the locks of earlier leaders.
+    pub(super) fn pause_for_earlier_locks(&mut self, owner: u64) {
+        self.owner_mut(owner).paused_by = Some(self.earlier_locks);
+    }
+
+    pub(super) fn is_waiting_for_holder(&self, owner: &LockOwner) -> bool {
+        owner.awaited.is_some() || owner.paused_by == Some(self.earlier_locks)
+    }
+
     /// Whether the work of `owner` can run again.
     pub(super) fn is_ready(&self, owner: u64) -> bool {
         let Some(state) = self.owners.get(&owner) else { return true };
-        if state.awaited.is_some() || (state.is_paused && self.are_session_locks_paused) {
+        if self.is_waiting_for_holder(state) {
             return false;
         }
         // A command sees the writes that are not applied yet.
@@ -321,7 +342,7 @@ impl LockState {
                 && self.undecided_setvals.is_empty())
     }
 
-    fn wake_if_ready(&mut self, owner: u64) {
+    pub(super) fn wake_if_ready(&mut self, owner: u64) {
         if self.is_ready(owner)
             && let Some(waker) = self.owner_mut(owner).waker.take()
         {

@@ -11,12 +11,12 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use aerodb_proto::Refusal;
+use aerodb_proto::{EarlierLocks, Refusal};
 use aerodb_sql::{LockPolicy, LockScope, sqlstate};
 
 use super::queues::LockState;
 use super::sequences::SequenceDraws;
-use super::{FIRST_COMMAND_OWNER, LockRequest, LockTable, LockTarget, TransactionLocks};
+use super::{FIRST_COMMAND_OWNER, LockRequest, LockTable, TransactionLocks};
 use crate::base::hash_maps::IndexMap;
 use crate::decide::error::refuse_with_sqlstate;
 use crate::decide::refusal;
@@ -211,6 +211,13 @@ impl CommandLocks {
     /// wait, or if a conflicting lock was released after its snapshot.
     fn acquire(&mut self, request: &LockRequest, purpose: LockPurpose, policy: LockPolicy) -> bool {
         let mut state = self.table.state();
+        if state.may_be_held_from_earlier(request) {
+            if policy == LockPolicy::Wait || state.earlier_locks == EarlierLocks::Revoking {
+                state.pause_for_earlier_locks(self.owner);
+                self.conflict = Some(LockConflict::Blocked);
+            }
+            return false;
+        }
         if !state.is_grantable(self.owner, request) {
             if policy == LockPolicy::Wait {
                 // The rows of an earlier attempt could cause a deadlock that PostgreSQL lacks.
@@ -232,10 +239,9 @@ impl CommandLocks {
         // A holder that committed after the snapshot may have changed the target. Releases up to
         // the revision `horizon` may be unrecorded, so any older snapshot counts as stale.
         if state.find_conflicting_release(request).max(state.horizon) > self.snapshot.revision {
-            let is_advisory = matches!(request.target, LockTarget::Advisory(_));
             if !self.snapshot.is_fixed {
                 self.conflict = Some(LockConflict::Stale);
-            } else if purpose != LockPurpose::Explicit && !is_advisory {
+            } else if purpose != LockPurpose::Explicit && !request.is_advisory() {
                 self.conflict = Some(LockConflict::ConcurrentUpdate);
             }
         }
@@ -245,6 +251,9 @@ impl CommandLocks {
     /// Whether `SKIP LOCKED` returns a row. It also skips one released since the snapshot.
     pub(in crate::decide) fn probe(&self, request: &LockRequest) -> bool {
         let state = self.leader_table.as_ref().unwrap_or(&self.table).state();
+        if state.earlier_locks == EarlierLocks::Unknown && request.is_advisory() {
+            return false;
+        }
         if !self.is_transaction() {
             // A lock that the command has requested counts as its own. Commands never conflict with
             // each other, so neither does a lock that an earlier attempt has waited for.
@@ -300,17 +309,8 @@ impl CommandLocks {
         policy: LockPolicy,
     ) -> Result<bool, Refusal> {
         let count = self.count_session_lock(&request);
-        let mut state = self.table.state();
-        // A new leader pauses session locks for a while, because connections may still rely on
-        // those that the previous leader granted.
-        let is_paused = state.are_session_locks_paused;
-        let own = state.owner_mut(self.owner);
-        own.is_paused = is_paused;
-        let held_count = own.session.len() + self.session_counts.len();
-        drop(state);
-        if is_paused {
-            return Err(self.stop());
-        }
+        let held_count =
+            self.table.state().owner_mut(self.owner).session.len() + self.session_counts.len();
         if count == 0 && held_count >= SESSION_LOCKS_MAX {
             let message = format!(
                 "a session can hold {SESSION_LOCKS_MAX} advisory locks: release some first"

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use aerodb_proto::{IsolationLevel, LockDescription, Refusal};
+use aerodb_proto::{EarlierLocks, IsolationLevel, LockDescription, Refusal};
 use aerodb_sql::sqlstate;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -79,6 +79,11 @@ impl LockTable {
         self.state().owners.get(&owner).is_some_and(|state| !state.session.is_empty())
     }
 
+    /// Whether `owner` has advisory locks that end with its transaction.
+    pub fn holds_transaction_locks(&self, owner: u64) -> bool {
+        self.state().owners.get(&owner).is_some_and(|state| state.advisory_count > 0)
+    }
+
     /// Releases the advisory locks of a connection that has ended. No step of it may be running.
     pub fn release_session(&self, owner: u64) {
         let mut state = self.state();
@@ -90,12 +95,18 @@ impl LockTable {
         }
     }
 
-    /// Makes requests for session-level advisory locks wait, or lets them continue. Connections of
-    /// an earlier epoch may not know yet that they have lost theirs.
-    pub fn pause_advisory_locks(&self, is_paused: bool) {
+    /// What is known about the advisory locks of earlier leaders.
+    pub fn earlier_locks(&self) -> EarlierLocks {
+        self.state().earlier_locks
+    }
+
+    /// Changes [`Self::earlier_locks`], and wakes the requests that wait for that.
+    pub fn set_earlier_locks(&self, earlier_locks: EarlierLocks) {
         let mut state = self.state();
-        state.are_session_locks_paused = is_paused;
-        state.wake_connections();
+        state.earlier_locks = earlier_locks;
+        for owner in state.owners.keys().copied().collect::<Vec<_>>() {
+            state.wake_if_ready(owner);
+        }
     }
 
     /// Lists the locks of connections. As in PostgreSQL, a row is listed only for its waiters.

@@ -41,7 +41,8 @@ impl LockWait {
 
     /// Whether another connection still has the lock, as opposed to a commit being applied.
     pub fn is_queued(&self) -> bool {
-        self.0.table.state().owners.get(&self.owner()).is_some_and(|it| it.awaited.is_some())
+        let state = self.0.table.state();
+        state.owners.get(&self.owner()).is_some_and(|it| state.is_waiting_for_holder(it))
     }
 
     /// Whether the wait is over.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_proto::ConnectionLock;
+use aerodb_proto::{ConnectionLock, EarlierLocks};
 use aerodb_sql::{AdvisoryKey, LockMode};
 
 /// The most advisory locks that the leader lists.
@@ -15,11 +15,14 @@ pub(crate) const LISTED_LOCKS_MAX: usize = 256;
 
 /// The advisory locks that connections hold or wait for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct HeldAdvisoryLocks(BTreeSet<(AdvisoryKey, LockMode)>);
+pub struct HeldAdvisoryLocks {
+    listed: BTreeSet<(AdvisoryKey, LockMode)>,
+    earlier: EarlierLocks,
+}
 
 impl HeldAdvisoryLocks {
     /// Reads the leader's list of locks. Returns `None` if it may be incomplete.
-    pub fn from_list(listed: &[ConnectionLock]) -> Option<Self> {
+    pub fn from_list(listed: &[ConnectionLock], earlier: EarlierLocks) -> Option<Self> {
         let locks = listed.iter().filter_map(|it| it.lock.as_ref());
         let mut held = Vec::new();
         for lock in locks.filter(|lock| lock.lock_type == "advisory") {
@@ -27,14 +30,17 @@ impl HeldAdvisoryLocks {
             let mode = if lock.mode == "ShareLock" { LockMode::Share } else { LockMode::Exclusive };
             held.push((key, mode));
         }
-        (held.len() < LISTED_ADVISORY_LOCKS_MAX).then(|| Self(held.into_iter().collect()))
+        (held.len() < LISTED_ADVISORY_LOCKS_MAX)
+            .then(|| Self { listed: held.into_iter().collect(), earlier })
     }
 
     /// Whether `key` could be locked in `mode` without waiting.
     pub fn is_free(&self, key: AdvisoryKey, mode: LockMode) -> bool {
         let is_blocking =
-            |held: LockMode| held.conflicts_with(mode) && self.0.contains(&(key, held));
-        !is_blocking(LockMode::Share) && !is_blocking(LockMode::Exclusive)
+            |held: LockMode| held.conflicts_with(mode) && self.listed.contains(&(key, held));
+        self.earlier == EarlierLocks::Released
+            && !is_blocking(LockMode::Share)
+            && !is_blocking(LockMode::Exclusive)
     }
 }
 

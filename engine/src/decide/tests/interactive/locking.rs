@@ -154,10 +154,10 @@ fn table_locks_block_writers_but_not_readers() {
 #[test]
 fn session_locks_are_counted_and_outlast_transactions() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
-    // While advisory locks are paused, as after a failover, even a free one is not granted.
-    clients.leader.decider.locks().pause_advisory_locks(true);
+    // After a failover, a lock that seems free may still be held.
+    clients.leader.decider.locks().set_earlier_locks(aerodb_proto::EarlierLocks::Unknown);
     clients.play("a select pg_advisory_lock(1), pg_advisory_lock(1) => waits");
-    clients.leader.decider.locks().pause_advisory_locks(false);
+    clients.leader.decider.locks().set_earlier_locks(aerodb_proto::EarlierLocks::Released);
     clients.play(
         "
         a resume

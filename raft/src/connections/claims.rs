@@ -1,0 +1,78 @@
+//! Tracks the clients of this node that rely on advisory locks.
+//!
+//! A connection *claims* its locks before it tells its client of them. Such a lock can guard work
+//! outside the database, so the client must learn of a loss before anybody else gets the lock. The
+//! claim lasts until then, and delays this node's response to a [revocation](super::revocation).
+
+use std::collections::BTreeMap;
+
+use aerodb_engine::sql::interpreter::LockScope;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::error::TransactionError;
+
+/// The number of claims on this node, by the term in which their locks were granted.
+#[derive(Clone, Default)]
+pub(super) struct LockClaims(watch::Sender<BTreeMap<u64, usize>>);
+
+impl LockClaims {
+    pub(super) fn register(
+        &self,
+        term: u64,
+        scope: LockScope,
+        lost: CancellationToken,
+    ) -> LockClaim {
+        self.0.send_modify(|counts| *counts.entry(term).or_default() += 1);
+        LockClaim { claims: self.clone(), term, scope, lost }
+    }
+
+    pub(super) async fn wait_until_none_before(&self, term: u64) {
+        // It cannot fail, because this is the sender.
+        drop(self.0.subscribe().wait_for(|counts| counts.range(..term).next().is_none()).await);
+    }
+}
+
+/// The claim of one connection.
+pub(super) struct LockClaim {
+    claims: LockClaims,
+    term: u64,
+    /// The scope of its longest-lived lock.
+    pub(super) scope: LockScope,
+    lost: CancellationToken,
+}
+
+impl Drop for LockClaim {
+    fn drop(&mut self) {
+        self.claims.0.send_modify(|counts| {
+            counts.entry(self.term).and_modify(|count| *count -= 1);
+            counts.retain(|_, count| *count > 0);
+        });
+    }
+}
+
+/// Observes the claimed locks of a connection, also while it runs a statement.
+pub struct LockWatch(pub(super) watch::Receiver<Option<LockClaim>>);
+
+impl LockWatch {
+    /// Completes when claimed locks are lost. The caller must send the error to the client, and
+    /// then drop the connection.
+    pub async fn wait_for_loss(mut self) -> TransactionError {
+        loop {
+            let lost = match &*self.0.borrow_and_update() {
+                Some(claim) if claim.lost.is_cancelled() => {
+                    return match claim.scope {
+                        LockScope::Session => TransactionError::LocksLost,
+                        LockScope::Transaction => TransactionError::Lost,
+                    };
+                }
+                Some(claim) => claim.lost.clone(),
+                None => CancellationToken::new(),
+            };
+            if let Some(Err(_)) = lost.run_until_cancelled(self.0.changed()).await {
+                // The connection has been dropped.
+                return TransactionError::LocksLost;
+            }
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Ends the advisory locks of earlier leaders before a new leader grants any.
+//!
+//! Locks are not replicated, so the new leader asks every node to disconnect their holders. If a
+//! node does not respond, the leader waits until its leases must have expired. The previous leader,
+//! if it is running, names the nodes that had leases, so a promotion does not wait for a node that
+//! has been down for a while.
+
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::sync::Arc;
+
+use aerodb_engine::planted;
+use aerodb_proto::{EarlierLocks, LockRevocation, LockRevocationResponse};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use prost::Message as _;
+use tokio::time::{sleep, timeout};
+
+use super::limits::{LEASE_EXPIRY, REVOCATION_RETRY_DELAY, REVOCATION_WAIT_MAX};
+use super::registry::ConnectionRegistry;
+use crate::messages::Message;
+use crate::node::RaftNode;
+
+const REVOCATION_TOPIC: &str = "lock-revocations";
+
+/// Starts the tasks for both sides, which run until the node stops.
+pub(super) fn start(node: &Arc<RaftNode>) {
+    let stop = &node.upkeep.stop;
+    tokio::spawn(stop.clone().run_until_cancelled_owned(serve_revocations(node.clone())));
+    tokio::spawn(stop.clone().run_until_cancelled_owned(revoke_in_each_epoch(node.clone())));
+}
+
+async fn serve_revocations(node: Arc<RaftNode>) {
+    let mut inbox = node.network.messages.inbox(REVOCATION_TOPIC);
+    while let Some(message) = inbox.next().await {
+        // After this time, the leader no longer needs a response.
+        let _ = timeout(LEASE_EXPIRY, confirm_revocation(&node, message)).await;
+    }
+}
+
+async fn confirm_revocation(node: &RaftNode, message: Message) -> Option<()> {
+    let term = LockRevocation::decode(message.body.clone()).ok()?.term;
+    // From then on, the earlier leases of this node are lost, and cannot be claimed.
+    node.consensus.leadership.clone().wait_for(|now| now.term >= term).await.ok()?;
+    let host = node.consensus.proposer.host();
+    host.claims.wait_until_none_before(term).await;
+    let response = LockRevocationResponse { holders: host.find_earlier_holders(term) };
+    message.answer(response.encode_to_vec());
+    Some(())
+}
+
+async fn revoke_in_each_epoch(node: Arc<RaftNode>) {
+    let mut epochs = node.consensus.proposer.host().current.subscribe();
+    epochs.mark_changed();
+    while epochs.changed().await.is_ok() {
+        let Some(registry) = epochs.borrow_and_update().clone() else { continue };
+        if registry.locks.earlier_locks() != EarlierLocks::Released {
+            registry.ended.run_until_cancelled(revoke_earlier_locks(&node, &registry)).await;
+        }
+    }
+}
+
+async fn revoke_earlier_locks(node: &RaftNode, registry: &ConnectionRegistry) {
+    let mut revoked = pin!(timeout(LEASE_EXPIRY, collect_confirmations(node, registry.term)));
+    if timeout(REVOCATION_WAIT_MAX, &mut revoked).await.is_err()
+        && !planted!("silent-holder-ignored")
+    {
+        registry.locks.set_earlier_locks(EarlierLocks::Unknown);
+        // A timeout is as good as a response, because the leases have expired by then.
+        let _ = revoked.await;
+    }
+    registry.locks.set_earlier_locks(EarlierLocks::Released);
+}
+
+/// Completes when all nodes that can have locks from before `term` have given them up.
+async fn collect_confirmations(node: &RaftNode, term: u64) {
+    let mut required: BTreeSet<u64> = node.network.peers.all().keys().copied().collect();
+    let mut responses: FuturesUnordered<_> =
+        required.iter().map(|&id| async move { (id, ask_node(node, id, term).await) }).collect();
+    let mut confirmed = BTreeSet::new();
+    while let Some((id, response)) = responses.next().await {
+        confirmed.insert(id);
+        if let Some(holders) = response.holders {
+            required = holders.node_ids.into_iter().collect();
+        }
+        if required.is_subset(&confirmed) {
+            return;
+        }
+    }
+    // A node with a lease has been removed from the cluster, and cannot be asked.
+    std::future::pending().await
+}
+
+/// Repeats the request until the node responds. A node of version 0.3.0 never does.
+async fn ask_node(node: &RaftNode, id: u64, term: u64) -> LockRevocationResponse {
+    loop {
+        let body = LockRevocation { term }.encode_to_vec();
+        if let Ok(response) =
+            node.network.messages.ask(id, REVOCATION_TOPIC, body, LEASE_EXPIRY).await
+            && let Ok(response) = LockRevocationResponse::decode(response)
+        {
+            return response;
+        }
+        sleep(REVOCATION_RETRY_DELAY).await;
+    }
+}

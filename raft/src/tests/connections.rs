@@ -209,3 +209,25 @@ async fn the_locks_of_an_unreachable_node_expire() {
     assert_eq!(waited.unwrap(), "[[2]]");
     assert_eq!(run(&mut holder, INCREMENT).await, Err(TransactionError::Lost));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_survive_a_stall_of_the_followers() {
+    let group = start_group(3, |_| {}).await;
+    let id = group.leader().await.leader.unwrap();
+    let leader = group.node(id);
+    for follower in group.others(id) {
+        group.node(follower).node.consensus.raft.runtime_config().elect(false);
+    }
+    let mut open = leader.handle.open_connection(1);
+    run(&mut open, INCREMENT).await.unwrap();
+
+    group.isolate(id);
+    let lease = leader.node.options.election_max;
+    until("the lease to expire", || leader.node.quorum_age().filter(|age| *age > lease)).await;
+    // Raft rejects the entry of this write.
+    assert!(leader.try_write(insert("b"), Duration::from_millis(100)).await.is_err());
+    group.net.heal();
+    commit(&mut open).await;
+    let value = run(&mut open, "select n from notes where id = 'a'").await;
+    assert_eq!(value.unwrap(), "[[2]]");
+}

@@ -3,6 +3,7 @@
 mod access;
 mod batched_ddl;
 mod failover;
+mod leader_changes;
 mod messages;
 mod point_lookups;
 mod scenarios;
@@ -24,7 +25,14 @@ const RESET_ROWS: &str = "delete from test; insert into test values (1, 10), (2,
 
 /// Starts nodes with the table `test`, and creates a login with full rights.
 async fn start_cluster(node_count: usize) -> Result<(Cluster, DatabaseLogin)> {
-    let options = Options { postgres: true, ..Options::unproxied() };
+    start_cluster_with(node_count, Options::unproxied()).await
+}
+
+async fn start_cluster_with(
+    node_count: usize,
+    options: Options,
+) -> Result<(Cluster, DatabaseLogin)> {
+    let options = Options { postgres: true, ..options };
     let cluster = Cluster::start(node_count, options).await?;
     let login = cluster.create_login("app", "service").await?;
     let client = login.connect(cluster.node(1)).await?;

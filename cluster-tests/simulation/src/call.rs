@@ -11,8 +11,10 @@ use aerodb_proto as proto;
 use aerodb_raft::{Error, Handle, ReadConsistency, TransactionError};
 use bytes::Bytes;
 
+use crate::advisory_locks::SimLockCall;
 use crate::check::model::query::OracleQuery;
 use crate::connection::SimTransaction;
+use crate::world::SimWorld;
 
 /// A request.
 #[derive(Clone, Debug)]
@@ -21,6 +23,8 @@ pub enum SimRequest {
     Write(Box<proto::Command>, Duration),
     /// Run an interactive transaction.
     Transact(Box<SimTransaction>),
+    /// Take an advisory lock.
+    Lock(Box<SimLockCall>),
     /// Read something.
     Read(SimReadSubject, ReadConsistency, Duration),
     /// Make a node the leader.
@@ -86,6 +90,8 @@ pub enum SimReply {
     Outcome(proto::Outcome),
     /// An interactive transaction ended without an outcome.
     Aborted(TransactionError),
+    /// An advisory lock was granted and kept, or not.
+    Locked(bool),
     /// A read was answered.
     Seen(SimReadResult),
     /// A node was made the leader, or not.
@@ -148,7 +154,7 @@ pub struct SimReadResult {
 }
 
 /// Answers `ask` on the node of `handle`.
-pub async fn answer(handle: &Handle, ask: SimRequest) -> SimReply {
+pub async fn answer(world: &SimWorld, handle: &Handle, ask: SimRequest) -> SimReply {
     match ask {
         SimRequest::Write(command, timeout) => match handle.write(*command, timeout).await {
             Ok(outcome) => SimReply::Outcome(outcome),
@@ -157,6 +163,7 @@ pub async fn answer(handle: &Handle, ask: SimRequest) -> SimReply {
         SimRequest::Transact(transaction) => {
             transaction.run(handle).await.map_or_else(SimReply::Aborted, SimReply::Outcome)
         }
+        SimRequest::Lock(call) => SimReply::Locked(call.run(world, handle).await.is_some()),
         SimRequest::Read(wanted, consistency, timeout) => {
             match handle.read(consistency, timeout).await {
                 Ok(read) => {

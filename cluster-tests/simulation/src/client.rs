@@ -1,6 +1,7 @@
 //! Clients: they write, read, page, subscribe and retry through any node, and write down what they
 //! saw. Behaviour of every run is here; that of some runs has modules of its own.
 
+mod advisory_locks;
 mod append;
 mod command;
 mod indexes;
@@ -155,6 +156,7 @@ impl SimClient {
             SimWorkload::Queries => self.query().await,
             SimWorkload::Sql => self.book_seats().await,
             SimWorkload::Locks => self.contend_for_locks().await,
+            SimWorkload::Advisory => self.contend_for_advisory_locks().await,
             SimWorkload::Large => self.write_families().await,
         }
     }

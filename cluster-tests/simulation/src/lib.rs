@@ -13,6 +13,7 @@ compile_error!(
     "without `--cfg tokio_unstable` tokio's `select!` draws by chance and no seed replays: see .cargo/config.toml"
 );
 
+pub mod advisory_locks;
 pub mod call;
 pub mod check;
 pub mod client;

@@ -62,7 +62,7 @@ pub(crate) async fn run_node(world: Arc<SimWorld>, place: Arc<SimHost>) -> turmo
 /// request has arrived, so a node that is isolated for the whole request must not return one.
 async fn serve(world: Arc<SimWorld>, place: Arc<SimHost>, handle: Handle, request: SimCall) {
     let isolated_since = *place.isolated_since.lock();
-    let reply = call::answer(&handle, request.ask).await;
+    let reply = call::answer(&world, &handle, request.ask).await;
     if let SimReply::Outcome(outcome) = &reply
         && isolated_since.is_some()
         && isolated_since == *place.isolated_since.lock()

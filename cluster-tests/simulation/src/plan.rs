@@ -58,13 +58,20 @@ pub enum SimWorkload {
     Large,
     /// Interactive transactions contend for locks. It also runs only on request.
     Locks,
+    /// Clients contend for advisory locks. It also runs only on request.
+    Advisory,
 }
 
 impl SimWorkload {
     /// Where it works, if that is nowhere else.
     fn collection(self) -> Option<&'static str> {
         match self {
-            Self::Documents | Self::Queries | Self::Sql | Self::Large | Self::Locks => None,
+            Self::Documents
+            | Self::Queries
+            | Self::Sql
+            | Self::Large
+            | Self::Locks
+            | Self::Advisory => None,
             Self::Append => Some(APPEND),
             Self::Unique => Some(UNIQUE),
             Self::Indexes => Some(INDEXED),
@@ -78,7 +85,7 @@ impl SimWorkload {
             index,
         };
         match self {
-            Self::Documents | Self::Sql | Self::Large | Self::Locks => Vec::new(),
+            Self::Documents | Self::Sql | Self::Large | Self::Locks | Self::Advisory => Vec::new(),
             Self::Append => {
                 let empty = || {
                     SimStepAction::Insert(OracleFields::from([(
@@ -270,6 +277,12 @@ impl SimPlan {
                     SimFaultKind::Corruption | SimFaultKind::Wipe | SimFaultKind::Replace
                 )
             });
+        }
+        if asked.workload == Some(SimWorkload::Advisory) && !asked.calm {
+            // Faults, and the terms between them, must be able to outlast a lease.
+            drawn.chaos *= 3;
+            drawn.pause_max = Duration::from_secs(8);
+            drawn.kinds.extend([SimFaultKind::Partition, SimFaultKind::Promote].repeat(3));
         }
         drawn.options.repairs_per_hour_max = REPAIRS_PER_HOUR_MAX;
         // Without scrubs, damage stays until something reads it.

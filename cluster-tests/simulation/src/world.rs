@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::call::{SimReply, SimRequest};
+use crate::check::advisory_locks::AdvisoryLedger;
 use crate::check::observed_history::ObservedHistory;
 use crate::check::{DiskChecker, InvariantChecker};
 use crate::plan::SimPlan;
@@ -60,6 +61,8 @@ pub struct SimWorld {
     pub checker: Arc<Mutex<InvariantChecker>>,
     /// The clients' history.
     pub history: Mutex<ObservedHistory>,
+    /// The clients that rely on advisory locks.
+    pub advisory_locks: Mutex<AdvisoryLedger>,
     /// The highest revision that any client has seen.
     pub floor: Mutex<u64>,
     /// When it rose, and to what; both ascending.
@@ -98,6 +101,7 @@ impl SimWorld {
             places: (1..=plan.count_hosts()).map(place).collect(),
             checker,
             history: Mutex::default(),
+            advisory_locks: Mutex::default(),
             floor: Mutex::new(0),
             rises: Mutex::default(),
             clients: Mutex::new(0),

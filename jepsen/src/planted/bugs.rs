@@ -136,6 +136,12 @@ pub const BUGS: &[PlantedBug] = &[
         caught_by: BugTrap::Simulation { from: 1, corruption: false, workload: Some("large") },
         within_s: 300,
     },
+    PlantedBug {
+        name: "silent-holder-ignored",
+        models: "a new leader grants advisory locks although a node has not given up its own",
+        caught_by: BugTrap::Simulation { from: 1, corruption: false, workload: Some("advisory") },
+        within_s: 300,
+    },
     locking("constraint-unlocked", "an exclusion constraint is checked without a lock"),
     locking("release-not-journaled", "a statement keeps a snapshot that is older than its lock"),
     locking("commit-unchecked", "a write passes a lock, and the commit does not notice"),

@@ -4,6 +4,7 @@
 //! each applied index at the moment at which it comes to be. [`canon`] replays what is committed.
 //! [`oracle`] judges what clients were told.
 
+pub mod advisory_locks;
 pub mod append;
 pub mod canon;
 mod commit;
@@ -139,6 +140,10 @@ pub struct SimCoverage {
     pub transactions_committed: u64,
     pub transactions_lost: u64,
     pub deadlocks: u64,
+    pub advisory_grants: u64,
+    pub holders_disconnected: u64,
+    /// The lock of a frozen holder was granted again.
+    pub holders_superseded: u64,
     pub overlaps_refused: u64,
     /// A function found its slot taken after it had locked the row that guards it.
     pub guards_held: u64,

@@ -143,6 +143,15 @@ fn each_workload_holds() {
     }
 }
 
+#[test]
+fn advisory_locks_have_one_holder() {
+    let summary = run(1, 8, &["--workload=advisory"]);
+    assert!(summary.is_clean(), "{}\n{:#?}", summary.text(), (&summary.failed, &summary.unknown));
+    for counter in ["advisory_grants", "holders_disconnected", "holders_superseded"] {
+        assert!(summary.seen[counter] > 0, "no {counter}: {}", summary.text());
+    }
+}
+
 /// Large writes are serializable, whichever of their runs commits. This test runs seeds until it
 /// has seen each.
 #[test]

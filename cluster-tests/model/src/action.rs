@@ -264,15 +264,15 @@ impl DecideModel {
             }
         }
         let Some(lead) = &here.lead else { return };
-        let Some(epoch) = &lead.epoch else {
+        let epoch = &lead.epoch;
+        if !epoch.stalled.is_empty() && epoch.in_flight.is_empty() {
             let still = here.core.as_ref().is_some_and(|core| core.term == lead.term);
             let peers = self.quorums(state, node).filter(|_| still);
             actions.extend(peers.map(|peer| Action::GoOn { node, peer }));
             if self.broken(OmittedRule::NoStandstill) {
                 actions.push(Action::GoOn { node, peer: node });
             }
-            return;
-        };
+        }
         if self.accepts_commands(state, node) {
             if !lead.waiting.is_empty() {
                 actions.push(Action::Decide { node });

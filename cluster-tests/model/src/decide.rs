@@ -25,9 +25,6 @@ impl DecideModel {
     /// The state that `node` has applied, under the notes of its epoch.
     fn overlay(&self, state: &ModelState, node: NodeId, epoch: &Epoch) -> RegisterMachine {
         let mut machine = self.machine(state, state.nodes[node as usize].applied as usize);
-        for effects in &epoch.carried {
-            machine.write(machine.seq, effects);
-        }
         for in_flight in &epoch.in_flight {
             let Some(batch) = &in_flight.entry.batch else { continue };
             batch.effects.iter().for_each(|effects| machine.write(in_flight.seq, effects));

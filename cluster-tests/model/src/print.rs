@@ -137,7 +137,7 @@ impl PrintedTrace<'_> {
 
     /// The `seq` of an entry in flight.
     fn in_flight(&self, state: &ModelState, node: NodeId, position: usize) -> String {
-        let epoch = state.nodes[node as usize].lead.as_ref().and_then(|lead| lead.epoch.as_ref());
+        let epoch = state.nodes[node as usize].lead.as_ref().map(|lead| &lead.epoch);
         let entry = epoch.and_then(|epoch| epoch.in_flight.get(position));
         entry.map_or_else(String::new, |entry| match entry.fate {
             ModelHandover::At(index) => format!("seq {} at index {index}", entry.seq),

@@ -15,7 +15,10 @@ use crate::{DecideModel, ModelSessionId, NodeId};
 
 impl Epoch {
     fn takes(&self, entries_in_flight_max: usize) -> bool {
-        self.end.is_none() && !self.paused && self.in_flight.len() < entries_in_flight_max
+        self.end.is_none()
+            && !self.paused
+            && self.stalled.is_empty()
+            && self.in_flight.len() < entries_in_flight_max
     }
 }
 
@@ -26,11 +29,7 @@ impl DecideModel {
         let here = &state.nodes[node as usize];
         here.lead.as_ref().is_some_and(|lead| {
             // A proposer that has heard of the end of its term is about to give up.
-            here.leads == Some(lead.term)
-                && lead
-                    .epoch
-                    .as_ref()
-                    .is_some_and(|epoch| epoch.takes(self.config.entries_in_flight_max))
+            here.leads == Some(lead.term) && lead.epoch.takes(self.config.entries_in_flight_max)
         })
     }
 
@@ -56,11 +55,10 @@ impl DecideModel {
             acks: Vec::new(),
             in_flight: Vec::new(),
             answers: Vec::new(),
-            again: Vec::new(),
+            stalled: Vec::new(),
             refused: false,
             paused: false,
             end: None,
-            carried: Vec::new(),
         }
     }
 
@@ -69,24 +67,21 @@ impl DecideModel {
         let epoch = self.epoch(state, node);
         let here = &mut state.nodes[node as usize];
         let Some(term) = here.leads else { return };
-        here.lead = Some(ModelProposer {
-            term,
-            epoch: Some(epoch),
-            waiting: Vec::new(),
-            seen: Vec::new(),
-            carried: Vec::new(),
-        });
+        here.lead = Some(ModelProposer { term, epoch, waiting: Vec::new(), seen: Vec::new() });
     }
 
-    /// After a standstill, once a ReadIndex of the term has succeeded.
+    /// Submits the stalled entries again, once a ReadIndex of the term has succeeded.
     pub(crate) fn resume_epoch(&self, state: &mut ModelState, node: NodeId, peer: NodeId) {
-        let epoch = self.epoch(state, node);
         if let Some(term) = state.nodes[node as usize].core.as_ref().map(|core| core.term) {
             self.observe_term(state, peer, term);
         }
         if let Some(lead) = &mut state.nodes[node as usize].lead {
-            let carried = std::mem::take(&mut lead.carried);
-            lead.epoch = Some(Epoch { carried, ..epoch });
+            for entry in lead.epoch.stalled.drain(..) {
+                lead.epoch
+                    .in_flight
+                    .push(ModelInFlightEntry { fate: ModelHandover::Queued, ..entry });
+            }
+            lead.epoch.refused = false;
         }
     }
 
@@ -133,10 +128,10 @@ impl DecideModel {
             lead.seen[at].1 = task.attempt;
             lead.seen.sort_unstable();
         }
-        let epoch = state.nodes[node as usize].lead.as_ref()?.epoch.as_ref()?;
+        let epoch = &state.nodes[node as usize].lead.as_ref()?.epoch;
         match self.verdict(state, node, epoch, &task) {
             ModelVerdict::Proposed(effects) => {
-                let epoch = state.nodes[node as usize].lead.as_mut()?.epoch.as_mut()?;
+                let epoch = &mut state.nodes[node as usize].lead.as_mut()?.epoch;
                 if let ModelOutcome::Written { revision } = effects.outcome {
                     epoch.revision = revision;
                 }
@@ -146,7 +141,7 @@ impl DecideModel {
                 }
             }
             ModelVerdict::Read { outcome, after_seq } => {
-                let epoch = state.nodes[node as usize].lead.as_mut()?.epoch.as_mut()?;
+                let epoch = &mut state.nodes[node as usize].lead.as_mut()?.epoch;
                 epoch.answers.push(ModelReadAnswer { term, after_seq, task, outcome });
             }
             ModelVerdict::Stale => self.reply(state, &task, ModelTaskAnswer::Stale),
@@ -168,7 +163,7 @@ impl DecideModel {
         numbers: u16,
     ) {
         let Some(lead) = state.nodes[node as usize].lead.as_ref() else { return };
-        let Some(epoch) = &lead.epoch else { return };
+        let epoch = &lead.epoch;
         let machine = self.machine(state, state.nodes[node as usize].applied as usize);
         let Some(open) = machine.session(session) else { return };
         let pending = epoch
@@ -180,7 +175,7 @@ impl DecideModel {
         let known = pending.fold(open.acknowledged, |known, (_, numbers)| known | numbers);
         let new = numbers & !known;
         let Some(lead) = state.nodes[node as usize].lead.as_mut() else { return };
-        let Some(epoch) = &mut lead.epoch else { return };
+        let epoch = &mut lead.epoch;
         if new != 0 {
             epoch.acks.push((session, new));
         }
@@ -201,7 +196,8 @@ impl DecideModel {
             .as_ref()
             .is_some_and(|core| core.transferring && core.term == here.leads.unwrap_or(0));
         let Some(lead) = &mut here.lead else { return };
-        let (term, Some(epoch)) = (lead.term, &mut lead.epoch) else { return };
+        let term = lead.term;
+        let epoch = &mut lead.epoch;
         let building = std::mem::take(&mut epoch.building);
         let acks = std::mem::take(&mut epoch.acks);
         let (tasks, effects): (Vec<_>, Vec<_>) = building.into_iter().unzip();
@@ -226,9 +222,9 @@ impl DecideModel {
         &self,
         state: &ModelState,
         node: NodeId,
-    ) -> Option<Option<Result<ModelApplyOutcome, ModelEpochEnd>>> {
+    ) -> Option<Option<Result<ModelApplyOutcome, Option<ModelEpochEnd>>>> {
         let here = &state.nodes[node as usize];
-        let entry = here.lead.as_ref()?.epoch.as_ref()?.in_flight.first()?;
+        let entry = here.lead.as_ref()?.epoch.in_flight.first()?;
         match entry.fate {
             ModelHandover::Queued => None,
             ModelHandover::Refused(end) => Some(Some(Err(end))),
@@ -250,18 +246,12 @@ impl DecideModel {
     /// Takes the result of the oldest entry in flight (`Epoch::handle_entry_result`).
     pub(crate) fn take_entry_result(&self, state: &mut ModelState, node: NodeId) -> Option<()> {
         let result = self.result(state, node)?;
-        let epoch = state.nodes[node as usize].lead.as_mut()?.epoch.as_mut()?;
+        let epoch = &mut state.nodes[node as usize].lead.as_mut()?.epoch;
         let entry = epoch.in_flight.remove(0);
-        if self.broken(OmittedRule::OverlayKept)
-            && !matches!(result, Some(Ok(ModelApplyOutcome::Effective)))
-        {
-            epoch.carried.extend(entry.entry.batch.iter().flat_map(|batch| &batch.effects));
-        }
         let (mut replies, mut acknowledged) = (Vec::new(), Vec::new());
         match result {
             Some(Ok(ModelApplyOutcome::Void)) if !self.broken(OmittedRule::VoidAcknowledged) => {
-                epoch.end.get_or_insert(ModelEpochEnd::LeaseExpired);
-                epoch.again.extend(entry.tasks);
+                epoch.stalled.push(entry);
             }
             Some(Ok(_)) => {
                 epoch.applied_seq = entry.seq;
@@ -276,8 +266,8 @@ impl DecideModel {
                 );
             }
             Some(Err(end)) => {
-                epoch.end.get_or_insert(end);
-                epoch.again.extend(entry.tasks);
+                epoch.end = epoch.end.or(end);
+                epoch.stalled.push(entry);
             }
             None => {
                 epoch.end = Some(ModelEpochEnd::TermOver);
@@ -305,64 +295,37 @@ impl DecideModel {
             self.give_up(state, node);
             return;
         }
-        let Some(epoch) = &mut lead.epoch else { return };
+        let epoch = &mut lead.epoch;
         let applied = epoch.applied_seq;
         let all = self.broken(OmittedRule::NotApplied);
         let ready =
             epoch.answers.iter().take_while(|answer| all || answer.after_seq <= applied).count();
         here.confirming.extend(epoch.answers.drain(..ready));
         here.confirming.sort_unstable();
-        if epoch.refused && self.broken(OmittedRule::InFlightNotAwaited) {
-            epoch.end.get_or_insert(ModelEpochEnd::LeaseExpired);
-        }
         let Some(end) = epoch.end else { return };
-        if !epoch.in_flight.is_empty() && !self.broken(OmittedRule::InFlightNotAwaited) {
+        if !epoch.in_flight.is_empty() {
             return;
         }
-        let carried = std::mem::take(&mut epoch.carried);
-        self.take_back(state, node);
-        let here = &mut state.nodes[node as usize];
-        match end {
-            ModelEpochEnd::LeaseExpired => {
-                if let Some(lead) = here.lead.as_mut() {
-                    lead.carried = carried;
-                }
-            }
-            ModelEpochEnd::TermOver | ModelEpochEnd::Barred => {
-                let term = here.lead.as_ref().map(|lead| lead.term);
-                if end == ModelEpochEnd::Barred && !self.broken(OmittedRule::NotBarred) {
-                    here.barred = term;
-                }
-                self.turn_away(state, node);
-            }
+        if end == ModelEpochEnd::Barred && !self.broken(OmittedRule::NotBarred) {
+            here.barred = Some(lead.term);
         }
+        self.give_up(state, node);
     }
 
-    /// The end of an epoch: what has no answer yet is decided again.
-    fn take_back(&self, state: &mut ModelState, node: NodeId) {
-        let Some(lead) = &mut state.nodes[node as usize].lead else { return };
-        let Some(epoch) = lead.epoch.take() else { return };
-        let mut again = epoch.again;
-        again.extend(epoch.building.into_iter().map(|(task, _)| task));
-        again.extend(epoch.answers.into_iter().map(|answer| answer.task));
-        again.append(&mut lead.waiting);
-        lead.waiting = again;
-        // Only an omitted rule leaves entries in flight: no epoch waits for them any more.
+    /// Ends the epoch (`Epoch::abandon_term`). The entries in flight have an unknown outcome, and
+    /// all other commands had no effect.
+    fn give_up(&self, state: &mut ModelState, node: NodeId) {
+        let Some(ModelProposer { epoch, waiting, .. }) = state.nodes[node as usize].lead.take()
+        else {
+            return;
+        };
         for task in epoch.in_flight.into_iter().flat_map(|entry| entry.tasks) {
             self.reply(state, &task, ModelTaskAnswer::Unknown);
         }
-    }
-
-    /// The end of the term: what was handed over has an unknown fate, the rest was never taken
-    /// (`Epoch::abandon_term`).
-    fn give_up(&self, state: &mut ModelState, node: NodeId) {
-        self.take_back(state, node);
-        self.turn_away(state, node);
-    }
-
-    fn turn_away(&self, state: &mut ModelState, node: NodeId) {
-        let Some(lead) = state.nodes[node as usize].lead.take() else { return };
-        for task in lead.waiting {
+        let stalled = epoch.stalled.into_iter().flat_map(|entry| entry.tasks);
+        let building = epoch.building.into_iter().map(|(task, _)| task);
+        let reads = epoch.answers.into_iter().map(|answer| answer.task);
+        for task in stalled.chain(building).chain(reads).chain(waiting) {
             self.reply(state, &task, ModelTaskAnswer::NotTaken);
         }
     }
@@ -410,7 +373,7 @@ impl DecideModel {
 
     /// A promotion drains the epoch of `node`.
     pub(crate) fn drain(&self, state: &mut ModelState, node: NodeId) {
-        let epoch = state.nodes[node as usize].lead.as_mut().and_then(|lead| lead.epoch.as_mut());
+        let epoch = state.nodes[node as usize].lead.as_mut().map(|lead| &mut lead.epoch);
         if let Some(epoch) = epoch {
             epoch.paused = true;
         }
@@ -420,7 +383,7 @@ impl DecideModel {
     #[must_use]
     pub fn drained(&self, state: &ModelState, node: NodeId) -> bool {
         let at_once = self.broken(OmittedRule::NotDrained);
-        let epoch = state.nodes[node as usize].lead.as_ref().and_then(|lead| lead.epoch.as_ref());
+        let epoch = state.nodes[node as usize].lead.as_ref().map(|lead| &lead.epoch);
         epoch.is_some_and(|epoch| at_once || (epoch.paused && epoch.in_flight.is_empty()))
     }
 
@@ -431,7 +394,7 @@ impl DecideModel {
         if let Some(core) = &mut here.core {
             core.transferring = true;
         }
-        let epoch = here.lead.as_mut().and_then(|lead| lead.epoch.as_mut());
+        let epoch = here.lead.as_mut().map(|lead| &mut lead.epoch);
         if let Some(epoch) = epoch {
             (epoch.paused, epoch.end) = (false, Some(ModelEpochEnd::Barred));
         }

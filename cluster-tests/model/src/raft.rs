@@ -297,18 +297,18 @@ impl DecideModel {
     pub(crate) fn take(&self, state: &mut ModelState, node: NodeId, position: usize, refuse: bool) {
         let committed = state.committed.len();
         let here = &mut state.nodes[node as usize];
-        let Some(epoch) = here.lead.as_mut().and_then(|lead| lead.epoch.as_mut()) else { return };
+        let Some(epoch) = here.lead.as_mut().map(|lead| &mut lead.epoch) else { return };
         let entry = &mut epoch.in_flight[position];
         let Some(batch) = &entry.entry.batch else { return };
         let bound =
             !self.broken(OmittedRule::NotBoundToLeader) && !self.broken(OmittedRule::DecidedTerm);
         entry.fate = match &mut here.core {
-            None => ModelHandover::Refused(ModelEpochEnd::TermOver),
+            None => ModelHandover::Refused(Some(ModelEpochEnd::TermOver)),
             Some(core) if bound && core.term != batch.decided_term => {
-                ModelHandover::Refused(ModelEpochEnd::TermOver)
+                ModelHandover::Refused(Some(ModelEpochEnd::TermOver))
             }
-            Some(core) if core.transferring => ModelHandover::Refused(ModelEpochEnd::Barred),
-            Some(_) if refuse => ModelHandover::Refused(ModelEpochEnd::LeaseExpired),
+            Some(core) if core.transferring => ModelHandover::Refused(Some(ModelEpochEnd::Barred)),
+            Some(_) if refuse => ModelHandover::Refused(None),
             Some(core) => {
                 entry.entry.term = core.term;
                 entry.entry.behind_refusal = epoch.refused;

@@ -13,15 +13,11 @@ pub enum OmittedRule {
     OutOfOrder,
     /// Rule 1: entries are not bound to the leader, and may be appended in a later term.
     NotBoundToLeader,
-    /// Rules 1 and 3: an epoch begins with the overlay of the one before.
-    OverlayKept,
     /// Rule 2: apply does not compare `base_seq`.
     BaseSeq,
     /// Rule 2: apply does not compare `decided_term` (entries are not bound to the leader either:
     /// one is enough).
     DecidedTerm,
-    /// Rule 3: an epoch begins again while entries of the one before are in flight.
-    InFlightNotAwaited,
     /// Rule 3: a void entry is taken for one that took effect.
     VoidAcknowledged,
     /// Rule 2, and nothing goes wrong: apply does not compare `decided_term`, but entries are bound
@@ -85,8 +81,7 @@ impl OmittedRule {
     #[must_use]
     pub const fn config(self) -> &'static str {
         match self {
-            Self::OutOfOrder | Self::OverlayKept | Self::BaseSeq => "epochs",
-            Self::InFlightNotAwaited | Self::VoidAcknowledged => "epochs",
+            Self::OutOfOrder | Self::BaseSeq | Self::VoidAcknowledged => "epochs",
             Self::BeginEarly | Self::NoStandstill => "leaders",
             Self::NotBoundToLeader => "terms",
             Self::DecidedTerm | Self::DecidedTermAlone => "deposed",
@@ -111,9 +106,7 @@ impl OmittedRule {
     pub const fn wrong(self) -> Option<PropertyViolation> {
         Some(match self {
             Self::OutOfOrder | Self::NotBoundToLeader => PropertyViolation::Void,
-            Self::BeginEarly | Self::OverlayKept | Self::InFlightNotAwaited => {
-                PropertyViolation::Unjustified
-            }
+            Self::BeginEarly => PropertyViolation::Unjustified,
             Self::NoReadIndex | Self::RoundUnderWay | Self::NotApplied => {
                 PropertyViolation::Unjustified
             }

@@ -84,14 +84,12 @@ pub struct ModelRaftLeader {
 pub struct ModelProposer {
     /// The term.
     pub term: Term,
-    /// `None`: standstill after a refusal.
-    pub epoch: Option<Epoch>,
+    /// Its epoch.
+    pub epoch: Epoch,
     /// Commands to be decided before those of the network.
     pub waiting: Vec<ModelTask>,
     /// The highest attempt of each number seen in this term.
     pub seen: Vec<((ModelSessionId, ModelCommandNumber), ModelAttempt)>,
-    /// Notes of an epoch that has ended: none, unless a rule is broken.
-    pub carried: Vec<Effects>,
 }
 
 /// Why an epoch ended.
@@ -101,8 +99,6 @@ pub enum ModelEpochEnd {
     TermOver,
     /// Leadership is being handed over.
     Barred,
-    /// Refused for lack of a lease.
-    LeaseExpired,
 }
 
 /// One epoch of deciding.
@@ -122,16 +118,14 @@ pub struct Epoch {
     pub in_flight: Vec<ModelInFlightEntry>,
     /// Answers that write nothing, and the entry that each rests on.
     pub answers: Vec<ModelReadAnswer>,
-    /// Commands that had no effect in this epoch.
-    pub again: Vec<ModelTask>,
+    /// Entries that were refused or void, in order.
+    pub stalled: Vec<ModelInFlightEntry>,
     /// An entry of this epoch was refused.
     pub refused: bool,
     /// A promotion drains.
     pub paused: bool,
     /// Set once the epoch takes nothing more.
     pub end: Option<ModelEpochEnd>,
-    /// Notes of entries that came to nothing: none, unless a rule is broken.
-    pub carried: Vec<Effects>,
 }
 
 /// An entry handed to the log.
@@ -155,7 +149,8 @@ pub enum ModelHandover {
     /// It is in the log at this index.
     At(u8),
     /// It was never appended.
-    Refused(ModelEpochEnd),
+    /// An expired lease does not end the epoch.
+    Refused(Option<ModelEpochEnd>),
 }
 
 /// An answer that writes nothing.

@@ -115,9 +115,9 @@ macro_rules! bites {
 }
 
 bites! {
-    rule_1_bites = [BeginEarly, OutOfOrder, NotBoundToLeader, OverlayKept];
+    rule_1_bites = [BeginEarly, OutOfOrder, NotBoundToLeader];
     rule_2_bites = [BaseSeq, DecidedTerm];
-    rule_3_bites = [InFlightNotAwaited, VoidAcknowledged, NotBarred];
+    rule_3_bites = [VoidAcknowledged, NotBarred];
     rule_4_bites = [NoReadIndex, RoundUnderWay, AnyTerm, TermOfWatch, NotApplied];
     reads_bite = [ReadNotConfirmed, ReadNotReached];
     rule_5_bites_by_numbers = [NumbersForgotten, NewNumber, TermOfTask, LowerAttempt, FirstAttemptTwice];

@@ -6,12 +6,13 @@ mod call;
 mod decode;
 mod error;
 mod local;
+mod nodes;
 mod retry;
 mod transact;
 mod trust;
 
+use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -31,6 +32,7 @@ pub(crate) use trust::TrustedCas;
 
 use crate::shared::exit::UserError;
 use crate::shared::secret::{self, Secret};
+use nodes::NodeSelector;
 use retry::{AttemptFailure, AttemptOutcome, RetryBackoff};
 
 /// How long a connection to one node may take.
@@ -42,7 +44,7 @@ const REFUSED_PATIENCE: Duration = Duration::from_secs(2);
 /// How to reach a cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Options {
-    /// Base URLs of nodes, any of them; the first that answers is used.
+    /// Base URLs of nodes, any of them; the first that is ready is used.
     pub(crate) urls: Vec<String>,
     /// Credential.
     pub(crate) token: Option<Secret>,
@@ -74,6 +76,24 @@ impl Options {
             ..Self::plain(vec![node.url.clone()], token, timeout)
         }
     }
+
+    fn build_http_client(&self) -> Result<reqwest::Client, UserError> {
+        let mut http = reqwest::Client::builder();
+        for (host, address) in &self.addresses {
+            http = http.resolve(host, *address);
+        }
+        // A proxy or a redirect would reveal the credential to another host.
+        http.tls_backend_preconfigured(self.cas.client_config(&["h2", "http/1.1"])?)
+            .no_proxy()
+            .redirect(Policy::none())
+            .connect_timeout(CONNECT_TIMEOUT)
+            .tcp_nodelay(true)
+            .user_agent(concat!("aerodb/", env!("CARGO_PKG_VERSION")))
+            .build()
+            .map_err(|error| {
+                UserError::failed("cannot create an HTTP client").why(error.to_string())
+            })
+    }
 }
 
 /// A client of one cluster.
@@ -81,8 +101,7 @@ impl Options {
 pub(crate) struct ClusterClient {
     http: reqwest::Client,
     options: Options,
-    /// Which of the URLs answered last.
-    current: AtomicUsize,
+    nodes: NodeSelector,
 }
 
 /// A successful answer.
@@ -114,24 +133,8 @@ impl ClusterClient {
             return Err(UserError::usage("invalid token")
                 .why("the token must contain only printable ASCII characters and no spaces"));
         }
-        // A node is talked to directly: the proxy of a browser has no business with the keys of a
-        // database, and a redirect would send them to another address.
-        let mut http = reqwest::Client::builder();
-        for (host, address) in &options.addresses {
-            http = http.resolve(host, *address);
-        }
-        let http = http
-            .tls_backend_preconfigured(options.cas.client_config(&["h2", "http/1.1"])?)
-            .no_proxy()
-            .redirect(Policy::none())
-            .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
-            .user_agent(concat!("aerodb/", env!("CARGO_PKG_VERSION")))
-            .build()
-            .map_err(|error| {
-                UserError::failed("cannot create an HTTP client").why(error.to_string())
-            })?;
-        Ok(Self { http, options, current: AtomicUsize::new(0) })
+        let nodes = NodeSelector::new(options.build_http_client()?, options.urls.clone());
+        Ok(Self { http: options.build_http_client()?, options, nodes })
     }
 
     /// The nodes that this client was told about.
@@ -156,13 +159,11 @@ impl ClusterClient {
         let mut tried: Vec<(String, AttemptFailure)> = Vec::new();
         let mut answered = false;
         loop {
-            let index = self.current.load(Ordering::Relaxed) % self.options.urls.len();
-            let url = &self.options.urls[index];
             let left = timeout.saturating_sub(begun.elapsed());
-            let (why, retry_after, stay) = match self
-                .attempt(url, call, left.min(self.options.attempt_timeout))
-                .await
-            {
+            let index = self.nodes.choose().await;
+            let url = &self.options.urls[index];
+            let request = self.request(url, call).timeout(left.min(self.options.attempt_timeout));
+            let (why, retry_after, stay) = match self.attempt(index, request).await {
                 AttemptOutcome::Done(answer) => return Ok(answer),
                 AttemptOutcome::Refused(problem) => return Err(Error::Problem(problem)),
                 AttemptOutcome::NotSent(why) => (why, None, false),
@@ -181,19 +182,12 @@ impl ClusterClient {
             };
             tried.retain(|(known, _)| known != url);
             tried.push((url.clone(), why));
-            if !stay {
-                let next = (index + 1) % self.options.urls.len();
-                // If another task has already switched nodes, its choice is kept.
-                let _ = self.current.compare_exchange(
-                    index,
-                    next,
-                    Ordering::Relaxed,
-                    Ordering::Relaxed,
-                );
-            }
             let wait = pause.after_failure(retry_after, stay);
-            let patience =
-                if answered { timeout } else { self.options.refused_timeout.min(timeout) };
+            let patience = if answered || !pause.has_tried_all() {
+                timeout
+            } else {
+                self.options.refused_timeout.min(timeout)
+            };
             if begun.elapsed() + wait >= patience {
                 return Err(Error::Unavailable { tried, waited: begun.elapsed() });
             }
@@ -210,20 +204,22 @@ impl ClusterClient {
     ) -> Result<Response, Error> {
         let first = url.and_then(|url| self.options.urls.iter().position(|known| known == url));
         if let Some(first) = first {
-            self.current.store(first, Ordering::Relaxed);
+            self.nodes.start_at(first);
         }
         let begun = Instant::now();
         let mut pause = RetryBackoff::new(self.options.urls.len());
         let mut tried: Vec<(String, AttemptFailure)> = Vec::new();
         loop {
-            let index = self.current.load(Ordering::Relaxed) % self.options.urls.len();
+            let index = self.nodes.choose().await;
             let url = &self.options.urls[index];
-            let sent =
-                tokio::time::timeout(self.options.attempt_timeout, self.request(url, call).send())
-                    .await;
+            let sending = self.nodes.watch(index, self.request(url, call).send());
+            let sent = tokio::time::timeout(self.options.attempt_timeout, sending).await;
             let (why, retry_after) = match sent {
-                Ok(Ok(response)) if response.status().is_success() => return Ok(response),
-                Ok(answer) => match retry::classify(answer).await {
+                Ok(Some(Ok(response))) if response.status().is_success() => {
+                    self.nodes.prefer(index);
+                    return Ok(response);
+                }
+                Ok(Some(answer)) => match retry::classify(answer).await {
                     AttemptOutcome::Refused(problem) => return Err(Error::Problem(problem)),
                     AttemptOutcome::Busy { problem, retry_after } => {
                         (AttemptFailure::Other(problem.to_string()), retry_after)
@@ -233,35 +229,54 @@ impl ClusterClient {
                         (AttemptFailure::Other("no response".to_owned()), None)
                     }
                 },
+                Ok(None) => (AttemptFailure::Silent, None),
                 Err(_) => (AttemptFailure::TimedOut, None),
             };
             tried.retain(|(known, _)| known != url);
             tried.push((url.clone(), why));
-            self.current.store((index + 1) % self.options.urls.len(), Ordering::Relaxed);
+            self.nodes.start_at(index + 1);
             let wait = pause.after_failure(retry_after, false);
-            if begun.elapsed() + wait >= self.options.refused_timeout.min(self.options.timeout) {
+            let Options { timeout, refused_timeout, .. } = self.options;
+            let patience =
+                if pause.has_tried_all() { refused_timeout.min(timeout) } else { timeout };
+            if begun.elapsed() + wait >= patience {
                 return Err(Error::Unavailable { tried, waited: begun.elapsed() });
             }
             tokio::time::sleep(wait).await;
         }
     }
 
-    /// Sends a request once, to the first node that takes connections, and returns its answer.
+    /// Reads the next part of a response from [`Self::open`]. Fails if its node goes silent.
+    pub(crate) async fn read_chunk(&self, response: &mut Response) -> io::Result<Option<Bytes>> {
+        let is_source = |url: &String| response.url().as_str().starts_with(&format!("{url}/"));
+        let source = self.options.urls.iter().position(is_source);
+        let chunk = match source {
+            Some(index) => self.nodes.watch(index, response.chunk()).await,
+            None => Some(response.chunk().await),
+        };
+        chunk
+            .ok_or_else(|| io::Error::new(io::ErrorKind::TimedOut, AttemptFailure::Silent))?
+            .map_err(|error| io::Error::new(io::ErrorKind::ConnectionReset, error))
+    }
+
+    /// Sends a request once, and returns the response whatever its status is.
     pub(crate) async fn exchange(&self, call: &ApiRequest) -> Result<Response, Error> {
         let (begun, mut tried) = (Instant::now(), Vec::new());
-        for url in &self.options.urls {
-            match self.request(url, call).timeout(self.options.timeout).send().await {
-                Ok(answer) => return Ok(answer),
-                Err(error) if error.is_connect() => {
-                    tried.push((url.clone(), AttemptFailure::Other(retry::root_cause(&error))))
+        for _ in &self.options.urls {
+            let index = self.nodes.choose().await;
+            let url = self.options.urls[index].clone();
+            let sending = self.request(&url, call).timeout(self.options.timeout).send();
+            let why = match self.nodes.watch(index, sending).await {
+                Some(Ok(answer)) => return Ok(answer),
+                Some(Err(error)) if error.is_connect() => {
+                    tried.push((url, AttemptFailure::Other(retry::root_cause(&error))));
+                    self.nodes.start_at(index + 1);
+                    continue;
                 }
-                Err(error) => {
-                    return Err(Error::OutcomeUnknown {
-                        url: url.clone(),
-                        why: retry::root_cause(&error),
-                    });
-                }
-            }
+                Some(Err(error)) => retry::root_cause(&error),
+                None => AttemptFailure::Silent.to_string(),
+            };
+            return Err(Error::OutcomeUnknown { url, why });
         }
         Err(Error::Unavailable { tried, waited: begun.elapsed() })
     }
@@ -273,20 +288,18 @@ impl ClusterClient {
         body: reqwest::Body,
     ) -> Result<ApiResponse, Error> {
         let begun = Instant::now();
-        let index = self.current.load(Ordering::Relaxed) % self.options.urls.len();
+        let index = self.nodes.choose().await;
         let url = &self.options.urls[index];
         let mut request = self.request(url, call).body(body);
         if let Some(timeout) = call.timeout {
             request = request.timeout(timeout);
         }
-        let why = match retry::classify(request.send().await).await {
+        let why = match self.attempt(index, request).await {
             AttemptOutcome::Done(answer) => return Ok(answer),
             AttemptOutcome::Refused(problem) => return Err(Error::Problem(problem)),
             AttemptOutcome::Busy { problem, .. } => AttemptFailure::Other(problem.to_string()),
             AttemptOutcome::NotSent(why) | AttemptOutcome::Unknown(why) => why,
         };
-        // The next attempt is another node's.
-        self.current.store((index + 1) % self.options.urls.len(), Ordering::Relaxed);
         Err(Error::Unavailable { tried: vec![(url.clone(), why)], waited: begun.elapsed() })
     }
 
@@ -297,7 +310,7 @@ impl ClusterClient {
         call: &ApiRequest,
         timeout: Duration,
     ) -> Result<ApiResponse, String> {
-        match self.attempt(url, call, timeout).await {
+        match retry::classify(self.request(url, call).timeout(timeout).send().await).await {
             AttemptOutcome::Done(answer) => Ok(answer),
             AttemptOutcome::Refused(problem) | AttemptOutcome::Busy { problem, .. } => {
                 Err(problem.to_string())
@@ -306,8 +319,20 @@ impl ClusterClient {
         }
     }
 
-    async fn attempt(&self, url: &str, call: &ApiRequest, timeout: Duration) -> AttemptOutcome {
-        retry::classify(self.request(url, call).timeout(timeout).send().await).await
+    /// Sends `request` to the node at `index`, and decides whether the next one goes there too.
+    async fn attempt(&self, index: usize, request: RequestBuilder) -> AttemptOutcome {
+        let exchange = Box::pin(async { retry::classify(request.send().await).await });
+        let Some(outcome) = self.nodes.watch(index, exchange).await else {
+            return AttemptOutcome::Unknown(AttemptFailure::Silent);
+        };
+        match &outcome {
+            AttemptOutcome::Done(_) | AttemptOutcome::Refused(_) => self.nodes.prefer(index),
+            AttemptOutcome::Busy { problem, .. } if problem.status == 429 => {
+                self.nodes.prefer(index);
+            }
+            _ => self.nodes.start_at(index + 1),
+        }
+        outcome
     }
 
     fn request(&self, url: &str, call: &ApiRequest) -> RequestBuilder {

@@ -20,6 +20,8 @@ const PROBLEM_BYTES_MAX: usize = 1 << 20;
 pub(crate) enum AttemptFailure {
     #[error("the request timed out")]
     TimedOut,
+    #[error("the node stopped responding")]
+    Silent,
     #[error("{0}")]
     Other(String),
 }
@@ -126,6 +128,11 @@ impl RetryBackoff {
     /// Nothing has failed yet.
     pub(super) fn new(nodes: usize) -> Self {
         Self { nodes, failures: 0, backoff: BACKOFF_FIRST, asked_for: Duration::ZERO }
+    }
+
+    /// Whether there have been as many attempts as there are nodes.
+    pub(super) fn has_tried_all(&self) -> bool {
+        self.failures >= self.nodes
     }
 
     /// The wait after another failure. `stay` means that the same node is asked again.

@@ -139,8 +139,34 @@ async fn client_skips_an_unreachable_node_and_remembers_the_next() {
     let client = client(&[&nobody().await, &node.url]);
     client.send(&ApiRequest::post("/x")).await.unwrap();
     client.send(&ApiRequest::post("/x")).await.unwrap();
-    assert_eq!(client.current.load(Ordering::Relaxed), 1);
-    assert_eq!(node.count(), 2);
+    assert_eq!(count_posts(&node), 2);
+}
+
+fn count_posts(node: &FakeNode) -> usize {
+    node.requests.lock().unwrap().iter().filter(|request| request.starts_with("POST")).count()
+}
+
+#[tokio::test]
+async fn client_sends_no_write_to_a_frozen_node() {
+    let frozen = FakeNode::start(vec![ScriptedReply::Sleep]).await;
+    let healthy = FakeNode::start(vec![say(200, "", "{}")]).await;
+    client(&[&frozen.url, &healthy.url]).send(&ApiRequest::post("/x")).await.unwrap();
+    assert_eq!([count_posts(&frozen), count_posts(&healthy)], [0, 1]);
+}
+
+#[tokio::test]
+async fn client_resends_only_repeatable_requests_when_a_node_freezes() {
+    async fn check(call: ApiRequest, resent: usize) {
+        let freezing = FakeNode::start(vec![say(200, "", "{}"), ScriptedReply::Sleep]).await;
+        let healthy = FakeNode::start(vec![say(200, "", "{}")]).await;
+        let urls = vec![freezing.url.clone(), healthy.url.clone()];
+        let client = ClusterClient::new(Options::plain(urls, None, Duration::from_secs(30)));
+        let result = client.unwrap().send(&call).await;
+        assert_eq!(matches!(result, Err(Error::OutcomeUnknown { .. })), resent == 0);
+        assert_eq!([count_posts(&freezing), count_posts(&healthy)], [1, resent]);
+    }
+    let write = ApiRequest::post("/x");
+    tokio::join!(check(write.clone(), 0), check(write.idempotency_key("k"), 1));
 }
 
 #[tokio::test]
@@ -160,10 +186,7 @@ async fn client_reports_an_unreachable_cluster_as_unavailable() {
     let error = client(&[&nobody().await, &node.url]).send(&call).await.unwrap_err();
     assert_eq!(error.exit(), Exit::Unavailable);
     let text = error.to_string();
-    assert!(
-        text.contains("quorum_lost") && text.contains("refused") && !text.contains("secret-token"),
-        "{text}"
-    );
+    assert!(text.contains("quorum_lost") && !text.contains("secret-token"), "{text}");
 }
 
 #[tokio::test]

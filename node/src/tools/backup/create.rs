@@ -158,7 +158,7 @@ async fn attempt(
         }
     };
     let file = target.open(begun.as_ref().map_or(0, |begun| begun.bytes))?;
-    let (input, fetching) = incoming(response);
+    let (input, fetching) = incoming(client, response);
     let (progress, name) = (bar.clone(), target.name());
     let writing =
         tokio::task::spawn_blocking(move || receive(input, begun, file, recipients, &progress));

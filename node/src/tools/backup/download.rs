@@ -8,6 +8,8 @@ use reqwest::Response;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use crate::shared::client::ClusterClient;
+
 /// After so much silence a node is given up. One that is at work without sending says so every few
 /// seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -21,14 +23,17 @@ pub(super) struct BackupDownload {
 }
 
 /// Fetches the body of `response` for as long as `BackupDownload` is read.
-pub(super) fn incoming(mut response: Response) -> (BackupDownload, impl Future<Output = ()>) {
+pub(super) fn incoming(
+    client: &ClusterClient,
+    mut response: Response,
+) -> (BackupDownload, impl Future<Output = ()>) {
     let (tx, pieces) = mpsc::channel(PIECES_MAX);
     let fetching = async move {
         loop {
-            let piece = match timeout(SILENCE_MAX, response.chunk()).await {
+            let piece = match timeout(SILENCE_MAX, client.read_chunk(&mut response)).await {
                 Ok(Ok(Some(piece))) => Ok(piece),
                 Ok(Ok(None)) => return,
-                Ok(Err(error)) => Err(io::Error::new(io::ErrorKind::ConnectionReset, error)),
+                Ok(Err(error)) => Err(error),
                 Err(_) => {
                     Err(io::Error::new(io::ErrorKind::TimedOut, "the node stopped responding"))
                 }

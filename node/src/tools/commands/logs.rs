@@ -107,7 +107,7 @@ async fn follow(
         let request = ApiRequest::get("/admin/logs/stream").query("since", since.to_string());
         let mut answer = client.open(&command.conditions(request, PAGE), None).await?;
         let mut rest = Vec::new();
-        while let Ok(Some(part)) = answer.chunk().await {
+        while let Ok(Some(part)) = client.read_chunk(&mut answer).await {
             rest.extend_from_slice(&part);
             while let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = rest.drain(..=end).collect();

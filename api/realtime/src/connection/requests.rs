@@ -23,7 +23,11 @@ impl WebSocketConnection {
         }
         if received.topic == "phoenix" {
             return match received.event.as_str() {
-                "heartbeat" => self.reply(&received, "{}").await,
+                "heartbeat" => {
+                    // A node that is cut off from its cluster responds, but receives no changes.
+                    let is_ready = self.open.connections.state().handle().readiness().ready;
+                    self.reply(&received, if is_ready { "{}" } else { r#"{"ready":false}"# }).await
+                }
                 _ => {
                     self.reply_with_error(&received, "the `phoenix` topic accepts only heartbeats")
                         .await

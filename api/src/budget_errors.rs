@@ -3,15 +3,9 @@
 use axum::response::Response;
 use http::{HeaderName, header};
 
+use crate::error_formats::find_error_format;
 use aerodb_api_http::error::{Problem, ProblemRenderer};
 use aerodb_api_http::headers::REVISION;
-
-/// The services whose clients read another error format than RFC 9457.
-const ERROR_FORMATS: [(&str, ProblemRenderer); 3] = [
-    ("/rest/v1/", aerodb_api_postgrest::render_error),
-    ("/auth/v1/", aerodb_api_auth::render_error),
-    ("/storage/v1/", aerodb_api_storage::render_error),
-];
 
 /// Prepares `response` to be replaced by `problem`: it keeps only the headers that also apply to an
 /// error. Returns the problem in `form`, or else in the format of the service at `path`.
@@ -26,8 +20,7 @@ pub(crate) fn replace(
     };
     let kept = response.headers().iter().filter(|(name, _)| applies(name));
     *response.headers_mut() = kept.map(|(name, value)| (name.clone(), value.clone())).collect();
-    let of_service = ERROR_FORMATS.iter().find(|(prefix, _)| path.starts_with(prefix));
-    match form.or(of_service.map(|(_, form)| *form)) {
+    match form.or_else(|| find_error_format(path)) {
         Some(form) => problem.in_form(form),
         None => problem,
     }

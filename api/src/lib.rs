@@ -19,6 +19,7 @@
 
 mod budget_errors;
 mod cors;
+mod error_formats;
 mod fast_path;
 mod local_guard;
 mod member_origins;
@@ -36,6 +37,7 @@ mod starting;
 mod switch_service;
 #[cfg(test)]
 mod tests;
+mod unavailable;
 
 pub use aerodb_api_auth::add_service_key;
 pub use aerodb_api_core::access::PageSize;

@@ -2,8 +2,8 @@
 
 use axum::Router;
 
-use crate::router::with_cors;
 use crate::service::ApiService;
+use crate::unavailable::refuse_other_routes;
 use aerodb_api_core::state::NodeInfo;
 use aerodb_api_http::error::{Code, Problem};
 
@@ -21,10 +21,10 @@ pub(crate) fn serves(path: &str) -> bool {
 
 /// The API that a paused node has for apps.
 pub(crate) fn paused(front: NodeInfo) -> ApiService {
-    with_cors(Router::new().fallback(refuse), front, ())
+    refuse_other_routes(Router::new(), front, refuse)
 }
 
-async fn refuse() -> Problem {
+fn refuse() -> Problem {
     Problem::new(Code::NodePaused, "this node is paused; send the request to another node")
 }
 

@@ -23,7 +23,7 @@ use crate::service::ApiService;
 use aerodb_api_core::caller::AccessTable;
 use aerodb_api_core::outbox;
 use aerodb_api_core::request::authenticate::{self, AccessGuard};
-use aerodb_api_core::state::{ApiState, NodeInfo};
+use aerodb_api_core::state::ApiState;
 use aerodb_api_functions::LocalApi;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::{panics, route};
@@ -181,21 +181,8 @@ fn of_functions(origins: AllowedOrigins) -> Router<ApiState> {
         .layer(middleware::from_fn_with_state(origins, cors::around_functions))
 }
 
-/// `routes` with what every request passes through.
-pub(crate) fn with_cors<S: Clone + Send + Sync + 'static>(
-    routes: Router<S>,
-    front: NodeInfo,
-    state: S,
-) -> ApiService {
-    let routes = match AllowedOrigins::of(&front.options().cors_origins) {
-        Some(origins) => reachable(routes, &origins),
-        None => routes,
-    };
-    ApiService::new(front, routes.with_state(state))
-}
-
 /// `routes`, open to pages of these origins.
-fn reachable<S: Clone + Send + Sync + 'static>(
+pub(crate) fn reachable<S: Clone + Send + Sync + 'static>(
     routes: Router<S>,
     origins: &AllowedOrigins,
 ) -> Router<S> {

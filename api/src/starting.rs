@@ -10,11 +10,11 @@ use axum::routing::get;
 use axum::{Extension, Router, middleware};
 
 use crate::openapi::{self, OpenApiDocument};
-use crate::router::with_cors;
 use crate::routes::dashboard;
 use crate::routes::observability::health::answer;
 use crate::routes::observability::metrics;
 use crate::service::ApiService;
+use crate::unavailable::refuse_other_routes;
 use aerodb_api_core::state::NodeInfo;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::route;
@@ -52,10 +52,11 @@ pub fn starting(front: NodeInfo, starting: StartupStatus) -> ApiService {
             get(openapi::show).layer(Extension(OpenApiDocument::of(&front.options().version))),
         )
         .merge(dashboard::routes())
-        .route_layer(middleware::from_fn(route::record_matched_path))
-        .fallback(try_again)
-        .method_not_allowed_fallback(try_again);
-    with_cors(routes, front.clone(), StartupState { front, starting })
+        .route_layer(middleware::from_fn(route::record_matched_path));
+    let state = StartupState { front: front.clone(), starting };
+    refuse_other_routes(routes.with_state(state.clone()), front, move || {
+        Problem::new(Code::Starting, format!("the node is starting: {}", state.reason()))
+    })
 }
 
 async fn live() -> Result<Response, Problem> {
@@ -64,8 +65,4 @@ async fn live() -> Result<Response, Problem> {
 
 async fn not_yet(State(waiting): State<StartupState>) -> Result<Response, Problem> {
     answer(false, &waiting.reason())
-}
-
-async fn try_again(State(waiting): State<StartupState>) -> Problem {
-    Problem::new(Code::Starting, format!("the node is starting: {}", waiting.reason()))
 }

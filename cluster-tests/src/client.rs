@@ -168,7 +168,7 @@ impl TestAnswer {
 
     /// `code` of a problem, such as `no_leader`.
     pub fn code(&self) -> Option<&str> {
-        self.body["code"].as_str()
+        self.body["code"].as_str().or(self.body["error_code"].as_str())
     }
 
     /// The answer itself if its status is 2xx, else an error that shows it.

@@ -26,7 +26,7 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::route::record_function;
 
 /// Marks an answer that is not the function's: supabase-js reports it as `FunctionsRelayError`.
-const RELAY_ERROR: HeaderName = HeaderName::from_static("x-relay-error");
+pub const RELAY_ERROR: HeaderName = HeaderName::from_static("x-relay-error");
 /// Bytes of a body that is kept for an asynchronous call.
 const KEPT_BYTES_MAX: usize = 512 << 10;
 

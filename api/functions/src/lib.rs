@@ -86,7 +86,7 @@ use aerodb_api_core::outbox::JobHandler;
 use aerodb_api_core::state::ApiState;
 pub use database_socket::{ServeConnection, enable_database_connections};
 pub use drafts::remove_leftovers;
-pub use invoke::is_preflight;
+pub use invoke::{RELAY_ERROR, is_preflight};
 pub use node::{LocalApi, start};
 pub use own_url::InProcessRequest;
 pub use project::FunctionsProject;

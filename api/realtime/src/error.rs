@@ -16,6 +16,7 @@ pub(super) async fn format_errors(request: Request, next: Next) -> Response {
     answer
 }
 
-fn render_error(problem: &Problem) -> Value {
+/// The body of an error, as clients of this service read it.
+pub fn render_error(problem: &Problem) -> Value {
     json!({ "code": problem.code().name(), "message": problem.detail() })
 }

@@ -37,6 +37,7 @@ use utoipa_axum::routes;
 
 use aerodb_api_core::state::ApiState;
 use connections::ConnectionRegistry;
+pub use error::render_error;
 use hub::ChannelHub;
 pub use project::TopicsProject;
 

@@ -49,6 +49,7 @@ use aerodb_api_core::outbox::JobHandler;
 use aerodb_api_core::state::ApiState;
 pub use error::form as render_error;
 pub use project::BucketsProject;
+pub use s3::{is_s3_path, render_s3_error};
 pub use sql_settings::run_in_sql_session;
 
 /// Objects, and those of public buckets. A bucket may be called `public`: then the second is where

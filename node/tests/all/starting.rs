@@ -27,7 +27,8 @@ fn ask(port: u16, method: &str, path: &str) -> Option<(u16, String)> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let request = format!(
-        "{method} {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
+        "{method} {path} HTTP/1.1\r\nhost: x\r\norigin: http://app\r\nconnection: close\r\n\
+         content-length: 0\r\n\r\n"
     );
     stream.write_all(request.as_bytes()).ok()?;
     let mut text = String::new();
@@ -81,8 +82,21 @@ fn starting_node_names_the_nodes_that_it_waits_for() {
     for (method, path) in [("POST", "/api/c"), ("GET", "/cluster"), ("GET", "/nowhere")] {
         let (status, text) = ask(http, method, path).unwrap();
         assert_eq!(status, 503, "{text}");
+        assert!(!text.contains("access-control-allow-origin"), "{text}");
         assert!(text.contains(r#""code":"starting""#) && text.contains(missing), "{text}");
         assert!(text.contains("retry-after: 1") && text.contains("aerodb-node: 1"), "{text}");
+    }
+
+    for (path, format) in [
+        ("/rest/v1/tasks", r#""message":"the node is starting"#),
+        ("/auth/v1/user", r#""msg":"the node is starting"#),
+        ("/storage/v1/bucket", r#""message":"the node is starting"#),
+        ("/storage/v1/s3/bucket", "<message>the node is starting"),
+        ("/realtime/v1/api/broadcast", r#""message":"the node is starting"#),
+        ("/functions/v1/hello", "x-relay-error: true"),
+    ] {
+        let text = wait_for(http, path, 503, format);
+        assert!(text.contains("access-control-allow-origin: http://app"), "{text}");
     }
 
     // It can be stopped while it waits, too.

@@ -123,7 +123,8 @@ function isRepeatable(init: RequestInit): boolean {
 }
 
 /** Whether a node has refused a request before it did anything: any request can be sent again. */
-export const isUntouched = (refusal: string): boolean => /"code":\s*"starting"/.test(refusal);
+export const isUntouched = (refusal: string): boolean =>
+  /"(error_)?code":\s*"starting"/.test(refusal);
 
 /** `fetch` from the cluster. A node that is away is replaced, and the request sent to the next. */
 export async function fetchFromCluster(path: string, init: RequestInit = {}): Promise<Response> {

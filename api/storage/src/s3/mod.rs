@@ -73,6 +73,16 @@ pub(crate) fn open_routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(get, put, post, delete))
 }
 
+/// Whether `path` belongs to the S3 API.
+pub fn is_s3_path(path: &str) -> bool {
+    path.strip_prefix(PATH).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Returns `problem` as the XML that S3 clients read.
+pub fn render_s3_error(problem: Problem) -> Response {
+    refused(refusal(problem.into()))
+}
+
 /// Lists buckets through the S3 API. All S3 requests must be signed with a key from
 /// `/admin/s3-keys`.
 #[utoipa::path(

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::Value;
+
 use super::dev::{API_KEYS, create_publishable_key};
 use crate::shared::client::ClusterClient;
 use crate::shared::output::CommandOutput;
@@ -11,6 +13,38 @@ use crate::tools::supabase_config::AUTH_SETTINGS;
 
 /// The name of the publishable key that a deployment creates.
 const KEY_NAME: &str = "app";
+
+/// The variable with the URLs for `anyNode`.
+const URLS_VARIABLE: &str = "AERODB_URLS";
+const FAILOVER_CODE: &str = r#"To survive the loss of any node, save /client.js of a node in the app, and connect with:
+  import { anyNode } from "./client.js"
+  const any = anyNode(AERODB_URLS.split(","))
+  const options = { global: { fetch: any }, realtime: { transport: any } }
+  const supabase = createClient(SUPABASE_URL, SUPABASE_PUBLISHABLE_KEY, options)"#;
+const SINGLE_URL_ADVICE: &str = "\
+With one URL, the app survives the loss of a node only behind a load balancer; `aerodb cluster init`
+writes its haproxy.cfg. For failover in the client, pass the public URL of every node to --url.";
+
+/// Explains how an app with these variables survives the loss of a node.
+pub(super) fn describe_failover(variables: &BTreeMap<&'static str, String>) -> &'static str {
+    if variables.contains_key(URLS_VARIABLE) { FAILOVER_CODE } else { SINGLE_URL_ADVICE }
+}
+
+/// Returns the `given` URLs. If they name members directly, adds the other members. Otherwise they
+/// are proxies or public names, and the members' own addresses may be private.
+fn list_node_urls(given: &[String], cluster: &Value) -> Vec<String> {
+    let mut urls = given.to_vec();
+    for (scheme, default_port) in [("http", ":80"), ("https", ":443")] {
+        let addrs = items(cluster, "nodes").iter().filter_map(|node| node["http_addr"].as_str());
+        let members: Vec<_> = addrs
+            .map(|addr| format!("{scheme}://{}", addr.trim_end_matches(default_port)))
+            .collect();
+        if given.iter().all(|url| members.contains(url)) {
+            urls.extend(members.into_iter().filter(|url| !given.contains(url)));
+        }
+    }
+    urls
+}
 
 /// A publishable key that does not expire.
 pub(super) async fn find_publishable_key(client: &ClusterClient) -> anyhow::Result<Option<String>> {
@@ -32,6 +66,13 @@ pub(super) async fn prepare_app_variables(
     let public_url = settings["public_url"].as_str().filter(|url| !url.is_empty());
     let url = public_url.or(client.urls().first().map(String::as_str)).unwrap_or_default();
     let mut variables = BTreeMap::from([("SUPABASE_URL", url.to_owned())]);
+    let mut urls = list_node_urls(client.urls(), &read_optional(client, "/cluster").await?);
+    if urls.len() > 1 {
+        // `anyNode` must recognize the app's URL. It comes last, because it can lead to any node.
+        urls.retain(|other| other != url);
+        urls.push(url.to_owned());
+        variables.insert(URLS_VARIABLE, urls.join(","));
+    }
     let key = match find_publishable_key(client).await? {
         Some(key) => Ok(key),
         None => create_publishable_key(client, KEY_NAME).await,

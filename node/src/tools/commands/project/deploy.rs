@@ -10,7 +10,7 @@ use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::app_variables::{find_publishable_key, prepare_app_variables};
+use super::app_variables::{describe_failover, find_publishable_key, prepare_app_variables};
 use super::auth_file::{AUTH_FILE, withhold_local_values};
 use super::folder::{FUNCTIONS, ProjectFolder, SetupFiles};
 use super::push::{LocalSetup, PushChoiceArgs, confirm, print_effects, require_secrets};
@@ -259,6 +259,7 @@ async fn report_deployment(
         for (name, value) in &variables {
             output.line(format!("{name}={value}"))?;
         }
+        output.line(format!("\n{}", describe_failover(&variables)))?;
     }
     result["readiness"] = json!(print_readiness(client, output).await);
     if output.is_json() {

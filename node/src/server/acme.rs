@@ -26,7 +26,7 @@ use crate::shared::tls::DomainTls;
 /// The directory of Let's Encrypt.
 const DIRECTORY_DEFAULT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// Where an ACME server asks for its proof (RFC 8555, 8.3).
-const HTTP_PORT: u16 = 80;
+pub(super) const HTTP_PORT: u16 = 80;
 pub(super) const HTTPS_PORT: u16 = 443;
 /// The most names that Let's Encrypt puts into a certificate.
 const DOMAINS_MAX: usize = 100;

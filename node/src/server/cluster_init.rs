@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 use clap::{Args, value_parser};
 use serde::Serialize;
 
-use super::acme::{AcmeConfig, HTTPS_PORT};
+use super::acme::{AcmeConfig, HTTP_PORT, HTTPS_PORT};
+use super::load_balancer::LoadBalancer;
 use super::vault_key::generate_key;
 use crate::shared::exit::UserError;
 use crate::shared::keys::random_service_key;
@@ -27,6 +28,7 @@ use crate::shared::vault_key::KEY_FILE as VAULT_KEY_FILE;
 const CONFIG_DIR: &str = "/etc/aerodb";
 const DATA_DIR: &str = "/var/lib/aerodb";
 const SERVICE_KEY_FILE: &str = "service-key";
+const SYSTEM_CA_FILE: &str = "/etc/ssl/certs/ca-certificates.crt";
 const HTTP_PORT_DEFAULT: u16 = 7400;
 
 /// Arguments of `aerodb cluster init`.
@@ -36,8 +38,9 @@ pub(crate) struct ClusterInitCommand {
     /// as db1=10.0.0.1
     #[arg(required = true, value_name = "NAME[=HOST]")]
     nodes: Vec<CertificateSubject>,
-    /// Domain that resolves to the nodes. They obtain its certificate from Let's Encrypt [default:
-    /// clients must trust the cluster's own CA]
+    /// Comma-separated domains: one that resolves to all nodes, and one per node for client
+    /// failover. The nodes obtain the certificate from Let's Encrypt [default: clients must trust
+    /// the cluster's own CA]
     #[arg(long, value_name = "NAME")]
     domain: Option<String>,
     /// Directory to write to. Its CA and keys are reused if they exist
@@ -49,6 +52,9 @@ pub(crate) struct ClusterInitCommand {
     /// Port for traffic between the nodes
     #[arg(long, value_name = "PORT", default_value_t = 7500, value_parser = value_parser!(u16).range(1..))]
     peer_port: u16,
+    /// Port for PostgreSQL connections, such as 5432 [default: closed]
+    #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(1..))]
+    postgres_port: Option<u16>,
 }
 
 /// The `aerodb.toml` of one node.
@@ -59,6 +65,7 @@ struct NodeFile<'a> {
     data_dir: &'a str,
     http_addr: SocketAddr,
     peer_addr: SocketAddr,
+    postgres_addr: Option<SocketAddr>,
     cert_dir: &'a str,
     https_domain: Option<&'a str>,
     https_cert: Option<String>,
@@ -75,6 +82,9 @@ struct ClusterFiles {
     vault_key_file: PathBuf,
     /// The CA that clients must trust, unless the cluster has a domain.
     ca_file: Option<PathBuf>,
+    load_balancer_file: PathBuf,
+    /// The connection string for all nodes, without a password, if the PostgreSQL port is open.
+    postgres_url: Option<String>,
     nodes: Vec<NodePaths>,
 }
 
@@ -92,11 +102,15 @@ pub(crate) fn init_cluster(
 ) -> anyhow::Result<()> {
     command.check_nodes()?;
     let dir = &command.dir;
+    let hosts = command.list_client_hosts()?;
+    let ca_file = command.domain.is_none().then(|| dir.join(CA_FILE));
     let mut files = ClusterFiles {
-        urls: command.list_urls()?,
+        urls: hosts.iter().map(|host| build_url(host, command.choose_http_port())).collect(),
         service_key_file: dir.join(SERVICE_KEY_FILE),
         vault_key_file: dir.join(VAULT_KEY_FILE),
-        ca_file: command.domain.is_none().then(|| dir.join(CA_FILE)),
+        load_balancer_file: dir.join("haproxy.cfg"),
+        postgres_url: command.postgres_port.map(|port| build_postgres_url(&hosts, port)),
+        ca_file,
         nodes: Vec::new(),
     };
     let mut configs = Vec::new();
@@ -110,6 +124,8 @@ pub(crate) fn init_cluster(
     }
 
     check_other_nodes(dir, &files.nodes)?;
+    let balancer_config = command.configure_load_balancer().render_config();
+    check_unchanged(&files.load_balancer_file, &balancer_config)?;
 
     authority::issue_all(dir, &command.nodes, NODE_DAYS_DEFAULT)?;
     ignore_keys(dir)?;
@@ -120,6 +136,7 @@ pub(crate) fn init_cluster(
         authority::write(&node.cert_dir.join(VAULT_KEY_FILE), vault_key.expose(), 0o640)?;
         authority::write(&node.config_file, config, 0o644)?;
     }
+    authority::write(&files.load_balancer_file, &balancer_config, 0o644)?;
     Ok(output.result(&files, || render_next_steps(&files, dir))?)
 }
 
@@ -145,26 +162,47 @@ impl ClusterInitCommand {
             return Err(UserError::usage("--http-port and --peer-port are the same")
                 .remedy("use different ports"));
         }
+        let used = [Some(self.choose_http_port()), Some(self.peer_port), self.choose_acme_port()];
+        if self.postgres_port.is_some() && used.contains(&self.postgres_port) {
+            return Err(UserError::usage("--postgres-port is also an HTTP or peer port")
+                .remedy("use different ports"));
+        }
         Ok(())
     }
 
-    /// The URLs for clients. The domain is validated as a node would validate it.
-    fn list_urls(&self) -> Result<Vec<String>, UserError> {
+    fn choose_acme_port(&self) -> Option<u16> {
+        self.domain.is_some().then_some(HTTP_PORT)
+    }
+
+    fn list_node_hosts(&self) -> Vec<String> {
+        self.nodes.iter().map(|node| bracket_host(node.address())).collect()
+    }
+
+    /// The hosts for clients. The domain is validated as a node would validate it.
+    fn list_client_hosts(&self) -> Result<Vec<String>, UserError> {
         let port = self.choose_http_port();
         let layer = ConfigLayer { https_domain: self.domain.clone(), ..ConfigLayer::default() };
         let listener = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port);
         if let Some(acme) = AcmeConfig::of(&layer, listener)? {
-            return Ok(vec![acme.url(&listener.to_string())]);
+            return Ok(acme.domains);
         }
         if self.domain.is_some() {
             return Err(UserError::usage("--domain is empty").remedy("name a domain, or omit it"));
         }
-        let hosts = self.nodes.iter().map(|node| bracket_host(node.address()));
-        Ok(hosts.map(|host| format!("https://{host}:{port}")).collect())
+        Ok(self.list_node_hosts())
+    }
+
+    fn configure_load_balancer(&self) -> LoadBalancer {
+        LoadBalancer {
+            hosts: self.list_node_hosts(),
+            https_port: self.choose_http_port(),
+            postgres_port: self.postgres_port,
+            acme_port: self.choose_acme_port(),
+        }
     }
 
     fn configure_node(&self, node: &CertificateSubject, node_id: u64) -> NodeFile<'_> {
-        let hosts = self.nodes.iter().map(|peer| bracket_host(peer.address()));
+        let hosts = self.list_node_hosts().into_iter();
         let peers: Vec<_> = hosts.map(|host| format!("{host}:{}", self.peer_port)).collect();
         // Behind NAT, a machine does not own the address at which others reach it.
         let listen_ip = match node.address().parse::<IpAddr>() {
@@ -180,6 +218,7 @@ impl ClusterInitCommand {
             data_dir: DATA_DIR,
             http_addr: SocketAddr::new(listen_ip, self.choose_http_port()),
             peer_addr: SocketAddr::new(listen_ip, self.peer_port),
+            postgres_addr: self.postgres_port.map(|port| SocketAddr::new(listen_ip, port)),
             cert_dir: INSTALLED_DIR,
             https_domain: self.domain.as_deref(),
             https_cert: self.domain.is_none().then(|| locate(CERTIFICATE_FILE)),
@@ -190,6 +229,16 @@ impl ClusterInitCommand {
     }
 }
 
+fn build_url(host: &str, port: u16) -> String {
+    if port == HTTPS_PORT { format!("https://{host}") } else { format!("https://{host}:{port}") }
+}
+
+/// Without the timeout, libpq would wait forever for a frozen node.
+fn build_postgres_url(hosts: &[String], port: u16) -> String {
+    let hosts: Vec<_> = hosts.iter().map(|host| format!("{host}:{port}")).collect();
+    format!("postgresql://app@{}/postgres?sslmode=verify-full&connect_timeout=2", hosts.join(","))
+}
+
 /// An IPv6 address needs brackets before a port or path.
 fn bracket_host(host: &str) -> String {
     if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
@@ -198,7 +247,7 @@ fn bracket_host(host: &str) -> String {
 fn check_unchanged(path: &Path, config: &str) -> Result<(), UserError> {
     if fs::read(path).is_ok_and(|existing| existing != config.as_bytes()) {
         return Err(UserError::usage(format!("{} exists with other settings", path.display()))
-            .remedy("delete the .toml files to replace them, or use --dir for another cluster"));
+            .remedy("delete the .toml files and haproxy.cfg, or use --dir for another cluster"));
     }
     Ok(())
 }
@@ -252,10 +301,21 @@ fn render_next_steps(files: &ClusterFiles, dir: &Path) -> String {
         text += &format!("\n  scp {key_file} {target}:{CONFIG_DIR}/");
         text += &format!("\n  ssh root@{} systemctl enable --now aerodb\n", node.host);
     }
-    let urls = files.urls.join(",");
-    text += &format!("\nThen deploy:\n\n  aerodb deploy --url {urls} --token-file {key_file}");
+    text += &format!(
+        "\nFor clients that take only one address, run HAProxy on another machine with {}.\n",
+        files.load_balancer_file.display()
+    );
+    let mut flags = format!("--url {} --token-file {key_file}", files.urls.join(","));
     if let Some(ca_file) = &files.ca_file {
-        text += &format!(" --ca {}", ca_file.display());
+        flags += &format!(" --ca {}", ca_file.display());
     }
-    text
+    if let Some(url) = &files.postgres_url {
+        let ca_file = files.ca_file.as_deref().unwrap_or(Path::new(SYSTEM_CA_FILE)).display();
+        text += &format!(
+            "\nCreate a PostgreSQL login, whose key is the password:\n\n  \
+             aerodb api-key create backend --kind service --database-user app {flags}\n  \
+             PGSSLROOTCERT={ca_file} psql '{url}'\n"
+        );
+    }
+    text + &format!("\nThen deploy:\n\n  aerodb deploy {flags}")
 }

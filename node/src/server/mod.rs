@@ -10,6 +10,7 @@ mod disk_full;
 mod freed_memory;
 mod isolation;
 mod limits;
+mod load_balancer;
 mod local;
 pub(crate) mod logs;
 mod machine_memory;

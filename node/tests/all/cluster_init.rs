@@ -35,6 +35,8 @@ fn cluster_init_writes_valid_configurations_and_keeps_its_keys() {
         assert_eq!(read(&format!("{name}/vault-key")), read("vault-key"));
     }
 
+    assert!(read("haproxy.cfg").contains("server node3 [fd00::3]:443 check"));
+
     let key_files = ["service-key", "vault-key", "ca.key"];
     for file in key_files {
         assert_eq!(root.join(file).metadata().unwrap().permissions().mode() & 0o777, 0o600);
@@ -56,6 +58,7 @@ fn cluster_init_writes_nothing_for_invalid_arguments() {
         ("a=h b=h c", "two nodes have the host h"),
         ("a=h a=i c", "same name"),
         ("a --http-port 7500", "different ports"),
+        ("a --postgres-port 7400", "different ports"),
         ("a --domain=", "--domain is empty"),
         ("a --domain https://db.example.com", "invalid https_domain"),
     ] {

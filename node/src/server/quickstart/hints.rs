@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use super::login::PASSWORD_FILE;
 use crate::shared::units;
 
 /// Data for the hints.
@@ -21,6 +22,8 @@ pub(super) struct QuickstartHints<'a> {
     pub(super) leader: Option<u64>,
     /// A link to the dashboard.
     pub(super) link: &'a str,
+    /// The connection string for all nodes, if their PostgreSQL ports are open.
+    pub(super) postgres_url: Option<&'a str>,
 }
 
 impl fmt::Display for QuickstartHints<'_> {
@@ -33,6 +36,10 @@ impl fmt::Display for QuickstartHints<'_> {
             "aerodb-quickstart" => String::new(),
             _ => format!(" --dir {dir}"),
         };
+        let psql = self.postgres_url.map_or_else(String::new, |url| {
+            let file = short(&self.dir.join(PASSWORD_FILE));
+            format!("\n   PGPASSWORD=$(cat {file}) psql '{url}' -c 'select count(*) from cities'")
+        });
         write!(
             f,
             "
@@ -47,7 +54,7 @@ First, set the service key and node URLs in each terminal:
 
 1. Query any node, such as the second:
    {aerodb} query cities --url {second} --filter '{{\"country\":\"NO\"}}' --order population.desc --limit 5
-   curl -H \"Authorization: Bearer $AERODB_TOKEN\" {second}/api/cities/3143244
+   curl -H \"Authorization: Bearer $AERODB_TOKEN\" {second}/api/cities/3143244{psql}
 
 2. Watch the cluster from a second terminal (Ctrl-C to stop):
    while sleep 1; do clear; {aerodb} cluster status; done
@@ -132,6 +139,7 @@ mod tests {
                 documents: 27_394,
                 leader,
                 link,
+                postgres_url: None,
             }
             .to_string()
         };

@@ -3,11 +3,13 @@
 
 mod cities;
 mod hints;
+mod login;
 
 use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::Context;
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 
@@ -63,6 +65,10 @@ pub(crate) struct QuickstartCommand {
     /// Peer port of the first node; the others use consecutive ports [default: 7501]
     #[arg(long, env = "AERODB_QUICKSTART_PEER_PORT", value_name = "PORT")]
     peer_port: Option<u16>,
+    /// PostgreSQL port of the first node; the others use consecutive ports [default: the first free
+    /// ports from 30 above the HTTP port]
+    #[arg(long, env = "AERODB_QUICKSTART_POSTGRES_PORT", value_name = "PORT")]
+    postgres_port: Option<u16>,
     #[command(flatten)]
     settings: SharedNodeSettings,
 }
@@ -91,7 +97,8 @@ pub(crate) async fn run(command: QuickstartCommand, output: CommandOutput) -> an
 
 async fn up(command: &QuickstartCommand, output: CommandOutput) -> anyhow::Result<()> {
     check_processor()?;
-    let cluster = BackgroundCluster::create(&command.dir, command.http_port, command.peer_port)?;
+    let mut cluster =
+        BackgroundCluster::create(&command.dir, command.http_port, command.peer_port)?;
     let key = key(&cluster)?;
     let ran_before = cluster.is_running();
     if let Some(lost) = cluster.lost_data() {
@@ -101,7 +108,8 @@ async fn up(command: &QuickstartCommand, output: CommandOutput) -> anyhow::Resul
         output.hint(if ran_before { lost.while_running() } else { lost.while_stopped() });
     }
     if ran_before {
-        let flags = command.settings.flags();
+        let mut flags = command.settings.flags();
+        flags.extend(command.postgres_port.map(|port| format!("--postgres-port={port}")));
         if !flags.is_empty() {
             output.hint(format!(
                 "The nodes are already running: {} takes effect after a restart (aerodb \
@@ -111,17 +119,25 @@ async fn up(command: &QuickstartCommand, output: CommandOutput) -> anyhow::Resul
         }
         cluster.wait_ready().await?;
     } else {
+        cluster.enable_postgres(command.postgres_port)?;
         let nodes = units::plural(cluster.urls().len() as u64, "node");
         output.hint(format!("Starting {nodes} in {}", hints::short(&cluster.dir)));
         cluster.start(&key, &command.settings).await?;
     }
     let client = client(&cluster, &key)?;
     let documents = cities::import(&client, output).await?;
+    let postgres_url = cluster.postgres_url(login::USER);
+    let password_file = cluster.dir.join(login::PASSWORD_FILE);
+    if postgres_url.is_some() {
+        let created = login::ensure_login(&client, &password_file).await;
+        created.context("cannot create the PostgreSQL login")?;
+    }
     let leader = leader(&client).await;
     let link = dashboard::link(&client, PAGE).await?;
     let value = json!({
         "dir": cluster.dir, "urls": cluster.urls(), "service_key_file": cluster.dir.join(KEY),
         "leader": leader, "documents": documents, "link": link,
+        "postgres_url": postgres_url, "postgres_password_file": password_file,
     });
     let hints = hints::QuickstartHints {
         ran_before,
@@ -131,6 +147,7 @@ async fn up(command: &QuickstartCommand, output: CommandOutput) -> anyhow::Resul
         documents,
         leader,
         link: &link,
+        postgres_url: postgres_url.as_deref(),
     };
     Ok(output.result(&value, || hints.to_string())?)
 }

@@ -80,6 +80,19 @@ impl BackgroundCluster {
         self.plan.urls()
     }
 
+    /// Opens the PostgreSQL ports at the next start: from `port`, as before, or else free ones.
+    pub(crate) fn enable_postgres(&mut self, port: Option<u16>) -> Result<(), UserError> {
+        let port = port.or(self.plan.postgres_port);
+        let port = port.or_else(|| ports::find_postgres_port(&self.plan));
+        self.plan = self.plan.clone().with_postgres_port(port)?;
+        Ok(())
+    }
+
+    /// The connection string for `user`, if the PostgreSQL ports are open.
+    pub(crate) fn postgres_url(&self, user: &str) -> Option<String> {
+        self.plan.postgres_url(user)
+    }
+
     /// Where the supervisor writes.
     pub(crate) fn log(&self) -> PathBuf {
         self.dir.join(LOG)
@@ -123,6 +136,7 @@ impl BackgroundCluster {
             .arg(&self.dir)
             .args(["--http-port", &self.plan.http_port.to_string()])
             .args(["--peer-port", &self.plan.peer_port.to_string()])
+            .args(self.plan.postgres_port.map(|port| format!("--postgres-port={port}")))
             .args(settings.flags())
             .current_dir(&self.dir)
             .stdin(Stdio::null())

@@ -41,6 +41,7 @@ impl Banner<'_> {
             json!({
                 "id": id, "pid": fate.pid, "url": format!("http://{}", self.plan.http_addr(id)),
                 "peer_addr": self.plan.peer_addr(id), "data_dir": plan::data_dir(&node_dir), "log": plan::log_file(&node_dir),
+                "postgres_addr": self.plan.postgres_addr(id),
             })
         }).collect();
         let mut value = json!({
@@ -143,6 +144,10 @@ impl Banner<'_> {
             self.plan.http_addr(1)
         ));
         steps.push("aerodb query notes".to_owned());
+        if let Some(url) = self.plan.postgres_url("app") {
+            steps.push("aerodb api-key create app --kind service --database-user app".to_owned());
+            steps.push(format!("psql '{url}'  (the password is that key)"));
+        }
         if self.plan.nodes >= 3 {
             steps.push(
                 "kill -9 PID  (any node: the others keep serving, no data is lost, and the node \
@@ -163,7 +168,13 @@ mod tests {
     use super::*;
 
     fn check(key: &ServiceKeySource, key_works: Option<bool>) -> (String, String) {
-        let plan = ClusterLayout { nodes: 3, http_port: 8401, peer_port: 8501, initialised: true };
+        let plan = ClusterLayout {
+            nodes: 3,
+            http_port: 8401,
+            peer_port: 8501,
+            postgres_port: None,
+            initialised: true,
+        };
         let fates: Vec<NodeHistory> = plan
             .ids()
             .map(|id| NodeHistory { id, pid: Some(100 + u32::from(id)), deaths: 0 })

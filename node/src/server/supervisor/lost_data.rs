@@ -92,8 +92,13 @@ mod tests {
     #[test]
     fn lost_data_folders_are_named_with_what_to_do() {
         let folder = tempfile::tempdir().unwrap();
-        let layout =
-            |initialised| ClusterLayout { nodes: 3, http_port: 7401, peer_port: 7501, initialised };
+        let layout = |initialised| ClusterLayout {
+            nodes: 3,
+            http_port: 7401,
+            peer_port: 7501,
+            postgres_port: None,
+            initialised,
+        };
         let data = |id| plan::data_dir(&plan::node_dir(folder.path(), id));
         let find = || LostData::find(&layout(true), folder.path());
         assert!(LostData::find(&layout(false), folder.path()).is_none(), "a new cluster");

@@ -55,6 +55,10 @@ pub(crate) struct UpCommand {
     /// Peer port of the first node; the others use consecutive ports [default: 7501]
     #[arg(long, env = "AERODB_PEER_PORT", value_name = "PORT")]
     peer_port: Option<u16>,
+    /// PostgreSQL port of the first node, such as 7431; the others use consecutive ports [default:
+    /// closed, or the port of the existing cluster in --dir]
+    #[arg(long, env = "AERODB_POSTGRES_PORT", value_name = "PORT")]
+    postgres_port: Option<u16>,
     /// Do not restart nodes that exit
     #[arg(long, env = "AERODB_NO_RESTART")]
     no_restart: bool,
@@ -82,7 +86,8 @@ pub(crate) async fn up(command: UpCommand, output: CommandOutput) -> anyhow::Res
         command.nodes,
         command.http_port,
         command.peer_port,
-    )?;
+    )?
+    .with_postgres_port(command.postgres_port)?;
     if let Some(lost) = LostData::find(&plan, &dir) {
         if !lost.can_start() {
             return Err(UserError::failed(lost.while_stopped()).into());

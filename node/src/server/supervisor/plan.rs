@@ -23,6 +23,8 @@ pub(super) struct ClusterLayout {
     pub(super) http_port: u16,
     /// The first node's port for the other nodes.
     pub(super) peer_port: u16,
+    /// The first node's port for PostgreSQL connections, if they are enabled.
+    pub(super) postgres_port: Option<u16>,
     /// Whether all nodes have been ready once: from then on the cluster has its service key.
     pub(super) initialised: bool,
 }
@@ -56,6 +58,7 @@ impl ClusterLayout {
                 nodes: nodes.unwrap_or(3),
                 http_port: http_port.unwrap_or(7401),
                 peer_port: peer_port.unwrap_or(7501),
+                postgres_port: None,
                 initialised: false,
             };
             return plan.check();
@@ -78,6 +81,11 @@ impl ClusterLayout {
         found.check()
     }
 
+    /// Opens or moves the PostgreSQL ports. Unlike the others, they are not in the nodes' data.
+    pub(super) fn with_postgres_port(self, port: Option<u16>) -> Result<Self, UserError> {
+        Self { postgres_port: port.or(self.postgres_port), ..self }.check()
+    }
+
     fn check(self) -> Result<Self, UserError> {
         if self.nodes == 0 || self.nodes > NODES_MAX {
             return Err(UserError::usage(format!("invalid --nodes value {}", self.nodes))
@@ -97,6 +105,15 @@ impl ClusterLayout {
                 ))
                 .remedy(format!("set --http-port and --peer-port at least {nodes} apart")));
         }
+        if let Some(port) = self.postgres_port {
+            let overlaps = |other: u16| port.abs_diff(other) < self.nodes;
+            let is_in_range = port > 0 && port.checked_add(self.nodes - 1).is_some();
+            if !is_in_range || overlaps(self.http_port) || overlaps(self.peer_port) {
+                return Err(UserError::usage(format!("invalid --postgres-port {port}")).remedy(
+                    format!("choose the first of {nodes} ports that are not HTTP or peer ports"),
+                ));
+            }
+        }
         Ok(self)
     }
 
@@ -106,8 +123,7 @@ impl ClusterLayout {
             UserError::failed(format!("cannot write {FILE} in {}", dir.display())).why(why)
         };
         let text = toml::to_string(self).map_err(|error| wrong(error.to_string()))?;
-        let head =
-            "# Written by `aerodb cluster up`. These ports are also stored in the nodes' data.\n";
+        let head = "# Written by `aerodb cluster up`. The HTTP and peer ports cannot be changed.\n";
         let write = || -> std::io::Result<()> {
             let mut file = tempfile::NamedTempFile::new_in(dir)?;
             file.write_all(format!("{head}{text}").as_bytes())?;
@@ -131,6 +147,18 @@ impl ClusterLayout {
     /// Where a node listens for the other nodes.
     pub(super) fn peer_addr(&self, id: u16) -> String {
         format!("127.0.0.1:{}", self.peer_port + id - 1)
+    }
+
+    /// Where a node listens for PostgreSQL connections, if it does.
+    pub(super) fn postgres_addr(&self, id: u16) -> Option<String> {
+        self.postgres_port.map(|port| format!("127.0.0.1:{}", port + (id - 1)))
+    }
+
+    /// A connection string for all nodes, without a password. Without the timeout, libpq would
+    /// wait forever for a frozen node.
+    pub(super) fn postgres_url(&self, user: &str) -> Option<String> {
+        let hosts: Vec<_> = self.ids().map(|id| self.postgres_addr(id)).collect::<Option<_>>()?;
+        Some(format!("postgresql://{user}@{}/postgres?connect_timeout=2", hosts.join(",")))
     }
 
     /// The base URLs of the nodes, in the order of their ids.

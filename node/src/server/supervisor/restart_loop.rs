@@ -175,6 +175,9 @@ fn command(options: &Options) -> Command {
         .args(["--http-addr", &plan.http_addr(*id), "--peer-addr", &plan.peer_addr(*id)])
         .args(["--peers", &plan.peers(), "--insecure"])
         .args(options.settings.flags());
+    if let Some(addr) = plan.postgres_addr(*id) {
+        command.args(["--postgres-addr", &addr]);
+    }
     if let Some(path) = &options.vault_key_file
         && std::env::var_os("AERODB_VAULT_KEY_FILE").is_none()
         && crate::shared::vault_key::read_key_variable().is_none()

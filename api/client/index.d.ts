@@ -5,11 +5,16 @@ export interface AnyNodeOptions {
   WebSocket?: { new (url: string, protocols?: string | string[]): any }
   /**
    * How long one node may take for a request that can be repeated, milliseconds; 10,000 by default.
-   * Offline sync fails over if a node does not respond for 3,000 milliseconds.
+   * A node that also ignores health checks is left after about two seconds.
    */
   attemptMs?: number
   /** How long all attempts may take together, milliseconds. */
   totalMs?: number
+  /**
+   * The interval between heartbeats on a realtime socket, milliseconds; 1,000 by default. A longer
+   * one saves battery and delays failover.
+   */
+  heartbeatMs?: number
 }
 
 /** Sends requests to any node, and opens WebSockets to any node: a `fetch` and a `WebSocket`. */

@@ -1,5 +1,5 @@
-// A `fetch` for clients that know one URL, such as supabase-js: it goes on at another node of an
-// AeroDB cluster when one does not answer.
+// Client-side failover for supabase-js: a `fetch` and a `WebSocket` that use any node of an AeroDB
+// cluster. Nodes serve this module as one file, so it has no imports.
 //
 //   import { createClient } from "@supabase/supabase-js"
 //   import { anyNode } from "aerodb"
@@ -8,39 +8,46 @@
 //   const any = anyNode(urls)
 //   const supabase = createClient(urls[0], key, { global: { fetch: any }, realtime: { transport: any } })
 
-// How long one node may take for a request that can be repeated, and how long all of them together,
-// milliseconds.
+// How long one attempt of a repeatable request may take, and how long all of them may take.
 const ATTEMPT_MS = 10_000
 const TOTAL_MS = 30_000
 const PAUSE_MS = 200
-
-// How long one node may take to begin its answer to a copy for apps without a network while there
-// are others to ask, milliseconds, and what slow networks send in one of them.
-const COPY_MS = 3_000
-const SENT_BYTES_PER_MS = 10
+// How long a node may take to open a WebSocket.
+const OPEN_MS = 5_000
+// The default interval between heartbeats on a realtime socket.
+const HEARTBEAT_MS = 1_000
+// How long a response may be pending before its node's health is checked.
+const WATCH_MS = 500
+// How long a health check may take before the other nodes are checked too.
+const CHECK_MS = 1_000
+// How much longer it may take after another node has responded.
+const GRACE_MS = 500
+// How long a health check may take at all.
+const CHECK_MS_MAX = 5_000
 
 // Errors of Node.js that mean that the request has not reached a server.
 const NOT_SENT = new Set(["ECONNREFUSED", "ENOTFOUND", "EHOSTUNREACH", "ENETUNREACH", "UND_ERR_CONNECT_TIMEOUT"])
-
-// How long a node may take to open a WebSocket, milliseconds.
-const OPEN_MS = 5_000
+// Storage routes that use POST but only read.
+const STORAGE_READ = /^\/storage\/v1\/object\/(list|list-v2|sign)\//
+const HEARTBEAT_REF = "any-node"
 
 /** Makes a `fetch`, which is also a `WebSocket`, that uses any of the nodes at `urls`. */
 export function anyNode(urls, options = {}) {
-  const { fetch: send = globalThis.fetch, WebSocket = globalThis.WebSocket, attemptMs = ATTEMPT_MS, totalMs = TOTAL_MS } = options
+  const {
+    fetch: send = globalThis.fetch, WebSocket = globalThis.WebSocket,
+    attemptMs = ATTEMPT_MS, totalMs = TOTAL_MS, heartbeatMs = HEARTBEAT_MS,
+  } = options
   // A proxy may have a node below a path.
   const nodes = urls.map((url) => new URL(url).href.replace(/\/+$/, ""))
   if (nodes.length === 0) throw new TypeError("anyNode requires the URL of at least one node")
-  // The node that answered last.
-  let current = 0
+  const pool = new NodePool(nodes, send)
+  // The cursors of channels whose socket has closed.
+  const interrupted = new Set()
 
   // `new` makes a WebSocket, a call fetches.
   return function AnyNode(input, init) {
     if (!new.target) return fetchFromAnyNode(input, init)
-    const next = (node) => {
-      if (current === node) current = (node + 1) % nodes.length
-    }
-    return new NodeSocket(input, init, { WebSocket, nodes, next, node: () => current })
+    return new NodeSocket(input, init, { WebSocket, pool, heartbeatMs, interrupted })
   }
 
   async function fetchFromAnyNode(input, init) {
@@ -50,125 +57,342 @@ export function anyNode(urls, options = {}) {
     const asked = nodes.find((node) => address.startsWith(`${node}/`))
     if (!asked) return send(input, init)
     const path = address.slice(asked.length)
+    const { method, credentials, redirect } = request
     const headers = new Headers(request.headers)
-    const reads = request.method === "GET" || request.method === "HEAD"
+    const reads = method === "GET" || method === "HEAD"
     if (!reads && path.startsWith("/rest/v1/") && !headers.has("idempotency-key")) {
       headers.set("idempotency-key", crypto.randomUUID())
     }
     const refreshes = path === "/auth/v1/token" && url.searchParams.get("grant_type") === "refresh_token"
-    const repeatable = reads || refreshes || headers.has("idempotency-key")
+    // The server deduplicates offline sync, which has its own timeouts and retries.
+    const isSync = nodes.length > 1 && path.startsWith("/offline/v1/")
+    const readsStorage = method === "POST" && STORAGE_READ.test(path)
+    const repeatable = reads || readsStorage || refreshes || isSync || headers.has("idempotency-key")
     const body = reads ? undefined : await request.arrayBuffer()
-    const end = Date.now() + totalMs
-    // The server does each change of a copy once, however often it comes. The copy itself decides
-    // when to try again: here each node is asked once, and one more without a limit if any was
-    // silent, as a long answer may need it.
-    const isCopy = nodes.length > 1 && path.startsWith("/offline/v1/")
-    const copyMs = Math.min(attemptMs, COPY_MS) + (body?.byteLength ?? 0) / SENT_BYTES_PER_MS
-    let wasSilent = false
-    const limit = (attempt) => {
-      if (isCopy) return attempt < nodes.length ? copyMs : undefined
-      return repeatable ? Math.min(attemptMs, end - Date.now()) : undefined
-    }
+    const end = Date.now() + (isSync ? 0 : totalMs)
 
     for (let attempt = 0; ; attempt += 1) {
-      const node = current
-      // Later requests go to another node, too: a write that failed here may be sent again.
-      const moveOn = () => {
-        // Another request may have moved on already.
-        if (current === node) current = (node + 1) % nodes.length
-      }
-      const isInTime = (attempt + 1) % nodes.length !== 0 || Date.now() + PAUSE_MS < end
-      const mayRepeat = (isSafe) => {
-        if (isCopy) return attempt + 1 < nodes.length + (wasSilent ? 1 : 0)
-        return isInTime && isSafe
-      }
-      const { signal, done } = limited(request.signal, limit(attempt))
-      let answer
-      let error
+      // This request gets one chance, so it must not go to a node that is already silent.
+      if (!repeatable) await pool.check(pool.current)
+      const node = pool.current
+      const endsRound = (attempt + 1) % nodes.length === 0
+      const hasTime = () => !endsRound || Date.now() + PAUSE_MS < end
+      const controller = followSignal(request.signal)
+      const abandon = () => controller.abort(new DOMException("the node stopped responding", "TimeoutError"))
+      const timer = repeatable && !isSync ? setTimeout(abandon, Math.min(attemptMs, end - Date.now())) : undefined
+      // A busy connection can delay a health check, so a request that would be lost, or that every
+      // node has seemed to ignore, needs more than one to fail.
+      const failures = repeatable ? 1 + Math.floor(attempt / nodes.length) : 2
+      const unwatch = pool.watch(node, failures, abandon)
+      let response
       try {
-        answer = await send(nodes[node] + path + url.search, {
-          method: request.method, headers, body, signal, credentials: request.credentials, redirect: request.redirect,
+        response = await send(nodes[node] + path + url.search, {
+          method, headers, body, credentials, redirect, signal: controller.signal,
         })
-        // An answer streams on for as long as the caller reads it.
-        done()
-        if (answer.status !== 503) return answer
-        moveOn()
-        if (!mayRepeat(repeatable)) return answer
-      } catch (failure) {
-        done()
-        // A caller that has lost interest says nothing of the node.
-        if (!request.signal.aborted || request.signal.reason?.name !== "AbortError") moveOn()
-        error = failure
-        wasSilent ||= signal.aborted
-        const notSent = NOT_SENT.has(failure?.cause?.code)
-        if (request.signal.aborted || !mayRepeat(repeatable || notSent)) throw error
+        // A load balancer returns 502 when it loses the node, which may have run the request.
+        const isLost = response.status === 502 && repeatable && !response.headers.has("aerodb-node")
+        if (response.status !== 503 && !isLost) {
+          return nodes.length > 1 ? watchBody(response, () => pool.watch(node, 2, abandon)) : response
+        }
+        pool.leave(node)
+        // Storage returns 503 only if it has not written the object.
+        if (!hasTime() || !(repeatable || path.startsWith("/storage/v1/"))) return response
+      } catch (error) {
+        // A cancellation says nothing about the node.
+        if (!request.signal.aborted || request.signal.reason?.name !== "AbortError") pool.leave(node)
+        const isSafe = repeatable || NOT_SENT.has(error?.cause?.code)
+        if (request.signal.aborted || !isSafe || !hasTime()) throw error
+      } finally {
+        clearTimeout(timer)
+        unwatch()
       }
-      if ((attempt + 1) % nodes.length === 0) await pause(answer, end)
+      if (endsRound) await pause(response, end)
     }
   }
 }
 
-// A WebSocket to whichever node opens one. When it closes, the next one that is made begins at
-// another node: clients such as supabase-js connect again by themselves.
+// Tracks which node to use. A frozen or powered-off machine closes no socket, and no timeout can
+// tell it from a slow query or network. So a node counts as silent only if it ignores a health
+// check to which another node responds.
+class NodePool {
+  /** The index of the node for the next request or socket. */
+  current = 0
+  #send
+  #checks = new Map()
+
+  constructor(urls, send) {
+    this.urls = urls
+    // A browser's `fetch` must not be called as a method.
+    this.#send = (url, init) => send(url, init)
+  }
+
+  /** Stops using `node`, unless another request has already done so. */
+  leave(node, next = (node + 1) % this.urls.length) {
+    if (this.current === node) this.current = next
+  }
+
+  /** Calls `onSilent` after `failures` successive checks find `node` silent. Returns how to stop. */
+  watch(node, failures, onSilent) {
+    let timer
+    let isStopped = false
+    const schedule = (remaining) => {
+      if (isStopped || this.urls.length === 1) return
+      if (remaining === 0) return onSilent()
+      timer = setTimeout(async () => {
+        schedule((await this.check(node)) === "silent" ? remaining - 1 : failures)
+      }, WATCH_MS)
+    }
+    schedule(failures)
+    return () => {
+      isStopped = true
+      clearTimeout(timer)
+    }
+  }
+
+  /**
+   * Resolves to "alive", "closed", "silent" or "unknown", and leaves a closed or silent node. A
+   * closed one refuses new connections, but may still finish its requests.
+   */
+  async check(node) {
+    if (this.urls.length === 1) return "unknown"
+    if (!this.#checks.has(node)) {
+      this.#checks.set(node, this.#compare(node).finally(() => this.#checks.delete(node)))
+    }
+    return this.#checks.get(node)
+  }
+
+  async #compare(node) {
+    const own = this.#probe(node)
+    if ((await within(CHECK_MS, own)) === "alive") return "alive"
+    const responders = [...this.urls.keys()].map(async (index) => {
+      const health = await (index === node ? own : this.#probe(index))
+      if (health !== "alive") throw new Error(health)
+      return index
+    })
+    const responder = await Promise.any(responders).catch(() => undefined)
+    if (responder === undefined) return "unknown"
+    const health = (await within(GRACE_MS, own)) ?? "silent"
+    if (health !== "alive") this.leave(node, responder)
+    return health
+  }
+
+  async #probe(node) {
+    const controller = new AbortController()
+    const timer = setTimeout(() => controller.abort(), CHECK_MS_MAX)
+    try {
+      // Other origins cannot read this route, but an opaque response shows that the node runs.
+      // Browsers use separate connections for requests with credentials, so the check does not
+      // wait behind the app's uploads.
+      const browserOptions = globalThis.location && { mode: "no-cors", credentials: "include", cache: "no-store" }
+      const response = await this.#send(`${this.urls[node]}/health/live`, { ...browserOptions, signal: controller.signal })
+      await response.arrayBuffer()
+      return response.status < 500 ? "alive" : "closed"
+    } catch {
+      return controller.signal.aborted ? "silent" : "closed"
+    } finally {
+      clearTimeout(timer)
+    }
+  }
+}
+
+// Resumes the database changes of one socket's channels where an earlier socket left off. The
+// server decides whether the client may read the missed changes, and otherwise sends `compacted`.
+class ChangeCursors {
+  #interrupted
+  #byTopic = new Map()
+
+  constructor(interrupted) {
+    this.#interrupted = interrupted
+  }
+
+  /** Returns the message to send in place of the app's. */
+  rewriteSent(message) {
+    const { topic, event, payload, ref } = message
+    // supabase-js also leaves when a join times out, and then joins again.
+    if (event === "phx_leave" && this.#byTopic.get(topic)?.pendingRef === undefined) this.#forget(topic)
+    const bindings = payload?.config?.postgres_changes
+    if (event !== "phx_join" || !bindings?.length || payload.resume) return message
+    const cursor = this.#take(topic, JSON.stringify(bindings))
+    cursor.pendingRef = ref
+    this.#byTopic.set(topic, cursor)
+    return { ...message, payload: { ...payload, resume: { since: cursor.since } } }
+  }
+
+  /** Returns the messages to deliver in place of the server's. */
+  rewriteReceived(message) {
+    const { topic, event, payload, ref } = message
+    const cursor = this.#byTopic.get(topic)
+    if (!cursor) return [message]
+    if (event === "phx_reply" && ref === cursor.pendingRef) {
+      cursor.pendingRef = undefined
+      if (payload.status !== "ok") return [message]
+      const hasGap = cursor.hasJoined && cursor.since === undefined
+      cursor.hasJoined = true
+      return hasGap ? [message, buildReloadMessage(topic)] : [message]
+    }
+    // Anything before the reply belongs to an earlier join, whose changes the app ignores.
+    if (cursor.pendingRef !== undefined) return event === "postgres_changes" ? [] : [message]
+    if (event === "phx_close") this.#forget(topic)
+    if (event === "postgres_changes") {
+      // The server resends the changes that followed its last progress report.
+      const { revision, position, table } = payload.data
+      const key = JSON.stringify([revision, position, table, payload.ids])
+      if (cursor.delivered.has(key)) return []
+      cursor.delivered.set(key, revision)
+    }
+    if (event === "system" && payload.revision !== undefined) {
+      cursor.since = payload.revision
+      for (const [key, revision] of cursor.delivered) {
+        if (payload.code || revision <= cursor.since) cursor.delivered.delete(key)
+      }
+      // The app has not asked for progress reports.
+      if (payload.message.startsWith("all changes up to")) return []
+    }
+    return [message]
+  }
+
+  /** Hands the cursors to the next socket. */
+  interrupt() {
+    for (const cursor of this.#byTopic.values()) this.#interrupted.add(cursor)
+    this.#byTopic.clear()
+  }
+
+  #take(topic, bindings) {
+    const own = this.#byTopic.get(topic)
+    if (own?.bindings === bindings) return own
+    const matches = [...this.#interrupted].filter((it) => it.topic === topic && it.bindings === bindings)
+    if (matches.length > 1) {
+      // Clients that share one `anyNode` cannot be told apart, so each has to reload.
+      for (const it of matches) Object.assign(it, { since: undefined, hasJoined: true })
+    }
+    this.#interrupted.delete(matches[0])
+    return matches[0] ?? { topic, bindings, since: undefined, hasJoined: false, delivered: new Map() }
+  }
+
+  #forget(topic) {
+    if (this.#byTopic.delete(topic)) return
+    this.#interrupted.delete([...this.#interrupted].find((it) => it.topic === topic))
+  }
+}
+
+// A WebSocket to whichever node opens one. It closes when that node goes silent or stays unready,
+// and the next one starts at another node: clients such as supabase-js reconnect by themselves.
 class NodeSocket {
-  #pool
+  #options
   #url
-  // Behind the address of a node; `undefined` for other servers.
+  // The path below a node's URL; `undefined` for other servers.
   #path
   #protocols
   #socket
   #node
+  #attempt = 0
   #binaryType = "blob"
   #listeners = new Map()
-  // It was open, and it was closed by its user.
-  #opened = false
-  #left = false
+  #state = this.CONNECTING
+  // Set for realtime sockets.
+  #cursors
+  // The timeout for opening, and then the time of the next heartbeat.
+  #timer
+  #unwatch
+  #wasReady = true
 
-  constructor(url, protocols, pool) {
-    if (!pool.WebSocket) throw new TypeError("WebSocket is not available; pass an implementation: anyNode(urls, { WebSocket: require(\"ws\") })")
+  constructor(url, protocols, options) {
+    if (!options.WebSocket) throw new TypeError("WebSocket is not available; pass an implementation: anyNode(urls, { WebSocket: require(\"ws\") })")
     const own = new URL(url)
-    this.#pool = pool
+    this.#options = options
     this.#url = own
     this.#protocols = protocols
-    const asked = pool.nodes.find((node) => `${own.host}${own.pathname}`.startsWith(`${hostAndPath(node)}/`))
+    const asked = options.pool.urls.find((node) => `${own.host}${own.pathname}`.startsWith(`${hostAndPath(node)}/`))
     this.#path = asked && `${own.host}${own.pathname}`.slice(hostAndPath(asked).length)
-    // Other servers are left as they are.
-    this.#connect(asked ? 0 : pool.nodes.length)
+    if (this.#path?.startsWith("/realtime/v1/")) this.#cursors = new ChangeCursors(options.interrupted)
+    this.#connect()
   }
 
-  #connect(attempt) {
-    const { WebSocket, nodes, node, next } = this.#pool
-    const url = new URL(this.#url)
-    if (attempt < nodes.length) {
-      this.#node = node()
-      const { protocol, host, pathname } = new URL(nodes[this.#node])
-      url.protocol = protocol === "https:" ? "wss:" : "ws:"
-      url.host = host
-      url.pathname = pathname.replace(/\/$/, "") + this.#path
+  #connect() {
+    const { WebSocket, pool } = this.#options
+    let url = this.#url.href
+    if (this.#path) {
+      this.#node = pool.current
+      url = pool.urls[this.#node].replace(/^http/, "ws") + this.#path + this.#url.search
     }
-    const socket = new WebSocket(url.href, this.#protocols)
+    const socket = new WebSocket(url, this.#protocols)
     this.#socket = socket
     socket.binaryType = this.#binaryType
-    // Closing a socket that has yet to open fails it.
-    const timer = setTimeout(() => socket.close(), OPEN_MS)
+    this.#timer = setTimeout(() => this.#abandon(), OPEN_MS)
+    if (this.#path) this.#watch()
     let failure
     socket.onopen = (event) => {
-      clearTimeout(timer)
-      this.#opened = true
+      this.#stopTimers()
+      this.#state = this.OPEN
+      if (this.#cursors && pool.urls.length > 1) this.#scheduleHeartbeat()
       this.#tell("open", event)
     }
-    socket.onmessage = (event) => this.#tell("message", event)
+    socket.onmessage = (event) => this.#receive(event)
     socket.onerror = (event) => {
-      failure = event
-      if (this.#opened) this.#tell("error", event)
+      if (this.#state === this.CONNECTING) failure = event
+      else this.#tell("error", event)
     }
-    socket.onclose = (event) => {
-      clearTimeout(timer)
-      if (!this.#left) next(this.#node)
-      if (!this.#opened && !this.#left && attempt + 1 < nodes.length) return this.#connect(attempt + 1)
-      if (!this.#opened && failure) this.#tell("error", failure)
-      this.#tell("close", event)
+    socket.onclose = (event) => this.#handleClose(event, failure)
+  }
+
+  #watch() {
+    this.#unwatch = this.#options.pool.watch(this.#node, 1, () => this.#abandon())
+  }
+
+  #stopTimers() {
+    clearTimeout(this.#timer)
+    this.#unwatch?.()
+  }
+
+  #scheduleHeartbeat() {
+    this.#timer = setTimeout(() => {
+      this.#watch()
+      this.#socket.send(this.#encode({ topic: "phoenix", event: "heartbeat", payload: {}, ref: HEARTBEAT_REF }))
+    }, this.#options.heartbeatMs)
+  }
+
+  #receive(event) {
+    // The next socket may already have taken the cursors.
+    if (this.#state !== this.OPEN) return
+    const message = this.#cursors && decodeMessage(event.data)
+    if (!message) return this.#tell("message", event)
+    if (message.ref === HEARTBEAT_REF) {
+      this.#stopTimers()
+      // An election makes a node unready for less time than two heartbeats take.
+      const isReady = message.payload.response?.ready !== false
+      if (!isReady && !this.#wasReady) return this.#abandon()
+      this.#wasReady = isReady
+      return this.#scheduleHeartbeat()
     }
+    for (const delivered of this.#cursors.rewriteReceived(message)) {
+      this.#tell("message", delivered === message ? event : { type: "message", data: this.#encode(delivered) })
+    }
+  }
+
+  #encode({ join_ref, ref, topic, event, payload }) {
+    const usesArrays = this.#url.searchParams.get("vsn")?.startsWith("2.")
+    return JSON.stringify(usesArrays ? [join_ref, ref, topic, event, payload] : { join_ref, ref, topic, event, payload })
+  }
+
+  // Closes without waiting for the closing handshake, which a silent node never completes.
+  #abandon() {
+    const socket = this.#socket
+    socket.onopen = socket.onmessage = socket.onerror = socket.onclose = () => {}
+    if (socket.terminate) socket.terminate()
+    else socket.close()
+    this.#handleClose({ type: "close", code: 1006, reason: "the node is unavailable", wasClean: false })
+  }
+
+  #handleClose(event, failure) {
+    const { pool } = this.#options
+    this.#stopTimers()
+    this.#cursors?.interrupt()
+    if (this.#state !== this.CLOSING) pool.leave(this.#node)
+    this.#attempt += 1
+    if (this.#state === this.CONNECTING && this.#path && this.#attempt < pool.urls.length) return this.#connect()
+    this.#state = this.CLOSED
+    if (failure) this.#tell("error", failure)
+    this.#tell("close", event)
   }
 
   #tell(type, event) {
@@ -177,13 +401,17 @@ class NodeSocket {
   }
 
   send(data) {
-    this.#socket.send(data)
+    const message = this.#cursors && decodeMessage(data)
+    const sent = message && this.#cursors.rewriteSent(message)
+    this.#socket.send(sent === message ? data : this.#encode(sent))
   }
 
   close(code, reason) {
-    // A node that does not answer heartbeats is left for another.
-    if (reason === "heartbeat timeout") this.#pool.next(this.#node)
-    this.#left = true
+    if (this.#state === this.CLOSED) return
+    if (reason === "heartbeat timeout") this.#options.pool.leave(this.#node)
+    this.#state = this.CLOSING
+    this.#stopTimers()
+    this.#cursors?.interrupt()
     this.#socket.close(code, reason)
   }
 
@@ -197,8 +425,7 @@ class NodeSocket {
   }
 
   get readyState() {
-    // Between two attempts it is still connecting.
-    return this.#opened || this.#left ? this.#socket.readyState : 0
+    return this.#state
   }
 
   get binaryType() {
@@ -236,15 +463,61 @@ function hostAndPath(node) {
   return node.slice(node.indexOf("://") + 3)
 }
 
-// Ends when the caller gives up, or after `ms` until `done` is called.
-function limited(signal, ms) {
-  if (ms === undefined) return { signal, done: () => {} }
+// Reads a realtime message of either protocol version. Returns `undefined` for anything else.
+function decodeMessage(data) {
+  if (typeof data !== "string") return undefined
+  try {
+    const message = JSON.parse(data)
+    if (!Array.isArray(message)) return message
+    const [join_ref, ref, topic, event, payload] = message
+    return { join_ref, ref, topic, event, payload }
+  } catch {
+    return undefined
+  }
+}
+
+// The message with which the server, too, reports a gap in a channel's changes.
+function buildReloadMessage(topic) {
+  const payload = {
+    status: "ok", extension: "postgres_changes", channel: topic.replace("realtime:", ""),
+    code: "compacted", message: "the channel may have missed changes: reload the documents",
+  }
+  return { topic, event: "system", payload }
+}
+
+// Runs `watch` during each read of the body, because a node can go silent in the middle of it.
+function watchBody(response, watch) {
+  // React Native has no streams.
+  if (![200, 201, 206].includes(response.status) || !response.body?.getReader) return response
+  const reader = response.body.getReader()
+  const body = new ReadableStream({
+    async pull(controller) {
+      const { done, value } = await reader.read().finally(watch())
+      if (done) controller.close()
+      else controller.enqueue(value)
+    },
+    cancel: (reason) => reader.cancel(reason),
+  })
+  return Object.defineProperties(new Response(body, response), {
+    url: { value: response.url }, redirected: { value: response.redirected },
+  })
+}
+
+// Returns a controller that also aborts when `signal` does.
+function followSignal(signal) {
   const controller = new AbortController()
-  const stop = () => controller.abort(signal.reason)
-  const timer = setTimeout(() => controller.abort(new DOMException("the node did not answer", "TimeoutError")), Math.max(ms, 1))
-  if (signal.aborted) stop()
-  signal.addEventListener("abort", stop, { once: true })
-  return { signal: controller.signal, done: () => clearTimeout(timer) }
+  const abort = () => controller.abort(signal.reason)
+  if (signal.aborted) abort()
+  signal.addEventListener("abort", abort, { once: true })
+  return controller
+}
+
+// Resolves like `promise`, or to `undefined` after `ms`.
+function within(ms, promise) {
+  return new Promise((resolve) => {
+    const timer = setTimeout(resolve, ms)
+    promise.then(resolve).finally(() => clearTimeout(timer))
+  })
 }
 
 // All nodes were asked: an election takes about a second.

@@ -87,6 +87,7 @@ prepare_everything() {
     prepare_prometheus prometheus
     prepare_pebble
     command -v rclone >/dev/null || (install_packages rclone) || report_missing "failed to install rclone"
+    command -v haproxy >/dev/null || (install_packages haproxy) || report_missing "failed to install HAProxy"
     prepare_python
     prepare_helm
     prepare_postgres

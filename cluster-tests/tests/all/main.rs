@@ -71,6 +71,7 @@ mod searches;
 mod sessions;
 mod shared_settings;
 mod signed_in;
+mod silent_nodes;
 mod snapshot;
 mod snapshots;
 mod sql;

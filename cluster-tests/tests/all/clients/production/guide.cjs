@@ -73,7 +73,7 @@ async function checkLocalNode() {
 async function startNodes() {
   const hosts = HOSTS.map((host, index) => `${host}=127.0.0.${index + 1}`).join(" ")
   const ports = `--http-port ${HTTPS_PORT} --peer-port ${PEER_PORT}`
-  const local = init.replace("db1 db2 db3 --domain db.example.com", `${hosts} ${ports}`)
+  const local = init.replace(/db1 db2 db3 .*/s, `${hosts} ${ports}`)
   assert.notEqual(local, init)
   await run(local)
   for (const host of HOSTS) fs.mkdirSync(`${host}:/etc/aerodb/certs`, { recursive: true })
@@ -91,7 +91,7 @@ async function startNodes() {
 /** Runs the page's remaining commands and the probes. Returns the flags that name the cluster. */
 async function deployAndProbe(url, keyFile) {
   const adapt = (command) => command
-    .replace("https://db.example.com", url)
+    .replace(/https:\/\/db\.example\.com\S*/, url)
     .replace("aerodb-certs/service-key", keyFile)
     .replace("/srv/aerodb-backups", join(root, "backups"))
   configure(url)
@@ -100,8 +100,11 @@ async function deployAndProbe(url, keyFile) {
   const { stdout, stderr } = await run(`${adapt(deploy)} --yes`)
   assert.match(stderr, /Still missing for production:.*public_url points to localhost/s)
   const key = (stdout + stderr).match(/(?:PUBLISHABLE|ANON)_KEY="?([\w.-]+)/)[1]
+  const urls = stdout.match(/^AERODB_URLS=(.*)/m)[1].split(",")
+  assert.equal(new Set(urls).size, HOSTS.length)
+  for (const line of listBlocks("js")[0].split("\n").slice(1)) assert.ok(stdout.includes(line), line)
   fs.writeFileSync(mailFile, "")
-  await probe({ url, key, mailFile, siteUrl: "https://app.example.com", secret: "production" })
+  await probe({ url, urls, key, mailFile, siteUrl: "https://app.example.com", secret: "production" })
   return `--url ${url} --token-file ${keyFile}`
 }
 

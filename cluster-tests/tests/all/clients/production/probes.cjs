@@ -6,9 +6,15 @@ const { createClient } = require("@supabase/supabase-js")
 const ws = require("ws")
 const { waitFor } = require("./wait.cjs")
 
-const { url, key, siteUrl, secret, mailFile, serviceKey } = JSON.parse(process.argv[2])
-const connect = () => createClient(url, key, { auth: { persistSession: false }, realtime: { transport: ws } })
+const { url, urls = [url], key, siteUrl, secret, mailFile, serviceKey } = JSON.parse(process.argv[2])
 const account = { email: "ada@example.com", password: "correct horse 9!" }
+
+async function connect() {
+  const source = await (await fetch(`${url}/client.js`)).text()
+  const { anyNode } = await import(`data:text/javascript,${encodeURIComponent(source)}`)
+  const any = anyNode(urls, { WebSocket: ws })
+  return createClient(url, key, { auth: { persistSession: false }, global: { fetch: any }, realtime: { transport: any } })
+}
 
 /** The text that the SMTP server received, or that the local node captured. */
 async function readEmail() {
@@ -56,8 +62,8 @@ async function probe(client) {
 }
 
 async function main() {
-  const anonymous = connect()
-  const user = connect()
+  const anonymous = await connect()
+  const user = await connect()
   await signUp(user)
   const anonymousEvents = await subscribe(anonymous)
   const userEvents = await subscribe(user)

@@ -17,7 +17,7 @@ const HOSTS = ["db1", "db2", "db3"]
 const SHELL_FUNCTIONS = `aerodb() { "$AERODB_BIN" "$@"; }; ssh() { :; }; scp() { cp "\${@/root@/}"; }`
 
 const page = fs.readFileSync(join(__dirname, "../../../../../docs/getting-started/production.md"), "utf8")
-const listBlocks = (language) => page.split("```" + language).slice(1).map((rest) => rest.split("```")[0].trim())
+const listBlocks = (language) => page.split("```" + language + "\n").slice(1).map((rest) => rest.split("```")[0].trim())
 const [start, init, install, setSecrets, scheduleBackups, deploy, ...others] = listBlocks("sh")
 assert.deepEqual(others, [])
 assert.equal(listBlocks("sh").join("\n").match(/^\s*aerodb /gm).length, 5)

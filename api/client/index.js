@@ -131,7 +131,7 @@ class NodePool {
     if (this.current === node) this.current = next
   }
 
-  /** Calls `onSilent` after `failures` successive checks find `node` silent. Returns how to stop. */
+  /** Calls `onSilent` after `failures` successive failed checks. Returns a stop function. */
   watch(node, failures, onSilent) {
     let timer
     let isStopped = false

@@ -80,6 +80,15 @@ impl StateMeta {
         self.feature_level.max(FEATURE_LEVEL_FIRST)
     }
 
+    /// Raises the feature level. Only a higher one is stored: the field must stay unset while nodes
+    /// of the first release, which do not know it, apply the same log.
+    pub fn raise_level(&mut self, level: u32) {
+        if level > self.level_in_force() {
+            self.is_upgraded_from_level_10 |= self.feature_level == FEATURE_LEVEL_10;
+            self.feature_level = level;
+        }
+    }
+
     /// The time of the last entry by the clock of its leader.
     pub fn last_clock_ms(&self) -> u64 {
         if self.clock_ms == 0 { self.time_ms } else { self.clock_ms }

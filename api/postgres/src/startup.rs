@@ -91,6 +91,7 @@ impl ClientStartup<'_> {
             error.hint = Some(format!("Connect to the database \"{DATABASE_NAME}\"."));
             return Err(error.into());
         }
+        let caller = caller.with_login(&user);
         Ok(AuthenticatedClient { caller, user, address, settings })
     }
 

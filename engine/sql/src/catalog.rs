@@ -45,6 +45,11 @@ const CONSTRAINT_TRIGGER_PREFIX: char = '!';
 const CONSTRAINT_FUNCTION_SCHEMA: &str = "pg_constraints";
 /// The roles that can execute a new function, as in a Supabase project.
 const DEFAULT_GRANTEES: [&str; 4] = ["public", "anon", "authenticated", "service_role"];
+/// The grantee that stands for `PUBLIC` without the API's clients. Revoking `EXECUTE` from
+/// `PUBLIC` also revokes it from this role.
+pub const BACKEND_ROLE: &str = "aerodb_backend";
+/// The setting that opens the objects that connections create to the API's clients.
+pub const EXPOSE_CONNECTION_OBJECTS: &str = "aerodb.expose_connection_objects";
 
 /// The schemas in which unqualified names are looked up. `None` is the default, `public`.
 pub(crate) type SearchPath<'a> = Option<&'a [String]>;

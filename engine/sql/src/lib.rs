@@ -56,6 +56,7 @@ pub use bind::{CallerFilter, ExpressionContext, PlanFacts, ScanFacts};
 pub use builtins::STORAGE_OPERATION_SETTING;
 pub use builtins::{BuiltInSignature, list_built_in_signatures};
 pub use builtins::{HIDDEN_PASSWORD_HASH, is_identity_setting};
+pub use catalog::{BACKEND_ROLE, EXPOSE_CONNECTION_OBJECTS};
 pub use catalog::{ConditionInputs, SqlCatalog, SqlFunction, SqlTrigger};
 pub use connection::{
     ConnectionContext, ConnectionSettings, ConnectionState, LateRead, SettingLifetime,

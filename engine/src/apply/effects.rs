@@ -127,11 +127,7 @@ impl<'a> EffectWriter<'a> {
         self.meta.seq += 1;
         self.meta.time_ms = batch.time_ms;
         self.meta.clock_ms = batch.clock_ms;
-        // Store the level only when it rises. The field must stay unset while nodes of the first
-        // release, which do not know it, apply the same log.
-        if batch.feature_level > self.meta.level_in_force() {
-            self.meta.feature_level = batch.feature_level;
-        }
+        self.meta.raise_level(batch.feature_level);
         self.counts_history = batch.feature_level >= proto::FEATURE_LEVEL_HISTORY_BYTES;
         self.indexes.counts_roles = batch.feature_level >= proto::FEATURE_LEVEL_ROLES;
         self.indexes.can_rebuild = batch.feature_level >= proto::FEATURE_LEVEL_7;

@@ -34,6 +34,12 @@ pub fn check_definitions(
     if definitions.is_some_and(|it| !it.event_triggers.is_empty()) {
         check(level, aerodb_proto::FEATURE_LEVEL_10, "An event trigger")?;
     }
+    if let Some(settings) = definitions.and_then(|it| it.api_settings.as_ref())
+        && (settings.exposes_connection_objects.is_some() || !settings.private_logins.is_empty())
+    {
+        let what = "The setting aerodb.expose_connection_objects";
+        check(level, aerodb_proto::FEATURE_LEVEL_11, what)?;
+    }
     let sets_time_zone = |function: &aerodb_proto::SqlFunctionSource| {
         level < aerodb_proto::FEATURE_LEVEL_9
             && function.source.to_ascii_lowercase().contains("timezone")

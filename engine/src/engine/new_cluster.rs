@@ -101,7 +101,7 @@ impl Engine {
             )));
         }
         meta.epoch += 1;
-        meta.feature_level = FEATURE_LEVEL;
+        meta.raise_level(FEATURE_LEVEL);
         meta.outside_effects_held = true;
         let mut batch = WriteBatch::new();
         batch.put(META, keys::STATE, meta.encode_to_vec());

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use aerodb_engine::view::InitialGrants;
 use aerodb_proto::SqlNotice;
 use aerodb_sql::{
     ConnectionSettings, ConnectionState, DiscardTarget, RowType, SessionZone, SettingChange,
@@ -196,6 +197,10 @@ impl DatabaseSession {
         if name == "aerodb.postgres_rules" {
             let is_on = self.view()?.sql_definitions().postgres_rules;
             value = Some(if is_on { "on" } else { "off" }.to_owned());
+        }
+        if name == aerodb_sql::EXPOSE_CONNECTION_OBJECTS {
+            let grants = self.view()?.choose_initial_grants(self.caller.login());
+            value = Some(if grants == InitialGrants::All { "on" } else { "off" }.to_owned());
         }
         let value = value.ok_or_else(|| {
             let message = format!("unrecognized configuration parameter \"{name}\"");

@@ -5,6 +5,7 @@
 use aerodb_sql::SqlResult;
 
 use super::api_settings::DATABASE_SETTINGS;
+use super::connection_objects::{is_at_exposure, read_exposure};
 use super::reader::DefinitionReader;
 use super::roles::read_stored_setting;
 use crate::syntax::cursor::{StatementCursor, exceed};
@@ -25,6 +26,10 @@ pub(crate) fn read_setting_name(cursor: &mut StatementCursor<'_>) -> SqlResult<S
 impl DefinitionReader {
     pub(super) fn alter_database(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         cursor.read_name()?;
+        if is_at_exposure(*cursor) {
+            self.model.api_settings.exposes_connection_objects = read_exposure(cursor)?;
+            return Ok(());
+        }
         if cursor.is_at("owner to") {
             return super::reader::read_owner(cursor);
         }

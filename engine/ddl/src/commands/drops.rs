@@ -339,6 +339,8 @@ impl DefinitionReader {
         types.iter().try_for_each(|key| self.drop_type(key, true, true))?;
         self.model.schema_usage.retain(|(schema, _)| schema != name);
         self.model.default_privileges.retain(|(schema, ..)| schema != name);
+        self.model.declared_defaults.retain(|(schema, ..)| schema != name);
+        self.model.declared_sequence_defaults.retain(|(schema, ..)| schema != name);
         self.model.sequence_defaults.retain(|(schema, ..)| schema != name);
         self.model.revoked_sequence_defaults.retain(|(schema, ..)| schema != name);
         Ok(())

@@ -6,6 +6,7 @@ pub(crate) mod blocks;
 pub(crate) mod buckets;
 mod comments;
 mod composite_types;
+mod connection_objects;
 mod constraints;
 pub(crate) mod data_statements;
 pub(crate) mod database_settings;

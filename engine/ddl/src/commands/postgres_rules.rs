@@ -17,7 +17,7 @@ use crate::syntax::cursor::{StatementCursor, refuse};
 
 const POSTGRES_RULES: &str = "aerodb.postgres_rules";
 
-fn read_boolean(cursor: &mut StatementCursor<'_>, name: &str) -> SqlResult<bool> {
+pub(super) fn read_boolean(cursor: &mut StatementCursor<'_>, name: &str) -> SqlResult<bool> {
     let start = *cursor;
     match cursor.take_until(&[","]).trim_matches(['\'', '"']).to_ascii_lowercase().as_str() {
         "on" | "true" | "yes" | "1" => Ok(true),

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aerodb_engine::sql::SqlSchema;
+use aerodb_engine::view::InitialGrants;
 use aerodb_proto::SqlNotice;
 use aerodb_sql::names::has_long_identifier;
 use aerodb_sql::{SessionZone, SqlError, SqlResult, is_tuning_setting, sqlstate};
@@ -84,6 +85,9 @@ pub(crate) struct DefinitionReader {
     pub(crate) is_replica: bool,
     /// The cluster can have nodes that do not defer primary keys.
     pub(crate) is_below_level_10: bool,
+    /// The cluster can have nodes that do not store which default privileges were declared.
+    pub(crate) is_below_level_11: bool,
+    pub(crate) initial_grants: InitialGrants,
     /// The columns of each stored primary key that stays the document ID even if a project file
     /// declares it `DEFERRABLE`. Earlier releases ignored that clause.
     pub(crate) kept_keys: BTreeMap<ObjectKey, Vec<String>>,
@@ -119,6 +123,8 @@ impl DefinitionReader {
             is_reading_files: false,
             is_replica: false,
             is_below_level_10: false,
+            is_below_level_11: false,
+            initial_grants: InitialGrants::All,
             kept_keys: BTreeMap::new(),
             stored_indexes: BTreeMap::new(),
             zone: SessionZone::default(),

@@ -2,6 +2,7 @@
 
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
+use super::connection_objects::is_at_exposure;
 use super::grants::read_roles;
 use super::reader::{DefinitionReader, accept_setting};
 use crate::model::API_ROLES;
@@ -35,6 +36,9 @@ impl DefinitionReader {
         let name = cursor.read_name()?;
         if cursor.eat("in database") {
             cursor.read_name()?;
+        }
+        if is_at_exposure(*cursor) {
+            return self.change_login_exposure(cursor, name);
         }
         if name == "authenticator" && self.read_api_setting(cursor, &ROLE_SETTINGS)? {
             return Ok(());

@@ -283,8 +283,7 @@ impl DefinitionReader {
             return Err(exceed("sequences_max", SEQUENCES_MAX));
         }
         if !self.is_loading() {
-            let mut defaults = self.model.list_sequence_defaults(&key.0);
-            defaults.retain(|(role, _)| self.applies_defaults_of(role));
+            let defaults = self.list_initial_sequence_grants(&key.0);
             sequence.service_revocations = self.model.list_sequence_revocations(&key.0);
             sequence.change_grants(|grants| *grants = defaults);
         }

@@ -237,6 +237,8 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         schema_usage,
         is_public_revoked_from_service,
         default_privileges,
+        declared_defaults,
+        declared_sequence_defaults,
         default_service_revocations,
         statement_timeouts_ms,
         native_collections,
@@ -287,6 +289,8 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         && *publication == after.publication
         && *schema_usage == after.schema_usage
         && *is_public_revoked_from_service == after.is_public_revoked_from_service
+        && *declared_defaults == after.declared_defaults
+        && *declared_sequence_defaults == after.declared_sequence_defaults
         && *default_privileges == after.default_privileges
         && *default_service_revocations == after.default_service_revocations
         && *statement_timeouts_ms == after.statement_timeouts_ms

@@ -18,7 +18,7 @@ use crate::translation::policies::{is_policy_role, list_user_roles};
 
 impl DefinitionModel {
     /// `anon`, `authenticated`, and the custom roles of which `authenticator` is a member.
-    fn list_client_roles(&self) -> BTreeSet<&str> {
+    pub(crate) fn list_client_roles(&self) -> BTreeSet<&str> {
         let named = self.assumable_roles.iter().flat_map(|role| self.list_grantees(role));
         let custom = named.filter(|role| !is_built_in(role) && *role != ADMIN);
         custom.chain([ANON, AUTHENTICATED]).collect()

@@ -1,9 +1,10 @@
-//! Which roles can call `nextval`, `currval` and `setval` on each sequence. These privileges are
-//! enforced only with the setting `aerodb.postgres_rules`.
+//! Which roles can call `nextval`, `currval` and `setval` on each sequence. Without the setting
+//! `aerodb.postgres_rules`, every role can use a sequence unless it is granted to [`BACKEND_ROLE`].
 
 use std::collections::BTreeSet;
 
 use aerodb_proto::SqlSequenceUsage;
+use aerodb_sql::BACKEND_ROLE;
 
 use super::records::is_id_counter;
 use crate::model::{DefinitionModel, ModelSequence, ValueSource};
@@ -23,11 +24,11 @@ impl DefinitionModel {
     /// Returns the allowed roles for each sequence and each function that needs a privilege.
     pub(crate) fn describe_sequence_usage(&self) -> Vec<SqlSequenceUsage> {
         let mut records = Vec::new();
-        if !self.postgres_rules {
-            return records;
-        }
         for (key, sequence) in &self.sequences {
             let grants = sequence.list_grants();
+            if !self.postgres_rules && grants.iter().all(|(role, _)| role != BACKEND_ROLE) {
+                continue;
+            }
             let owner = sequence.owner.as_ref();
             let owning_column =
                 owner.and_then(|(table, name)| self.tables.get(table)?.find_column(name));
@@ -41,7 +42,7 @@ impl DefinitionModel {
                 let sufficient =
                     grants.iter().filter(|(_, privilege)| privileges.contains(privilege));
                 let mut grantees: Vec<_> = sufficient.map(|(role, _)| role.clone()).collect();
-                // The defaults and triggers of a scoped key's tables can call these functions.
+                // The leader checks a scoped key against its scope instead.
                 if function != "select" {
                     grantees.push("scoped_key".to_owned());
                 }

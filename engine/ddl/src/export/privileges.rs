@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::needs::ObjectNeeds;
 use super::objects::{ObjectKind, SchemaObject, list_policies, name_global};
 use crate::derivation::service_policies::list_channel_denials;
+use crate::model::roles::{BUILT_IN_MARK, is_built_in_default};
 use crate::model::sequence_grants::{SEQUENCE_PRIVILEGES, list_default_grants};
 use crate::model::table_parts::ROW_OPERATIONS;
 use crate::model::view_grants::list_view_grants;
@@ -215,12 +216,21 @@ pub(super) fn render_default_privileges(model: &DefinitionModel) -> Vec<String> 
     let others = model.default_privileges.iter();
     let others = others.map(|it| (it, if it.2 == "execute" { "functions" } else { "tables" }));
     let mut groups = BTreeMap::<_, GrantSet>::new();
-    for ((schema, role, privilege), kind) in
-        others.chain(model.sequence_defaults.iter().map(|it| (it, "sequences")))
+    for (default, kind) in others.chain(model.sequence_defaults.iter().map(|it| (it, "sequences")))
     {
-        groups.entry((schema.as_str(), kind)).or_default().insert((role.clone(), *privilege));
+        let declared = match kind {
+            "sequences" => &model.declared_sequence_defaults,
+            _ => &model.declared_defaults,
+        };
+        let head = if is_built_in_default(default) && !declared.contains(default) {
+            format!("{head} {BUILT_IN_MARK}")
+        } else {
+            head.to_owned()
+        };
+        let (schema, role, privilege) = default;
+        groups.entry((schema.as_str(), kind, head)).or_default().insert((role.clone(), *privilege));
     }
-    for ((schema, kind), grants) in groups {
+    for ((schema, kind, head), grants) in groups {
         let scope = match schema {
             "" => String::new(),
             _ if schema == "public" || model.schemas.contains(schema) => {

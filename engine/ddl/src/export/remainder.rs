@@ -73,6 +73,9 @@ fn remove_incidental_parts(model: &mut DefinitionModel) {
     model.api_settings.default_schema = None;
     model.api_settings.rows_max = None;
     model.api_settings.file_bytes_max = None;
+    model.api_settings.exposes_connection_objects = None;
+    // Logins belong to one cluster.
+    model.api_settings.private_logins.clear();
     // A script spells out implied privileges and publications. The diff compares their effect.
     model.schema_usage.clear();
     for sequence in model.sequences.values_mut() {

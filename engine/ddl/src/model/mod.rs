@@ -113,6 +113,10 @@ pub(crate) struct DefinitionModel {
     /// Whether `service_role` has lost its grant on `public`, which `schema_usage` never lists.
     pub(crate) is_public_revoked_from_service: bool,
     pub(crate) default_privileges: BTreeSet<DefaultPrivilege>,
+    /// The built-in entries of `default_privileges` that a statement has also granted.
+    pub(crate) declared_defaults: BTreeSet<DefaultPrivilege>,
+    /// Likewise for `sequence_defaults`.
+    pub(crate) declared_sequence_defaults: BTreeSet<DefaultPrivilege>,
     /// The `service_revocations` of new tables and views in `public`.
     pub(crate) default_service_revocations: Vec<String>,
     /// The `statement_timeout` of roles. It is stored only with `postgres_rules`.

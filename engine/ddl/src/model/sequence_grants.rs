@@ -1,4 +1,4 @@
-//! The privileges on sequences. They are enforced only with the setting `aerodb.postgres_rules`.
+//! The privileges on sequences.
 
 use std::collections::BTreeSet;
 

@@ -24,6 +24,7 @@ pub(crate) mod stored_state;
 pub(crate) mod table_changes;
 pub(crate) mod upgrade;
 
+use aerodb_engine::view::InitialGrants;
 use aerodb_proto::{
     ChangeColumns, NativeTable, Policy, SqlDefinitions, SqlNotice, SqlSequenceMove, SqlTableSchema,
 };
@@ -53,6 +54,10 @@ pub struct StoredCatalog {
     pub is_below_level_9: bool,
     /// Whether definitions must have forms that nodes at feature level 9 can read back.
     pub is_below_level_10: bool,
+    /// Whether definitions must have forms that nodes at feature level 10 can read back.
+    pub is_below_level_11: bool,
+    /// The default privileges that apply to the objects that statements create.
+    pub initial_grants: InitialGrants,
     /// The time that existing rows get in an added column with the default `now()`, in microseconds
     /// since 1970.
     pub now_micros: i64,
@@ -207,8 +212,13 @@ fn plan_replacement(
         let mut reader = DefinitionReader::new(load::load_native(stored));
         // Files that were written before the setting was turned on must not turn it off.
         reader.model.postgres_rules = old.model.postgres_rules;
+        // Nor must they open the objects that connections create.
+        let settings = &mut reader.model.api_settings;
+        settings.exposes_connection_objects = old.model.api_settings.exposes_connection_objects;
+        settings.private_logins.clone_from(&old.model.api_settings.private_logins);
         reader.earlier = Some(old.derivation.clone());
         reader.is_below_level_10 = stored.is_below_level_10;
+        reader.is_below_level_11 = stored.is_below_level_11;
         // A revert must restore each key exactly as it was.
         if revert_origins.is_none() {
             for (key, table) in &old.model.tables {

@@ -161,6 +161,8 @@ impl<'s> StoredState<'s> {
         reader.compiled = Some(self.compiled.clone());
         reader.zone = self.stored.zone.clone();
         reader.is_below_level_10 = self.stored.is_below_level_10;
+        reader.is_below_level_11 = self.stored.is_below_level_11;
+        reader.initial_grants = self.stored.initial_grants;
         reader
     }
 }
@@ -192,6 +194,7 @@ impl StoredCatalog {
     pub fn has_same_definitions(&self, other: &Self) -> bool {
         self.is_below_level_9 == other.is_below_level_9
             && self.is_below_level_10 == other.is_below_level_10
+            && self.is_below_level_11 == other.is_below_level_11
             && self.collections == other.collections
             && self.definitions == other.definitions
     }

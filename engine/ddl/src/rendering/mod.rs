@@ -522,6 +522,12 @@ fn render_privileges(model: &DefinitionModel) -> Vec<String> {
         let sequences = first.sequence_defaults.difference(&second.sequence_defaults);
         statements.extend(sequences.map(|it| render_default(verb, it, "sequences")));
     }
+    for default in &model.declared_defaults {
+        statements.push(render_default("grant", default, name_default_objects(default)));
+    }
+    for default in &model.declared_sequence_defaults {
+        statements.push(render_default("grant", default, "sequences"));
+    }
     statements
 }
 

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use aerodb_sql::EXPOSE_CONNECTION_OBJECTS;
+
 use super::{quote_name, quote_string};
 use crate::model::DefinitionModel;
 
@@ -40,7 +42,11 @@ pub(crate) fn render_api_setting(name: &str, value: &str) -> String {
 
 /// The statements for the settings that do not have their defaults.
 pub(crate) fn render_api_settings(model: &DefinitionModel) -> Vec<String> {
-    list_api_settings(model).iter().map(|(name, value)| render_api_setting(name, value)).collect()
+    let settings = list_api_settings(model);
+    let logins = model.api_settings.private_logins.iter().map(|login| {
+        format!("alter role {} set {EXPOSE_CONNECTION_OBJECTS} = off", quote_name(login))
+    });
+    settings.iter().map(|(name, value)| render_api_setting(name, value)).chain(logins).collect()
 }
 
 /// The names and values of the API settings that do not have their defaults.
@@ -53,6 +59,7 @@ pub(crate) fn list_api_settings(model: &DefinitionModel) -> Vec<(&'static str, S
         (AGGREGATES, settings.allows_aggregates.map(|it| it.to_string())),
         (FILE_SIZE_LIMIT, settings.file_bytes_max.map(|it| it.to_string())),
         (AUTO_ENABLE_RLS, settings.secures_new_tables.then(|| "on".to_owned())),
+        (EXPOSE_CONNECTION_OBJECTS, settings.exposes_connection_objects.map(|it| it.to_string())),
     ];
     values.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{DEFAULT_GRANTEES, SqlCatalog, SqlFunction, SqlTrigger, TriggerAction};
+use super::{BACKEND_ROLE, DEFAULT_GRANTEES, SqlCatalog, SqlFunction, SqlTrigger, TriggerAction};
 use crate::builtins;
 use crate::syntax::definitions::{FunctionSelector, FunctionSyntax, TopLevelSyntax, TriggerSyntax};
 use crate::syntax::tree::TypeSyntax;
@@ -53,6 +53,9 @@ impl SqlCatalog {
                     for function in overloads.iter_mut().filter(is_selected) {
                         let grantees = &mut Arc::make_mut(function).grantees;
                         grantees.retain(|role| !roles.contains(role));
+                        if roles.iter().any(|role| role == "public") {
+                            grantees.remove(BACKEND_ROLE);
+                        }
                         grantees.extend(roles.iter().filter(|_| *is_granted).cloned());
                     }
                 }

@@ -152,7 +152,9 @@ impl ConnectionSettings {
         if let Some(parameter) = find_parameter(name) {
             return parameter.normalize(value.unwrap_or(parameter.default));
         }
-        if name == "aerodb.postgres_rules" || crate::system::read_setting(name).is_some() {
+        if ["aerodb.postgres_rules", crate::EXPOSE_CONNECTION_OBJECTS].contains(&name)
+            || crate::system::read_setting(name).is_some()
+        {
             return Err(parameters::refuse_change(name));
         }
         // Custom settings, such as `app.tenant`, and PostgreSQL's tuning settings take any value.

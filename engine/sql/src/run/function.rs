@@ -17,8 +17,8 @@ use crate::catalog::{ProgramCache, ProgramUse};
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tree::TypeSyntax;
 use crate::{
-    RowOperation, SqlError, SqlFunction, SqlResult, SqlSession, SqlTrigger, SqlType, SqlValue,
-    TextOrder, sqlstate,
+    BACKEND_ROLE, RowOperation, SqlError, SqlFunction, SqlResult, SqlSession, SqlTrigger, SqlType,
+    SqlValue, TextOrder, sqlstate,
 };
 
 /// The steps for switching to the custom role that owns a function, and back.
@@ -54,7 +54,7 @@ impl SqlSession<'_> {
     /// Whether the current role has a privilege that is granted to `grantees`.
     pub(crate) fn is_granted(&self, grantees: &BTreeSet<String>) -> bool {
         let (caller, catalog) = (self.host.caller(), self.catalog);
-        if self.has_owner_rights() {
+        if self.has_owner_rights() || (grantees.contains(BACKEND_ROLE) && self.is_backend_role()) {
             return true;
         }
         if let Some(held) = self.host.list_role_grantees() {
@@ -75,13 +75,22 @@ impl SqlSession<'_> {
             || (is_user && grantees.contains("authenticated"))
     }
 
+    /// Whether the current role is one that no anonymous caller or user of the app can have.
+    fn is_backend_role(&self) -> bool {
+        self.host.list_role_grantees().is_some()
+            || ["admin", "scoped_key", "service_role", "supabase_auth_admin"]
+                .contains(&self.host.caller().role.as_str())
+    }
+
     /// Like [`Self::is_granted`], but `service_role` is not treated as the owner in `rpc()` or in
     /// the triggers of a document API write. There it acts for an app and needs a grant. In scripts
     /// and migrations, it is still the owner.
     fn is_granted_to_request(&self, grantees: &BTreeSet<String>) -> bool {
         let is_request = self.is_in_rpc || self.trigger_depth > 0 && !self.is_in_script;
         if is_request && !self.is_in_definer() && self.host.caller().role == "service_role" {
-            return ["public", "service_role"].iter().any(|role| grantees.contains(*role));
+            return ["public", BACKEND_ROLE, "service_role"]
+                .iter()
+                .any(|role| grantees.contains(*role));
         }
         self.is_granted(grantees)
     }

@@ -6,7 +6,9 @@
 //! API key with limited permissions.
 
 use aerodb_proto::{SQLSTATE_UNAVAILABLE, SqlClosedAccess};
-use aerodb_sql::{ErrorKind, RowOperation, SqlCaller, SqlError, SqlResult, SqlState, sqlstate};
+use aerodb_sql::{
+    BACKEND_ROLE, ErrorKind, RowOperation, SqlCaller, SqlError, SqlResult, SqlState, sqlstate,
+};
 
 use crate::catalog::Catalog;
 use crate::catalog::credential::assumed::assume_claims;
@@ -39,9 +41,8 @@ pub fn describe_caller(who: &Principal) -> SqlCaller {
         Principal::Service => SERVICE_ROLE,
         // Naming a user's role after a built-in one must not confer its grants.
         Principal::User(user) => match user.role.as_str() {
-            "" | ANON | SERVICE_ROLE | OWNER_ROLE | SCOPED_KEY_ROLE | AUTH_SERVICE_ROLE => {
-                AUTHENTICATED
-            }
+            "" | ANON | SERVICE_ROLE | OWNER_ROLE | SCOPED_KEY_ROLE | AUTH_SERVICE_ROLE
+            | BACKEND_ROLE => AUTHENTICATED,
             role => role,
         },
     };

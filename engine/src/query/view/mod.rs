@@ -13,6 +13,7 @@ mod field_checks;
 mod first_group_rows;
 mod history;
 pub(crate) mod index_advice;
+mod initial_grants;
 mod late_reads;
 mod list;
 mod maintenance;
@@ -45,6 +46,7 @@ pub use history::{
     VersionsPage, VersionsQuery,
 };
 pub use index_advice::{ADVISED_ROWS_MIN, IndexAdvice};
+pub use initial_grants::InitialGrants;
 pub use list::{CountMode, DocumentPage, ListQuery, QueryCost, QueryPlan};
 pub use maintenance::{
     EngineDigest, ExpirySearch, IndexBuildProgress, IndexInfo, TRIGGER_POSITIONS, UnreadChanges,

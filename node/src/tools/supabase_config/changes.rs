@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_engine::sql::interpreter::EXPOSE_CONNECTION_OBJECTS;
 use aerodb_engine::sql::quote_string;
 use anyhow::Context;
 use serde_json::{Map, Value, json};
@@ -233,6 +234,30 @@ impl<'a> ConfigChanges<'a> {
         if config.exposes_new_tables == Some(false) {
             let effect = "revoking the default grants".to_owned();
             self.add_sql("api.auto_expose_new_tables", effect, REVOKE_DEFAULT_GRANTS);
+        }
+        Ok(())
+    }
+
+    /// Gives the objects that connections create, as in Drizzle's migrations, the grants that they
+    /// have in Supabase. Only a remote section overrides an explicit `off`.
+    pub(crate) async fn set_connection_exposure(&mut self) -> anyhow::Result<()> {
+        let key = "api.auto_expose_new_tables";
+        let definitions = self.read(DEFINITIONS).await?;
+        let wanted = if self.config.exposes_new_tables == Some(false) { "off" } else { "on" };
+        let sql = format!("alter database postgres set {EXPOSE_CONNECTION_OBJECTS} = {wanted}");
+        match definitions["expose_connection_objects"].as_str() {
+            // Below feature level 11, the setting does not exist.
+            None => {}
+            Some(current) if current == wanted => {}
+            Some("off") if !self.config.is_remote(key) => {
+                self.warn_of_stricter(key, EXPOSE_CONNECTION_OBJECTS);
+            }
+            Some(_) if self.rules == PostgresRules::Off => {
+                self.warn(key, format!("{NEEDS_RULES}; for PostgreSQL connections, run `{sql}`"));
+            }
+            Some(_) => {
+                self.add_sql(key, format!("turning {EXPOSE_CONNECTION_OBJECTS} {wanted}"), &sql);
+            }
         }
         Ok(())
     }

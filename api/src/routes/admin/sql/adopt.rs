@@ -101,6 +101,7 @@ impl SqlAdoption {
         let mut empty = StoredCatalog { collections, ..StoredCatalog::default() };
         empty.is_below_level_9 = catalog.is_below_level_9;
         empty.is_below_level_10 = catalog.is_below_level_10;
+        empty.is_below_level_11 = catalog.is_below_level_11;
         if catalog.definitions.postgres_rules {
             // The setting changes how policies are translated.
             empty.definitions.source = aerodb_ddl::POSTGRES_RULES_ON.to_owned();

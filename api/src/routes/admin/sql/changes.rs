@@ -76,8 +76,9 @@ pub(super) async fn apply(
         let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
         super::migrations::check_idle(&view)?;
         let (revision, planning, plan) = (view.revision(), state.clone(), plan.clone());
+        let author = caller.clone();
         let (changes, undo, notices) = run_planner(state, caller, move || {
-            let catalog = stored::read_catalog(&view);
+            let catalog = stored::read_catalog_for(&view, author.login());
             let plan = plan(&catalog)?;
             check_plan(&planning, &view, &catalog, &plan)?;
             let changes = list_changes(&planning, &view, &plan)?;

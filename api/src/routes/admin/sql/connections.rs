@@ -103,7 +103,7 @@ impl TransactionDefinitions {
         }
         migrations::check_idle(&self.base)?;
 
-        let mut catalog = stored::read_catalog(&self.view);
+        let mut catalog = stored::read_catalog_for(&self.view, self.caller.login());
         catalog.zone = zone.clone();
         let text =
             qualify_definition(&catalog, text, search_path).map_err(|it| convert_error(&it))?;
@@ -130,6 +130,7 @@ impl TransactionDefinitions {
             self.take_preview()?,
             &plan.steps,
             zone.clone(),
+            self.caller.login(),
         )?;
 
         let operation = planned.operation.clone();

@@ -41,6 +41,8 @@ pub(crate) struct SqlDefinitionList {
     max_rows: Option<u64>,
     /// The setting `aerodb.file_size_limit`, in bytes.
     file_size_limit: Option<u64>,
+    /// The setting `aerodb.expose_connection_objects`. Null below feature level 11.
+    expose_connection_objects: Option<ConnectionExposure>,
     /// The foreign keys between tables.
     relationships: Vec<SqlRelationshipDescription>,
     enums: Vec<SqlEnumDescription>,
@@ -51,6 +53,16 @@ pub(crate) struct SqlDefinitionList {
     /// The policies of `storage.objects`. Null if a stored definition cannot be read.
     storage_policies: Option<Vec<SqlPolicyDescription>>,
     revision: u64,
+}
+
+/// Whether clients can use the objects that PostgreSQL connections create.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum ConnectionExposure {
+    On,
+    Off,
+    /// Off, unless the cluster was upgraded from version 0.3.0.
+    Default,
 }
 
 /// A table that SQL created.
@@ -284,7 +296,14 @@ fn list_definitions(view: &StateView, show: SourceFormatter) -> SqlDefinitionLis
     });
     let settings = schema.api_settings();
     let exposed = settings.list_schemas(&definitions.exposed_schemas);
+    let expose_connection_objects = match settings.exposes_connection_objects {
+        Some(true) => Some(ConnectionExposure::On),
+        Some(false) => Some(ConnectionExposure::Off),
+        None if stored.is_below_level_11 => None,
+        None => Some(ConnectionExposure::Default),
+    };
     SqlDefinitionList {
+        expose_connection_objects,
         postgres_rules: definitions.postgres_rules,
         tables: tables.collect(),
         views: definitions.views.into_iter().map(|it| describe_view(it, schema, show)).collect(),

@@ -178,6 +178,7 @@ impl CheckedScript {
     ) -> Result<DefinitionPlan, Problem> {
         if let Some((checked, plan)) = &self.checked_plan
             && checked.has_same_definitions(stored)
+            && checked.initial_grants == stored.initial_grants
         {
             return Ok(plan.clone());
         }

@@ -46,10 +46,17 @@ pub(in crate::routes) fn read_catalog(view: &StateView) -> StoredCatalog {
         collections: PLANNER_CACHE.convert_collections(view.collections()),
         is_below_level_9: view.feature_level() < proto::FEATURE_LEVEL_9,
         is_below_level_10: view.feature_level() < proto::FEATURE_LEVEL_10,
+        is_below_level_11: view.feature_level() < proto::FEATURE_LEVEL_11,
+        initial_grants: Default::default(),
         now_micros: view.time_ms().cast_signed() * 1_000,
         zone: Default::default(),
         cache: PLANNER_CACHE.clone(),
     }
+}
+
+/// Like [`read_catalog`], for planning the statements of a connection's `login`, if there is one.
+pub(super) fn read_catalog_for(view: &StateView, login: Option<&str>) -> StoredCatalog {
+    StoredCatalog { initial_grants: view.choose_initial_grants(login), ..read_catalog(view) }
 }
 
 /// Whether `change` drops its collection for good.

@@ -67,6 +67,7 @@ struct TransactionBuilder<'a> {
     /// The temporary column that the latest DDL step has added. It lasts until the next one.
     temporary: Option<&'a TemporaryColumn>,
     zone: SessionZone,
+    login: Option<&'a str>,
 }
 
 impl<'a> TransactionBuilder<'a> {
@@ -75,10 +76,12 @@ impl<'a> TransactionBuilder<'a> {
         preview: CatalogPreview,
         steps: &'a [MigrationStep],
         zone: SessionZone,
+        login: Option<&'a str>,
     ) -> Result<Self, Problem> {
         let mut planned = PlannedTransaction::default();
         planned.operation.catalog_revision = preview.view().catalog_revision();
-        let mut builder = Self { state, planned, preview, latest: None, temporary: None, zone };
+        let mut builder =
+            Self { state, planned, preview, latest: None, temporary: None, zone, login };
         steps.iter().try_for_each(|step| builder.add_step(step))?;
         Ok(builder)
     }
@@ -92,6 +95,7 @@ impl<'a> TransactionBuilder<'a> {
                     temporary: temporary.as_ref(),
                     former_temporary: std::mem::replace(&mut self.temporary, temporary.as_ref()),
                     zone: self.zone.clone(),
+                    login: self.login,
                 };
                 if definitions.is_empty() {
                     return Ok(());
@@ -212,7 +216,7 @@ impl PlannedTransaction {
         steps: &[MigrationStep],
     ) -> Result<Self, Problem> {
         let preview = state.handle().preview_catalog(view.clone());
-        Ok(TransactionBuilder::build(state, preview, steps, SessionZone::default())?.planned)
+        Ok(TransactionBuilder::build(state, preview, steps, SessionZone::default(), None)?.planned)
     }
 
     /// Builds steps that follow the changes of `preview`, and adds their own changes to it.
@@ -221,8 +225,9 @@ impl PlannedTransaction {
         preview: CatalogPreview,
         steps: &[MigrationStep],
         zone: SessionZone,
+        login: Option<&str>,
     ) -> Result<(Self, CatalogPreview), Problem> {
-        let mut builder = TransactionBuilder::build(state, preview, steps, zone)?;
+        let mut builder = TransactionBuilder::build(state, preview, steps, zone, login)?;
         builder.preview_latest()?;
         Ok((builder.planned, builder.preview))
     }

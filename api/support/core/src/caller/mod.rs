@@ -67,6 +67,8 @@ pub struct Caller {
     pub request_settings: Option<Arc<BTreeMap<String, String>>>,
     /// Receives the `pg_notify` calls of policies, if the request sends them.
     pub notifications: Option<ReadNotifications>,
+    /// The user name of its PostgreSQL connection.
+    login: Option<Arc<str>>,
     meter: RequestMeter,
 }
 
@@ -231,6 +233,7 @@ impl Caller {
             skips_triggers: false,
             request_settings: None,
             notifications: None,
+            login: None,
             meter,
         })
     }
@@ -475,6 +478,16 @@ impl Caller {
         }
     }
 
+    /// This caller on a PostgreSQL connection with the user name `login`.
+    pub fn with_login(self, login: &str) -> Self {
+        Self { login: Some(login.into()), ..self }
+    }
+
+    /// The user name of its PostgreSQL connection. `None` for an HTTP request.
+    pub fn login(&self) -> Option<&str> {
+        self.login.as_deref()
+    }
+
     /// A caller with a revoked key, for tests.
     pub fn revoked() -> Self {
         let identity = proto::Caller { key_id: "revoked".into(), ..Default::default() };
@@ -495,6 +508,7 @@ impl Caller {
             skips_triggers: false,
             request_settings: None,
             notifications: None,
+            login: None,
             meter: RequestMeter::default(),
         }
     }
@@ -544,6 +558,7 @@ impl Caller {
             skips_triggers: self.skips_triggers,
             request_settings: self.request_settings.clone(),
             notifications: self.notifications.clone(),
+            login: self.login.clone(),
             meter: self.meter.clone(),
         }))
     }

@@ -1,4 +1,4 @@
-//! `ALTER DEFAULT PRIVILEGES`, and the grants that new objects start with.
+//! `ALTER DEFAULT PRIVILEGES`.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use super::change::{PrivilegeChange, read_roles};
 use crate::commands::reader::DefinitionReader;
 use crate::model::API_ROLES;
 use crate::model::names::{EXTENSIONS_SCHEMA, is_app_schema};
-use crate::model::roles::is_internal_role;
+use crate::model::roles::{BUILT_IN_MARK, is_built_in_default, is_internal_role};
 use crate::model::sequence_grants::SEQUENCE_PRIVILEGES;
 use crate::model::service_revocations::change_revocations;
 use crate::model::table_parts::ROW_OPERATIONS;
@@ -36,23 +36,6 @@ impl FutureObjects {
 }
 
 impl DefinitionReader {
-    /// Whether a new object gets the default privileges of `role`. Project files and stored
-    /// definitions also create the objects that are older than the defaults, and reset only the
-    /// API's roles on them.
-    pub(in crate::commands) fn applies_defaults_of(&self, role: &str) -> bool {
-        self.is_strict() || API_ROLES.contains(&role)
-    }
-
-    /// The roles and privileges that a table, view or function in `schema` starts with.
-    pub(in crate::commands) fn list_initial_grants(
-        &self,
-        schema: &str,
-    ) -> Vec<(String, &'static str)> {
-        let mut grants = self.model.list_defaults(schema);
-        grants.retain(|(role, _)| self.applies_defaults_of(role));
-        grants
-    }
-
     /// The roles besides those of the API that have default privileges.
     pub(in crate::commands) fn list_default_grantees(&self) -> BTreeSet<String> {
         let defaults = self.model.default_privileges.iter().chain(&self.model.sequence_defaults);
@@ -127,12 +110,35 @@ impl DefinitionReader {
         if objects == FutureObjects::Sequences {
             self.warn_of_unenforced(&change);
         }
+        let is_built_in = is_granted && cursor.text.contains(BUILT_IN_MARK);
+        if !is_built_in && !self.is_below_level_11 {
+            schemas.iter().for_each(|schema| self.declare_defaults(schema, objects, &change));
+        }
         schemas.iter().try_for_each(|schema| match objects {
             FutureObjects::Tables => self.change_table_defaults(schema, &change),
             FutureObjects::Functions => self.change_function_defaults(schema, &change),
             FutureObjects::Sequences => self.change_sequence_defaults(schema, &change),
             FutureObjects::Types => self.change_type_defaults(schema, &change),
         })
+    }
+
+    /// Records the built-in default privileges that `change` names. Once a statement has granted
+    /// one, it also applies to the objects that connections create.
+    fn declare_defaults(&mut self, schema: &str, objects: FutureObjects, change: &PrivilegeChange) {
+        let model = &mut self.model;
+        let (declared, grants) = match objects {
+            FutureObjects::Tables => (&mut model.declared_defaults, change.list_table_grants()),
+            FutureObjects::Sequences => {
+                (&mut model.declared_sequence_defaults, change.list_sequence_grants())
+            }
+            FutureObjects::Functions if change.includes("execute") => {
+                let grants = change.roles.iter().map(|role| (role.clone(), "execute"));
+                (&mut model.declared_defaults, grants.collect())
+            }
+            FutureObjects::Functions | FutureObjects::Types => return,
+        };
+        let entries = grants.into_iter().map(|(role, it)| (schema.to_owned(), role, it));
+        change.apply(declared, entries.filter(is_built_in_default));
     }
 
     /// Default privileges in Supabase's schemas are not stored. Warns if the app can create objects

@@ -15,6 +15,7 @@ mod app_objects;
 mod change;
 mod defaults;
 mod fixed_privileges;
+mod initial;
 mod service_objects;
 mod target;
 mod unenforced;

@@ -205,7 +205,10 @@ impl CatalogSnapshot {
 
     /// The privileges among `grants` that `role` has or inherits.
     pub(crate) fn list_held(&self, role: &str, grants: &BTreeSet<Grant>) -> Vec<&'static str> {
-        let grantees = self.model.list_grantees(role);
+        let mut grantees = self.model.list_grantees(role);
+        if role != "public" && !self.model.list_client_roles().contains(role) {
+            grantees.insert(aerodb_sql::BACKEND_ROLE);
+        }
         let held = grants.iter().filter(|(grantee, _)| grantees.contains(grantee.as_str()));
         held.map(|(_, privilege)| *privilege).collect()
     }

@@ -238,6 +238,9 @@ impl MigrationProject {
             changes.set_urls().await?;
         }
         changes.restrict_api().await?;
+        if self.has_defaults {
+            changes.set_connection_exposure().await?;
+        }
         if self.scope == ConfigScope::Deployment {
             changes.compare_with_local_auth().await?;
             changes.set_default_url().await?;

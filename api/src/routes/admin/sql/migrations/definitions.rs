@@ -56,7 +56,7 @@ fn name_view_writes(view: &proto::SqlViewSource) -> String {
 
 /// The definitions as the statements so far have left them.
 fn read_catalog(view: &StateView, run: &RunState) -> StoredCatalog {
-    let mut catalog = stored::read_catalog(view);
+    let mut catalog = stored::read_catalog_for(view, run.login.as_deref());
     catalog.zone = SessionZone::of_connection(&run.time_zone);
     for stored in &mut catalog.definitions.views {
         if let Some(grantees) = run.withheld.get(&name_view(stored)) {
@@ -191,6 +191,8 @@ pub(in crate::routes::admin::sql) struct DefinitionStep<'s> {
     /// The one that the previous definitions have added.
     pub(in crate::routes::admin::sql) former_temporary: Option<&'s TemporaryColumn>,
     pub(in crate::routes::admin::sql) zone: SessionZone,
+    /// The user name of the connection that has sent the statements.
+    pub(in crate::routes::admin::sql) login: Option<&'s str>,
 }
 
 impl DefinitionStep<'_> {
@@ -202,7 +204,8 @@ impl DefinitionStep<'_> {
         &self,
         view: &StateView,
     ) -> Result<DefinitionPlan, Problem> {
-        let catalog = StoredCatalog { zone: self.zone.clone(), ..stored::read_catalog(view) };
+        let catalog =
+            StoredCatalog { zone: self.zone.clone(), ..stored::read_catalog_for(view, self.login) };
         let script = self.statements.join("\n;\n");
         let statements = classify_script(&script).map_err(|error| convert_error(&error))?;
         let mut plan = plan_statements(&catalog, &statements)

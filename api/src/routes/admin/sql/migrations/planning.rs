@@ -237,7 +237,7 @@ impl<'a> SimulatedCluster<'a> {
         Ok(Self {
             state,
             view,
-            catalog: stored::read_catalog(view),
+            catalog: stored::read_catalog_for(view, caller.login()),
             inputs,
             notices: Vec::new(),
             populated_at_start,

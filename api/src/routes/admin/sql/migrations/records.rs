@@ -113,6 +113,9 @@ pub(super) struct RunState {
     /// The `TimeZone` of the connection that has started the migration. Empty means UTC.
     #[serde(default)]
     pub(super) time_zone: String,
+    /// The user name of that connection.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) login: Option<String>,
     chunk_count: usize,
     #[serde(skip)]
     pub(super) revision: u64,
@@ -228,6 +231,7 @@ impl RunState {
         plan: &MigrationPlan,
         sealing_key: Option<&VaultKey>,
         time_zone: String,
+        login: Option<String>,
     ) -> Result<SystemWrite, Problem> {
         let mut stored = serde_json::to_value(plan).map_err(Problem::internal)?;
         if let Some(key) = sealing_key {
@@ -244,7 +248,7 @@ impl RunState {
             write = write.put(&MIGRATIONS, &format!("plan-{chunk_count}"), &document)?;
             (rest, chunk_count) = (after, chunk_count + 1);
         }
-        let run = Self { progress, time_zone, chunk_count, ..Self::default() };
+        let run = Self { progress, time_zone, login, chunk_count, ..Self::default() };
         Ok(write.insert(&MIGRATIONS, PROGRESS_ID, &encode(&run)?)?)
     }
 

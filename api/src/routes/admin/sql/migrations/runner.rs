@@ -134,7 +134,8 @@ impl MigrationRunner<'_> {
         let key = self.find_sealing_key(&view, sql)?;
         progress.step_count = plan.script.steps.len();
         progress.affected = plan.affected.iter().cloned().collect();
-        let creation = RunState::create(progress, &plan, key, time_zone.to_owned())?;
+        let login = self.caller.login().map(str::to_owned);
+        let creation = RunState::create(progress, &plan, key, time_zone.to_owned(), login)?;
         // The ledger's condition fails if another client has applied a file since the view.
         self.submit(MigrationLedger::read(&view)?.save(creation)?).await?;
         Ok(warnings)

@@ -98,6 +98,7 @@ impl MigrationRunner<'_> {
                 temporary: None,
                 former_temporary: None,
                 zone: Default::default(),
+                login: None,
             };
             changes::list_changes(&state, &snapshot, &step.plan(&snapshot)?)
         };

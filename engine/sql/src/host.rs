@@ -558,6 +558,12 @@ pub trait SqlHost {
     /// Closes the innermost savepoint. Unless it `is_kept`, its writes and requests are undone.
     fn close_savepoint(&mut self, _is_kept: bool) {}
 
+    /// Fails if the sequence `schema.name` is outside the scope of the caller's key. `operation` is
+    /// an insert for `nextval`, and an update for `setval`. It is not called in triggers.
+    fn authorize_sequence(&mut self, _name: &str, _operation: RowOperation) -> SqlResult<()> {
+        Ok(())
+    }
+
     /// Advances the sequence `schema.name`, or sets it to the value and the `is_called` flag of
     /// `setval`. Savepoints do not undo this.
     fn advance_sequence(&mut self, _name: &str, _restart: Option<(i64, bool)>) -> SqlResult<i64> {

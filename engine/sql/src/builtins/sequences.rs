@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::context::charge_name;
 use super::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
 use crate::SqlValue::{self, Int};
-use crate::{RowType, SqlResult, SqlSession, SqlTable, SqlType, sqlstate};
+use crate::{RowOperation, RowType, SqlResult, SqlSession, SqlTable, SqlType, sqlstate};
 
 /// Returns the row of a sequence in `FROM`. User SQL cannot call this function by name.
 pub(crate) const READ_SEQUENCE: &str = "pg_catalog.read_sequence";
@@ -105,6 +105,18 @@ fn authorize(session: &SqlSession<'_>, function: &str, name: String) -> SqlResul
     Ok(key.0)
 }
 
+/// Checks the scope of the caller's key. A trigger is part of a write that has passed that check.
+fn authorize_scope(
+    session: &mut SqlSession<'_>,
+    name: &str,
+    operation: RowOperation,
+) -> SqlResult<()> {
+    if session.trigger_depth > 0 || session.is_in_definer() {
+        return Ok(());
+    }
+    session.host.authorize_sequence(name, operation)
+}
+
 fn find_sequence(
     context: &mut CallContext<'_, '_>,
     function: &str,
@@ -186,6 +198,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     };
     add_writing("nextval", "text -> int8", |c, a| {
         let name = find_sequence(c, "nextval", &a[0])?;
+        authorize_scope(c.session, &name, RowOperation::Insert)?;
         c.session.effect_count += 1;
         let value = c.session.host.advance_sequence(&name, None)?;
         c.session.sequence_values.record(name, value);
@@ -193,6 +206,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     });
     add_writing("setval", "text, int8, is_called: bool = true -> int8", |c, a| {
         let name = find_sequence(c, "setval", &a[0])?;
+        authorize_scope(c.session, &name, RowOperation::Update)?;
         c.session.effect_count += 1;
         c.session.host.advance_sequence(&name, Some((a[1].int(), a[2].is_true())))?;
         if a[2].is_true() {

@@ -94,6 +94,8 @@ pub(super) struct OverlayHost<'h, 'w> {
     pub(super) sequences: BTreeMap<String, i64>,
     /// The entries of `sequences` that `setval(..., false)` has written last.
     pub(super) restarts: BTreeMap<String, i64>,
+    /// The uses of sequences that are known to be within the scope of the caller's key.
+    pub(super) sequences_in_scope: Vec<(String, aerodb_sql::RowOperation)>,
     /// The documents of the outbox jobs that the run has queued.
     pub(super) requests: Vec<Vec<u8>>,
     pub(super) notices: NoticeLog,
@@ -128,6 +130,7 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
             savepoints: Vec::new(),
             sequences: BTreeMap::new(),
             restarts: BTreeMap::new(),
+            sequences_in_scope: Vec::new(),
             requests: Vec::new(),
             notices: NoticeLog::default(),
             failure: None,

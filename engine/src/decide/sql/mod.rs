@@ -29,6 +29,7 @@ mod nul_characters;
 mod outbox;
 mod rows;
 mod sealing;
+mod sequence_scope;
 mod sequences;
 mod shares;
 pub(super) mod source;

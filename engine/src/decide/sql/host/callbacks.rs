@@ -537,6 +537,10 @@ impl SqlHost for OverlayHost<'_, '_> {
         }
     }
 
+    fn authorize_sequence(&mut self, name: &str, operation: RowOperation) -> SqlResult<()> {
+        self.check_sequence_scope(name, operation)
+    }
+
     fn advance_sequence(&mut self, name: &str, restart: Option<(i64, bool)>) -> SqlResult<i64> {
         if let Some(accesses) = &mut self.writer.overlay.sql.accesses {
             accesses.add_write(AccessedObject::Sequence(name.to_owned()));

@@ -1,0 +1,91 @@
+//! Limits a scoped key to the sequences of its own tables, and those that are granted to it.
+
+use aerodb_proto::{SqlSequence, SqlSequenceDeclaration};
+use aerodb_sql::{CodeFacts, RowOperation, SqlError, SqlResult, sqlstate};
+
+use super::host::OverlayHost;
+use crate::catalog::credential::{AccessOperation, Principal};
+
+/// Whether the grants on `sequence` allow `operation` to every scoped key.
+fn is_granted(sequence: &SqlSequenceDeclaration, operation: RowOperation) -> bool {
+    let is_held = |roles: &[&str], privileges: &[&str]| {
+        let grants = sequence.grants.iter().filter(|grant| roles.contains(&grant.role.as_str()));
+        grants.flat_map(|grant| &grant.privileges).any(|it| privileges.contains(&it.as_str()))
+    };
+    if operation == RowOperation::Insert {
+        // A key can draw the values that anonymous callers can, as they do by default.
+        !sequence.has_own_grants || is_held(&["public", "scoped_key", "anon"], &["usage", "update"])
+    } else {
+        is_held(&["public", "scoped_key"], &["update"])
+    }
+}
+
+impl OverlayHost<'_, '_> {
+    /// `operation` is an insert for `nextval`, and an update for `setval`.
+    pub(super) fn check_sequence_scope(
+        &mut self,
+        name: &str,
+        operation: RowOperation,
+    ) -> SqlResult<()> {
+        let Some(key @ Principal::Scoped(_)) = self.principal() else { return Ok(()) };
+        // Any other name is that of an ID counter, which no scoped key can change directly.
+        let Some(sequence) = self.schema.sequence(name) else { return Ok(()) };
+        let usage = (name.to_owned(), operation);
+        if self.sequences_in_scope.contains(&usage) {
+            return Ok(());
+        }
+        if !self.is_in_scope(key, sequence, operation) {
+            let message = format!("permission denied for sequence {name}");
+            let mut error = SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, message);
+            error.hint = Some("Add its table to the key, or grant it to scoped_key.".to_owned());
+            return Err(error);
+        }
+        self.sequences_in_scope.push(usage);
+        Ok(())
+    }
+
+    fn is_in_scope(
+        &self,
+        key: &Principal,
+        sequence: &SqlSequence,
+        operation: RowOperation,
+    ) -> bool {
+        let is_draw = operation == RowOperation::Insert;
+        let is_same = |declared: &&SqlSequenceDeclaration| {
+            let name = declared.name.as_ref();
+            name.is_some_and(|it| it.schema == sequence.schema && it.name == sequence.name)
+        };
+        let catalog = self.writer.overlay.catalog();
+        let shared = catalog.sql_definitions().and_then(|all| all.declaration.as_ref());
+        let mut declared = shared.and_then(|it| it.sequences.iter().find(is_same));
+        let mut writable_tables = Vec::new();
+        for collection in catalog.iter().filter(|it| it.dropped().is_none()) {
+            let Some(table) = &collection.sql_table else { continue };
+            let owned = table.declaration.iter().flat_map(|it| &it.sequences).find(is_same);
+            if key.may(AccessOperation::Update, &collection.name)
+                || (is_draw && key.may(AccessOperation::Insert, &collection.name))
+            {
+                if owned.is_some() {
+                    return true;
+                }
+                writable_tables.push(table);
+            }
+            declared = declared.or(owned);
+        }
+        // Below feature level 10, there are no declarations.
+        if declared.map_or(is_draw, |it| is_granted(it, operation)) {
+            return true;
+        }
+        if !is_draw {
+            return false;
+        }
+
+        let mut defaults = CodeFacts::default();
+        let columns = writable_tables.iter().flat_map(|table| &table.columns);
+        for column in columns.filter(|column| !column.expression.is_empty()) {
+            defaults.merge(&CodeFacts::of_expression(&column.expression));
+        }
+        self.schema.catalog().add_called_code(&mut defaults);
+        defaults.can_advance(&sequence.schema, &sequence.name)
+    }
+}

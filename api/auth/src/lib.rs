@@ -50,7 +50,7 @@ use model::settings::{self, AuthSettings};
 pub use project::AuthProject;
 pub use readiness::{has_https_public_url, list_readiness_issues};
 
-pub use crate::routes::api_keys::add_service_key;
+pub use crate::routes::api_keys::{add_service_key, list_logins_exceeding_roles};
 pub use crate::routes::user::get_at_once as user_at_once;
 use crate::routes::{
     account_page, admin, admin_settings, api_keys, audit, audit_verify, captured_mails, factors,

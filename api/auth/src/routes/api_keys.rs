@@ -233,6 +233,14 @@ fn add_login(
 ) -> Result<SystemWrite, Problem> {
     levels::check(view.feature_level(), FEATURE_LEVEL_10, "A database login")
         .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
+    if login.exceeds_role(view, user) {
+        let message = format!(
+            "{user:?} is a SQL role, whose privileges and policies would not restrict the login: \
+             choose another name, and use SET ROLE"
+        );
+        return Err(Problem::new(Code::InvalidParameter, format!("database_user: {message}"))
+            .with_mistake("/database_user".to_owned(), message));
+    }
     let Some(former) = DatabaseLogin::find(view, user)? else {
         return Ok(write.insert(&DATABASE_LOGINS, user, login)?);
     };
@@ -243,6 +251,21 @@ fn add_login(
         return Err(Problem::new(Code::AlreadyExists, detail));
     }
     Ok(write.put(&DATABASE_LOGINS, user, login)?.when(Condition::IfRevision(former.revision)))
+}
+
+/// The user names of the logins that have more rights than the SQL role of the same name.
+///
+/// # Errors
+/// When the storage fails.
+pub fn list_logins_exceeding_roles(view: &StateView) -> Result<Vec<String>, Problem> {
+    let keys = stored(view, &SERVICE_KEYS)?.into_iter().chain(stored(view, &CLIENT_KEYS)?);
+    let mut users = Vec::new();
+    for user in keys.filter_map(|key| key.database_user) {
+        if DatabaseLogin::find(view, &user)?.is_some_and(|login| login.exceeds_role(view, &user)) {
+            users.push(user);
+        }
+    }
+    Ok(users)
 }
 
 fn find_key(view: &StateView, id: &str) -> Result<Option<ApiKeyDocument>, Problem> {

@@ -7400,7 +7400,7 @@ export interface components {
          * @description The subject of a readiness issue.
          * @enum {string}
          */
-        ReadinessKind: "postgres_rules" | "tls" | "email" | "urls" | "missing_secrets" | "failing_cron_job" | "failing_sql_requests" | "backups" | "development_build";
+        ReadinessKind: "open_objects" | "login_roles" | "connection_objects" | "postgres_rules" | "tls" | "email" | "urls" | "missing_secrets" | "failing_cron_job" | "failing_sql_requests" | "backups" | "development_build";
         /**
          * @description How an event presents a row of a SQL table.
          * @enum {string}

@@ -22,6 +22,9 @@ const NODES = { action: 'Nodes', link: linkOptions({ to: '/cluster' }) };
 const ADVISORS = { action: 'Advisors', link: linkOptions({ to: '/advisors' }) };
 
 const PAGES = {
+  open_objects: SQL_EDITOR,
+  login_roles: { action: 'API keys', link: linkOptions({ to: '/keys' }) },
+  connection_objects: SQL_EDITOR,
   postgres_rules: SQL_EDITOR,
   tls: NODES,
   email: { action: 'Emails', link: linkOptions({ to: '/sign-in', search: { tab: 'mails' } }) },

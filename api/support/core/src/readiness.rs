@@ -22,6 +22,12 @@ pub struct ReadinessIssue {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ReadinessKind {
+    /// Anonymous callers can use SQL objects that no policy protects.
+    OpenObjects,
+    /// A login has more rights than the SQL role of the same name.
+    LoginRoles,
+    /// An upgraded cluster still opens the objects that connections create.
+    ConnectionObjects,
     /// `aerodb.postgres_rules` is off.
     PostgresRules,
     /// Clients connect without HTTPS.

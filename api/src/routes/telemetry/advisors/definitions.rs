@@ -1,22 +1,27 @@
 //! Findings about SQL definitions: tables, views, functions, policies and unused indexes.
 
-use aerodb_ddl::{NativePredicate, SchemaAdvisor, SchemaFinding, ViewExposure};
+use aerodb_ddl::{NativePredicate, SchemaAdvisor, SchemaFinding, StoredCatalog, ViewExposure};
 use aerodb_engine::StateView;
 use serde_json::Value;
 
 use super::AdvisorSeverity::{Critical, Info, Warning};
 use super::unused_indexes::UnusedIndexes;
 use super::{AdvisorFinding, AdvisorKind, AdvisorSeverity};
-use crate::routes::admin::read_catalog;
 use aerodb_api_http::error::Problem;
+
+pub(super) fn load_advisor<'s>(
+    stored: &'s StoredCatalog,
+    view: &'s StateView,
+) -> Result<SchemaAdvisor<'s>, Problem> {
+    SchemaAdvisor::load(stored, view.sql_schema(), list_native_predicates(view))
+        .map_err(Problem::internal)
+}
 
 pub(super) fn list_findings(
     view: &StateView,
+    advisor: &SchemaAdvisor<'_>,
     unused: &UnusedIndexes,
 ) -> Result<Vec<AdvisorFinding>, Problem> {
-    let stored = read_catalog(view);
-    let advisor = SchemaAdvisor::load(&stored, view.sql_schema(), list_native_predicates(view))
-        .map_err(Problem::internal)?;
     let mut findings = super::translations::list_findings(view);
     findings.extend(advisor.list_unprotected_tables().into_iter().map(describe_table));
     findings.extend(advisor.list_exposing_views().into_iter().map(describe_view));

@@ -3,6 +3,7 @@
 //!
 //! Foreign keys need no advisor, because each one gets an index when it is created.
 
+mod access;
 mod definitions;
 mod policies;
 mod queries;
@@ -10,6 +11,7 @@ mod readiness;
 mod translations;
 pub(super) mod unused_indexes;
 
+use aerodb_ddl::SchemaAdvisor;
 use aerodb_engine::StateView;
 use aerodb_raft::ReadConsistency;
 use axum::extract::State;
@@ -19,6 +21,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::slow_queries::collect_statistics;
+use crate::routes::admin::read_catalog;
 use crate::routes::cluster::topology;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::readiness::ReadinessIssue;
@@ -125,8 +128,10 @@ pub(crate) async fn list(
     let task_state = state.clone();
     let build_report = move || -> Result<AdvisorReport, Problem> {
         let _permit = permit;
-        let items = list_findings(&view, &queries, &unused)?;
-        let readiness = readiness::list_issues(&task_state, &view, &nodes)?;
+        let stored = read_catalog(&view);
+        let advisor = definitions::load_advisor(&stored, &view)?;
+        let items = list_findings(&view, &advisor, &queries, &unused)?;
+        let readiness = readiness::list_issues(&task_state, &view, &advisor, &nodes)?;
         Ok(AdvisorReport { items, readiness, unanswered })
     };
     let report = state.fetching(move || Ok(build_report())).await??;
@@ -135,12 +140,13 @@ pub(crate) async fn list(
 
 fn list_findings(
     view: &StateView,
+    advisor: &SchemaAdvisor<'_>,
     statistics: &[QueryStatistics],
     unused: &UnusedIndexes,
 ) -> Result<Vec<AdvisorFinding>, Problem> {
     let mut findings = queries::find_near_limits(view, statistics);
     findings.extend(queries::find_missing_indexes(view, statistics)?);
-    findings.extend(definitions::list_findings(view, unused)?);
+    findings.extend(definitions::list_findings(view, advisor, unused)?);
     findings.sort_by_key(|finding| (finding.severity, finding.kind));
     Ok(findings)
 }

@@ -1,5 +1,6 @@
 //! The production readiness list: the checks of each service, and those of the nodes.
 
+use aerodb_ddl::SchemaAdvisor;
 use aerodb_engine::StateView;
 use aerodb_engine::sql::{MIGRATION_LEDGER_ID, MIGRATIONS, TableKind};
 use serde::de::IgnoredAny;
@@ -14,9 +15,11 @@ use aerodb_api_http::error::Problem;
 pub(super) fn list_issues(
     state: &ApiState,
     view: &StateView,
+    advisor: &SchemaAdvisor<'_>,
     nodes: &[ClusterNode],
 ) -> Result<Vec<ReadinessIssue>, Problem> {
     let mut issues = aerodb_api_functions::list_readiness_issues(view, state.now_ms())?;
+    issues.extend(super::access::list_issues(view, advisor)?);
     issues.extend(check_postgres_rules(view)?);
     // A local node or a fork never becomes a production cluster.
     if state.options().local_mode.is_none() && !state.options().is_fork {

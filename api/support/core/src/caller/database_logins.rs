@@ -21,6 +21,16 @@ const SCRAM_ITERATIONS: usize = 4_096;
 const SALT_BYTES: usize = 16;
 /// PostgreSQL's limit for identifiers.
 const USER_BYTES_MAX: usize = 63;
+/// Supabase's internal roles that cannot use an app's tables without a grant.
+const RESTRICTED_ROLES: [&str; 7] = [
+    "authenticator",
+    "dashboard_user",
+    "supabase_auth_admin",
+    "supabase_functions_admin",
+    "supabase_realtime_admin",
+    "supabase_replication_admin",
+    "supabase_storage_admin",
+];
 
 /// A stored login.
 #[derive(Clone, Serialize, Deserialize)]
@@ -53,6 +63,21 @@ impl DatabaseLogin {
         user.len() <= USER_BYTES_MAX
             && user.starts_with(|first: char| first.is_ascii_alphabetic())
             && user.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte))
+    }
+
+    /// Whether `user` names a SQL role with fewer rights than this login has. In PostgreSQL, that
+    /// role's privileges and policies would restrict the connection.
+    pub fn exceeds_role(&self, view: &StateView, user: &str) -> bool {
+        let catalog = view.sql_schema().catalog();
+        match user {
+            "postgres" | "service_role" | "supabase_admin" => false,
+            "supabase_read_only_user" => !self.is_read_only,
+            _ => {
+                RESTRICTED_ROLES.contains(&user)
+                    || catalog.is_client_role(user)
+                    || catalog.created_roles.contains(user)
+            }
+        }
     }
 
     /// The caller as recorded in commands.

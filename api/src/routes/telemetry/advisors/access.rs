@@ -1,0 +1,53 @@
+//! The readiness issues about access that was probably not intended.
+
+use aerodb_ddl::{SchemaAdvisor, SchemaFinding};
+use aerodb_engine::StateView;
+
+use aerodb_api_core::readiness::{ReadinessIssue, ReadinessKind};
+use aerodb_api_http::error::Problem;
+
+/// The length at which a title's list of objects is cut. The statement names all of them.
+const NAMES_BYTES_MAX: usize = 80;
+
+pub(super) fn list_issues(
+    view: &StateView,
+    advisor: &SchemaAdvisor<'_>,
+) -> Result<Vec<ReadinessIssue>, Problem> {
+    let open_objects = advisor.list_open_objects().map_err(Problem::internal)?;
+    let mut issues: Vec<_> = open_objects.into_iter().map(describe_open_objects).collect();
+    for user in aerodb_api_auth::list_logins_exceeding_roles(view)? {
+        issues.push(ReadinessIssue::new(
+            ReadinessKind::LoginRoles,
+            format!("The login {user} has more rights than the SQL role {user}"),
+            "The role's privileges and policies do not restrict its connections. Revoke its key, \
+             create a login with another name, and use SET ROLE.",
+        ));
+    }
+    if view.has_inherited_exposure() {
+        issues.push(ReadinessIssue::new(
+            ReadinessKind::ConnectionObjects,
+            "Tables that PostgreSQL connections create are open to anonymous callers",
+            "The cluster has kept this default from before its upgrade. To close new objects, run \
+             `alter database postgres set aerodb.expose_connection_objects = off`. If a Supabase \
+             project migrates over a connection, set it to on instead.",
+        ));
+    }
+    Ok(issues)
+}
+
+fn describe_open_objects(finding: SchemaFinding) -> ReadinessIssue {
+    let mut names = finding.object;
+    if names.len() > NAMES_BYTES_MAX {
+        names.truncate(names.floor_char_boundary(NAMES_BYTES_MAX));
+        names.push('…');
+    }
+    ReadinessIssue::new(
+        ReadinessKind::OpenObjects,
+        format!("Anonymous callers can use {names}"),
+        format!(
+            "No row-level security applies, and the HTTP API needs no key. Unless clients need \
+             this access, run `{};`",
+            finding.sql.unwrap_or_default()
+        ),
+    )
+}

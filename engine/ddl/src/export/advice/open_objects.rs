@@ -1,0 +1,46 @@
+//! The objects that anonymous callers can read or write without any policy.
+
+use aerodb_sql::SqlResult;
+
+use super::{SchemaAdvisor, SchemaFinding};
+use crate::model::view_grants::list_view_grants;
+use crate::rendering::quote_key;
+use crate::syntax::names::ObjectKey;
+
+impl SchemaAdvisor<'_> {
+    /// One finding for the open tables and views, and one for the `SECURITY DEFINER` functions.
+    /// Each names all of its objects, and has the statement that closes them to all clients.
+    pub fn list_open_objects(&self) -> SqlResult<Vec<SchemaFinding>> {
+        // A materialized view is both a table and a view.
+        let views = self.model.views.keys().filter(|key| !self.model.tables.contains_key(*key));
+        let tables = self.model.tables.keys().filter(|key| self.is_open_table(key));
+        let relations = tables.chain(views.filter(|key| self.is_open_view(key)));
+        let relations: Vec<_> = relations.map(quote_key).collect();
+        let definers = self.list_anonymous_definers()?.into_iter();
+        let functions = definers.filter(|it| it.needed_by.is_none()).map(|it| it.object).collect();
+
+        let mut findings = Vec::new();
+        for (kind, names) in [("table", relations), ("function", functions)] {
+            if !names.is_empty() {
+                let object = names.join(", ");
+                let sql = format!("revoke all on {kind} {object} from public, anon, authenticated");
+                findings.push(SchemaFinding { object, sql: Some(sql), ..Default::default() });
+            }
+        }
+        Ok(findings)
+    }
+
+    fn is_open_table(&self, key: &ObjectKey) -> bool {
+        let Some(table) = self.model.tables.get(key) else { return false };
+        let whole = table.grants.iter().map(|(role, _)| role.as_str());
+        let mut grantees = whole.chain(table.column_grants.list_grantees());
+        !table.has_row_security && grantees.any(|it| self.can_reach("anon", &key.0, it))
+    }
+
+    /// With `security_invoker`, a view shows no more than its tables do.
+    fn is_open_view(&self, key: &ObjectKey) -> bool {
+        let Some(view) = self.model.views.get(key) else { return false };
+        let grants = list_view_grants(view);
+        !view.is_invoker && grants.iter().any(|(role, _)| self.can_reach("anon", &key.0, role))
+    }
+}

@@ -15,5 +15,6 @@ pub(crate) mod migration;
 mod postgres_rules;
 mod progress_bar;
 mod readiness;
+mod row_security;
 mod supabase_config;
 pub(crate) mod supabase_names;

@@ -8,6 +8,7 @@ use aerodb_sql::SqlResult;
 
 use super::changes::list_table_notices;
 use super::{StoredCatalog, run_guarded};
+use crate::model::roles::is_server_role;
 use crate::model::{DefinitionModel, describe_key};
 
 /// The roles that default grants name.
@@ -32,6 +33,28 @@ impl CatalogExposure {
             list_table_notices(key, old_version, new_version, model.postgres_rules)
         });
         notices.filter(|(level, _)| *level == "warning").map(|(_, message)| message).collect()
+    }
+
+    /// The collections of the tables that have row-level security.
+    pub fn list_secured_collections(&self) -> BTreeSet<String> {
+        let secured = self.0.tables.iter().filter(|(_, table)| table.has_row_security);
+        secured.map(|(key, table)| table.name_collection(key)).collect()
+    }
+
+    /// The names of the tables among `collections` that clients can use without row-level security.
+    pub fn list_unsecured_tables(&self, collections: &BTreeSet<String>) -> Vec<String> {
+        let mut names = Vec::new();
+        for (key, table) in &self.0.tables {
+            let mut holders = table.grants.iter().chain(table.column_grants.list_holders());
+            if !table.has_row_security
+                && self.0.is_exposed(&key.0)
+                && holders.any(|(role, _)| !is_server_role(role))
+                && collections.contains(&table.name_collection(key))
+            {
+                names.push(describe_key(key));
+            }
+        }
+        names
     }
 
     /// Whether clients get privileges on new objects in `public`.

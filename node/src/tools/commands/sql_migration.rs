@@ -40,6 +40,7 @@ use crate::shared::exit::UserError;
 use crate::shared::local_node::{SUPABASE_DIRECTORY, find_project_directory};
 use crate::shared::output::{Align, CommandOutput, TextTable};
 use crate::tools::postgres_rules::run_sql;
+use crate::tools::row_security::RowSecurityGuard;
 use crate::tools::supabase_config::{REVOKE_DEFAULT_GRANTS, RemoteArgs};
 
 /// How long a request may take. One request checks all pending files, which can be hundreds.
@@ -124,6 +125,7 @@ struct RunOptions {
     /// The statements that a dry run has skipped. The files are checked as if those had run.
     assumed: Vec<String>,
     exposure_guard: ExposureGuard,
+    row_security_guard: RowSecurityGuard,
 }
 
 /// The migrations of the project in the working directory.
@@ -337,6 +339,8 @@ async fn apply_pending(
             check::print_all_refusals(session, files, &pending).await;
         }
         let mut checked = checked?;
+        let describe = |table| format!("table {table} loses its row-level security");
+        options.row_security_guard.check(checked.unsecured_tables.iter().map(describe))?;
         let first_without_grants =
             guard_exposure(options.exposure_guard, session, planned, &mut checked).await?;
         for notice in checked.notices {

@@ -6,7 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_ddl::{DefinitionPlan, SqlFile, StoredCatalog, StoredCollection, plan_files};
+use aerodb_ddl::{
+    CatalogExposure, DefinitionPlan, SqlFile, StoredCatalog, StoredCollection, plan_files,
+};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::{SourcePosition, SqlFunction};
 use aerodb_proto::NativeTable;
@@ -53,6 +55,23 @@ pub(super) fn separate_definitions(
         files.insert(format!("{SQL}/{name}"), hide_secrets(&name, &script).into());
     }
     Ok(())
+}
+
+/// A warning for each exposed table that loses its row-level security.
+fn warn_of_unsecured(
+    current: &StoredCatalog,
+    planned: &StoredCatalog,
+) -> Result<Vec<ProjectWarning>, Problem> {
+    let current = CatalogExposure::load(current).map_err(Problem::internal)?;
+    let planned = CatalogExposure::load(planned).map_err(Problem::internal)?;
+    let tables = planned.list_unsecured_tables(&current.list_secured_collections());
+    let warnings = tables.iter().map(|table| ProjectWarning {
+        file: SQL.to_owned(),
+        policy: String::new(),
+        code: "row_security_disabled",
+        message: format!("table {table} loses its row-level security"),
+    });
+    Ok(warnings.collect())
 }
 
 /// The effects of a push on SQL definitions.
@@ -118,6 +137,7 @@ impl SqlPlanner<'_> {
                 code: "sql_definition",
                 message: notice.message.clone(),
             }));
+            push.warnings.extend(warn_of_unsecured(&catalog, &planned).map_err(in_directory)?);
             update_tables(&mut after, plan);
         }
         self.expand_native_files(wanted, &before, &after)?;

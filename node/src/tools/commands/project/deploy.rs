@@ -25,6 +25,7 @@ use crate::tools::commands::sql_migration::SqlDeployment;
 use crate::tools::local::ProjectLocationArgs;
 use crate::tools::postgres_rules::PostgresRules;
 use crate::tools::readiness::print_readiness;
+use crate::tools::row_security::RowSecurityGuard;
 use crate::tools::supabase_config::{RemoteArgs, SupabaseConfig};
 
 /// The directories of a native project whose files can refer to tables.
@@ -57,6 +58,9 @@ pub(crate) struct DeployCommand {
     /// Switch aerodb.postgres_rules on even if another app uses the cluster
     #[arg(long)]
     postgres_rules: bool,
+    /// Deploy even if that disables row-level security on a table that clients can use
+    #[arg(long)]
+    allow_disable_rls: bool,
     #[command(flatten)]
     remote: RemoteArgs,
     /// Exclude functions/NAME, all functions, or any path of a native project (repeatable)
@@ -172,7 +176,9 @@ pub(crate) async fn deploy(command: DeployCommand, output: CommandOutput) -> any
     decide_rules(&command, &mut sql, output).await?;
     let files = FileDeployment::read(&client, &directory, command.except, &sql, output).await?;
 
-    let migrations = sql.preview().await?;
+    let guard =
+        if command.allow_disable_rls { RowSecurityGuard::Allow } else { RowSecurityGuard::Refuse };
+    let migrations = sql.preview(guard).await?;
     if migrations.is_empty() {
         output.note("no pending migrations");
     }
@@ -192,6 +198,7 @@ pub(crate) async fn deploy(command: DeployCommand, output: CommandOutput) -> any
         result => Some(result?),
     };
     planned.iter().try_for_each(require_secrets)?;
+    guard.check(planned.iter().flat_map(SetupDifferences::list_row_security_losses))?;
     if find_publishable_key(&client).await?.is_none() {
         output.note("create   a publishable key");
     }

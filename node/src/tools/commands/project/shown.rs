@@ -97,6 +97,12 @@ impl SetupDifferences {
         changed.filter_map(|change| change.file.strip_prefix("collections/")).collect()
     }
 
+    /// The warnings about exposed tables that lose their row-level security.
+    pub(super) fn list_row_security_losses(&self) -> impl Iterator<Item = String> {
+        let losses = self.warnings.iter().filter(|warning| warning.code == "row_security_disabled");
+        losses.map(|warning| warning.message.clone())
+    }
+
     /// What is lost, a line for each file.
     pub(super) fn dangers(&self) -> Vec<String> {
         let danger =

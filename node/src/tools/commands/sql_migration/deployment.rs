@@ -10,6 +10,7 @@ use super::{RunOptions, list_pending};
 use crate::shared::client::ClusterClient;
 use crate::shared::output::CommandOutput;
 use crate::tools::postgres_rules::{DEFINITIONS, PostgresRules, read_json, run_sql};
+use crate::tools::row_security::RowSecurityGuard;
 use crate::tools::supabase_config::{RemoteArgs, SupabaseConfig};
 use aerodb_engine::sql::quote_always;
 
@@ -80,13 +81,17 @@ impl<'a> SqlDeployment<'a> {
 
     /// Checks the pending files, and prints what they destroy and what the configuration changes.
     /// Returns the names of the files.
-    pub(crate) async fn preview(&self) -> anyhow::Result<Vec<String>> {
+    pub(crate) async fn preview(
+        &self,
+        row_security_guard: RowSecurityGuard,
+    ) -> anyhow::Result<Vec<String>> {
         let pending = list_pending(&self.session, &self.project.files, false).await?;
         for statement in &self.publications {
             self.session.output.note(format!("{statement} (dry run)"));
         }
         let assumed = self.publications.clone();
-        let options = RunOptions { is_dry_run: true, assumed, ..RunOptions::default() };
+        let options =
+            RunOptions { is_dry_run: true, assumed, row_security_guard, ..RunOptions::default() };
         self.project.apply(&self.session, options).await?;
         Ok(pending.iter().map(|file| file.label()).collect())
     }

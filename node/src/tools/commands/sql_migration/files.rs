@@ -54,6 +54,7 @@ pub(super) struct MigrationStatus {
     pub(super) notices: Vec<String>,
     pub(super) needs_migration: bool,
     pub(super) dangers: Vec<String>,
+    pub(super) unsecured_tables: Vec<String>,
     pub(super) atomicity: Vec<FileAtomicity>,
     pub(super) code: aerodb_ddl::CodeFindings,
     pub(super) buckets: Vec<Value>,

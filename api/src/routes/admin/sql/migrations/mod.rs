@@ -120,6 +120,8 @@ pub(crate) struct SqlMigrationStatus {
     has_default_grants: bool,
     /// For `check`, the privileges of clients in `public` that no policy limits after the files.
     unprotected: Vec<String>,
+    /// For `check`, the exposed tables that lose their row-level security.
+    unsecured_tables: Vec<String>,
     /// For `check`, whether each file is atomic.
     atomicity: Vec<MigrationAtomicity>,
     /// For `inspect`, the statements that would fail, or that PostgreSQL would refuse.

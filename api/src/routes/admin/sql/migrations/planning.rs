@@ -40,6 +40,9 @@ struct SimulatedCluster<'a> {
     notices: Vec<String>,
     /// The collections that have rows before the first file.
     populated_at_start: BTreeSet<String>,
+    /// The collections that have row-level security before the first file, under all their names.
+    /// Only a check fills it.
+    secured_at_start: BTreeSet<String>,
     /// How the files can destroy those rows.
     dangers: BTreeSet<String>,
     /// A step drops a column and adds a constraint, which only a migration can undo.
@@ -59,6 +62,8 @@ pub(super) fn check_files(
         Some(users) => view.stats(&users)?.documents > 0,
         None => false,
     };
+    let initial = CatalogExposure::load(&cluster.catalog).map_err(|it| convert_error(&it))?;
+    cluster.secured_at_start = initial.list_secured_collections();
     let mut atomicity = Vec::new();
     for file in files {
         let plan = cluster.plan_file(file)?;
@@ -93,6 +98,7 @@ pub(super) fn check_files(
     let schema = stored::compile_catalog(&cluster.catalog, view);
     Ok(SqlMigrationStatus {
         unprotected: exposure.list_unprotected(&schema),
+        unsecured_tables: exposure.list_unsecured_tables(&cluster.secured_at_start),
         has_default_grants: exposure.has_default_grants(),
         notices: cluster.notices.split_off(skipped),
         needs_migration,
@@ -241,6 +247,7 @@ impl<'a> SimulatedCluster<'a> {
             inputs,
             notices: Vec::new(),
             populated_at_start,
+            secured_at_start: BTreeSet::new(),
             dangers: BTreeSet::new(),
             drops_before_validation: false,
         })
@@ -248,6 +255,7 @@ impl<'a> SimulatedCluster<'a> {
 
     fn plan_file(&mut self, file: &SqlMigrationFile) -> Result<MigrationPlan, Problem> {
         let Self { state, view, catalog, inputs, notices, populated_at_start, dangers, .. } = self;
+        let secured_at_start = &mut self.secured_at_start;
         let drops_before_validation = &mut self.drops_before_validation;
         let (scripts, mut planned) = (stored::render_scripts(catalog), MigrationPlan::default());
         let mut file_policies = None;
@@ -286,6 +294,9 @@ impl<'a> SimulatedCluster<'a> {
                 if let Some(former) = &change.renamed_from {
                     // Later statements write to it under the new name.
                     planned.affected.insert(former.clone());
+                    if secured_at_start.contains(former) {
+                        secured_at_start.insert(change.name.clone());
+                    }
                     if populated_at_start.contains(former) {
                         populated_at_start.insert(change.name.clone());
                     }

@@ -16,7 +16,7 @@ use super::folder::{FUNCTIONS, ProjectFolder, SetupFiles};
 use super::push::{LocalSetup, PushChoiceArgs, confirm, print_effects, require_secrets};
 use super::shown::SetupDifferences;
 use super::{TIME, read_setup};
-use crate::shared::client::{ClusterClient, ConnectArgs};
+use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, segment};
 use crate::shared::dev_project::{ProjectLayout, find_config_file};
 use crate::shared::exit::{Exit, UserError};
 use crate::shared::local_node::StateDirectory;
@@ -77,6 +77,8 @@ struct FileDeployment<'a> {
     choice: PushChoiceArgs,
     /// The cluster's files before the deployment.
     known: SetupFiles,
+    /// The deployed functions that the configuration disables.
+    disabled: Vec<String>,
     output: CommandOutput,
 }
 
@@ -90,12 +92,21 @@ impl<'a> FileDeployment<'a> {
         output: CommandOutput,
     ) -> anyhow::Result<Self> {
         let known = read_setup(client).await?;
+        let mut disabled = Vec::new();
         let (folder, files, choice) = match (ProjectLayout::detect(directory)?, sql.read_config()?)
         {
             (ProjectLayout::Supabase, Some(config)) => {
                 let folder = ProjectFolder::open_supabase(directory)?;
                 let files = build_function_files(&folder, &config, &known, output);
-                (folder, files, PushChoiceArgs::for_functions(except))
+                let choice = PushChoiceArgs::for_functions(except);
+                for file in known.keys().filter(|file| !choice.is_excluded(file)) {
+                    if let Some((FUNCTIONS, name)) = file.split_once('/')
+                        && config.get_function(name).is_disabled
+                    {
+                        disabled.push(name.to_owned());
+                    }
+                }
+                (folder, files, choice)
             }
             _ => {
                 let folder = ProjectFolder::open(directory)?;
@@ -118,16 +129,24 @@ impl<'a> FileDeployment<'a> {
             UserError::usage(format!("{error:#}"))
                 .remedy("fix the function, or skip it with --except functions/NAME")
         })?;
-        Ok(Self { client, local, choice, known, output })
+        Ok(Self { client, local, choice, known, disabled, output })
     }
 
     /// Prints and returns the changes.
     async fn preview(&self) -> anyhow::Result<SetupDifferences> {
-        let planned = self.local.send(self.client, &self.choice, true, Exit::Failed).await?;
-        if planned.changes.is_empty() {
-            self.output.note("no changed functions or project files");
-        } else {
+        let mut planned = self.local.send(self.client, &self.choice, true, Exit::Failed).await?;
+        for name in &self.disabled {
+            planned.kept.retain(|file| *file != format!("{FUNCTIONS}/{name}"));
+        }
+        if !planned.changes.is_empty() {
             self.output.note(planned.table());
+        } else if self.disabled.is_empty() {
+            self.output.note("no changed functions or project files");
+        }
+        for name in &self.disabled {
+            self.output.note(format!(
+                "! delete {FUNCTIONS}/{name} with its variables and triggers: enabled = false"
+            ));
         }
         self.local.print_warnings(&planned, self.output);
         print_effects(&planned, self.output);
@@ -155,6 +174,15 @@ impl<'a> FileDeployment<'a> {
         confirm(&planned, is_confirmed, self.output)?;
         self.upload(&planned).await?;
         Ok(planned)
+    }
+
+    async fn delete_disabled(&self) -> anyhow::Result<()> {
+        for name in &self.disabled {
+            let request = ApiRequest::delete(format!("/admin/functions/{}", segment(name)));
+            let deleted = self.client.send(&request).await;
+            deleted.with_context(|| format!("cannot delete the disabled function {name}"))?;
+        }
+        Ok(())
     }
 
     async fn apply(&self) -> anyhow::Result<()> {
@@ -233,6 +261,7 @@ pub(crate) async fn deploy(command: DeployCommand, output: CommandOutput) -> any
             sql.apply().await?;
         }
     }
+    files.delete_disabled().await?;
     let result = json!({ "deployed": true, "migrations": migrations, "functions": planned });
     report_deployment(&client, result, output).await
 }

@@ -152,7 +152,7 @@ pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> any
         MigrationCommand::New { .. } => Ok(()),
         MigrationCommand::Up { include_seed, include_all, dry_run, rehearse, remote, source } => {
             let mut project = MigrationProject::read(&session, &source.dir).await?;
-            project.select_remote(&session, &remote).await?;
+            project.select_remote(&session, &remote, &source.dir).await?;
             if include_seed {
                 project.include_seeds(&session).await?;
             }

@@ -12,6 +12,7 @@ mod hook_changes;
 mod keys;
 mod local;
 mod local_changes;
+mod other_project;
 mod relaxations;
 mod remote_changes;
 mod remotes;

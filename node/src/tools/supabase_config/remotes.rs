@@ -3,9 +3,12 @@
 //! In a Supabase configuration file, `[remotes.staging]` overrides the top-level keys for one
 //! deployment. A section is chosen by `--remote`, or else by the cluster's URL.
 
+use std::path::Path;
+
 use clap::Args;
 use reqwest::Url;
 
+use super::other_project::ProjectTraits;
 use super::values::ConfigValues;
 use super::{AUTH_SETTINGS, SupabaseConfig, auth, describe_invalid, keys, read_environment};
 use crate::shared::client::{ClusterClient, Error};
@@ -66,6 +69,7 @@ impl SupabaseConfig {
     pub(crate) async fn choose_remote(
         &self,
         args: &RemoteArgs,
+        migrations: &Path,
         client: &ClusterClient,
         output: CommandOutput,
     ) -> anyhow::Result<Option<String>> {
@@ -82,14 +86,18 @@ impl SupabaseConfig {
 
         let sections = self.values.remotes.keys().map(|name| self.read_section(name, output));
         let sections = sections.collect::<Result<Vec<_>, _>>()?;
-        let matching = match requested_name {
-            Some(name) => {
+        let matching = match (requested_name, &sections[..]) {
+            (Some(name), _) => {
                 let is_named = |it: &&RemoteSection| {
                     it.name == name || it.values.get("project_id") == Some(name)
                 };
                 sections.iter().filter(is_named).collect()
             }
-            None => match_sections(&sections, client).await?,
+            (None, [only]) if only.name == DEFAULT_REMOTE && only.list_urls().next().is_none() => {
+                self.confirm_default(only, migrations, client, output).await?;
+                vec![only]
+            }
+            (None, _) => match_sections(&sections, client).await?,
         };
 
         let file = self.file_name;
@@ -118,6 +126,29 @@ impl SupabaseConfig {
             }
         };
         Err(error.remedy(remedy).into())
+    }
+
+    /// Asks before a section without a URL is applied to the cluster of another project.
+    async fn confirm_default(
+        &self,
+        section: &RemoteSection,
+        migrations: &Path,
+        client: &ClusterClient,
+        output: CommandOutput,
+    ) -> anyhow::Result<()> {
+        let site_url = section.values.get("auth.site_url");
+        let project = ProjectTraits { root: &self.directory, migrations, site_url };
+        let Some(found) = project.find_other_project(client).await? else { return Ok(()) };
+        let why = format!("the cluster seems to have another project, with {found}");
+        if output.confirm(&format!("warning: {why}. Apply [remotes.{DEFAULT_REMOTE}] to it?"))? {
+            return Ok(());
+        }
+        let what = format!("{}: [remotes.{DEFAULT_REMOTE}] has no URL", self.file_name);
+        let remedy = format!(
+            "add api.external_url to it, or set --remote or {REMOTE_VARIABLE} to {DEFAULT_REMOTE} \
+             or {NO_REMOTE}"
+        );
+        Err(UserError::usage(what).why(why).remedy(remedy).into())
     }
 
     /// The configuration of the cluster with the section `name`, or of one without a section.
@@ -166,12 +197,6 @@ async fn match_sections<'s>(
     sections: &'s [RemoteSection],
     client: &ClusterClient,
 ) -> Result<Vec<&'s RemoteSection>, Error> {
-    if let [only] = sections
-        && only.name == DEFAULT_REMOTE
-        && only.list_urls().next().is_none()
-    {
-        return Ok(vec![only]);
-    }
     let is_connected = |it: &&RemoteSection| client.urls().iter().any(|url| it.has_url(url));
     let connected: Vec<_> = sections.iter().filter(is_connected).collect();
     if !connected.is_empty() {

@@ -29,7 +29,8 @@ pub(super) async fn apply_config(
     let rules = PostgresRules::read(client).await?;
     let Some(config) = SupabaseConfig::read_for(rules, root, output)? else { return Ok(None) };
     let remote = if rules == PostgresRules::Pending || config.has_remote_function(&listed) {
-        config.choose_remote(&RemoteArgs::from_environment(), client, output).await?
+        let migrations = root.join("migrations");
+        config.choose_remote(&RemoteArgs::from_environment(), &migrations, client, output).await?
     } else {
         None
     };

@@ -32,7 +32,7 @@ impl<'a> SqlDeployment<'a> {
         let session = MigrationSession { client, output };
         let mut project =
             MigrationProject::read_root(&session, root, ConfigScope::Deployment).await?;
-        project.select_remote(&session, remote).await?;
+        project.select_remote(&session, remote, &root.join("migrations")).await?;
         Ok(Self { session, project, publications: Vec::new() })
     }
 

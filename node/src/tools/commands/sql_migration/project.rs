@@ -106,10 +106,12 @@ impl MigrationProject {
         &mut self,
         session: &MigrationSession<'_>,
         args: &RemoteArgs,
+        migrations: &Path,
     ) -> anyhow::Result<()> {
         self.is_development = session.read().await?.directory.is_some();
         if let Some(config) = self.read_config(session.output)? {
-            self.remote = config.choose_remote(args, session.client, session.output).await?;
+            self.remote =
+                config.choose_remote(args, migrations, session.client, session.output).await?;
         }
         Ok(())
     }

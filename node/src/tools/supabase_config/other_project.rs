@@ -1,0 +1,76 @@
+//! Recognizes a cluster that already serves another project. Clusters store no project ID, so this
+//! compares what earlier deployments have left.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use serde_json::Value;
+
+use super::AUTH_SETTINGS;
+use crate::shared::client::{ClusterClient, Error};
+use crate::tools::postgres_rules::{DEFINITIONS, PostgresRules, read_optional};
+
+/// What identifies the local project.
+pub(super) struct ProjectTraits<'a> {
+    pub(super) root: &'a Path,
+    pub(super) migrations: &'a Path,
+    /// The `auth.site_url` for production.
+    pub(super) site_url: Option<&'a str>,
+}
+
+impl ProjectTraits<'_> {
+    /// Describes what suggests that the cluster belongs to another project, if anything does.
+    pub(super) async fn find_other_project(
+        &self,
+        client: &ClusterClient,
+    ) -> anyhow::Result<Option<String>> {
+        let files = list_file_stems(self.migrations);
+        let versions: BTreeSet<_> = files.iter().filter_map(|name| read_version(name)).collect();
+        let status = read_optional(client, "/admin/sql/migrations").await?;
+        let applied = list_items(&status["applied"]).chain([&status["current"]]);
+        let applied: BTreeSet<_> =
+            applied.filter_map(|it| read_version(it["version"].as_str()?)).collect();
+        if let Some(version) = applied.first() {
+            return Ok(applied.is_disjoint(&versions).then(|| format!("the migration {version}")));
+        }
+
+        let settings = read_optional(client, AUTH_SETTINGS).await?;
+        if let Some((current, own)) = settings["site_url"].as_str().zip(self.site_url) {
+            let differs = current.trim_end_matches('/') != own.trim_end_matches('/');
+            return Ok(differs.then(|| format!("the site URL {current}")));
+        }
+
+        let deployed = list_functions(client).await?;
+        if let Some(name) = deployed.first() {
+            let own = list_file_stems(&self.root.join("functions"));
+            return Ok(deployed.is_disjoint(&own).then(|| format!("the function {name}")));
+        }
+
+        // A project without migration files creates its tables by other means, such as an ORM.
+        let definitions = read_optional(client, DEFINITIONS).await?;
+        let is_in_use = (!versions.is_empty() && list_items(&definitions["tables"]).count() > 0)
+            || PostgresRules::read_for_deployment(client).await? == PostgresRules::Off;
+        Ok(is_in_use.then(|| "tables or policies".to_owned()))
+    }
+}
+
+fn list_items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+async fn list_functions(client: &ClusterClient) -> Result<BTreeSet<String>, Error> {
+    let functions = read_optional(client, "/admin/functions").await?;
+    let names = list_items(&functions["items"]).filter_map(|it| it["name"].as_str());
+    Ok(names.map(str::to_owned).collect())
+}
+
+/// A directory that cannot be read has no files, and so matches no cluster.
+fn list_file_stems(directory: &Path) -> BTreeSet<String> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.filter_map(|entry| Some(entry.path().file_stem()?.to_str()?.to_owned())).collect()
+}
+
+/// The leading digits of a migration's name. Seeds and scripts have none.
+fn read_version(name: &str) -> Option<&str> {
+    name.split(|it: char| !it.is_ascii_digit()).next().filter(|digits| !digits.is_empty())
+}

@@ -21,6 +21,7 @@ const RELEASED: &str = "AERODB_RELEASED_BIN";
 const FIRST_RELEASED_FEATURE_LEVEL: u64 = 5;
 /// The last feature level whose SQL definitions the leader must convert.
 const FEATURE_LEVEL_OF_0_2_0: u64 = 9;
+const FEATURE_LEVEL_OF_0_3_0: u64 = 10;
 const SOON: Duration = Duration::from_secs(30);
 
 /// Writes between two steps: enough that each mix of versions decides, replicates and applies.
@@ -155,6 +156,34 @@ async fn backups_of_all_releases_are_restored() {
         let cluster = Cluster::start_binary(&release.path, 1, Options::unproxied()).await.unwrap();
         restore_backup_of(&release.path, &cluster).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_upgraded_cluster_exposes_the_tables_of_connections_and_warns() -> anyhow::Result<()> {
+    let Some(release) = find_release(FEATURE_LEVEL_OF_0_3_0).await else { return Ok(()) };
+    let options = Options { postgres: true, ..Options::unproxied() };
+    let cluster = Cluster::start_binary(&release.path, 1, options).await?;
+    let login = cluster.create_login("app", "service").await?;
+    let node = cluster.node(1);
+    node.terminate(SOON).await?;
+    node.set_binary(&binary()?);
+    node.start()?;
+    let has_warning = || async {
+        let report = cluster.client(1).get("/admin/advisors").await?.ok()?.body;
+        ensure!(report["readiness"].to_string().contains("connection_objects"), "{report}");
+        Ok(())
+    };
+    cluster.wait_until(SOON, "the warning", has_warning).await?;
+
+    let script = "create table earlier as select 1 as n;
+        alter database postgres set aerodb.expose_connection_objects = off;
+        create table later as select 1 as n";
+    login.connect(node).await?.batch_execute(script).await?;
+    let anonymous = cluster.client(1).with_token(None);
+    assert_eq!(anonymous.get("/rest/v1/earlier").await?.body[0]["n"], 1);
+    assert_eq!(anonymous.get("/rest/v1/later").await?.body["code"], "42501");
+    ensure!(has_warning().await.is_err());
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

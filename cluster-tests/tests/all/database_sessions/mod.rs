@@ -3,6 +3,7 @@
 mod access;
 mod batched_ddl;
 mod failover;
+mod initial_grants;
 mod leader_changes;
 mod messages;
 mod point_lookups;
@@ -36,7 +37,10 @@ async fn start_cluster_with(
     let cluster = Cluster::start(node_count, options).await?;
     let login = cluster.create_login("app", "service").await?;
     let client = login.connect(cluster.node(1)).await?;
-    expect(&client, "alter database postgres set aerodb.postgres_rules = on", OK).await?;
+    // These are the settings of a Supabase project.
+    let settings = "alter database postgres set aerodb.postgres_rules = on;
+        alter database postgres set aerodb.expose_connection_objects = on";
+    expect(&client, settings, OK).await?;
     expect(&client, "create table test (id int primary key, value int)", OK).await?;
     expect(&client, RESET_ROWS, OK).await?;
     Ok((cluster, login))

@@ -219,3 +219,88 @@ async fn a_seed_runs_again_when_it_changes_back() -> Result<()> {
     assert_eq!(rows, json!([[0], [1], [2], [1], [2], [1]]));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_configuration_decides_whether_connections_expose_their_objects() -> Result<()> {
+    let project = ProjectFixture::start(&[(FIRST, POSTS)]).await?;
+    for (config, expected) in [
+        ("", "on"),
+        ("api.auto_expose_new_tables = false", "off"),
+        ("api.auto_expose_new_tables = true", "off"),
+        ("remotes.production.api.auto_expose_new_tables = true", "on"),
+    ] {
+        project.write(CONFIG, config)?;
+        project.run(DEPLOY, 0).await?;
+        assert_eq!(project.read_definitions().await?["expose_connection_objects"], expected);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disabling_row_level_security_needs_a_flag() -> Result<()> {
+    const SECOND: &str = "supabase/migrations/20261202000000_second.sql";
+    const FORCE: &str = "deploy --yes --allow-disable-rls";
+    let disable = "alter table posts disable row level security;";
+    let project =
+        ProjectFixture::start(&[(CONFIG, "api.auto_expose_new_tables = true"), (FIRST, POSTS)])
+            .await?;
+    project.run(DEPLOY, 0).await?;
+    project.write(SECOND, &format!("{disable} revoke all on posts from anon, authenticated"))?;
+    project.run("deploy --dry-run", 0).await?;
+    for script in [
+        &format!("do $$ begin {disable} end $$"),
+        &format!("{disable} alter table posts rename to articles"),
+        "drop table posts; create table posts (id int primary key)",
+        disable,
+    ] {
+        project.write(SECOND, script)?;
+        assert_contains(&project.run(DEPLOY, 1).await?, "--allow-disable-rls");
+    }
+    project.run(FORCE, 0).await?;
+    project.run(DEPLOY, 0).await?;
+
+    let native = ProjectFixture::start(&[]).await?;
+    let file = "aerodb/sql/posts.sql";
+    native.run("init", 0).await?;
+    native.write(file, &POSTS.replace("insert into posts values (1);", ""))?;
+    native.run(DEPLOY, 0).await?;
+    native.write(file, "create table posts (id int primary key)")?;
+    assert_contains(&native.run(DEPLOY, 1).await?, "--allow-disable-rls");
+    native.run(FORCE, 0).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disabled_function_stops_serving() -> Result<()> {
+    let code = ("supabase/functions/hello/index.ts", "Deno.serve(() => new Response('hello'))");
+    let project = ProjectFixture::start(&[(CONFIG, ""), code]).await?;
+    project.run(DEPLOY, 0).await?;
+    project.write(CONFIG, "functions.hello.enabled = false")?;
+    project.run("deploy --yes --except functions/hello", 0).await?;
+    let preview = project.run("deploy --dry-run", 0).await?;
+    project.service.get("/functions/v1/hello").await?.ok()?;
+    project.run(DEPLOY, 0).await?;
+    project.service.get("/functions/v1/hello").await?.expect_status(404)?;
+    assert_contains(&preview, "delete functions/hello");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_section_without_a_url_is_not_assumed_for_the_cluster_of_another_project() -> Result<()> {
+    let project = ProjectFixture::start(&[
+        (CONFIG, "remotes.production.auth.site_url = 'https://app.example'"),
+        (FIRST, POSTS),
+        ("other/migrations/1_other.sql", "create schema other"),
+    ])
+    .await?;
+    project.run("deploy --dry-run", 0).await?;
+    let other_site = json!({ "site_url": "https://other.example" });
+    project.service.patch(AUTH_SETTINGS, &other_site).await?.ok()?;
+    assert_contains(&project.run(DEPLOY, 2).await?, "site URL https://other.example");
+    project.run("migration up --dir other/migrations", 0).await?;
+    for command in [DEPLOY, "migration up"] {
+        assert_contains(&project.run(command, 2).await?, "another project, with the migration 1");
+    }
+    project.run("deploy --yes --remote production", 0).await?;
+    assert_contains(&project.run(DEPLOY, 0).await?, "using [remotes.production]");
+    Ok(())
+}

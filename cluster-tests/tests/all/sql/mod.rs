@@ -25,6 +25,7 @@ mod reshaping;
 mod restores;
 mod row_forms;
 mod schema_changes;
+mod scoped_sequences;
 mod seats;
 mod seeds;
 mod services;

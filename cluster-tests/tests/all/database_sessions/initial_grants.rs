@@ -1,0 +1,180 @@
+//! The objects that a connection creates start closed to the clients of the HTTP API.
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::{Cluster, Options};
+use serde_json::json;
+use tokio_postgres::Client;
+
+use super::{OK, expect};
+use crate::backups::aerodb;
+
+const DENIED: &str = "42501";
+const OBJECTS: &str = "create table accounts (id serial primary key, digest text);
+    insert into accounts (digest) values ('hush');
+    create table copied as select * from accounts;
+    do $$ begin create table nested (digest text); end $$;
+    insert into nested values ('hush');
+    create view listed as select * from accounts;
+    create materialized view stored as select * from accounts;
+    create sequence numbers;
+    create function reveal() returns text language sql as $$ select 'hush' $$";
+
+async fn start_empty_cluster() -> Result<(Cluster, Client)> {
+    let cluster = Cluster::start(1, Options { postgres: true, ..Options::unproxied() }).await?;
+    let client = cluster.create_login("app", "service").await?.connect(cluster.node(1)).await?;
+    Ok((cluster, client))
+}
+
+/// Checks whether `anon` can read and write a new table, use its sequence, and call a new function.
+async fn expect_initial_grants(client: &Client, expected: &str) -> Result<()> {
+    let script = "begin; create table probe (n serial);
+        create function probe() returns int language sql as 'select 1';
+        select has_table_privilege('anon', 'probe', 'select'),
+          has_table_privilege('anon', 'probe', 'insert'),
+          has_sequence_privilege('anon', 'probe_n_seq', 'usage'),
+          has_function_privilege('anon', 'probe()', 'execute');
+        rollback";
+    expect(client, script, expected).await
+}
+
+#[tokio::test]
+async fn new_objects_are_closed_until_they_are_granted() -> Result<()> {
+    for rules in ["on", "off"] {
+        let (cluster, owner) = start_empty_cluster().await?;
+        let setting = format!("alter database postgres set aerodb.postgres_rules = {rules}");
+        expect(&owner, &setting, OK).await?;
+        owner.batch_execute(OBJECTS).await?;
+
+        let anonymous = cluster.client(1).with_token(None);
+        let account = json!({ "email": "ann@example.com", "password": "Tall-Window-42" });
+        let session = anonymous.post("/auth/v1/signup", &account).await?.ok()?.body;
+        let user =
+            anonymous.with_token(Some(session["access_token"].as_str().context("no token")?));
+        for client in [&anonymous, &user] {
+            client.patch("/rest/v1/accounts?id=eq.1", &json!({ "digest": "own" })).await?;
+            for path in [
+                "/rest/v1/accounts",
+                "/rest/v1/copied",
+                "/rest/v1/nested",
+                "/rest/v1/listed",
+                "/rest/v1/stored",
+                "/rest/v1/rpc/reveal",
+                "/api/accounts",
+                "/api/accounts/1/_history",
+            ] {
+                let response = client.get(path).await?;
+                ensure!(!response.body.to_string().contains("hush"), "{path}: {response}");
+                let response = cluster.client(1).get(path).await?;
+                ensure!(response.body.to_string().contains("hush"), "{path}: {response}");
+            }
+        }
+        let draw = "set local role anon; select nextval('numbers')";
+        expect(&owner, draw, DENIED).await?;
+
+        let grants = "grant select on accounts to anon; grant usage on sequence numbers to anon;
+            grant execute on function reveal to anon";
+        expect(&owner, grants, OK).await?;
+        expect(&owner, draw, "1").await?;
+        assert_eq!(anonymous.get("/rest/v1/accounts").await?.body[0]["digest"], "hush");
+        assert_eq!(anonymous.get("/rest/v1/rpc/reveal").await?.body, "hush");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn other_roles_can_call_new_functions_as_in_postgres() -> Result<()> {
+    let (cluster, owner) = start_empty_cluster().await?;
+    let reader =
+        cluster.create_login("reader", "read_only").await?.connect(cluster.node(1)).await?;
+    owner.batch_execute(&format!("{OBJECTS}; create role clerk")).await?;
+    expect(&owner, "set local role authenticated; select reveal()", DENIED).await?;
+    for expected in ["hush", DENIED] {
+        expect(&reader, "select reveal()", expected).await?;
+        expect(&owner, "set local role clerk; select reveal()", expected).await?;
+        expect(&owner, "revoke execute on function reveal from public", OK).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn default_privileges_and_the_setting_open_new_objects() -> Result<()> {
+    let (cluster, owner) = start_empty_cluster().await?;
+    let defaults = "alter default privileges in schema public";
+    let setting = "aerodb.expose_connection_objects";
+    expect_initial_grants(&owner, "f,f,f,f").await?;
+    for (statement, expected) in [
+        (format!("alter database postgres set {setting} = on"), "t,t,t,t"),
+        (format!("alter role other set {setting} = off"), "t,t,t,t"),
+        (format!("alter role app set {setting} = off"), "f,f,f,f"),
+        (format!("{defaults} grant select on tables to anon"), "f,f,f,f"),
+        (format!("alter role app reset {setting}"), "t,t,t,t"),
+        (format!("alter database postgres reset {setting}"), "t,f,f,f"),
+        (format!("{defaults} grant usage on sequences to anon"), "t,f,t,f"),
+        ("alter default privileges grant execute on functions to public".to_owned(), "t,f,t,t"),
+        (format!("{defaults} revoke select on tables from anon"), "f,f,t,t"),
+    ] {
+        expect(&owner, &statement, OK).await?;
+        expect_initial_grants(&owner, expected).await.context(statement)?;
+    }
+    expect(&owner, &format!("show {setting}"), "off").await?;
+    expect(&owner, &format!("set {setting} = off"), "55P02").await?;
+
+    // A dump states the built-in default privileges too, which must not count as explicit.
+    let dump = aerodb(&cluster, &["db", "dump", "--schema-only"]).output().await?.stdout;
+    let (_copy, restorer) = start_empty_cluster().await?;
+    for line in String::from_utf8(dump)?.lines().filter(|it| it.starts_with("alter default")) {
+        expect(&restorer, line, OK).await?;
+    }
+    expect_initial_grants(&restorer, "f,f,t,t").await
+}
+
+/// The details of the readiness issues of one kind.
+async fn list_issues(cluster: &Cluster, kind: &str) -> Result<Vec<String>> {
+    let report = cluster.client(1).get("/admin/advisors").await?.ok()?.body;
+    let issues = report["readiness"].as_array().context("no readiness list")?.iter();
+    let details = issues.filter(|it| it["kind"] == kind).filter_map(|it| it["detail"].as_str());
+    Ok(details.map(str::to_owned).collect())
+}
+
+#[tokio::test]
+async fn the_readiness_list_has_the_statements_that_close_open_objects() -> Result<()> {
+    let (cluster, owner) = start_empty_cluster().await?;
+    let objects = r#"create table "user" (id int primary key);
+        create table secured (id int primary key);
+        alter table secured enable row level security;
+        create view listed as select * from secured;
+        create function total(n int) returns int language sql security definer as 'select 1'"#;
+    cluster.define_sql(objects).await?;
+    for detail in list_issues(&cluster, "open_objects").await? {
+        expect(&owner, detail.split('`').nth(1).context("no statement")?, OK).await?;
+    }
+    for (source, expected) in
+        [(r#""user""#, DENIED), ("listed", DENIED), ("total(1)", DENIED), ("secured", OK)]
+    {
+        expect(&owner, &format!("set local role anon; select * from {source}"), expected).await?;
+    }
+    ensure!(list_issues(&cluster, "open_objects").await?.is_empty());
+    ensure!(list_issues(&cluster, "connection_objects").await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_login_with_the_name_of_a_restricted_role_is_refused_or_reported() -> Result<()> {
+    let (cluster, owner) = start_empty_cluster().await?;
+    expect(&owner, "create role tenant", OK).await?;
+    for (user, kind, status) in [
+        ("tenant", "service", 400),
+        ("tenant", "read_only", 400),
+        ("anon", "read_only", 400),
+        ("authenticator", "service", 400),
+        ("supabase_read_only_user", "service", 400),
+        ("postgres", "service", 201),
+    ] {
+        let key = json!({ "name": "test", "kind": kind, "database_user": user });
+        cluster.client(1).post("/admin/api-keys", &key).await?.expect_status(status)?;
+    }
+    ensure!(list_issues(&cluster, "login_roles").await?.is_empty());
+    expect(&owner, "create role app", OK).await?;
+    assert_eq!(list_issues(&cluster, "login_roles").await?.len(), 1);
+    Ok(())
+}

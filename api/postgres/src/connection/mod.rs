@@ -155,6 +155,7 @@ impl<'a> ClientConnection<'a> {
             biased;
             () = shared.terminated.cancelled() => build_shutdown_error("administrator command"),
             error = self.session.watch_locks() => ConnectionError::Fatal(error),
+            error = self.session.watch_login() => ConnectionError::Fatal(error),
             Err(reason) = self.handle_messages() => reason,
         };
         if let ConnectionError::Fatal(error) = &reason {

@@ -1,16 +1,13 @@
-//! What can happen to a session while it waits for its client: notifications, timeouts, and the
-//! loss of its login.
+//! What can happen to a session while it waits for its client: notifications and timeouts.
 
 use std::time::Duration;
 
 use aerodb_raft::{TRANSACTION_IDLE_MAX, TRANSACTION_TIME_MAX};
 use aerodb_sql::{SqlError, SqlResult, SqlState, sqlstate};
+use futures::future::OptionFuture;
 use tokio::time::{Instant, sleep_until};
 
 use super::{ChannelNotification, DatabaseSession};
-
-/// How soon an idle connection ends after its login has been revoked.
-const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A timeout that closes the connection once `limit` has elapsed after `since`.
 struct SessionDeadline {
@@ -25,25 +22,20 @@ impl DatabaseSession {
     /// Waits for a notification. An error ends the session. It is safe to drop the future.
     pub async fn wait_idle(&mut self) -> SqlResult<ChannelNotification> {
         let mut changed = self.state.changed();
-        let mut login_check = Instant::now() + LOGIN_CHECK_INTERVAL;
         loop {
             changed.mark_unchanged();
             if let Some(notification) = self.take_notification()? {
                 return Ok(notification);
             }
-            if Instant::now() >= login_check {
-                self.check_login()?;
-                login_check = Instant::now() + LOGIN_CHECK_INTERVAL;
-            }
-            let mut wakeup = login_check;
             let deadlines = [self.find_idle_deadline(), self.find_transaction_deadline()];
             for deadline in deadlines.iter().flatten() {
                 self.enforce_deadline(deadline)?;
-                wakeup = wakeup.min(deadline.since + deadline.limit);
             }
+            let wakeup = deadlines.iter().flatten().map(|it| it.since + it.limit).min();
             tokio::select! {
-                () = sleep_until(wakeup) => {}
+                Some(()) = OptionFuture::from(wakeup.map(sleep_until)) => {}
                 Ok(()) = changed.changed(), if self.listener.is_listening() => {}
+                else => std::future::pending::<()>().await,
             }
         }
     }

@@ -13,6 +13,7 @@ mod execution;
 mod idle;
 mod interrupt;
 mod leader;
+mod login;
 mod notifications;
 mod origins;
 mod point_lookups;
@@ -165,12 +166,6 @@ impl DatabaseSession {
     /// The system catalog of [`Self::view`].
     pub fn system_catalog(&self) -> SqlResult<Arc<dyn SystemCatalog>> {
         self.view()?.open_system_catalog()
-    }
-
-    /// Checks the login on this node. Reads and the leader check it again in their own state.
-    fn check_login(&mut self) -> SqlResult<()> {
-        let confirmed = self.state.local().and_then(|view| self.caller.confirm(&view));
-        confirmed.map_err(|problem| self.report_problem(&problem))
     }
 
     pub(crate) fn warn(&mut self, message: &str) {

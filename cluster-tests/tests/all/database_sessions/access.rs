@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use super::{OK, SOON, expect, start_cluster, wait_until_closed};
+use super::{OK, SOON, expect, start_cluster, wait_for_waiter, wait_until_closed};
 
 #[tokio::test]
 async fn a_read_only_login_cannot_write_lock_or_change_its_role() -> Result<()> {
@@ -65,6 +65,26 @@ async fn revocation_ends_connections_and_their_transactions_on_every_node() -> R
     let rows = service.query_rows("delete from test where id = 1 returning value").await?;
     ensure!(rows == json!([[10]]), "{rows}");
     Ok(())
+}
+
+#[tokio::test]
+async fn revocation_ends_a_running_statement() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let holder = cluster.create_login("holder", "service").await?.connect(cluster.node(1)).await?;
+    let sleeper = login.connect(cluster.node(1)).await?;
+    let writer = login.connect(cluster.node(1)).await?;
+    expect(&holder, "begin; update test set value = 1", OK).await?;
+    let revoke = async {
+        wait_for_waiter(&cluster, &login.connect(cluster.node(1)).await?).await?;
+        cluster.client(1).delete(&format!("/admin/api-keys/{}", login.key_id)).await?.ok()
+    };
+    // 28000 is `invalid_authorization_specification`.
+    tokio::try_join!(
+        expect(&sleeper, "select pg_sleep(15), 'secret'", "28000"),
+        expect(&writer, "delete from test", "28000"),
+        revoke,
+    )?;
+    expect(&holder, "commit; select count(*) from test", "2").await
 }
 
 #[tokio::test]

@@ -187,28 +187,23 @@ async fn copy_from_before_the_cluster_grew_does_not_lead_alone() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn copy_at_its_former_address_waits_for_the_grown_cluster() -> Result<()> {
     let mut cluster = start_cluster(1, Options::unproxied()).await?;
-    // The founder moves to host 2, because only added hosts have `--join`. Host 4 stores the copy.
     copy_node(&mut cluster, 1, 2, &[])?;
-    cluster.node(2).start()?;
-    wait_ready(&cluster, 2).await?;
     cluster.add(3, &[])?;
-    copy_node(&mut cluster, 2, 4, &[])?;
-    cluster.node(2).start()?;
+    cluster.node(1).start()?;
     cluster.node(3).start()?;
     wait_until(SOON, "a second voter", || async {
         ensure!(cluster.status(3).await?["quorum"]["size"] == 2);
         Ok(())
     })
     .await?;
-    insert_row(&cluster, 2, 1).await?;
+    insert_row(&cluster, 1, 1).await?;
 
-    let founder = cluster.node(2);
-    founder.kill()?;
-    founder.wipe()?;
-    std::fs::rename(cluster.node(4).data_dir(), founder.data_dir())?;
-    founder.change_flag("--join", &cluster.node(3).peer_addr());
+    cluster.node(1).kill()?;
     cluster.node(3).kill()?;
-    founder.start()?;
+    let copy = cluster.node(2);
+    copy.change_flag("--peer-addr", &cluster.node(1).peer_addr());
+    copy.change_flag("--join", &cluster.node(3).peer_addr());
+    copy.start()?;
     wait_for_reason(&cluster, 2, "may be an old copy").await?;
     cluster.node(3).start()?;
     insert_row(&cluster, 2, 2).await

@@ -31,5 +31,4 @@ pub(crate) mod vault_keys;
 pub(crate) use names::CertificateNames;
 pub use pause::PauseError;
 pub(crate) use reconcile::reconcile_members;
-pub(crate) use record::list_recorded_addresses;
 pub use remove::MembershipError;

@@ -160,11 +160,6 @@ pub(super) fn read(view: &StateView) -> Result<MemberRecords, QueryError> {
     }
 }
 
-/// The peer addresses of all nodes with a record, including removed ones.
-pub(crate) fn list_recorded_addresses(view: &StateView) -> Result<Vec<String>, QueryError> {
-    Ok(read(view)?.into_values().map(|record| record.peer_addr).collect())
-}
-
 /// Whether the document of `node` marks it as removed.
 pub(super) fn removed(view: &StateView, node: u64) -> Result<bool, QueryError> {
     let Some(nodes) = view.system_collection(NODES.name) else { return Ok(false) };

@@ -14,7 +14,6 @@ use super::loss_marker::{self, LossMarker};
 use super::survey::LearnedMembership;
 use super::{StartError, StartingNode};
 use crate::convert;
-use crate::members::list_recorded_addresses;
 
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 
@@ -64,7 +63,7 @@ impl StartingNode {
         learned: &LearnedMembership,
     ) -> Result<Option<proto::LogId>, StartError> {
         let contacts = self.list_contacts(Some(own));
-        let suspects = self.list_suspected_voters()?;
+        let suspects = self.list_suspected_voters(own);
         let position = |stored: &proto::StoredMembership| stored.log_id.map(|id| id.index);
         loop {
             let probes = contacts.iter().map(|addr| self.peers.probe_address(addr));
@@ -104,20 +103,16 @@ impl StartingNode {
         }
     }
 
-    /// The addresses in `join` that this directory cannot account for. A node that joined or was
-    /// restored can have any address left in its configuration, whereas a founder never needed one.
-    fn list_suspected_voters(&self) -> Result<Vec<String>, StartError> {
-        let storage = &self.storage;
-        if self.options.join.is_empty() || self.own.is_joining() || storage.engine.meta().epoch > 0
-        {
-            return Ok(Vec::new());
+    /// The addresses in `join` that this directory cannot account for. After a membership change or
+    /// a restore, they may belong to nodes that are gone for good.
+    fn list_suspected_voters(&self, own: &proto::StoredMembership) -> Vec<String> {
+        if own.log_id.is_some_and(|id| id.index > 0) {
+            return Vec::new();
         }
-        let view = storage.engine.view().map_err(|e| storage.data_error(e))?;
-        let mut known = list_recorded_addresses(&view).map_err(|e| storage.data_error(e))?;
-        // The membership keeps the former address of an only voter that has moved.
-        let applied = storage.engine.membership().map_err(|e| storage.data_error(e))?;
-        let members = applied.membership.unwrap_or_default().nodes;
-        known.extend(members.into_values().map(|member| member.peer_addr));
-        Ok(self.options.join.iter().filter(|addr| !known.contains(addr)).cloned().collect())
+        let mut suspects = self.options.join.clone();
+        for member in own.membership.iter().flat_map(|members| members.nodes.values()) {
+            suspects.retain(|addr| *addr != member.peer_addr);
+        }
+        suspects
     }
 }

@@ -62,6 +62,19 @@ certificatesSecret: ""
 # tracing, such as {AERODB_ZONE: a, OTEL_EXPORTER_OTLP_ENDPOINT: "http://collector:4318"}
 env: {}
 
+# For an existing Prometheus and Grafana, such as those of kube-prometheus-stack.
+monitoring:
+  # Scrape every node. Requires the Prometheus Operator.
+  podMonitor: false
+  # The labels by which Prometheus selects the PodMonitor, such as {release: kube-prometheus-stack}.
+  labels: {}
+  # Clusters that share a Prometheus need different job names. The alert rules expect `aerodb`.
+  job: aerodb
+  # If a private CA issued the domain's certificate: {ca: {secret: {name: my-ca, key: ca.crt}}}
+  tlsConfig: {}
+  # Create a ConfigMap with the dashboard, which Grafana's sidecar loads.
+  grafanaDashboard: false
+
 # Run each node on a different machine, to survive the loss of one. Set to false only for testing.
 spread: true
 nodeSelector: {}

@@ -7,6 +7,10 @@
 # of an idle container. Clients use ports 7401 to 7403 of this machine. To try a failover:
 #
 #   docker compose -f deploy/containers/compose.yaml stop node1
+#
+# To add Prometheus, and Grafana at http://127.0.0.1:3000:
+#
+#   docker compose -f deploy/containers/compose.yaml --profile monitoring up
 name: aerodb
 
 x-node: &node
@@ -65,7 +69,38 @@ services:
       AERODB_PEER_ADDR: 127.0.0.1:7503
     volumes: [node3:/var/lib/aerodb]
 
+  prometheus:
+    image: prom/prometheus:v3.5.0
+    profiles: [monitoring]
+    network_mode: service:network
+    restart: on-failure
+    volumes:
+      - ../monitoring/prometheus.yml:/etc/prometheus/prometheus.yml:ro
+      - ../monitoring/alerts.yml:/etc/prometheus/alerts.yml:ro
+      - prometheus:/prometheus
+
+  grafana:
+    image: grafana/grafana:12.1.1
+    profiles: [monitoring]
+    restart: on-failure
+    ports:
+      - 127.0.0.1:3000:3000
+    environment:
+      # Read-only, like /metrics. Signing in is disabled, so the default password grants nothing.
+      GF_AUTH_ANONYMOUS_ENABLED: "true"
+      GF_AUTH_ANONYMOUS_ORG_ROLE: Viewer
+      GF_AUTH_BASIC_ENABLED: "false"
+      GF_AUTH_DISABLE_LOGIN_FORM: "true"
+      GF_ANALYTICS_REPORTING_ENABLED: "false"
+      GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/aerodb.json
+    volumes:
+      - ./grafana/datasources:/etc/grafana/provisioning/datasources:ro
+      - ./grafana/dashboards:/etc/grafana/provisioning/dashboards:ro
+      # The file is in the chart because Helm cannot read files outside it.
+      - ../chart/files/grafana-dashboard.json:/etc/grafana/dashboards/aerodb.json:ro
+
 volumes:
   node1:
   node2:
   node3:
+  prometheus:

@@ -1,10 +1,11 @@
-//! The past that nodes keep of their metrics, beside that of Prometheus, which scrapes the same
-//! nodes.
+//! A real Prometheus with the shipped configuration: the Grafana dashboard's queries return data,
+//! and the nodes' own metric history agrees with it.
 
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use cluster_tests::{ChildGuard, Cluster, Options, PortLease, TestClient, figure, skip_test};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -18,18 +19,28 @@ const SAMPLE_S: i64 = 10;
 /// By how much figures may differ.
 const DIFFERENCE_MAX: f64 = 0.02;
 
+fn read_shipped_file(name: &str) -> String {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/monitoring");
+    std::fs::read_to_string(directory.join(name)).unwrap()
+}
+
 /// Scrapes the nodes of `cluster`; `None` where there is no Prometheus (Debian: `prometheus`).
 fn start_prometheus(cluster: &Cluster, addr: &str) -> Option<ChildGuard> {
     let targets: Vec<_> =
         cluster.nodes().iter().map(|node| node.url().replace("http://", "")).collect();
-    let config = json!({
-        "global": {"scrape_interval": "2s"},
-        "scrape_configs": [{"job_name": "aerodb", "static_configs": [{"targets": targets}]}],
-    });
-    // JSON is YAML.
-    let (file, data) =
-        (cluster.folder().join("prometheus.yml"), cluster.folder().join("prometheus"));
-    std::fs::write(&file, config.to_string()).unwrap();
+    let targets = json!(targets).to_string();
+    let mut config = read_shipped_file("prometheus.yml");
+    for (shipped, replacement) in [
+        (r#"["127.0.0.1:7401", "127.0.0.1:7402", "127.0.0.1:7403"]"#, targets.as_str()),
+        ("scrape_interval: 15s", "scrape_interval: 2s"),
+    ] {
+        assert!(config.contains(shipped), "prometheus.yml lacks {shipped}");
+        config = config.replace(shipped, replacement);
+    }
+    let file = cluster.folder().join("prometheus.yml");
+    let data = cluster.folder().join("prometheus");
+    std::fs::write(&file, config).unwrap();
+    std::fs::write(cluster.folder().join("alerts.yml"), read_shipped_file("alerts.yml")).unwrap();
     let started = Command::new("prometheus")
         .arg(format!("--config.file={}", file.display()))
         .arg(format!("--storage.tsdb.path={}", data.display()))
@@ -53,6 +64,56 @@ async fn ask_prometheus(prometheus: &TestClient, query: &str, time: i64) -> Resu
     let value = &answer.ok()?.body["data"]["result"][0]["value"][1];
     ensure!(value.is_string(), "no answer to {query}");
     Ok(value.as_str().unwrap_or_default().parse()?)
+}
+
+/// Requires a number from each of a panel's targets, or of the dashboard's annotations.
+async fn check_grafana_queries(prometheus: &TestClient, queries: &Value) -> Result<()> {
+    let queries = queries.as_array().context("expected a list of queries")?;
+    ensure!(!queries.is_empty(), "the list of queries is empty");
+    for query in queries {
+        let query = query["expr"].as_str().context("a query has no expression")?;
+        let query = query.replace("$job", "aerodb").replace("$__rate_interval", "1m");
+        let value = ask_prometheus(prometheus, &query, jiff::Timestamp::now().as_second()).await?;
+        // The quantile of a histogram without observations is NaN.
+        ensure!(value.is_finite(), "{query} returned {value}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_grafana_panel_has_data() -> Result<()> {
+    let cluster = Cluster::start(3, Options { postgres: true, ..Options::unproxied() }).await?;
+    let port = PortLease::take()?;
+    let Some(_prometheus) = start_prometheus(&cluster, &port.addr()) else { return Ok(()) };
+    let prometheus = TestClient::new(format!("http://{}", port.addr()), None)?;
+    let dashboard: Value = serde_json::from_str(&read_shipped_file("grafana-dashboard.json"))?;
+    let panels = dashboard["panels"].as_array().context("the dashboard has no panels")?;
+    ensure!(panels.iter().all(|panel| panel["collapsed"] != true), "a row hides its panels");
+    let login = cluster.create_login("app", "service").await?;
+    let connection = login.connect(cluster.node(1)).await?;
+    connection.batch_execute("create table visits (id serial primary key, page text)").await?;
+
+    // Rates need activity between two scrapes, so every attempt adds some.
+    let has_data = || async {
+        connection.batch_execute("insert into visits (page) values ('home')").await?;
+        ensure!(connection.batch_execute("select 1 / 0").await.is_err());
+        for id in cluster.ids() {
+            cluster.client(id).get("/rest/v1/visits?limit=1").await?.ok()?;
+        }
+        let now = jiff::Timestamp::now().as_second();
+        let scraped = ask_prometheus(&prometheus, "sum(up)", now).await?;
+        ensure!(scraped >= 3.0, "Prometheus has scraped {scraped} of 3 nodes");
+        for panel in panels.iter().filter(|panel| panel["type"] != "row") {
+            check_grafana_queries(&prometheus, &panel["targets"]).await?;
+        }
+        Ok(())
+    };
+    cluster.wait_until(SOON, "data in every panel", has_data).await?;
+
+    let follower = cluster.wait_leader(SOON).await?.id % 3 + 1;
+    cluster.promote(follower, SOON).await?;
+    let is_marked = || check_grafana_queries(&prometheus, &dashboard["annotations"]["list"]);
+    cluster.wait_until(SOON, "an annotation of the leader change", is_marked).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

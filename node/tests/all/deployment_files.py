@@ -162,6 +162,32 @@ class HelmChartTest(unittest.TestCase):
         env = {"OTEL_EXPORTER_OTLP_ENDPOINT": "http://otel:4318", "OTEL_TRACES_SAMPLER_ARG": "0.01"}
         self.assertLessEqual(env.items(), get_environment(self.render(env=env)).items())
 
+    def test_monitoring_is_optional(self):
+        for values in ({}, {"monitoring": None}):
+            kinds = {key.split("/")[0] for key in self.render(**values)}
+            self.assertFalse(kinds & {"PodMonitor", "ConfigMap"})
+
+    def test_pod_monitor_scrapes_the_nodes_and_verifies_their_certificate(self):
+        ca = {"secret": {"name": "ca", "key": "ca.crt"}}
+        monitoring = {"podMonitor": True, "labels": {"release": "stack"}, "tlsConfig": {"ca": ca}}
+        objects = self.render(monitoring=monitoring)
+        monitor = objects["PodMonitor/aerodb"]
+        self.assertEqual(monitor["metadata"]["labels"]["release"], "stack")
+        selector = objects["StatefulSet/aerodb"]["spec"]["selector"]
+        self.assertEqual(monitor["spec"]["selector"], selector)
+        (endpoint,) = monitor["spec"]["podMetricsEndpoints"]
+        self.assertIn(endpoint["port"], [port["name"] for port in get_container(objects)["ports"]])
+        self.assertEqual(endpoint["tlsConfig"], {"ca": ca, "serverName": "db.example.com"})
+        config = yaml.safe_load((DEPLOY / "monitoring/prometheus.yml").read_text())
+        self.assertEqual(endpoint["interval"], config["global"]["scrape_interval"])
+        job = config["scrape_configs"][0]["job_name"]
+        self.assertIn({"targetLabel": "job", "replacement": job}, endpoint["relabelings"])
+
+    def test_config_map_holds_the_grafana_dashboard(self):
+        objects = self.render(monitoring={"grafanaDashboard": True})
+        rendered = objects["ConfigMap/aerodb-grafana-dashboard"]["data"]["aerodb.json"]
+        self.assertEqual(rendered, (DEPLOY / "monitoring/grafana-dashboard.json").read_text())
+
     def test_email_is_optional(self):
         self.assertEqual(get_environment(self.render())["AERODB_HTTPS_EMAIL"], "a@example.com")
         self.assertNotIn("AERODB_HTTPS_EMAIL", get_environment(self.render(email="")))
@@ -213,6 +239,16 @@ class ComposeFileTest(unittest.TestCase):
     def test_email_is_optional(self):
         environment = load_services("three-machines.yaml")["node"]["environment"]
         self.assertEqual(environment["AERODB_HTTPS_EMAIL"], "${AERODB_HTTPS_EMAIL:-}")
+
+    def test_monitoring_is_optional_and_local_and_finds_its_files(self):
+        services = load_services("compose.yaml")
+        for service in (services["prometheus"], services["grafana"]):
+            self.assertEqual(service["profiles"], ["monitoring"])
+            for port in service.get("ports", []):
+                self.assertTrue(port.startswith("127.0.0.1:"), port)
+            for volume in service["volumes"]:
+                if volume.startswith("."):
+                    self.assertTrue((DEPLOY / "containers" / volume.split(":")[0]).exists(), volume)
 
     def test_failed_node_restarts_without_a_retry_limit(self):
         for file in ("compose.yaml", "three-machines.yaml"):

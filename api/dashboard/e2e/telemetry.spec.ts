@@ -1,4 +1,4 @@
-import { api, ask, expect, pages, test } from './user';
+import { api, ask, cluster, expect, pages, test } from './user';
 
 test('a failed request of an app is found from the overview, with its reason', async ({
   signedIn: page,
@@ -61,6 +61,23 @@ test('logs of all nodes are searched, and charts show any metric', async ({ sign
   // The first samples come after ten seconds.
   const chart = page.getByRole('img', { name: /term/i });
   await expect(chart.getByText('node 3')).toBeVisible({ timeout: 30_000 });
+});
+
+test('charts mark a leader change', async ({ signedIn: page }) => {
+  const readTerm = async (): Promise<number> => (await (await ask('GET', '/cluster')).json()).term;
+  // A change is visible only after a sample of the previous leader.
+  await expect(async () => {
+    const question = { metric: 'aerodb_raft_has_quorum', combine: 'max' };
+    const { series } = await (await ask('POST', '/admin/metrics/query', question)).json();
+    expect(series[0].values.slice(0, -1)).toContain(1);
+  }).toPass({ timeout: 50_000 });
+  const follower = ((await cluster()).leader % 3) + 1;
+  await ask('POST', `/cluster/nodes/${follower}/promote`);
+  await page.goto(`${pages()}/cluster?period=15m`);
+  const chart = page.getByRole('region', { name: 'Memory', exact: true });
+  await expect(chart).toContainText(`Leader change (term ${await readTerm()})`, {
+    timeout: 30_000,
+  });
 });
 
 test('a setting of one node is changed, and the difference is shown', async ({

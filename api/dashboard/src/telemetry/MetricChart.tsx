@@ -1,10 +1,17 @@
 import { Group, Stack, Text, Title } from '@mantine/core';
-import { useQueries } from '@tanstack/react-query';
+import { useQueries, useQuery } from '@tanstack/react-query';
 import { useRef } from 'react';
 import { ApiError } from '../api/request';
 import { Failure } from '../ui/Failure';
 import { Chart } from '../ui/LazyChart';
-import { type Labels, type MetricAnswer, type MetricQuestion, metric, times } from './metrics';
+import {
+  type Labels,
+  leaderChanges,
+  type MetricAnswer,
+  type MetricQuestion,
+  metric,
+  times,
+} from './metrics';
 import { usePeriod } from './period';
 
 export interface MetricLine {
@@ -29,6 +36,7 @@ export function MetricChart(props: {
   const { title, lines, unit, scale = 1 } = props;
   const [period] = usePeriod();
   const answers = useQueries({ queries: lines.map(({ question }) => metric(question, period)) });
+  const { data: marks } = useQuery(leaderChanges(period));
   const failed = answers.find(({ error }) => error && !isNotCountedYet(error));
   // Another period shows the former one until it is there.
   const last = useRef<(MetricAnswer | undefined)[]>([]);
@@ -55,7 +63,7 @@ export function MetricChart(props: {
       </Group>
       {failed && <Failure error={failed.error} />}
       {longest ? (
-        <Chart times={times(longest)} series={series} unit={unit} label={title} />
+        <Chart times={times(longest)} series={series} marks={marks} unit={unit} label={title} />
       ) : failed ? null : (
         <Text size="sm" c="dimmed">
           {answers.some(({ isPending }) => isPending) ? 'Loading …' : 'No data for this period.'}

@@ -1,6 +1,7 @@
 /** The past of metrics, over all nodes. */
 import { keepPreviousData, queryOptions } from '@tanstack/react-query';
 import { type Schemas, send } from '../api/request';
+import { findLeaderChanges } from './leaderChanges';
 import type { Period } from './period';
 
 export type MetricQuestion = Omit<
@@ -16,18 +17,35 @@ export const APP_ROUTES = {
   route: '/api/*|/rest/v1/*|/auth/v1/*|/storage/v1/*|/functions/v1/*|/realtime/v1/*|/transactions*',
 };
 
+async function queryMetric(question: Schemas['MetricQuestion'], signal: AbortSignal) {
+  const body = JSON.stringify(question);
+  const headers = { 'Content-Type': 'application/json' };
+  const response = await send('/admin/metrics/query', { method: 'POST', headers, body, signal });
+  return (await response.json()) as MetricAnswer;
+}
+
 export const metric = (question: MetricQuestion, period: Period) =>
   queryOptions({
     queryKey: ['metrics', question, period.key],
-    queryFn: async ({ signal }) => {
-      const body = JSON.stringify({ ...question, ...period.bounds() });
-      const headers = { 'Content-Type': 'application/json' };
-      const answer = await send('/admin/metrics/query', { method: 'POST', headers, body, signal });
-      return (await answer.json()) as MetricAnswer;
-    },
+    queryFn: ({ signal }) => queryMetric({ ...question, ...period.bounds() }, signal),
     refetchInterval: period.isOver ? false : REFRESH_MS,
     placeholderData: keepPreviousData,
     // A metric that nothing has counted yet is unknown.
+    retry: false,
+  });
+
+export const leaderChanges = (period: Period) =>
+  queryOptions({
+    queryKey: ['leader changes', period.key],
+    queryFn: async ({ signal }) => {
+      const shared = { by: ['node'], ...period.bounds() };
+      const [terms, quorums] = await Promise.all([
+        queryMetric({ metric: 'aerodb_raft_term', ...shared }, signal),
+        queryMetric({ metric: 'aerodb_raft_has_quorum', ...shared }, signal),
+      ]);
+      return findLeaderChanges(terms, quorums);
+    },
+    refetchInterval: period.isOver ? false : REFRESH_MS,
     retry: false,
   });
 

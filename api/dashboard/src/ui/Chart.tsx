@@ -12,6 +12,13 @@ export interface Series {
   color?: string | undefined;
 }
 
+/** An event, drawn as a vertical line. */
+export interface ChartMark {
+  /** Seconds since the epoch. */
+  time: number;
+  label: string;
+}
+
 /** Neighbors differ in hue, and all are visible in both themes. Further series are dashed. */
 const COLORS = [
   '#3b82f6',
@@ -53,6 +60,22 @@ const figure = (value: number, digits: number, unit: string) =>
 const colorOf = (index: number, own: string | undefined): string =>
   own || (COLORS[index % COLORS.length] as string);
 
+function drawMarks(plot: uPlot, marks: ChartMark[], color: string) {
+  const { ctx, bbox } = plot;
+  ctx.save();
+  ctx.strokeStyle = color;
+  ctx.lineWidth = uPlot.pxRatio;
+  ctx.setLineDash([4 * uPlot.pxRatio]);
+  ctx.beginPath();
+  for (const { time } of marks) {
+    const x = plot.valToPos(time, 'x', true);
+    ctx.moveTo(x, bbox.top);
+    ctx.lineTo(x, bbox.top + bbox.height);
+  }
+  ctx.stroke();
+  ctx.restore();
+}
+
 /** Series that a tooltip lists, highest value first. */
 const TOOLTIP_SERIES_MAX = 8;
 
@@ -75,6 +98,7 @@ function readHover(plot: uPlot): Hover | null {
 function ChartTooltip(props: {
   hover: Hover;
   time: string;
+  mark: ChartMark | undefined;
   series: Series[];
   unit: string;
   width: number;
@@ -91,6 +115,7 @@ function ChartTooltip(props: {
   return (
     <div className="card chart-tooltip" style={side}>
       <span className="quiet">{props.time}</span>
+      {props.mark && <div>{props.mark.label}</div>}
       {rows.slice(0, TOOLTIP_SERIES_MAX).map(({ label, value, index, color }) => (
         <div key={index}>
           <i style={{ background: colorOf(index, color) }} />
@@ -107,11 +132,16 @@ function ChartTooltip(props: {
 /** Lines over time. Loaded when it is first needed: `LazyChart.tsx`. */
 export default function Chart(props: {
   times: number[];
+  marks?: ChartMark[] | undefined;
   series: Series[];
   unit: string;
   label: string;
 }) {
   const { times, series, unit, label } = props;
+  const marks = (props.marks ?? []).filter(
+    ({ time }) => time >= (times[0] ?? 0) && time <= (times.at(-1) ?? 0),
+  );
+  const drawnMarks = useRef(marks);
   const place = useRef<HTMLDivElement>(null);
   const [measured, { width }] = useResizeObserver<HTMLDivElement>();
   const ref = useMergedRef(measured, place);
@@ -135,7 +165,10 @@ export default function Chart(props: {
           live: false,
           markers: { width: 0, fill: (_, line) => colorOf(line - 1, colors.split('\n')[line - 1]) },
         },
-        hooks: { setCursor: [(plot) => setHover(readHover(plot))] },
+        hooks: {
+          setCursor: [(plot) => setHover(readHover(plot))],
+          draw: [(plot) => drawMarks(plot, drawnMarks.current, stroke)],
+        },
         scales: {
           x: { range: (_, min, max) => [Math.min(min, max - SPAN_MIN_S), max] },
           y: { range: (_, __, max) => [0, max > 0 ? max * 1.1 : 1] },
@@ -182,13 +215,15 @@ export default function Chart(props: {
 
   // biome-ignore lint/correctness/useExhaustiveDependencies: a plot that was made anew needs its data again
   useEffect(() => {
+    drawnMarks.current = marks;
     plot.current?.setData([times, ...series.map((line) => line.values)]);
-  }, [times, series, width, dark, names, colors, moment]);
+  }, [times, series, props.marks, width, dark, names, colors, moment]);
 
   const newest = series.map(({ label: name, values }) => {
     const value = values.findLast((one) => one != null);
     return `${name} ${value == null ? 'unknown' : figure(value, 3, unit)}`;
   });
+  const lastMark = marks.at(-1);
   const hovered = hover ? times[hover.index] : undefined;
   return (
     <div style={{ position: 'relative' }}>
@@ -198,10 +233,17 @@ export default function Chart(props: {
         aria-label={`${label}: ${newest.join(', ')}`}
         style={{ minHeight: HEIGHT + 30 }}
       />
+      {lastMark && (
+        <div className="chart-marks quiet">
+          {lastMark.label} at {moment(lastMark.time)}
+          {marks.length > 1 && `, and ${marks.length - 1} earlier`}
+        </div>
+      )}
       {hover && hovered !== undefined && (
         <ChartTooltip
           hover={hover}
           time={moment(hovered)}
+          mark={marks.find(({ time }) => time === hovered)}
           series={series}
           unit={unit}
           width={width}

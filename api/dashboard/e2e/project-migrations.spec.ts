@@ -83,10 +83,11 @@ alter table invoices alter total set not null;
   await expect.poll(listSnapshots).not.toContain('"name":"migration-step');
 });
 
-/** Connects with the string that the page shows, and ends a connection that blocks another. */
+/** Connects with the command that the page shows, and ends a connection that blocks another. */
 async function checkBlockedConnection(page: Page) {
-  const url = await page.getByLabel('Connection string', { exact: true }).innerText();
-  const clients = [spawn('psql', ['-X', url]), spawn('psql', ['-X', url])];
+  await page.getByRole('tab', { name: 'psql' }).click();
+  const command = await page.getByRole('region', { name: 'Code for psql' }).innerText();
+  const clients = [1, 2].map(() => spawn('bash', ['-c', `exec ${command} -X`]));
   try {
     for (const client of clients) client.stdin.write('begin; insert into notes (id) values (1);\n');
     const holder = page.getByRole('row', { name: /Blocks \d+/ });

@@ -10,6 +10,7 @@
 #![recursion_limit = "256"]
 
 mod activity;
+mod client_ca;
 mod connection;
 mod copy;
 pub mod fuzzing;

@@ -17,6 +17,7 @@ use crate::activity::{
     ActivityRegistry, ConnectionActivity, ConnectionList, ConnectionSignal, list_connections,
     list_locks, signal_connection,
 };
+use crate::client_ca::read_certificates;
 use crate::logins::{build_local_url, find_local_key};
 
 /// The routes for operators.
@@ -46,6 +47,10 @@ async fn list(
     if find_local_key(&state).is_some() {
         let registry = state.service::<ActivityRegistry>();
         list.local_url = registry.address.get().map(|address| build_local_url(address));
+    }
+    list.domains.clone_from(&state.options().https_domains);
+    if let Some(file) = &state.options().client_ca_file {
+        list.ca_certificate = Some(read_certificates(file).await.map_err(Problem::internal)?);
     }
     Ok(Json(list))
 }

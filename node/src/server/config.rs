@@ -14,7 +14,7 @@ use crate::shared::address;
 use crate::shared::exit::UserError;
 use crate::shared::node_config::{ConfigLayer, LogFormat, own_number, read_file};
 use crate::shared::secret::Secret;
-use crate::shared::tls::{KEY_FILE, LOCAL_CERTIFICATE_FILE, PeerTls};
+use crate::shared::tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, LOCAL_CERTIFICATE_FILE, PeerTls};
 
 /// Kind of node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -149,6 +149,14 @@ impl ServerConfig {
             Some(_) => Some(self.data_dir.join(LOCAL_CERTIFICATE_FILE)),
             None => self.https_cert.clone(),
         }
+    }
+
+    /// The cluster's CA, if clients that use this node's own name get its peer certificate.
+    pub(crate) fn client_ca_file(&self) -> Option<PathBuf> {
+        let directory = self.cert_dir.as_ref()?;
+        let serves_peer_certificate =
+            self.acme.is_some() || self.https_cert == Some(directory.join(CERTIFICATE_FILE));
+        serves_peer_certificate.then(|| directory.join(CA_FILE))
     }
 
     /// Whether the data folder knows this node's number and its cluster.

@@ -372,6 +372,8 @@ fn api_options(config: &ServerConfig) -> ApiOptions {
         migrations_dir: config.migrations_dir.clone(),
         spool_dir: config.data_dir.clone(),
         https: config.acme.is_some() || config.https_cert.is_some(),
+        https_domains: config.acme.as_ref().map(|acme| acme.domains.clone()),
+        client_ca_file: config.client_ca_file(),
         // They have been checked, as private_networks have.
         trusted_proxies: config
             .trusted_proxies

@@ -5019,7 +5019,11 @@ export interface components {
         };
         /** @description The PostgreSQL ports and connections of a cluster. */
         ConnectionList: {
+            /** @description The CA certificates, in PEM format, that verify the nodes under their own names. */
+            ca_certificate?: string | null;
             connections: components["schemas"]["ConnectionActivity"][];
+            /** @description The domains of the certificate that the cluster orders through ACME. */
+            domains?: string[] | null;
             /** @description The connection string with the well-known login of a local development node. */
             local_url?: string | null;
             nodes: components["schemas"]["ConnectionEndpoint"][];

@@ -3,6 +3,7 @@ import { useLocalStorage } from '@mantine/hooks';
 import { useQuery } from '@tanstack/react-query';
 import { useOperation } from '../api/description';
 import { ADDRESS } from '../api/site';
+import { useSupabaseClientCode } from '../connections/useSupabaseClientCode';
 import { list } from '../documents/store';
 import { ViewAs } from '../policies/ViewAs';
 import { Code } from '../ui/Code';
@@ -21,6 +22,7 @@ export function Api({ collection }: { collection: string }) {
     queryKey: ['sample', collection],
     queryFn: ({ signal }) => list(collection, {}, null, signal, 1),
   });
+  const clientCode = useSupabaseClientCode();
   const document = data?.items[0];
   return (
     <Stack maw={860}>
@@ -38,7 +40,7 @@ export function Api({ collection }: { collection: string }) {
           API keys
         </PageLink>
       </Text>
-      <Code text={setup(ADDRESS)[language]} label="Setup" />
+      <Code text={setup(ADDRESS, clientCode)[language]} label="Setup" />
       {protectable && <ViewAs collection={collection} />}
       {examples(collection, document, realtime).map(({ title, about, code }) => (
         <Stack key={title} gap={6} component="section">

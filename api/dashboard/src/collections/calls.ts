@@ -32,14 +32,9 @@ function py(value: Json): string {
 const NAME = 'AERODB_KEY';
 
 /** How a program begins. */
-export function setup(origin: string): Record<Language, string> {
+export function setup(origin: string, clientCode: string): Record<Language, string> {
   return {
-    JavaScript: [
-      '// npm install @supabase/supabase-js',
-      "import { createClient } from '@supabase/supabase-js';",
-      '',
-      `const app = createClient(${js(origin)}, process.env.${NAME});`,
-    ].join('\n'),
+    JavaScript: clientCode,
     Python: [
       '# pip install supabase',
       'import os',

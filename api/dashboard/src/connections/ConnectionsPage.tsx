@@ -1,16 +1,14 @@
-import { Alert, Button, Stack, Table, Text } from '@mantine/core';
+import { Alert, Button, Stack, Table, Text, Title } from '@mantine/core';
 import { queryOptions, useQuery } from '@tanstack/react-query';
 import { exchange, read, type Schemas } from '../api/request';
 import { useEditable } from '../frame/settings';
-import { Code } from '../ui/Code';
 import { confirm } from '../ui/confirm';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
 import { duration } from '../ui/format';
 import { ListTable } from '../ui/ListTable';
 import { PageHeader } from '../ui/PageHeader';
-import { PageLink } from '../ui/PageLink';
-import { formatConnectionString } from './address';
+import { ConnectPanel } from './ConnectPanel';
 
 type ConnectionList = Schemas['ConnectionList'];
 
@@ -24,51 +22,31 @@ const connections = queryOptions({
   structuralSharing: false,
 });
 
-/** How to connect with a PostgreSQL client, who is connected, and who blocks whom. */
+/** How to connect, which PostgreSQL clients are connected, and who blocks whom. */
 export function ConnectionsPage() {
   const { data, error } = useQuery(connections);
   return (
     <Stack maw={1200}>
       <PageHeader
-        title="PostgreSQL connections"
-        description="psql, drivers and ORMs can connect to any node."
+        title="Connections"
+        description="Apps, psql, drivers and ORMs can connect to any node."
       />
       {error && <Failure error={error} />}
-      {data && <ConnectionString list={data} />}
+      {data && <ConnectPanel list={data} />}
       {data && data.unreachable_nodes.length > 0 && (
         <Alert color="orange">
-          The list lacks the nodes that did not respond: {data.unreachable_nodes.join(', ')}.
+          The PostgreSQL hosts and connections on this page omit the nodes that did not respond:{' '}
+          {data.unreachable_nodes.join(', ')}.
         </Alert>
       )}
-      {data && <ConnectionTable all={data.connections} />}
-    </Stack>
-  );
-}
-
-function ConnectionString({ list }: { list: ConnectionList }) {
-  const url = list.local_url ?? formatConnectionString(list.nodes, location.hostname);
-  if (!url)
-    return (
-      <Empty title="The port is closed">Start the nodes with --postgres-addr to open it.</Empty>
-    );
-  return (
-    <>
-      <Code text={url} label="Connection string" />
-      {!list.local_url && (
-        <Text size="sm">
-          To log in,{' '}
-          <PageLink to="/keys" size="sm" underline="always">
-            create a service or read-only key
-          </PageLink>{' '}
-          with a database user. The key is the password.
-        </Text>
-      )}
-      {list.connections.length === 0 && (
+      {data && <Title order={2}>PostgreSQL connections</Title>}
+      {data?.connections.length === 0 && (
         <Empty title="No connections">
           Connected clients appear here, with the locks that they wait for.
         </Empty>
       )}
-    </>
+      {data && <ConnectionTable all={data.connections} />}
+    </Stack>
   );
 }
 

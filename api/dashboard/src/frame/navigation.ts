@@ -101,8 +101,8 @@ export const SECTIONS: Section[] = [
       {
         to: '/connections',
         area: 'collections',
-        label: 'PostgreSQL connections',
-        about: 'Connection string, activity and locks',
+        label: 'Connections',
+        about: 'Connection code, PostgreSQL activity and locks',
         needs: '/admin/connections',
       },
       { to: '/explorer', area: 'collections', label: 'API reference', about: 'Runnable requests' },

@@ -15,8 +15,7 @@ import { getRouteApi } from '@tanstack/react-router';
 import { type FormEvent, useState, useSyncExternalStore } from 'react';
 import { type JsonObject, parse, stringify } from '../api/json';
 import { collections } from '../api/queries';
-import { ADDRESS } from '../api/site';
-import { usePublishableKeys } from '../keys/keys';
+import { useSupabaseClientCode } from '../connections/useSupabaseClientCode';
 import { collectionFields } from '../policies/fields';
 import { Code } from '../ui/Code';
 import { Empty } from '../ui/Empty';
@@ -46,7 +45,7 @@ export function Inspector() {
   const navigate = route.useNavigate();
   const known = useQuery(collections).data ?? [];
   useSyncExternalStore(listener.observe, listener.current);
-  const [key] = Object.values(usePublishableKeys());
+  const clientCode = useSupabaseClientCode();
   const set = (name: string) => (value: string | null | undefined) =>
     navigate({ search: (before) => ({ ...before, [name]: value || undefined }), replace: true });
   const { state, messages, reason } = listener;
@@ -149,7 +148,7 @@ export function Inspector() {
       )}
       <Stack gap="xs" component="section">
         <Title order={2}>Equivalent supabase-js code</Title>
-        <Code text={snippet(join, ADDRESS, key)} label="JavaScript" />
+        <Code text={snippet(join, clientCode)} label="JavaScript" />
       </Stack>
     </Stack>
   );

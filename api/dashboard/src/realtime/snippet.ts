@@ -2,8 +2,8 @@ import type { Join } from './channel';
 
 const literal = (value: string) => JSON.stringify(value);
 
-/** The subscription of a page as code. Without a key it says where to get one. */
-export function snippet(join: Join, origin: string, key: string | undefined): string {
+/** The subscription of a page as code, after the code that creates the client. */
+export function snippet(join: Join, clientCode: string): string {
   const change = [
     `event: ${literal(join.event)}`,
     "schema: 'public'",
@@ -11,10 +11,7 @@ export function snippet(join: Join, origin: string, key: string | undefined): st
     ...(join.filter ? [`filter: ${literal(join.filter)}`] : []),
   ];
   return [
-    "import { createClient } from '@supabase/supabase-js';",
-    '',
-    ...(key ? [] : ['// Create a publishable key under “API keys” and paste it here.']),
-    `const app = createClient(${literal(origin)}, ${literal(key ?? 'aerodb_publishable_…')});`,
+    clientCode,
     `app.channel(${literal(join.topic)}${join.private ? ', { config: { private: true } }' : ''})`,
     ...(join.collection
       ? [`  .on('postgres_changes', { ${change.join(', ')} }, (change) => console.log(change))`]

@@ -46,6 +46,10 @@ pub(crate) struct ConnectionList {
     unreachable_nodes: Vec<u64>,
     /// The connection string with the well-known login of a local development node.
     pub(crate) local_url: Option<String>,
+    /// The CA certificates, in PEM format, that verify the nodes under their own names.
+    pub(crate) ca_certificate: Option<String>,
+    /// The domains of the certificate that the cluster orders through ACME.
+    pub(crate) domains: Option<Vec<String>>,
     pub(crate) connections: Vec<ConnectionActivity>,
 }
 

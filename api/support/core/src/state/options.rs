@@ -20,6 +20,10 @@ pub struct ApiOptions {
     pub cors_origins: Vec<String>,
     /// Whether clients connect over HTTPS.
     pub https: bool,
+    /// The domains of the certificate that the cluster orders through ACME.
+    pub https_domains: Option<Vec<String>>,
+    /// The cluster's CA, if clients need it to verify this node under its own name.
+    pub client_ca_file: Option<PathBuf>,
     /// Proxies whose `X-Forwarded-For` header is trusted.
     pub trusted_proxies: Vec<IpNetwork>,
     /// The URL path prefix under which clients reach the node, such as `/db`. Usually empty.
@@ -124,6 +128,8 @@ impl Default for ApiOptions {
             manual: &[],
             cors_origins: Vec::new(),
             https: false,
+            https_domains: None,
+            client_ca_file: None,
             trusted_proxies: Vec::new(),
             path_prefix: String::new(),
             request_timeout: Duration::from_secs(10),

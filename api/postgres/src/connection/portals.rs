@@ -222,7 +222,12 @@ impl ClientConnection<'_> {
         let pairs = statement.parameters.iter().zip(&message.parameters).enumerate();
         let values = pairs.map(|(position, (parameter, bytes))| {
             decoder
-                .decode(bytes.as_deref(), &parameter.value_type, formats.get(position), &mut charge)
+                .decode_parameter(
+                    bytes.as_deref(),
+                    &parameter.value_type,
+                    formats.get(position),
+                    &mut charge,
+                )
                 .map(|value| parameter.truncate(value))
         });
         values.collect()

@@ -52,6 +52,11 @@ pub(super) struct StatementParameter {
     oid: u32,
 }
 
+/// Clients send the value for a schemaless field as `text`, because it need not be valid JSON.
+fn to_client_type(value_type: &SqlType) -> SqlType {
+    if *value_type == SqlType::Dynamic { SqlType::Text } else { value_type.clone() }
+}
+
 impl StatementParameter {
     /// Truncates a `name` or a `"char"`, which has been decoded as `text`.
     pub(super) fn truncate(&self, value: SqlValue) -> SqlValue {
@@ -188,16 +193,8 @@ impl ClientConnection<'_> {
             Some(_) => None,
         };
         let Some(source) = source else { return Ok(()) };
-        let mut description = self.session.describe(&source, declared, details).await?;
+        let description = self.session.describe(&source, declared, details).await?;
         statement.parameters = self.identify_parameters(&description)?;
-        let inputs: Vec<_> = statement.parameters.iter().map(|it| it.value_type.clone()).collect();
-        // A parameter for a field of a schemaless collection has the type `Dynamic`, which
-        // `identify_parameters` has replaced with `text`. Bind again with that type.
-        if inputs != description.parameters {
-            let declared: Vec<_> = inputs.into_iter().map(Some).collect();
-            description =
-                self.session.describe(&source, &declared, &description.declared_parameters).await?;
-        }
         if let Some(row_type) = &description.columns {
             let columns = self.identify_columns(&source, &description, row_type).await?;
             statement.columns = Some(columns);
@@ -229,11 +226,9 @@ impl ClientConnection<'_> {
         let catalog = self.session.system_catalog()?;
         let plain = DeclaredType::default();
         let parameters = description.parameters.iter().enumerate().map(|(position, inferred)| {
-            // Like an untyped literal, the parameter is a string for a schemaless field.
-            let value_type =
-                if *inferred == SqlType::Dynamic { SqlType::Text } else { inferred.clone() };
             let declared = description.declared_parameters.get(position).unwrap_or(&plain);
-            StatementParameter { oid: catalog.identify_type(&value_type, declared).oid, value_type }
+            let oid = catalog.identify_type(&to_client_type(inferred), declared).oid;
+            StatementParameter { oid, value_type: inferred.clone() }
         });
         Ok(parameters.collect())
     }
@@ -258,7 +253,7 @@ impl ClientConnection<'_> {
                 SqlValue::object_name(
                     ObjectClass::Type,
                     parameter.oid,
-                    parameter.value_type.to_string(),
+                    to_client_type(&parameter.value_type).to_string(),
                 )
             });
             let row = vec![

@@ -5,6 +5,7 @@ use super::QueryBinder;
 use super::casts::{convert, unify_types};
 use super::expr::{combine, evaluate_once};
 use super::name_order::{convert_key, describe_element, find_key_type, truncate_literal};
+use super::parameters::note_document_id;
 use crate::plan::{BoundExpr, ElementTest, ExprKind, NullHandling, ValueComparison};
 use crate::syntax::tree::{SubqueryKind, SyntaxExpr};
 use crate::value::types::TypeCategory;
@@ -81,6 +82,8 @@ pub(super) fn compare(symbol: &str, a: BoundExpr, b: BoundExpr) -> SqlResult<Bou
     if common == SqlType::Text && ignores_padding(&a, &b) {
         common = SqlType::PADDED;
     }
+    note_document_id(&a, &b.declared, SqlType::Text);
+    note_document_id(&b, &a.declared, SqlType::Text);
     let a = convert(a, &common)?;
     let b = convert(b, &common)?;
     Ok(combine(ExprKind::Compare(comparison.for_type(&common)), vec![a, b]))
@@ -141,6 +144,9 @@ fn compare_with_array(
 ) -> SqlResult<BoundExpr> {
     let test =
         ElementTest::Compare(choose_comparison("=", &subject).unwrap_or(ValueComparison::EQUAL));
+    for item in &items {
+        note_document_id(item, &subject.declared, SqlType::Text);
+    }
     let items = items.into_iter().map(|item| convert(item, common)).collect::<SqlResult<_>>()?;
     let array = BoundExpr::new(ExprKind::Array, items, common.to_array());
     Ok(combine(
@@ -258,6 +264,7 @@ impl QueryBinder<'_> {
                     )
                 })?,
             )?;
+            note_document_id(&array, &left.declared, SqlType::Text.to_array());
             let mut array = convert(array, &common.to_array())?;
             if is_comparison && !is_inequality {
                 self.resolve_compared_ctids(&mut left, std::slice::from_mut(&mut array))?;

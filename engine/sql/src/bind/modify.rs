@@ -31,6 +31,7 @@ fn assign_field(
         let column = &table.definition.columns[*at];
         table.check_assignable(field, overrides_identity)?;
         let declared = &table.row_type.declared[*at];
+        super::parameters::note_document_id(&value, declared, SqlType::Text);
         super::parameters::note_assignment(&value, &column.column_type, declared);
         assign_whole(value, &column.column_type, &format!("column \"{}\"", column.name))
     });

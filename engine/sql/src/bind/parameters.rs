@@ -65,6 +65,17 @@ pub(super) fn note_assignment(expr: &BoundExpr, target: &SqlType, declared: &Dec
     }
 }
 
+/// Infers `string_type` for an untyped parameter that meets `other`, if that is a document ID. Read
+/// as JSON, the ID `42` would become a number.
+pub(super) fn note_document_id(expr: &BoundExpr, other: &DeclaredType, string_type: SqlType) {
+    if other.is_document_id
+        && matches!(expr.kind, ExprKind::Variable(_))
+        && let Some(inferred_type) = &expr.inferred_type
+    {
+        inferred_type.get_or_init(|| string_type);
+    }
+}
+
 /// Records that `expr`, or each field of a row constructor, is converted to `target`.
 pub(super) fn note_conversion(expr: &mut BoundExpr, target: &SqlType) {
     if let Some(inferred_type) = expr.inferred_type.take() {

@@ -171,6 +171,8 @@ pub struct DeclaredType {
     pub is_full_transaction_id: bool,
     /// Whether the `text` values or elements are of the type `aclitem`.
     pub is_acl_item: bool,
+    /// Whether the dynamic values are the IDs of a schemaless collection, and so always strings.
+    pub is_document_id: bool,
     /// The collation that a string has from its operands or from a `COLLATE` clause.
     pub collation: TextOrder,
 }
@@ -222,6 +224,7 @@ impl DeclaredType {
 
     /// Drops the details that do not apply to `resolved`.
     pub(crate) fn fit(mut self, resolved: &SqlType) -> Self {
+        self.is_document_id &= *resolved == SqlType::Dynamic;
         self.is_transaction_id &= *resolved == SqlType::Int8;
         self.is_full_transaction_id &= *resolved == SqlType::Int8;
         self.is_acl_item &= *resolved.element().unwrap_or(resolved) == SqlType::Text;

@@ -11,6 +11,7 @@ pub(crate) mod decimal_powers;
 pub(crate) mod declared;
 pub(crate) mod decoder;
 pub(crate) mod dimensions;
+mod dynamic_parameters;
 mod hashing;
 pub(crate) mod interval;
 pub(crate) mod interval_input;

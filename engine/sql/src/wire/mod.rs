@@ -169,6 +169,23 @@ impl ValueDecoder {
         })
     }
 
+    /// Like [`Self::decode`], for a parameter. One for a schemaless field is sent as `text`.
+    pub fn decode_parameter(
+        &self,
+        bytes: Option<&[u8]>,
+        value_type: &SqlType,
+        format: WireFormat,
+        charge: ConversionCharge<'_>,
+    ) -> SqlResult<SqlValue> {
+        let is_text = format != WireFormat::Binary || *value_type == SqlType::Dynamic;
+        match bytes {
+            Some(bytes) if is_text && value_type.is_dynamic() => contain_panics(|| {
+                SqlValue::parse_dynamic_parameter(decode_utf8(bytes)?, value_type, charge)
+            }),
+            _ => self.decode(bytes, value_type, format, charge),
+        }
+    }
+
     fn resolve_relative_words<'t>(&self, text: &'t str, target: &SqlType) -> Cow<'t, str> {
         if !target.is_relative_literal(text) {
             return Cow::Borrowed(text);
@@ -185,7 +202,7 @@ impl ValueDecoder {
         target: &SqlType,
     ) -> SqlResult<SqlValue> {
         if let SqlValue::Text(text) = &value {
-            return self.decode(
+            return self.decode_parameter(
                 Some(text.as_bytes()),
                 target,
                 WireFormat::Text,
@@ -200,7 +217,8 @@ impl ValueDecoder {
         }
         let mut meter = SqlMeter::new(SqlLimits::READING);
         meter.zone = self.zone.clone();
-        contain_panics(|| value.cast(source, &target.to_input_type(), &mut meter))
+        let target = if target.is_dynamic() { target.clone() } else { target.to_input_type() };
+        contain_panics(|| value.cast(source, &target, &mut meter))
     }
 }
 

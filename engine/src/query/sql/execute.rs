@@ -364,9 +364,14 @@ impl RequestExecution<'_> {
             catalog.prepare_with_tables(source, &types, &details, None, &Default::default())?
         };
         for parameter in self.parameters {
-            let mut value = match &parameter.text {
-                Some(text) => self.session.parse_parameter(&prepared, values.len(), text)?,
-                None => SqlValue::Null,
+            let mut value = match (&parameter.text, prepared.parameter_types().get(values.len())) {
+                // The parameters of generated queries stand for string literals.
+                (Some(text), Some(target)) if target.is_dynamic() && !self.is_generated => self
+                    .session
+                    .meter()
+                    .convert(0, |charge| SqlValue::parse_dynamic_parameter(text, target, charge))?,
+                (Some(text), _) => self.session.parse_parameter(&prepared, values.len(), text)?,
+                (None, _) => SqlValue::Null,
             };
             if let Some(declared) = details.get(values.len()) {
                 declared.truncate(&mut value);

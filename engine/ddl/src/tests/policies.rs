@@ -66,6 +66,10 @@ fn conditions_that_a_filter_would_change_become_predicates() {
         "score <= 0.1",
         // A UUID prints in lowercase, so this differs from a comparison of UUIDs.
         "owner::text = 'AAAAAAAA-0000-0000-0000-000000000000'",
+        // A filter would compare these claims without converting them.
+        "title <> auth.jwt() -> 'app_metadata' ->> 'office'",
+        "owner = (auth.jwt() -> 'app_metadata' ->> 'owner')::uuid",
+        "title = auth.email()",
     ] {
         assert!(translate(functions, condition)["$sql"].is_string(), "{condition}");
     }

@@ -14,7 +14,7 @@ use super::QueryFrame;
 use crate::bind::bind_query;
 use crate::limits::with_stack;
 use crate::names::quote_always;
-use crate::plan::{BoundExpr, BoundQuery, ExprKind, PlanNode};
+use crate::plan::{BoundExpr, BoundQuery, ExprKind, PlanNode, ValueComparison};
 use crate::syntax::definitions::{TopLevelSyntax, parse_standalone};
 use crate::syntax::tokens::{TokenCursor, tokenize, with_parser_stack};
 use crate::{
@@ -135,6 +135,45 @@ impl RowCondition {
         let names = self.names.as_ref().filter(|_| positions.remove(&(self.row_slots.len() - 1)));
         let undeclared = names.into_iter().flatten().cloned().map(TableField::Undeclared);
         positions.into_iter().map(TableField::Column).chain(undeclared).collect()
+    }
+
+    /// Lists the columns that a folded condition requires to equal a constant, each with that
+    /// constant. It is null if no row can match.
+    pub fn list_equalities(&self) -> Vec<(TableField, SqlValue)> {
+        let mut equalities = Vec::new();
+        let mut pending = vec![&self.expr];
+        while let Some(expr) = pending.pop() {
+            match (&expr.kind, &expr.operands[..]) {
+                (ExprKind::And, operands) => pending.extend(operands),
+                (ExprKind::Compare(ValueComparison::EQUAL), [left, right]) => {
+                    equalities.extend(self.read_equality(left, right));
+                    equalities.extend(self.read_equality(right, left));
+                }
+                _ => {}
+            }
+        }
+        equalities
+    }
+
+    fn read_equality(
+        &self,
+        column: &BoundExpr,
+        other: &BoundExpr,
+    ) -> Option<(TableField, SqlValue)> {
+        use SqlValue::{Enum, Int, Null, Text, Uuid};
+        let ExprKind::Constant(value) = &other.kind else { return None };
+        let (slot, value) = match (&column.kind, value) {
+            (ExprKind::Slot(slot), Null | Int(_) | Text(_) | Uuid(_) | Enum(..)) => {
+                (*slot, value.clone())
+            }
+            (ExprKind::Cast(SqlType::Uuid, SqlType::Text), Null | Text(_)) => {
+                let uuid = SqlValue::parse(&value.to_string(), &SqlType::Uuid).unwrap_or(Null);
+                (column.operands.first()?.as_slot()?, uuid)
+            }
+            _ => return None,
+        };
+        let is_column = self.names.is_none() && self.row_slots.contains(&slot);
+        is_column.then(|| (TableField::Column(slot - self.row_slots.start), value))
     }
 
     /// The IDs of the tables that follow `FROM` or `JOIN` in its own subqueries.

@@ -42,6 +42,11 @@ pub(crate) trait CallerIdentity: Any + Send + Sync {
 pub(crate) trait RowTest: Any + Send + Sync {
     /// The top-level fields that it reads.
     fn paths(&self) -> &[FieldPath];
+
+    /// Conditions that every matching document meets, and that an index can serve.
+    fn implied_conditions(&self) -> &[FilterCondition] {
+        &[]
+    }
 }
 
 /// Evaluates one predicate for the documents of one read.
@@ -178,7 +183,12 @@ impl Filter {
                 FilterCondition::Predicate(predicate) => match resolve(predicate)? {
                     PredicateOutcome::Constant(true) => {}
                     PredicateOutcome::Constant(false) => return Ok(None),
-                    PredicateOutcome::PerRow(it) => conditions.push(FilterCondition::Predicate(it)),
+                    PredicateOutcome::PerRow(it) => {
+                        if let Some(prepared) = &it.prepared {
+                            conditions.extend_from_slice(prepared.implied_conditions());
+                        }
+                        conditions.push(FilterCondition::Predicate(it));
+                    }
                 },
                 FilterCondition::And(filters) => {
                     for filter in filters {

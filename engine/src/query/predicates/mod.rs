@@ -23,8 +23,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_sql::{
-    ErrorKind, RowCondition, SessionZone, SqlCaller, SqlError, SqlLimits, SqlResult, SqlSession,
-    TableField, sqlstate,
+    ErrorKind, RowCondition, ScanCondition, SessionZone, SqlCaller, SqlError, SqlLimits, SqlResult,
+    SqlSession, TableField, sqlstate,
 };
 use parking_lot::Mutex;
 
@@ -34,10 +34,11 @@ pub(crate) use self::session::{PolicyMessages, PolicySession, read_zone};
 use crate::base::work::WorkMeter;
 use crate::catalog::credential::Principal;
 use crate::catalog::policy::{CollectionPolicies, MembershipLookup};
-use crate::catalog::sql::{MappedTable, SqlSchema};
+use crate::catalog::sql::{MappedTable, SqlSchema, TableKind};
 use crate::document::body;
 use crate::document::filter::{
-    CallerIdentity, Filter, MembershipQuery, PredicateOutcome, RowPredicate, RowTest,
+    CallerIdentity, FieldTest, Filter, FilterCondition, MembershipQuery, PredicateOutcome,
+    RowPredicate, RowTest, nothing,
 };
 use crate::document::json::{FieldPath, MemberNames, Value};
 use crate::document::query_error::QueryError;
@@ -110,6 +111,7 @@ struct PreparedPredicate {
     condition: RowCondition,
     /// The top-level fields that it reads.
     paths: Vec<FieldPath>,
+    implied_conditions: Vec<FilterCondition>,
     /// Cached results, by the JSON of those fields.
     results: Mutex<BTreeMap<Vec<u8>, bool>>,
 }
@@ -117,6 +119,10 @@ struct PreparedPredicate {
 impl RowTest for PreparedPredicate {
     fn paths(&self) -> &[FieldPath] {
         &self.paths
+    }
+
+    fn implied_conditions(&self) -> &[FilterCondition] {
+        &self.implied_conditions
     }
 }
 
@@ -289,6 +295,40 @@ impl<'a> PredicateRun<'a> {
         } else {
             attempt.result.map(|_| bound.clone())
         }
+    }
+
+    /// Turns the equalities of a folded `condition`, such as that of a column with a claim, into
+    /// filter conditions.
+    fn list_implied_conditions(
+        &self,
+        table: &MappedTable,
+        condition: &RowCondition,
+        source: &str,
+    ) -> Vec<FilterCondition> {
+        let catalog = self.scans.catalog();
+        let Some(collection) = catalog.by_id(table.id()) else { return Vec::new() };
+        let equalities = condition.list_equalities();
+        if equalities.is_empty() || table.kind != TableKind::Collection {
+            return Vec::new();
+        }
+        // Streams keep a filter across revisions, so its values must depend only on the caller.
+        let inputs = catalog.sql().catalog().find_condition_inputs(source);
+        if inputs.reads_time || !inputs.tables.is_empty() {
+            return Vec::new();
+        }
+        if equalities.iter().any(|(_, value)| value.is_null()) {
+            return nothing().conditions;
+        }
+        let tests: Vec<_> =
+            equalities.iter().map(|(field, it)| ScanCondition::equal(field, it.clone())).collect();
+        let mut conditions = sql::narrow_conditions(table, collection, &tests).conditions;
+        // A policy's filter is also shown as JSON, in which hints have no form.
+        conditions.retain_mut(|condition| {
+            let FilterCondition::Field { tests, .. } = condition else { return false };
+            tests.retain(|test| !matches!(test, FieldTest::Hint(_)));
+            !tests.is_empty()
+        });
+        conditions
     }
 
     /// Whether the command writes to a collection that a volatile function has read.
@@ -467,7 +507,10 @@ impl MembershipLookup for PredicateRun<'_> {
         };
         let paths = list_paths(&table, &condition).map_err(|error| fail_policy(&error))?;
         let results = Mutex::default();
-        Ok(for_each_row(Arc::new(PreparedPredicate { scope, table, condition, paths, results })))
+        let implied_conditions = self.list_implied_conditions(&table, &condition, &source);
+        let prepared =
+            PreparedPredicate { scope, table, condition, paths, implied_conditions, results };
+        Ok(for_each_row(Arc::new(prepared)))
     }
 }
 

@@ -5,7 +5,7 @@ use aerodb_proto::{NativeTable, SqlTranslation, SqlUpgradeFinding};
 
 /// Increment this when the same SQL gets a different translation. The leader then translates stored
 /// tables again. A translation that older nodes cannot enforce also needs a feature level.
-pub(crate) const TRANSLATOR_VERSION: u32 = 1;
+pub(crate) const TRANSLATOR_VERSION: u32 = 2;
 
 /// The record of a translation by this release. It omits the collection's name, which can change.
 pub fn encode_translation(table: &NativeTable, findings: Vec<SqlUpgradeFinding>) -> SqlTranslation {

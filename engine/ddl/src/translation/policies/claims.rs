@@ -1,6 +1,9 @@
 //! Maps SQL that reads the caller's JWT to the variables of native policies. For example,
 //! `auth.uid()` becomes `$auth.uid`, and `auth.jwt() -> 'app_metadata' ->> 'team'` becomes
 //! `$auth.claims.app_metadata.team`.
+//!
+//! A filter cannot convert a claim as `->>` and casts do, so predicates read all claims but `sub`
+//! and `role`. The engine checks those two for each caller before it uses a filter.
 
 use aerodb_sql::logical::LogicalExpr;
 use aerodb_sql::{SqlType, SqlValue};
@@ -32,6 +35,12 @@ impl FilterTranslator<'_> {
         };
         let is_json = *function == "->";
         let claim = format!("$auth.claims.{}", path.join("."));
+        if self.has_predicate_form
+            && matches!(self.caller, CallerClass::User(_))
+            && !matches!(&path[..], ["sub" | "role"])
+        {
+            return Some(Err(FilterObstacle::new("the claim can be missing or have any type")));
+        }
         Some(Ok(match &path[..] {
             ["is_anonymous"] => self.read_variable(&claim, VariableKind::Boolean),
             ["app_metadata" | "user_metadata", members @ ..]

@@ -164,6 +164,10 @@ impl FilterTranslator<'_> {
             }
             (Some(field), _) => Ok(Formula::test(&field.path, test)),
             (_, Null) => Ok(Formula::constant(wanted)),
+            // A constant would remove the policy, although `SET ROLE` needs no claims.
+            (_, Variable(_)) if wanted && self.has_predicate_form => {
+                Err(FilterObstacle::new("the claim can be missing"))
+            }
             _ if value.is_certain() => Ok(Formula::constant(!wanted)),
             (_, Variable(variable)) if !wanted => Ok(test_with(&variable.name, test, value)),
             _ => Err(FilterObstacle::new("a policy cannot test this value for null")),

@@ -51,7 +51,14 @@ impl PolicyTranslation<'_> {
         &self,
         build_rules: impl Fn(TranslateClause<'_>) -> Result<T, Refusal>,
     ) -> Result<T, Refusal> {
-        let from_filters = build_rules(&|text| self.translate_to_filter(text));
+        let from_filters = build_rules(&|text| {
+            let filter = self.translate_to_filter(text)?;
+            // A mistyped operand must not keep the claims of the others from being converted.
+            if filter.may_lack() && self.facts.has_interpreter() {
+                return Ok(self.translate_with_predicates(text).unwrap_or(filter));
+            }
+            Ok(filter)
+        });
         if from_filters.is_ok() || !self.facts.has_interpreter() {
             return from_filters;
         }
@@ -114,8 +121,18 @@ impl PolicyTranslation<'_> {
         facts.cache.filters.find_or(
             (self.build_cache_key(source), self.caller.role().to_owned()),
             || {
-                FilterTranslator::new(facts, self.caller, facts.policy_use)
-                    .translate(self.table, source)
+                let mut translator = FilterTranslator::new(facts, self.caller, facts.policy_use);
+                let filter = translator.translate(self.table, source);
+                if filter.is_ok()
+                    || !facts.has_interpreter()
+                    || self.load_predicate_error(source).is_none()
+                {
+                    return filter;
+                }
+                // Released versions accepted mistyped comparisons, such as that of a `uuid` column
+                // with a text claim. Only a filter can evaluate them.
+                translator.has_predicate_form = false;
+                translator.translate(self.table, source)
             },
         )
     }
@@ -169,13 +186,15 @@ impl PolicyTranslation<'_> {
     /// Returns `{"$sql": source}`, or an error if the interpreter could not evaluate `source`.
     pub(super) fn build_predicate(&self, source: &str) -> Result<Formula, Refusal> {
         self.charge_for(source)?;
-        let cached_errors = &self.facts.cache.problems;
-        match cached_errors
-            .find_or(self.build_cache_key(source), || self.find_predicate_error(source))
-        {
+        match self.load_predicate_error(source) {
             Some(error) => Err(Refusal::of(source, &error)),
             None => Ok(Formula::test(PREDICATE, source.into())),
         }
+    }
+
+    fn load_predicate_error(&self, source: &str) -> Option<String> {
+        let cached_errors = &self.facts.cache.problems;
+        cached_errors.find_or(self.build_cache_key(source), || self.find_predicate_error(source))
     }
 
     /// Why the server could not evaluate the predicate `source`.

@@ -51,6 +51,8 @@ pub(super) struct FilterTranslator<'s> {
     pub(super) usage: FilterUse,
     /// Whether JSON and arrays are tested for null with `$typed`, which only SQL `NULL` passes.
     pub(super) has_typed_null_tests: bool,
+    /// Whether the interpreter can evaluate the condition if it has no filter.
+    pub(super) has_predicate_form: bool,
     /// The tables whose columns are in scope.
     pub(super) rows: Vec<TableRow<'s>>,
     /// The number of the row that the filter tests.
@@ -86,6 +88,7 @@ impl<'s> FilterTranslator<'s> {
             caller,
             usage,
             has_typed_null_tests: false,
+            has_predicate_form: usage == FilterUse::Exact,
             rows: Vec::new(),
             tested_row: 0,
             last_row: 0,

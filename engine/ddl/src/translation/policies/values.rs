@@ -193,6 +193,10 @@ impl FilterTranslator<'_> {
             }
             (FilterValue::Metadata(name), SqlType::Bool) => Some(FilterValue::Flag(name)),
             (FilterValue::Variable(variable), target) => match (variable.kind, target) {
+                // The cast fails for some strings, and changes the spelling of others.
+                (_, SqlType::Uuid) if self.has_predicate_form && cast.source != SqlType::Uuid => {
+                    None
+                }
                 (VariableKind::Metadata, SqlType::Bool) => Some(FilterValue::Flag(variable.name)),
                 (VariableKind::Boolean, SqlType::Bool)
                 | (

@@ -25,7 +25,7 @@ use crate::{JsonValue, SqlError, SqlMeter, SqlResult, SqlTable, SqlValue, sqlsta
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SqlCaller {
     /// The role that grants apply to, such as `anon`. Grants to `authenticated` also apply to
-    /// every caller with a `sub` claim.
+    /// every caller with a `sub` claim, except `anon`.
     pub role: String,
     /// The claims of the caller's JWT, if there is one.
     pub claims: Option<JsonValue>,
@@ -327,9 +327,9 @@ pub trait SqlHost {
         None
     }
 
-    /// Switches to the caller with these JWT claims. `None` restores the original caller.
-    fn assume_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {
-        if claims.is_some() {
+    /// Switches to the role and JWT claims of `caller`. `None` restores the original caller.
+    fn assume_caller(&mut self, caller: Option<&SqlCaller>) -> SqlResult<()> {
+        if caller.is_some() {
             refuse!("setting the role in this context", "Set it in a statement of its own.");
         }
         Ok(())

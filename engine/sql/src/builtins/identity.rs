@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::{FunctionBody, FunctionRegistry, SessionSettings};
-use crate::{JsonValue, SqlCatalog, SqlResult, SqlSession, SqlValue, sqlstate};
+use crate::{JsonValue, SqlCaller, SqlCatalog, SqlResult, SqlSession, SqlValue, sqlstate};
 
 pub(crate) const ROLE: &str = "role";
 /// The role that a connection has while [`ROLE`] is `none`.
@@ -157,12 +157,9 @@ impl SqlSession<'_> {
         };
         self.catalog.check_assumable(&role)?;
         let has_own_claims = self.connection.is_some() || self.settings.contains_key(CLAIMS);
-        let mut members = match self.read_claims()? {
-            Some(JsonValue::Object(members)) if has_own_claims => members.to_vec(),
-            _ => Vec::new(),
-        };
-        members.push((ROLE.into(), JsonValue::String(role)));
-        self.host.assume_caller(Some(&JsonValue::object(members).to_string()))
+        let claims = if has_own_claims { self.read_claims()? } else { None };
+        let caller = SqlCaller { role: role.to_string(), claims, is_owner: false };
+        self.host.assume_caller(Some(&caller))
     }
 
     /// Reverts the role and the claims to their session-level values.

@@ -64,7 +64,8 @@ impl SqlSession<'_> {
         if let Some(inherited_roles) = catalog.role_grantees.get(&caller.role) {
             return !inherited_roles.is_disjoint(grantees);
         }
-        let is_user = caller.claims.as_ref().is_some_and(|claims| claims.get("sub").is_some());
+        let is_user = caller.role != "anon"
+            && caller.claims.as_ref().is_some_and(|claims| claims.get("sub").is_some());
         // With `aerodb.postgres_rules` on, a user with an undefined role has no privileges.
         // Administrators are exempt: their role, `admin`, is never defined in SQL.
         if is_user && catalog.has_postgres_rules && caller.role != "admin" {

@@ -100,6 +100,8 @@ pub struct SessionUser {
     pub session: Bytes,
     /// Set if this is not a client, but a running function that the custom `role` owns.
     pub function_owner: Option<Arc<FunctionOwner>>,
+    /// After `SET ROLE`, the role and the claims as they were set. They need not match.
+    pub assumed: Option<Arc<aerodb_sql::SqlCaller>>,
 }
 
 /// The multi-factor authentication (MFA) status of a session.
@@ -405,6 +407,11 @@ pub(crate) fn identify<E: From<Error>>(
 }
 
 impl SessionUser {
+    /// Whether this is the caller after `SET ROLE anon`, who can have claims but is no user.
+    pub(crate) fn is_assumed_anon(&self) -> bool {
+        self.assumed.is_some() && self.role == crate::catalog::policy::ANON
+    }
+
     fn from_documents(
         (id, session_id): (&str, &str),
         user_fields: &Value,
@@ -431,6 +438,7 @@ impl SessionUser {
             user,
             session,
             function_owner: None,
+            assumed: None,
         }
     }
 

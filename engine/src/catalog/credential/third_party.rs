@@ -90,6 +90,7 @@ pub(super) fn build_claims_user(
         user: build_user(claims, source),
         session: build_session(claims),
         function_owner: None,
+        assumed: None,
     })
 }
 

@@ -15,6 +15,7 @@ use aerodb_sql::{SqlCaller, SqlError, SqlResult, sqlstate};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::irregular_claims::ClaimReads;
 use super::{CollectionPolicies, ParsedPolicy};
 use crate::catalog::Catalog;
 use crate::catalog::credential::{AccessOperation, Principal, SecondFactor, SessionUser};
@@ -22,12 +23,21 @@ use crate::catalog::sql::SqlSchema;
 use crate::document::date_time::InCollection;
 use crate::document::json::Value;
 
-/// A custom role that owns functions.
+pub(super) const OPERATIONS: [(AccessOperation, PolicyOperation); 4] = [
+    (AccessOperation::Select, PolicyOperation::Select),
+    (AccessOperation::Insert, PolicyOperation::Insert),
+    (AccessOperation::Update, PolicyOperation::Update),
+    (AccessOperation::Delete, PolicyOperation::Delete),
+];
+
+/// A role with its policies as SQL conditions, such as a custom role that owns functions.
 #[derive(Debug)]
 pub(crate) struct OwnerRole {
     pub(crate) stored: SqlOwnerRole,
     /// Its policies by collection ID, built on first use.
     policies: Mutex<BTreeMap<u32, Arc<CollectionPolicies>>>,
+    /// How those policies read the claims, also by collection ID.
+    pub(super) claim_reads: Mutex<BTreeMap<u32, ClaimReads>>,
 }
 
 /// The identity of a running function that a custom role owns.
@@ -55,7 +65,7 @@ fn build_template(condition: &str) -> Value {
 
 impl OwnerRole {
     pub(crate) fn new(stored: SqlOwnerRole) -> Self {
-        Self { stored, policies: Mutex::default() }
+        Self { stored, policies: Mutex::default(), claim_reads: Mutex::default() }
     }
 
     /// Its privilege for `operation` on `collection`, if it has one.
@@ -68,27 +78,37 @@ impl OwnerRole {
         grants.find(|grant| grant.collection == collection && grant.operation == operation.name())
     }
 
+    /// A permissive policy for this role with two SQL conditions.
+    pub(super) fn build_policy(
+        &self,
+        operation: PolicyOperation,
+        using: &str,
+        check: &str,
+    ) -> ParsedPolicy {
+        ParsedPolicy {
+            definition: Policy {
+                operation: operation.into(),
+                roles: vec![self.stored.name.clone()],
+                ..Policy::default()
+            },
+            using: build_template(using),
+            check: Some(build_template(check)),
+            lookup_collections: Vec::new(),
+            reads_tables: Default::default(),
+            has_predicates: !using.is_empty() || !check.is_empty(),
+        }
+    }
+
+    pub(super) fn load_policies(&self, collection: &Collection) -> Arc<CollectionPolicies> {
+        let build = || Arc::new(self.build_policies(collection));
+        self.policies.lock().entry(collection.id).or_insert_with(build).clone()
+    }
+
     fn build_policies(&self, collection: &Collection) -> CollectionPolicies {
         let mut all = Vec::new();
-        for (operation, stored_operation) in [
-            (AccessOperation::Select, PolicyOperation::Select),
-            (AccessOperation::Insert, PolicyOperation::Insert),
-            (AccessOperation::Update, PolicyOperation::Update),
-            (AccessOperation::Delete, PolicyOperation::Delete),
-        ] {
+        for (operation, stored_operation) in OPERATIONS {
             let Some(grant) = self.find_grant(&collection.name, operation) else { continue };
-            all.push(Arc::new(ParsedPolicy {
-                definition: Policy {
-                    operation: stored_operation.into(),
-                    roles: vec![self.stored.name.clone()],
-                    ..Policy::default()
-                },
-                using: build_template(&grant.using),
-                check: Some(build_template(&grant.check)),
-                lookup_collections: Vec::new(),
-                reads_tables: Default::default(),
-                has_predicates: !grant.using.is_empty() || !grant.check.is_empty(),
-            }));
+            all.push(Arc::new(self.build_policy(stored_operation, &grant.using, &grant.check)));
         }
         CollectionPolicies { all, ..CollectionPolicies::default() }.in_collection(collection)
     }
@@ -121,6 +141,7 @@ impl Principal {
             user: Bytes::new(),
             session: Bytes::new(),
             function_owner: Some(Arc::new(owner)),
+            assumed: None,
         })
     }
 
@@ -148,10 +169,9 @@ impl Catalog {
         collection: u32,
         who: &Principal,
     ) -> Option<Arc<CollectionPolicies>> {
-        let Some(owner) = who.function_owner() else { return self.policies(collection).cloned() };
-        let stored = self.by_id(collection)?;
-        let mut cache = owner.role.policies.lock();
-        let build = || Arc::new(owner.role.build_policies(stored));
-        Some(cache.entry(collection).or_insert_with(build).clone())
+        match who.function_owner() {
+            Some(owner) => Some(owner.role.load_policies(self.by_id(collection)?)),
+            None => self.find_client_policies(collection, who),
+        }
     }
 }

@@ -17,6 +17,7 @@
 mod checks;
 mod dependencies;
 mod function_owners;
+mod irregular_claims;
 mod lookup_deferral;
 pub(crate) mod setting_uses;
 mod trial;
@@ -550,6 +551,7 @@ impl ParsedPolicy {
 pub(crate) fn has_role(principal: &Principal, role: &str) -> bool {
     match principal {
         Principal::Anonymous => role == ANON,
+        Principal::User(user) if user.is_assumed_anon() => role == ANON,
         Principal::User(user) if role == AUTHENTICATED_ONLY => find_custom_role(user).is_none(),
         Principal::User(user) => role == AUTHENTICATED || role == user.role,
         Principal::Scoped(_) | Principal::Service => false,

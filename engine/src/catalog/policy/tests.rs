@@ -38,6 +38,7 @@ fn user(id: &str, role: &str) -> Principal {
         user: Bytes::from(document),
         session: Bytes::from_static(br#"{"aal":"aal2","amr":[{"method":"password"}]}"#),
         function_owner: None,
+        assumed: None,
     })
 }
 

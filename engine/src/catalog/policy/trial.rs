@@ -234,6 +234,7 @@ pub fn principal_from_claims(claims: &Value) -> Result<Principal, String> {
         user: Bytes::new(),
         session: Bytes::new(),
         function_owner: None,
+        assumed: None,
     };
     // Build the user and session documents in their stored form.
     let confirmed = ["email_confirmed_ms", "phone_confirmed_ms"];

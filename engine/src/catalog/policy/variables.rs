@@ -45,7 +45,7 @@ impl<'a> PolicyVariables<'a> {
         let value = match (name, self.principal) {
             ("$now", _) => Some(Value::from(rfc3339(self.now_ms))),
             ("$auth.role", Principal::Anonymous) => Some(Value::from(ANON)),
-            (_, Principal::User(user)) => {
+            (_, Principal::User(user)) if name == "$auth.role" || !user.is_assumed_anon() => {
                 let claim = name.strip_prefix("$auth.").unwrap_or(name);
                 self.claim(user, claim.strip_prefix("claims.").unwrap_or(claim))
             }

@@ -3,7 +3,7 @@
 
 use std::cell::OnceCell;
 
-use aerodb_sql::{ErrorKind, SqlError, SqlResult, sqlstate};
+use aerodb_sql::{ErrorKind, SqlCaller, SqlError, SqlResult, sqlstate};
 
 use super::host::OverlayHost;
 use crate::catalog::credential::Principal;
@@ -23,14 +23,14 @@ pub(super) struct AssumedCallers<'w> {
 }
 
 impl OverlayHost<'_, '_> {
-    /// Continues as the caller with these JWT `claims`, or as the original caller for `None`.
-    pub(super) fn switch_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {
+    /// Continues as the `wanted` role and claims, or as the original caller for `None`.
+    pub(super) fn switch_caller(&mut self, wanted: Option<&SqlCaller>) -> SqlResult<()> {
         let deny =
             || SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied to set role");
         let slots = self.assumed.ok_or_else(deny)?;
         let (mut principal, mut guard) = (slots.original, None);
-        if let Some(claims) = claims {
-            let requested = assume_role(self.writer.overlay.catalog(), claims)?;
+        if let Some(wanted) = wanted {
+            let requested = assume_role(self.writer.overlay.catalog(), wanted)?;
             // Reuse this caller's slot, or take the first empty one.
             let at = slots.callers.iter().position(|it| it.get().is_none_or(|it| *it == requested));
             let at = at.ok_or_else(|| {

@@ -5,9 +5,12 @@
 //! administrators; those with the owner or developer role own the SQL objects. A *scoped key* is an
 //! API key with limited permissions.
 
+use std::sync::Arc;
+
 use aerodb_proto::{SQLSTATE_UNAVAILABLE, SqlClosedAccess};
 use aerodb_sql::{
-    BACKEND_ROLE, ErrorKind, RowOperation, SqlCaller, SqlError, SqlResult, SqlState, sqlstate,
+    BACKEND_ROLE, ErrorKind, JsonValue, RowOperation, SqlCaller, SqlError, SqlResult, SqlState,
+    sqlstate,
 };
 
 use crate::catalog::Catalog;
@@ -34,6 +37,11 @@ const SCOPED_KEY_ROLE: &str = "scoped_key";
 pub fn describe_caller(who: &Principal) -> SqlCaller {
     if let Some(owner) = who.function_owner() {
         return owner.caller.clone();
+    }
+    if let Principal::User(user) = who
+        && let Some(assumed) = &user.assumed
+    {
+        return SqlCaller::clone(assumed);
     }
     let role = match who {
         Principal::Anonymous => ANON,
@@ -66,18 +74,43 @@ pub fn describe_caller(who: &Principal) -> SqlCaller {
     }
 }
 
-/// The caller after `SET ROLE`. `claims` name the role, which the interpreter has checked.
-pub(crate) fn assume_role(catalog: &Catalog, claims: &str) -> SqlResult<Principal> {
-    let assumed = assume_claims(claims).map_err(|_| {
+/// The caller after `SET ROLE`. The interpreter has checked the role.
+pub(crate) fn assume_role(catalog: &Catalog, requested: &SqlCaller) -> SqlResult<Principal> {
+    let mut members = match &requested.claims {
+        Some(JsonValue::Object(members)) => members.to_vec(),
+        _ => Vec::new(),
+    };
+    // `anon` is built like a user, because only users can carry claims.
+    let is_anon = requested.role == ANON;
+    let role = if is_anon { AUTHENTICATED } else { requested.role.as_str() };
+    let mut token = members.clone();
+    token.push(("role".into(), JsonValue::String(role.into())));
+    let assumed = assume_claims(&JsonValue::object(token).to_string()).map_err(|_| {
         SqlError::new(sqlstate::INSUFFICIENT_PRIVILEGE, "permission denied to set role")
     })?;
-    if let Principal::User(user) = &assumed
-        && !catalog.sql().catalog().is_client_role(&user.role)
-    {
-        let role = catalog.compile_sql().load_role(&user.role)?;
-        return Ok(Principal::of_custom_role(role, describe_caller(&assumed)));
+    let mut caller = describe_caller(&assumed);
+    let mut user = match assumed {
+        Principal::User(user) => user,
+        service => return Ok(service),
+    };
+    // Policies see the claims as they were set, apart from unverified contact details.
+    let is_verified = |name: &str| caller.claims.as_ref().is_some_and(|it| it.get(name).is_some());
+    members.retain(|(name, _)| !matches!(&**name, "email" | "phone") || is_verified(name));
+    caller.claims = match &requested.claims {
+        Some(JsonValue::Object(_)) => Some(JsonValue::object(members)),
+        other => other.clone(),
+    };
+    if is_anon {
+        user.id.clear();
+        ANON.clone_into(&mut user.role);
+        ANON.clone_into(&mut caller.role);
     }
-    Ok(assumed)
+    if !catalog.sql().catalog().is_client_role(&user.role) {
+        let role = catalog.compile_sql().load_role(&user.role)?;
+        return Ok(Principal::of_custom_role(role, caller));
+    }
+    user.assumed = Some(Arc::new(caller));
+    Ok(Principal::User(user))
 }
 
 /// Refuses callers whose limited rights a `SECURITY DEFINER` function would extend.
@@ -192,6 +225,7 @@ fn find_closed_access<'c>(
     // The roles to look up, in order of preference. A single role is repeated to fill the array.
     let roles = match who {
         Principal::Anonymous => [ANON; 2],
+        Principal::User(user) if user.is_assumed_anon() => [ANON; 2],
         Principal::User(user) if who.is_bound_by_policies() && catalog.has_postgres_rules() => {
             [find_custom_role(user).unwrap_or(AUTHENTICATED); 2]
         }
@@ -259,6 +293,7 @@ pub fn check_privilege(
     }
     // Refuse a custom role that neither the SQL definitions nor the table's policies know.
     if let Principal::User(user) = who
+        && !user.is_assumed_anon()
         && let Some(role) = find_custom_role(user)
         && let Some(definitions) = catalog.sql_definitions().filter(|it| it.postgres_rules)
         && definitions.roles.iter().all(|known| known.name != role)

@@ -647,12 +647,12 @@ impl SqlHost for ReadingHost<'_> {
         Ok(is_free)
     }
 
-    fn assume_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {
+    fn assume_caller(&mut self, caller: Option<&SqlCaller>) -> SqlResult<()> {
         let code = aerodb_sql::sqlstate::INSUFFICIENT_PRIVILEGE;
-        if claims.is_some() && !self.context.who.is_developer() {
+        if caller.is_some() && !self.context.who.is_developer() {
             return Err(SqlError::new(code, "permission denied to set role"));
         }
-        self.assumed = claims.map(|it| sql::assume_role(&self.view.catalog, it)).transpose()?;
+        self.assumed = caller.map(|it| sql::assume_role(&self.view.catalog, it)).transpose()?;
         self.caller = sql::describe_caller(self.assumed.as_ref().unwrap_or(self.context.who));
         self.policies.clear();
         Ok(())

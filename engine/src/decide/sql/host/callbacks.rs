@@ -171,8 +171,8 @@ impl SqlHost for OverlayHost<'_, '_> {
         })
     }
 
-    fn assume_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {
-        self.switch_caller(claims)
+    fn assume_caller(&mut self, caller: Option<&SqlCaller>) -> SqlResult<()> {
+        self.switch_caller(caller)
     }
 
     fn authorize_definer(&self) -> SqlResult<()> {

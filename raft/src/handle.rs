@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aerodb_engine::decide::CatalogPreview;
+use aerodb_engine::decide::{CatalogPreview, DryRun};
 use aerodb_engine::{Catalog, StateView};
 use aerodb_proto as proto;
 use prost::Message;
@@ -270,6 +270,20 @@ impl Handle {
     /// Starts to compute the catalogs that a transaction's definitions would make of `view`.
     pub fn preview_catalog(&self, view: Arc<StateView>) -> CatalogPreview {
         CatalogPreview::begin(&self.node.storage.engine, view)
+    }
+
+    /// Runs `command` as `who` on `view`, and discards its writes. See [`DryRun::run`].
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn preview_write(
+        &self,
+        view: Arc<StateView>,
+        command: &aerodb_proto::Command,
+        who: aerodb_engine::credential::Principal,
+        (now_ms, secret): (u64, [u8; 32]),
+    ) -> Result<DryRun, aerodb_engine::Error> {
+        DryRun::run(&self.node.storage.engine, view, command, who, (now_ms, secret))
     }
 
     /// The collections, as far as this node knows.

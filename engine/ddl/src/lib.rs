@@ -76,8 +76,8 @@ pub use planning::stored_state::PlannerCache;
 pub use planning::table_changes::CollectionOrigins;
 pub use planning::upgrade::{
     CatalogUpgrade, InferredOwners, KeyConversion, NewTranslation, are_definitions_outdated,
-    find_repair_obstacle, infer_policy_owners, is_table_outdated, plan_key_conversion,
-    plan_upgrade, read_translations,
+    find_policy_source, find_repair_obstacle, infer_policy_owners, is_table_outdated,
+    plan_key_conversion, plan_upgrade, read_translations,
 };
 pub use planning::{
     CollectionChange, DefinitionError, DefinitionPlan, SqlFile, StoredCatalog, StoredCollection,

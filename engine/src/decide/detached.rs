@@ -18,6 +18,7 @@
 mod builds;
 mod commit;
 mod definitions;
+mod dry_run;
 mod interactive;
 mod interactive_steps;
 mod journal;
@@ -26,6 +27,7 @@ mod read_set;
 mod savepoints;
 mod staged_catalog;
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -55,6 +57,7 @@ use crate::query::sql::WRITE_RESULT_BYTES_MAX;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
 pub use commit::PreparedCommit;
+pub use dry_run::DryRun;
 pub use interactive::{OpenTransaction, StepProgress, TransactionOptions};
 pub use journal::WriteHold;
 pub(super) use journal::WriteJournal;
@@ -85,6 +88,8 @@ pub(super) struct DetachedState {
     pub(super) loaded_bytes: usize,
     /// The size of the effects of the staged documents.
     pub(super) effect_bytes: usize,
+    /// In a [`DryRun`], receives the requested document when its policies are checked.
+    pub(super) checked_document: Option<OnceCell<Vec<u8>>>,
 }
 
 /// The result of running a command on the worker.

@@ -412,6 +412,11 @@ impl OverlayWriter<'_> {
     ) -> Result<(), DecideError> {
         let Some(guard) = self.guard(target) else { return Ok(()) };
         guard.named.borrow_mut().insert(id.to_owned());
+        if let Some(state) = &self.overlay.detached
+            && let Some(checked) = &state.checked_document
+        {
+            checked.get_or_init(|| body.to_vec());
+        }
         if guard.access(self.overlay, target, operation, PolicySide::After)?.is_closed() {
             return Err(guard.refuse_operation(target, operation));
         }

@@ -88,8 +88,8 @@ use crate::engine::Engine;
 use crate::storage::error::Error;
 use detached::WriteJournal;
 pub use detached::{
-    CatalogPreview, DetachedRun, OpenTransaction, PreparedCommit, StepProgress, TransactionOptions,
-    WriteHold,
+    CatalogPreview, DetachedRun, DryRun, OpenTransaction, PreparedCommit, StepProgress,
+    TransactionOptions, WriteHold,
 };
 use error::DecideError;
 pub use free_numbers::{IdReservation, take_free_ids};

@@ -184,12 +184,17 @@ function Verdicts(props: { collection: string; items: Result['items']; noun: str
         }
       >
         <Text size="sm">{reason}</Text>
-        {first.deciding.map(({ policy, holds, clause, unmet }) => (
+        {first.deciding.map(({ policy, holds, clause, unmet, sql }) => (
           <Text size="sm" key={policy}>
             “{policy}” {holds ? 'matches' : 'does not match'}
             {clause && (
               <>
                 : <code>{stringify(clause)}</code>
+              </>
+            )}
+            {sql && (
+              <>
+                : <code>{sql}</code>
               </>
             )}
             {unmet && `: ${unmet}`}

@@ -44,6 +44,7 @@ export interface Trial {
       holds: boolean;
       clause?: JsonObject;
       unmet?: string;
+      sql?: string;
     }[];
   }[];
   warnings?: Warning[];

@@ -8,6 +8,8 @@ pub(crate) mod indexes;
 mod policies;
 mod policy_templates;
 mod policy_trial;
+mod policy_trial_sql;
+mod policy_trial_writes;
 mod policy_warnings;
 mod project;
 mod rate_limits;

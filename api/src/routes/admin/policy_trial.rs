@@ -9,7 +9,7 @@ use aerodb_engine::decide::{preview_insert, preview_update};
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::policy::{
-    CollectionPolicies, PolicyOutcome, PolicyResult, PolicyTrial, SYSTEM_COLLECTIONS,
+    CollectionPolicies, PolicyOutcome, PolicyResult, PolicySide, PolicyTrial, SYSTEM_COLLECTIONS,
     TrialDocuments, TrialVerdict, has_predicates,
 };
 use aerodb_engine::view::ListQuery;
@@ -24,6 +24,8 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::policies::{find_collection, policies};
+use super::policy_trial_sql::SqlPolicies;
+use super::policy_trial_writes::{preview_policies, run_write};
 use super::policy_warnings::{PolicyCatalog, PolicyWarning};
 use super::settings::raw;
 use super::sql_literals::{hides_literals, redact_filter, rewrite_json};
@@ -32,7 +34,7 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body;
 use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::error::{Code, Problem, refusal_problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
 
@@ -43,24 +45,24 @@ const DOCUMENTS_MAX: usize = 100;
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewTrial {
-    collection: String,
+    pub(super) collection: String,
     /// The caller to test as: `"anon"`, a user ID or email address, or access token claims such as
     /// `{"sub":"ann","role":"editor"}`.
     #[schema(value_type = Object)]
     caller: Box<RawValue>,
-    operation: TrialOperation,
+    pub(super) operation: TrialOperation,
     /// Tests the stored document with this ID.
     id: Option<String>,
     /// Tests this document, which does not have to be stored. For an insert, this is the new
     /// document.
     #[schema(value_type = Option<Object>)]
-    document: Option<Box<RawValue>>,
+    pub(super) document: Option<Box<RawValue>>,
     /// Tests the first 100 documents that match this filter.
     #[schema(value_type = Option<Object>)]
     filter: Option<Box<RawValue>>,
     /// For an update: a merge patch or update operators.
     #[schema(value_type = Option<Object>)]
-    change: Option<Box<RawValue>>,
+    pub(super) change: Option<Box<RawValue>>,
     /// The policies to test. Defaults to the collection's current policies.
     #[schema(value_type = Option<Vec<Object>>)]
     policies: Option<Vec<Box<RawValue>>>,
@@ -99,7 +101,8 @@ struct TrialItem {
     id: Option<String>,
     allowed: bool,
     /// `allowed`, `closed` (no policy grants the operation to the caller's role), `hidden` (the
-    /// caller cannot read the document) or `refused`.
+    /// caller cannot read the document), `refused`, or `failed` (a trigger, a constraint or a
+    /// missing privilege rejects the write).
     outcome: &'static str,
     /// The HTTP status that the request would return.
     status: u16,
@@ -123,6 +126,9 @@ struct PolicyFinding {
     /// The reason that the policy cannot match any document.
     #[serde(skip_serializing_if = "Option::is_none")]
     unmet: Option<String>,
+    /// For a policy that SQL created, its condition. It replaces `clause` and `unmet`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sql: Option<String>,
 }
 
 impl From<TrialOperation> for AccessOperation {
@@ -148,6 +154,7 @@ impl PolicyFinding {
                 .map(|clause| raw(clause.to_string().as_bytes()))
                 .transpose()?,
             unmet: finding.unmet.as_ref().map(ToString::to_string),
+            sql: finding.sql.clone(),
         })
     }
 }
@@ -171,6 +178,16 @@ impl TrialItem {
             reason: verdict.to_string(),
             deciding,
         })
+    }
+
+    /// Records that the write fails for another reason than a policy.
+    fn fail(&mut self, problem: &Problem, caller: &Caller) {
+        self.allowed = false;
+        self.outcome = "failed";
+        self.status = problem.status().as_u16();
+        // The message of a trigger can quote its source, or data that only its owner can read.
+        let cause = if caller.is_developer() { problem.detail() } else { problem.code().name() };
+        self.reason = format!("the write fails: {cause}");
     }
 
     /// Removes the literals of the policies that led to `verdict`.
@@ -211,15 +228,9 @@ pub(super) async fn test(
         Problem::new(Code::InvalidParameter, format!("expected a JSON object {shape}: {error}"))
     })?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
-    let (at, limits, now_ms) =
-        (ReadRevision::revision(view.revision()), state.limits().clone(), state.now_ms());
-    let is_restricted = caller.is_read_only_key();
-    let is_redacted = wanted.policies.is_none()
-        && find_collection(&view, &wanted.collection).is_ok_and(|it| hides_literals(&caller, &it));
-    let trying = state.blocking(move |_| {
-        let allowed = if is_restricted { check_read_only_key(&wanted, &limits) } else { Ok(()) };
-        Ok(allowed.and_then(|()| tried(&view, &wanted, &limits, now_ms, is_redacted)))
-    });
+    let at = ReadRevision::revision(view.revision());
+    let testing = state.clone();
+    let trying = state.blocking(move |_| Ok(tried(&testing, &caller, &view, &wanted)));
     Ok(at.add_to(serialized(StatusCode::OK, &trying.await??)?))
 }
 
@@ -240,12 +251,18 @@ fn check_read_only_key(wanted: &NewTrial, limits: &aerodb_engine::Limits) -> Res
 }
 
 fn tried(
+    state: &ApiState,
+    caller: &Caller,
     view: &Arc<StateView>,
     wanted: &NewTrial,
-    limits: &aerodb_engine::Limits,
-    now_ms: u64,
-    is_redacted: bool,
 ) -> Result<TrialResult, Problem> {
+    let limits = state.limits();
+    let now_ms = state.now_ms();
+    if caller.is_read_only_key() {
+        check_read_only_key(wanted, limits)?;
+    }
+    let is_redacted = wanted.policies.is_none()
+        && find_collection(view, &wanted.collection).is_ok_and(|it| hides_literals(caller, &it));
     let parsed = |place: &str, value: &RawValue| {
         json::parse(value.get().as_bytes(), &prepare::json_limits(limits))
             .map_err(|error| Problem::parameter(place, error.to_string()))
@@ -254,13 +271,19 @@ fn tried(
     let stored = policies(view, &wanted.collection)?;
     let given = wanted.policies.as_ref().map(|all| unsaved(all, limits)).transpose()?;
     let mut warnings = Vec::new();
-    if matches!(wanted.operation, TrialOperation::Insert | TrialOperation::Update)
-        && view.collection(&wanted.collection).is_some_and(|found| found.sql_table.is_some())
-    {
-        let message = "the test does not run SQL defaults, generated columns or BEFORE triggers, \
-                       and a real write is checked after them: include the values that they set";
-        warnings.push(PolicyWarning { code: "sql_not_evaluated", message: message.to_owned() });
-    }
+    let is_sql_write = !matches!(wanted.operation, TrialOperation::Select)
+        && view.collection(&wanted.collection).is_some_and(|found| found.sql_table.is_some());
+    let write_view = match &given {
+        _ if !is_sql_write => None,
+        // An admin's triggers would run with more rights than the tester has.
+        _ if !who.is_bound_by_policies() => None,
+        // Chosen policies or lookup results could reveal what `security definer` triggers read.
+        _ if !caller.is_developer() && (given.is_some() || wanted.others.is_some()) => None,
+        Some(given) => preview_policies(state, view, &wanted.collection, &stored, given)?,
+        None => Some(view.clone()),
+    };
+    let sql_policies =
+        if given.is_none() { SqlPolicies::find(view, &wanted.collection) } else { None };
     if let Some(given) = &given {
         let mut catalog = PolicyCatalog::of(view);
         catalog.policies.insert(wanted.collection.clone(), given.clone());
@@ -288,6 +311,7 @@ fn tried(
     let defaults = view.collection(&wanted.collection).and_then(|found| found.defaults.clone());
     let defaults = defaults.map(|defaults| prepare::body(&defaults.json, limits)).transpose()?;
     let mut items = Vec::new();
+    let mut has_skipped_sql = false;
     for (id, document) in documents(view, wanted, &parsed)? {
         let mut after = document.clone();
         if let Some(change) = &change {
@@ -297,6 +321,16 @@ fn tried(
         if let (TrialOperation::Insert, Some(defaults)) = (wanted.operation, &defaults) {
             after = preview_insert(after, defaults, &who, now_ms, limits);
         }
+        let run = match &write_view {
+            Some(view) => run_write(state, view, wanted, id.as_deref(), &who)?,
+            None => None,
+        };
+        has_skipped_sql |= is_sql_write && run.is_none();
+        let checked = run.as_ref().and_then(|run| run.document.as_deref());
+        let is_checked = checked.is_some();
+        if let Some(checked) = checked {
+            after = json::parse_with_verbatim(checked).map_err(Problem::internal)?;
+        }
         let trial = PolicyTrial {
             who: &who,
             operation: wanted.operation.into(),
@@ -304,12 +338,41 @@ fn tried(
             after: &after,
             now_ms,
         };
-        let verdict = view.verdict(&policies, &trial, &others)?;
+        let mut verdict = view.verdict(&policies, &trial, &others)?;
+        let mut refusal = None;
+        // The write decides, unless the lookups are to read other documents than it did.
+        if let Some(run) = run
+            && others.is_empty()
+        {
+            refusal = run.refusal;
+            let has_failed_early = verdict.side == PolicySide::After && !is_checked;
+            if !verdict.is_allowed() && (refusal.is_none() || has_failed_early) {
+                // A trigger has skipped or rejected the row, or has changed what a policy reads.
+                verdict.outcome = PolicyOutcome::Allowed;
+                verdict.side = PolicySide::After;
+                verdict.findings.clear();
+            }
+        }
+        if let Some(sql_policies) = &sql_policies
+            && !is_redacted
+        {
+            sql_policies.explain(&mut verdict);
+        }
         let mut item = TrialItem::of(id, &verdict, &who)?;
         if is_redacted {
             item.redact(verdict)?;
         }
+        if let Some(refusal) = refusal
+            && item.allowed
+        {
+            item.fail(&refusal_problem(refusal, view.revision()), caller);
+        }
         items.push(item);
+    }
+    if has_skipped_sql {
+        let message = "this test did not run SQL defaults, generated columns, triggers or \
+                       constraints: include the values that they set";
+        warnings.push(PolicyWarning { code: "sql_not_evaluated", message: message.to_owned() });
     }
     Ok(TrialResult { allowed: items.iter().all(|item| item.allowed), items, warnings })
 }

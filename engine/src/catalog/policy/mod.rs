@@ -297,6 +297,8 @@ pub struct PolicyResult {
     pub clause: Option<Filter>,
     /// Why it matches no document at all.
     pub unmet: Option<PolicyFailure>,
+    /// The condition of the SQL policy that it was translated from, if a policy test has added it.
+    pub sql: Option<String>,
 }
 
 /// Runs a `$from` lookup, which returns the values of a field in all matching documents. More than
@@ -612,7 +614,14 @@ impl EffectivePolicies<'_> {
                 Err(unmet) => (None, Some(unmet.clone())),
             };
             let holds = clause.is_none() && unmet.is_none();
-            PolicyResult { policy: rule.policy.to_owned(), restrictive, holds, clause, unmet }
+            PolicyResult {
+                policy: rule.policy.to_owned(),
+                restrictive,
+                holds,
+                clause,
+                unmet,
+                sql: None,
+            }
         };
         let permissive = self.permissive.iter().map(|rule| finding(rule, false));
         permissive.chain(self.restrictive.iter().map(|rule| finding(rule, true))).collect()

@@ -97,6 +97,9 @@ impl fmt::Display for TrialVerdict {
             PolicyOutcome::Allowed => {
                 return match deciding.first() {
                     Some(finding) => write!(f, "allowed by policy {:?}", finding.policy),
+                    None if self.side == PolicySide::After => {
+                        f.write_str("no policy rejects the write")
+                    }
                     None => f.write_str("policies do not apply to this caller"),
                 };
             }
@@ -114,6 +117,10 @@ impl fmt::Display for TrialVerdict {
         }
         for (at, finding) in deciding.iter().enumerate() {
             let comma = if at == 0 { "" } else { "; " };
+            if let Some(sql) = &finding.sql {
+                write!(f, "{comma}{:?} requires {sql}", finding.policy)?;
+                continue;
+            }
             match (&finding.clause, &finding.unmet) {
                 (_, Some(unmet)) => write!(f, "{comma}{:?}: {unmet}", finding.policy)?,
                 (Some(clause), None) => write!(f, "{comma}{:?} requires {clause}", finding.policy)?,

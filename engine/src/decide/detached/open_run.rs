@@ -63,7 +63,7 @@ pub(super) struct StepContext {
     /// that writes get, which is adjusted for a clock that has moved backwards.
     pub(super) now_ms: u64,
     caller: Option<aerodb_proto::Caller>,
-    principal: Option<Principal>,
+    pub(super) principal: Option<Principal>,
     has_raised_limits: bool,
 }
 
@@ -120,6 +120,7 @@ impl OpenRun {
             loaded_tables: BTreeSet::new(),
             loaded_bytes: 0,
             effect_bytes: 0,
+            checked_document: None,
         }));
         decider.overlay.locks.role = LockRole::Detached;
         let time_ms = decider.times.command_time_ms(now_ms, decider.feature_level());

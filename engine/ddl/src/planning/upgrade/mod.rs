@@ -18,7 +18,7 @@ use aerodb_proto::{
 };
 use aerodb_sql::SqlResult;
 
-pub use policy_owners::{InferredOwners, infer_policy_owners};
+pub use policy_owners::{InferredOwners, find_policy_source, infer_policy_owners};
 pub(super) use row_checks::repeat_row_checks;
 pub use row_checks::{KeyConversion, plan_key_conversion};
 pub use value_repairs::find_repair_obstacle;

@@ -8,7 +8,7 @@
 
 use aerodb_engine::field_access::HIDDEN_KEY_POLICY;
 use aerodb_engine::policy::{READABLE_POLICY, UNEXPOSED_POLICY};
-use aerodb_proto::{Policy, PolicyOperation};
+use aerodb_proto::{Policy, PolicyOperation, SqlPolicyDeclaration};
 use aerodb_sql::SqlResult;
 use serde_json::Value;
 
@@ -119,6 +119,15 @@ fn find_part_number(base: &str, name: &str) -> Option<u8> {
     let number = name.rsplit_once(' ')?.1.parse::<u8>().ok().filter(|number| *number > 1)?;
     let suffix = format!(" {number}");
     (name.strip_suffix(&suffix)? == shorten(base, NAME_BYTES_MAX - suffix.len())).then_some(number)
+}
+
+/// Finds the SQL policy among `declared` from which the policy `name` was generated.
+pub fn find_policy_source<'d>(
+    declared: &'d [SqlPolicyDeclaration],
+    name: &str,
+) -> Option<&'d SqlPolicyDeclaration> {
+    let sources = declared.iter().filter_map(|it| Some((find_part_number(&it.name, name)?, it)));
+    sources.min_by_key(|(number, _)| *number).map(|(_, source)| source)
 }
 
 /// Whether the generated policy `name` can depend on the SQL policy `source`: it is one of its

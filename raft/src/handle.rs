@@ -11,6 +11,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aerodb_engine::credential::Principal;
 use aerodb_engine::decide::{CatalogPreview, DryRun};
 use aerodb_engine::{Catalog, StateView};
 use aerodb_proto as proto;
@@ -279,8 +280,8 @@ impl Handle {
     pub fn preview_write(
         &self,
         view: Arc<StateView>,
-        command: &aerodb_proto::Command,
-        who: aerodb_engine::credential::Principal,
+        command: &Command,
+        who: Principal,
         (now_ms, secret): (u64, [u8; 32]),
     ) -> Result<DryRun, aerodb_engine::Error> {
         DryRun::run(&self.node.storage.engine, view, command, who, (now_ms, secret))

@@ -34,7 +34,8 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body;
 use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::{Code, Problem, refusal_problem};
+use aerodb_api_http::error::convert::refusal_problem;
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
 

@@ -15,8 +15,7 @@ use super::function_owners::{OPERATIONS, OwnerRole};
 use super::{CollectionPolicies, NO_DOCUMENTS, ParsedPolicy, READABLE_POLICY};
 use crate::catalog::Catalog;
 use crate::catalog::credential::{AccessOperation, Principal, SessionUser};
-use crate::catalog::sql::SqlSchema;
-use crate::sql::OBJECTS_COLLECTION;
+use crate::catalog::sql::{OBJECTS_COLLECTION, SqlSchema};
 
 /// A set of ways in which SQL can read the claims.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]

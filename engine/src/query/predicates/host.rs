@@ -330,6 +330,14 @@ impl SqlHost for LookupHost<'_> {
     }
 
     fn read_setting(&self, name: &str) -> Option<String> {
+        // Translated filters read these settings of older PostgREST versions too.
+        if let Some(claim) = name.strip_prefix("request.jwt.claim.")
+            && let Some(claims) = &self.scope.caller.described.claims
+            && matches!(claim, "sub" | "role" | "email")
+            && let Some(aerodb_sql::JsonValue::String(value)) = claims.get(claim)
+        {
+            return Some(value.to_string());
+        }
         let settings = self.run.scans.request_settings();
         // Fail instead of returning null, with which the policy could admit rows that it hides on
         // `/rest/v1`.

@@ -209,6 +209,9 @@ impl Subscription {
             return Ok(None);
         }
         let access = self.wanted.access(&view)?;
+        if access.runs_sql() {
+            return Ok(None);
+        }
         let fields = self.wanted.readable_fields(&view, self.since)?;
         feed.metrics.from_memory.inc();
         let changes = found.batch.as_ref().map_or(&[][..], |batch| batch.changes.as_slice());

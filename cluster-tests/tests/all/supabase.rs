@@ -91,7 +91,14 @@ async fn supabase_filters_find_the_rows_of_postgresql() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn write_policies_give_the_verdicts_of_postgresql() {
-    run("write_policies.cjs").await;
+    let options = Options { postgres: true, ..Options::unproxied() };
+    let cluster = Cluster::start(3, options).await.unwrap();
+    let Some(mut command) = client(&cluster, "write_policies.cjs").await else { return };
+    let login = cluster.create_login("app", "service").await.unwrap();
+    command.env("DATABASE_URL", login.url(cluster.node(1)));
+    let output = command.stdin(Stdio::null()).output().await.unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    cluster.check_alive().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,6 +8,7 @@ const { mkdtempSync, rmSync, writeFileSync } = require("node:fs")
 const { tmpdir } = require("node:os")
 const { join } = require("node:path")
 const { PGlite } = require("@electric-sql/pglite")
+const compareClaims = require("./policy_claims.cjs")
 
 const nodes = process.env.NODES.split(",")
 const serviceKey = process.env.SERVICE_KEY
@@ -219,6 +220,7 @@ async function main(directory) {
   assert.ok(Math.min(verdicts.true, verdicts.false) > rounds * 4, summary)
   console.log(summary)
   await postgres.close()
+  await compareClaims({ admin, below, oneOf, node: nodes[0], rounds, seed })
 }
 
 const directory = mkdtempSync(join(tmpdir(), "write-policies-"))

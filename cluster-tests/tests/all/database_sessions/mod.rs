@@ -8,6 +8,7 @@ mod leader_changes;
 mod messages;
 mod point_lookups;
 mod scenarios;
+mod schemaless_parameters;
 mod script_locks;
 mod sequences;
 mod sleeps;

@@ -18,6 +18,7 @@ mod oracle;
 mod outbound;
 mod persistence;
 mod policy_routes;
+mod policy_trials;
 mod predicates;
 mod privileges;
 mod queries;

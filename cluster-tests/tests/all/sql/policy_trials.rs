@@ -1,0 +1,65 @@
+//! The policy tester on SQL tables.
+
+use anyhow::Result;
+use cluster_tests::{Cluster, Options};
+use serde_json::json;
+
+use super::TestAccount;
+
+const SCHEMA: &str = "
+    create table drafts (
+      id bigint generated always as identity primary key,
+      author uuid not null default auth.uid(),
+      title text not null,
+      state text
+    );
+    create function set_state() returns trigger language plpgsql as $$
+    begin
+      if new.title = 'spam' then raise exception 'no spam'; end if;
+      new.state := case new.title when 'final' then 'locked' else 'open' end;
+      return new;
+    end $$;
+    create trigger set_state before insert or update on drafts
+      for each row execute function set_state();
+    alter table drafts enable row level security;
+    create policy own on drafts to authenticated using (author = auth.uid() and state = 'open')";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_policy_test_runs_defaults_and_triggers_and_writes_nothing() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    cluster.define_sql(SCHEMA).await?;
+    let service = cluster.client(1);
+    let ann = TestAccount::sign_up(&service, "ann").await?;
+    for operation in ["insert", "update"] {
+        for (row, outcome) in [
+            (json!({ "title": "plan" }), "allowed"),
+            (json!({ "title": "final", "state": "open" }), "refused"),
+            (json!({ "title": "spam" }), "failed"),
+            (json!({ "title": null }), "failed"),
+        ] {
+            let mut test =
+                json!({ "collection": "drafts", "caller": ann.id, "operation": operation });
+            if operation == "insert" {
+                test["document"] = row.clone();
+            } else {
+                test["filter"] = json!({});
+                test["change"] = row.clone();
+            }
+            let tested = service.post("/admin/policies/test", &test).await?.ok()?;
+            let item = &tested.body["items"][0];
+            assert_eq!(item["outcome"], outcome, "{test}: {tested}");
+            if outcome == "refused" {
+                let reason = item["reason"].as_str().unwrap_or_default();
+                assert!(reason.contains("author = auth.uid()"), "{tested}");
+            }
+            let real = if operation == "insert" {
+                ann.client.post("/rest/v1/drafts", &row).await?
+            } else {
+                ann.client.patch("/rest/v1/drafts?id=eq.1", &row).await?
+            };
+            assert_eq!(tested.body["allowed"], real.status.is_success(), "{test}: {real}");
+        }
+    }
+    assert_eq!(service.query_rows("select id, title from drafts").await?, json!([[1, "plan"]]));
+    Ok(())
+}

@@ -6,6 +6,7 @@
 
 mod copy;
 mod cursors;
+mod default_timeouts;
 mod execution;
 mod portals;
 mod sink;
@@ -100,7 +101,7 @@ impl<'a> ClientConnection<'a> {
     ) -> SqlResult<Self> {
         let activity = ConnectionActivity {
             node: state.node_id(),
-            user: client.user,
+            user: client.user.clone(),
             client_address: client.address.map(|address| address.ip().to_string()),
             client_port: client.address.map(|address| address.port()),
             connected_ms: state.now_ms(),
@@ -116,13 +117,14 @@ impl<'a> ClientConnection<'a> {
             runtime: tokio::runtime::Handle::current(),
         };
         let storage = service.open_storage(state, rights);
+        let default_timeouts = default_timeouts::list_default_timeouts(state, &client.user);
         let options = SessionOptions {
             state: state.clone(),
             caller: client.caller,
             definitions: service.definitions.clone(),
             activity: Arc::new(viewer),
             process_id: entry.shared.process_id,
-            parameters: client.settings,
+            parameters: [default_timeouts, client.settings].concat(),
             memory: storage.memory.clone(),
         };
         let session = DatabaseSession::open(options).await?;

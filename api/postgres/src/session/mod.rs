@@ -67,7 +67,7 @@ pub struct SessionOptions {
     pub activity: Arc<dyn ActivitySource>,
     /// The value of `pg_backend_pid()`.
     pub process_id: i32,
-    /// The settings of the startup message.
+    /// The default timeouts, and then the settings of the startup message.
     pub parameters: Vec<(String, String)>,
     /// The memory quota of the connection.
     pub(crate) memory: Arc<ByteQuota>,

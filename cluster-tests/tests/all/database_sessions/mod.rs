@@ -2,6 +2,7 @@
 
 mod access;
 mod batched_ddl;
+mod default_timeouts;
 mod failover;
 mod initial_grants;
 mod leader_changes;

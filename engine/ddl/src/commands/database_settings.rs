@@ -36,6 +36,7 @@ impl DefinitionReader {
         if self.read_api_setting(cursor, &DATABASE_SETTINGS)? {
             return Ok(());
         }
+        self.read_timeout(*cursor, None)?;
         if cursor.eat("reset all") {
             self.model.database_settings.clear();
             self.is_stale = true;

@@ -51,7 +51,7 @@ impl DefinitionReader {
             return Ok(());
         }
         if cursor.is_at("set") || cursor.is_at("reset") {
-            self.read_timeout(*cursor, &name)?;
+            self.read_timeout(*cursor, Some(name.as_str()))?;
             return read_stored_setting(cursor);
         }
         if API_ROLES.contains(&name.as_str()) {
@@ -141,6 +141,7 @@ impl DefinitionReader {
                 self.fail_unless(is_optional, error)?;
             }
             self.model.statement_timeouts_ms.remove(&name);
+            self.model.default_timeouts.retain(|timeout| timeout.role.as_ref() != Some(&name));
         }
         Ok(())
     }

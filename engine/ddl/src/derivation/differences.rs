@@ -241,6 +241,7 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         declared_sequence_defaults,
         default_service_revocations,
         statement_timeouts_ms,
+        default_timeouts,
         native_collections,
         service_policies,
         event_triggers,
@@ -294,6 +295,7 @@ fn has_same_environment(before: &DefinitionModel, after: &DefinitionModel) -> bo
         && *default_privileges == after.default_privileges
         && *default_service_revocations == after.default_service_revocations
         && *statement_timeouts_ms == after.statement_timeouts_ms
+        && *default_timeouts == after.default_timeouts
         && *native_collections == after.native_collections
         && *service_policies == after.service_policies
         && *event_triggers == after.event_triggers

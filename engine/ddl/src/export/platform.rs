@@ -7,7 +7,7 @@ use super::join_statements;
 use super::objects::SchemaObject;
 use crate::model::DefinitionModel;
 use crate::rendering::settings::{
-    ROLE_SETTINGS, list_api_settings, render_api_setting, render_timeouts,
+    ROLE_SETTINGS, list_api_settings, render_api_setting, render_default_timeout, render_timeouts,
 };
 use crate::rendering::{quote_key, quote_name, quote_string};
 
@@ -58,7 +58,10 @@ pub(super) fn render_settings(model: &DefinitionModel) -> Vec<String> {
     let settings =
         list_api_settings(model).into_iter().filter(|(name, _)| ROLE_SETTINGS.contains(name));
     let settings = settings.map(|(name, value)| render_api_setting(name, &value));
-    settings.chain(render_timeouts(model)).map(|it| render_attempt(&it, &it)).collect()
+    // The database that receives the dump can have any name, so its timeouts are omitted.
+    let of_roles = model.default_timeouts.iter().filter(|timeout| timeout.role.is_some());
+    let timeouts = render_timeouts(model).chain(of_roles.map(render_default_timeout));
+    settings.chain(timeouts).map(|it| render_attempt(&it, &it)).collect()
 }
 
 /// A table for the documents of a collection. Clients have no access to it.

@@ -119,7 +119,9 @@ pub(crate) struct DefinitionModel {
     pub(crate) declared_sequence_defaults: BTreeSet<DefaultPrivilege>,
     /// The `service_revocations` of new tables and views in `public`.
     pub(crate) default_service_revocations: Vec<String>,
-    /// The `statement_timeout` of roles. It is stored only with `postgres_rules`.
+    /// The timeouts of connections that `statement_timeouts_ms` lacks, sorted by role and name.
+    pub(crate) default_timeouts: Vec<aerodb_proto::SqlDefaultTimeout>,
+    /// The `statement_timeout` of roles. That of an API role is stored only with `postgres_rules`.
     pub(crate) statement_timeouts_ms: BTreeMap<String, u64>,
     pub(crate) enums: BTreeMap<ObjectKey, Vec<String>>,
     pub(crate) domains: BTreeMap<ObjectKey, ModelDomain>,

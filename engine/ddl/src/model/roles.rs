@@ -18,6 +18,11 @@ pub(crate) fn is_internal_role(role: &str) -> bool {
     role.starts_with("supabase_") || ["postgres", "authenticator", "dashboard_user"].contains(&role)
 }
 
+/// Whether the settings of `role` can apply to a PostgreSQL connection.
+pub(crate) fn can_be_login(role: &str) -> bool {
+    role == "postgres" || !is_built_in(role)
+}
+
 /// Whether only servers and administrators use `role`, and never an app's users.
 pub(crate) fn is_server_role(role: &str) -> bool {
     role == "service_role" || is_internal_role(role)

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use aerodb_proto::SqlDefaultTimeout;
 use aerodb_sql::EXPOSE_CONNECTION_OBJECTS;
 
 use super::{quote_name, quote_string};
 use crate::model::DefinitionModel;
+use crate::model::roles::can_be_login;
 
 /// The storage parameter that names the collection of a table.
 pub(crate) const COLLECTION: &str = "aerodb.collection";
@@ -17,13 +19,24 @@ pub const POSTGRES_RULES_ON: &str = "alter database postgres set aerodb.postgres
 
 /// The timeouts to store, in milliseconds by role.
 pub(crate) fn list_timeouts(model: &DefinitionModel) -> BTreeMap<String, u64> {
-    if model.postgres_rules { model.statement_timeouts_ms.clone() } else { BTreeMap::new() }
+    let mut timeouts = model.statement_timeouts_ms.clone();
+    timeouts.retain(|role, _| model.postgres_rules || can_be_login(role));
+    timeouts
 }
 
 pub(crate) fn render_timeouts(model: &DefinitionModel) -> impl Iterator<Item = String> {
     list_timeouts(model).into_iter().map(|(role, milliseconds)| {
         format!("alter role {} set statement_timeout = {milliseconds}", quote_name(&role))
     })
+}
+
+pub(crate) fn render_default_timeout(timeout: &SqlDefaultTimeout) -> String {
+    let owner = match timeout.role.as_deref() {
+        None => "database postgres".to_owned(),
+        Some("all") => "role all".to_owned(),
+        Some(role) => format!("role {}", quote_name(role)),
+    };
+    format!("alter {owner} set {} = {}", timeout.name, timeout.milliseconds)
 }
 
 pub(crate) const SCHEMAS: &str = "pgrst.db_schemas";

@@ -188,6 +188,7 @@ impl SqlSchema {
         self.stored = SqlDefinitions {
             enums: definitions.enums.clone(),
             statement_timeouts_ms: definitions.statement_timeouts_ms.clone(),
+            default_timeouts: definitions.default_timeouts.clone(),
             domains: definitions.domains.clone(),
             composite_types: definitions.composite_types.clone(),
             sequences: definitions.sequences.clone(),

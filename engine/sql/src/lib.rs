@@ -72,7 +72,7 @@ pub use host::{ChannelMessage, CronChange, CronJobKey, FieldUse, NewJob, SecretC
 pub use host::{CompiledJsonSchema, ScanCursor, ScanFunction, ScanPath, ScanTest, TableSample};
 pub use limits::{ConversionCharge, SqlLimits, SqlMeter, limit_conversion};
 pub use locks::{AdvisoryKey, LockCall, LockMode, LockPolicy, LockScope, RowVersion};
-pub use memory_pool::{MemoryLease, with_memory_pool};
+pub use memory_pool::{FREE_QUERY_BYTES, MemoryLease, with_memory_pool};
 pub use prepared::PreparedStatement;
 pub use profile::{OperatorWork, ProfileEntry, QueryProfile};
 pub use regex::{TranslatedRegex, translate_regex};
@@ -89,6 +89,7 @@ pub use syntax::definitions::{DefinitionName, SqlStatement, is_tuning_setting};
 pub use syntax::dialect::MeteredDialect;
 pub use syntax::facts::{CodeFacts, CodeFeature};
 pub use syntax::jobs::split_job_command;
+pub use syntax::memory::estimate_parsing_bytes;
 pub use syntax::plpgsql::outline::{BodySignature, OutlineKind, StatementOutline};
 pub use syntax::protocol_commands;
 pub use syntax::session_commands::{

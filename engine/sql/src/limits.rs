@@ -27,6 +27,11 @@ pub(crate) const GROUPING_SET_KEYS_MAX: usize = 100_000;
 pub(crate) const PARSE_ATTEMPTS_PER_TOKEN_MAX: usize = 32;
 /// Expressions and columns that one statement expands to.
 pub(crate) const PLAN_NODES_MAX: usize = 100_000;
+/// Commas in one statement. Nearly every one precedes an expression, so this refuses a statement
+/// that exceeds [`PLAN_NODES_MAX`] before it is parsed.
+pub(crate) const LIST_ITEMS_MAX: usize = PLAN_NODES_MAX + PLAN_NODES_MAX / 10;
+/// The estimated size of `sqlparser`'s tree for one query.
+pub(crate) const SYNTAX_TREE_BYTES_MAX: usize = 192 << 20;
 /// Columns of a table or result, and arguments of a function.
 pub(crate) const COLUMNS_MAX: usize = 1_600;
 /// The size of a row type. A nested row type counts twice, which also bounds the nesting.

@@ -9,7 +9,7 @@ use std::cell::{Cell, RefCell};
 use crate::{ErrorKind, SqlError, SqlResult, sqlstate};
 
 /// The memory that a query can use without a reservation, so that small queries never wait.
-const FREE_BYTES: usize = 2 << 20;
+pub const FREE_QUERY_BYTES: usize = 2 << 20;
 /// Memory is reserved in multiples of this.
 const RESERVATION_BYTES: usize = 2 << 20;
 
@@ -40,7 +40,7 @@ pub fn with_memory_pool<T>(
         }
     }
     let reserve = Box::new(reserve);
-    POOL.set(Some(MemoryPool { leased_bytes: 0, available_bytes: FREE_BYTES, reserve }));
+    POOL.set(Some(MemoryPool { leased_bytes: 0, available_bytes: FREE_QUERY_BYTES, reserve }));
     let _guard = PoolGuard;
     query()
 }

@@ -1,8 +1,8 @@
 //! Prepared statements: parsed and bound once, and shared by all callers of a catalog.
 //!
 //! A plan depends only on the catalog, the source, the parameter types and the search path. Each
-//! run checks the caller's privileges. Preparing is never metered here, so a run costs the same
-//! steps whether or not its statement was cached.
+//! run checks the caller's privileges. Preparing reserves memory but counts no steps, so a run
+//! costs the same whether or not its statement was cached.
 
 mod cache;
 mod point_lookup;
@@ -16,12 +16,13 @@ use crate::catalog::ProgramCache;
 use crate::plan::BoundQuery;
 use crate::run::QueryContext;
 use crate::syntax::definitions::TopLevelSyntax;
+use crate::syntax::memory::reserve_parsing;
 use crate::syntax::program::{ProgramSyntax, VariableSyntax};
 use crate::system::SystemCatalog;
 use crate::wire::WireColumn;
 use crate::{
-    DeclaredType, QueryResult, RowType, SavedTables, SqlCatalog, SqlResult, SqlSession,
-    SqlStatement, SqlTable, SqlType, SqlValue, contain_panics, sqlstate,
+    DeclaredType, MemoryLease, QueryResult, RowType, SavedTables, SqlCatalog, SqlResult,
+    SqlSession, SqlStatement, SqlTable, SqlType, SqlValue, contain_panics, sqlstate,
 };
 
 /// The estimated size of a syntax tree, for each byte of its source.
@@ -40,6 +41,8 @@ pub struct PreparedStatement {
     can_write: bool,
     /// The estimated size in memory.
     bytes: usize,
+    /// The part of `bytes` that the plan takes.
+    plan_bytes: usize,
 }
 
 impl PreparedStatement {
@@ -135,7 +138,8 @@ impl PreparedStatement {
         match bound {
             Ok(query) => {
                 self.columns = Ok(query.returns_rows.then(|| query.row_type.clone()));
-                self.bytes += query.estimate_bytes();
+                self.plan_bytes = query.estimate_bytes();
+                self.bytes += self.plan_bytes;
                 // Store the plan as the first variant of the only query.
                 self.program_cache.plans.push(Default::default());
                 self.program_cache.plans[0][0] = Box::new(query).into();
@@ -256,6 +260,7 @@ impl SqlCatalog {
         search_path: Option<&[String]>,
         temporary: &[Arc<SqlTable>],
     ) -> SqlResult<Arc<PreparedStatement>> {
+        let _memory = reserve_parsing(source)?;
         let mut statement = SqlStatement::parse(source)?;
         if let TopLevelSyntax::Query(program) = &mut statement.0 {
             program.column_types = details.to_vec();
@@ -274,6 +279,7 @@ impl SqlCatalog {
                 bytes: size_of::<PreparedStatement>()
                     + source.len() * SYNTAX_BYTES_PER_SOURCE_BYTE
                     + path_bytes,
+                plan_bytes: 0,
             };
             prepared.bind(self, temporary);
             Ok(Arc::new(prepared))
@@ -285,6 +291,7 @@ impl SqlCatalog {
         match self.statements.find_any(source) {
             Some(prepared) => Ok(prepared.can_write),
             None => {
+                let _memory = reserve_parsing(source)?;
                 let statement = SqlStatement::parse(&self.truncate_identifiers(source))?;
                 Ok(self.can_statement_write(&statement))
             }
@@ -346,6 +353,12 @@ impl SqlSession<'_> {
         let TopLevelSyntax::Query(program) = &prepared.statement.0 else {
             return self.execute(&prepared.statement, &[]);
         };
+        // A plan that is too large for the cache belongs to this run.
+        let plan_memory;
+        if prepared.bytes > cache::STATEMENT_BYTES_MAX {
+            plan_memory = MemoryLease::default();
+            plan_memory.cover(prepared.plan_bytes)?;
+        }
         // As in `execute`, this gives the service key the rights of the database owner.
         self.is_in_script = true;
         self.enter(|session| {

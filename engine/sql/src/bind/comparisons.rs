@@ -6,10 +6,11 @@ use super::casts::{convert, unify_types};
 use super::expr::{combine, evaluate_once};
 use super::name_order::{convert_key, describe_element, find_key_type, truncate_literal};
 use super::parameters::note_document_id;
+use crate::limits::RETAINED_NODES_MAX;
 use crate::plan::{BoundExpr, ElementTest, ExprKind, NullHandling, ValueComparison};
 use crate::syntax::tree::{SubqueryKind, SyntaxExpr};
 use crate::value::types::TypeCategory;
-use crate::{RowType, SqlResult, SqlType, StructuredType, sqlstate};
+use crate::{RowType, SqlResult, SqlType, SqlValue, StructuredType, sqlstate};
 
 /// The type in which values of `a` and `b` are compared.
 pub(super) fn find_comparison_type(a: &SqlType, b: &SqlType) -> Option<SqlType> {
@@ -188,6 +189,23 @@ pub(super) fn bind_in_list(mut operands: Vec<BoundExpr>, items_min: usize) -> Sq
         Some(common) => compare_with_array(subject, operands, &common),
         None => compare_with_each(subject, operands),
     }
+}
+
+/// Turns a long list of constants in a bound `IN` into one array, which all copies of the condition
+/// in a plan share.
+pub(super) fn fold_long_list(mut test: BoundExpr) -> BoundExpr {
+    let read_constant = |item: &BoundExpr| match &item.kind {
+        ExprKind::Constant(value) if item.result.element().is_none() => Some(value.clone()),
+        _ => None,
+    };
+    if let (ExprKind::Quantified { .. }, [_, list]) = (&test.kind, &mut test.operands[..])
+        && list.operands.len() > RETAINED_NODES_MAX
+        && matches!(list.kind, ExprKind::Array)
+        && let Some(items) = list.operands.iter().map(read_constant).collect::<Option<Vec<_>>>()
+    {
+        *list = BoundExpr::constant(SqlValue::array(items), list.result.clone());
+    }
+    test
 }
 
 impl QueryBinder<'_> {

@@ -2,7 +2,7 @@
 //! a [`BoundExpr`]. Overloaded functions and operators are resolved in `call`.
 
 use super::casts::{assign, convert, unify};
-use super::comparisons::{bind_in_list, choose_comparison, compare};
+use super::comparisons::{bind_in_list, choose_comparison, compare, fold_long_list};
 use super::name_order::{truncate_branch, truncate_compared};
 use super::type_names::{is_type_of, unify_declared};
 use super::{QueryBinder, describe_columns, read_member};
@@ -150,7 +150,13 @@ impl QueryBinder<'_> {
         &mut self,
         exprs: impl IntoIterator<Item = &'e SyntaxExpr>,
     ) -> SqlResult<Vec<BoundExpr>> {
-        exprs.into_iter().map(|expr| self.bind_expr(expr)).collect()
+        // `collect` would allocate for at least four expressions, in each row of `VALUES` too.
+        let exprs = exprs.into_iter();
+        let mut bound = Vec::with_capacity(exprs.size_hint().0);
+        for expr in exprs {
+            bound.push(self.bind_expr(expr)?);
+        }
+        Ok(bound)
     }
 
     /// Binds the fields of a row constructor, in which `row.*` stands for all fields of `row`.
@@ -485,7 +491,7 @@ impl QueryBinder<'_> {
                 self.bind_built_in_operator("[]", operands)
             }
             "in" if self.logical_rules.is_some() => bind_in_list(self.relax_operands(operands)?, 1),
-            "in" => bind_in_list(operands, 2),
+            "in" => bind_in_list(operands, 2).map(fold_long_list),
             "between symmetric" => {
                 let swapped = [0, 2, 1].map(|at: usize| self.record_use(operands[at].clone()));
                 let swapped = swapped.into_iter().collect::<SqlResult<_>>()?;

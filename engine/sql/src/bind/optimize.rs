@@ -9,7 +9,8 @@ use super::disjunctions::{factor_conditions, restrict_disjunction};
 use super::joins::optimize_join;
 use super::order::rewrite_min_max;
 use super::stable::cache_stable_parts;
-use crate::limits::with_stack;
+use super::walk::count_copied_nodes;
+use crate::limits::{PLAN_NODES_MAX, with_stack};
 use crate::plan::*;
 use crate::syntax::tree::JoinKind;
 
@@ -171,6 +172,25 @@ fn restrict_left_side(condition: &BoundExpr, right: &[usize]) -> Option<BoundExp
     restrict_disjunction(condition, |term| !reads_any(term, right) && !term.any(&mut &is_costly))
 }
 
+/// Removes and returns the conditions that are small enough to be copied into every branch of a set
+/// operation with these `sides`.
+fn take_copyable(conditions: &mut Vec<BoundExpr>, sides: &[PlanNode]) -> Vec<BoundExpr> {
+    let mut branches = sides.len();
+    let mut plans: Vec<_> = sides.iter().collect();
+    while let Some(plan) = plans.pop() {
+        branches += usize::from(matches!(plan, PlanNode::SetOperation { .. }));
+        plans.extend(plan.list_inputs());
+    }
+    // Any condition fits into two branches.
+    let mut nodes_left = 2 * PLAN_NODES_MAX / branches;
+    let copyable = conditions.extract_if(.., |condition| {
+        let nodes = count_copied_nodes(Vec::new(), vec![&*condition], nodes_left, |_| true);
+        nodes_left -= nodes.unwrap_or(0);
+        nodes.is_some()
+    });
+    copyable.collect()
+}
+
 /// Returns a plan for the rows of `plan` that meet `conditions`. Each node takes the conditions
 /// that it can push down, and the rest become a filter above it.
 pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNode {
@@ -275,8 +295,8 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
             // Push nothing into a recursive CTE, which has a work buffer: a row that fails the
             // conditions can still produce matching rows in the next iteration.
             PlanNode::SetOperation { operator, is_all, sides, slots, work_buffer } => {
-                let pushed = if work_buffer.is_none() {
-                    std::mem::take(&mut conditions)
+                let pushed = if work_buffer.is_none() && !conditions.is_empty() {
+                    take_copyable(&mut conditions, &sides[..])
                 } else {
                     Vec::new()
                 };

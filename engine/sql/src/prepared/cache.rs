@@ -12,7 +12,7 @@ use crate::{DeclaredType, SqlType};
 /// The maximum estimated size of all statements that a catalog keeps.
 const CACHE_BYTES_MAX: usize = 32 << 20;
 /// The maximum estimated size of a cached statement. A larger one is prepared for each run.
-const STATEMENT_BYTES_MAX: usize = 2 << 20;
+pub(super) const STATEMENT_BYTES_MAX: usize = 2 << 20;
 /// The maximum number of combinations of parameter types and search path for one source.
 const VARIANTS_MAX: usize = 64;
 

@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 use sqlparser::ast::{self, Expr, Spanned};
 
+use super::literal_lists::OmittedItems;
 use super::normalize::ALL_ELEMENTS;
 use super::rewrite::ALL_FIELDS;
 use super::tokens::{TokenCursor, locate, tokenize, with_parser_stack};
@@ -22,6 +23,8 @@ pub(super) const OTHER_DIALECT_HINT: &str = "Use PostgreSQL's syntax.";
 /// The state of lowering one statement.
 pub(super) struct TreeLowering<'a> {
     pub(super) summary: &'a mut SyntaxSummary,
+    /// The parts of long lists that the tree lacks, in the order of the source.
+    pub(super) omitted: &'a [OmittedItems<'a>],
     /// The position of the last name or literal, for nodes that have none.
     pub(super) position: SourcePosition,
     /// The number of `FROM` items and CTEs so far, for the limit on relations.
@@ -118,6 +121,7 @@ impl<'a> TreeLowering<'a> {
     pub(super) fn new(summary: &'a mut SyntaxSummary, position: SourcePosition) -> Self {
         Self {
             summary,
+            omitted: &[],
             position,
             relations: 0,
             grouping_set_keys: 0,
@@ -433,7 +437,10 @@ impl<'a> TreeLowering<'a> {
                 self.lower_operator("is not distinct from", [&**a, b])?
             }
             Expr::In { expr, target: ast::InTarget::List(list), negated, global: false } => {
-                let test = self.lower_operator("in", [&**expr].into_iter().chain(list))?;
+                let subject = self.lower_expr(expr)?;
+                let mut operands = self.lower_items(list)?;
+                operands.insert(0, subject);
+                let test = self.make_operator("in", operands);
                 self.negate_if(*negated, test)
             }
             Expr::In { expr, target: ast::InTarget::Subquery(query), negated, global: false } => {
@@ -648,7 +655,7 @@ impl<'a> TreeLowering<'a> {
                 })
             })?),
             Expr::Array(ast::Array { elem, named: _ }) => {
-                SyntaxExpr::Array(self.lower_all(elem, Self::lower_expr)?)
+                SyntaxExpr::Array(self.lower_items(elem)?)
             }
             other => {
                 let error = SqlError::unsupported(

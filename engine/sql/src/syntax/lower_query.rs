@@ -229,8 +229,7 @@ impl TreeLowering<'_> {
             let items = self.lower_all(&row.content, Self::lower_unnamed)?;
             return Ok(QueryBody::Select(Box::new(SelectSyntax { items, ..Default::default() })));
         }
-        self.lower_all(rows, |this, row| this.lower_all(&row.content, Self::lower_expr))
-            .map(QueryBody::Values)
+        self.lower_value_rows(values).map(QueryBody::Values)
     }
 
     fn lower_select(&mut self, select: &ast::Select) -> SqlResult<SelectSyntax> {

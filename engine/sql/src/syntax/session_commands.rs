@@ -3,6 +3,7 @@
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use super::memory::reserve_parsing;
 use super::tokens::{TokenCursor, map_statements, tokenize_at};
 use crate::names::quote_string;
 use crate::value::time::SECOND;
@@ -136,10 +137,10 @@ pub enum DiscardTarget {
 /// Splits a query string into its statements.
 pub fn parse_session_script(script: &str) -> SqlResult<Vec<(&str, SessionCommand)>> {
     crate::contain_panics(|| {
-        let statements = map_statements(script, |text, tokens| {
+        let _memory = reserve_parsing(script)?;
+        map_statements(script, |text, tokens| {
             read_command(&mut TokenCursor::new(tokens), text).map(|command| (text, command))
-        });
-        statements?.into_iter().collect()
+        })
     })
 }
 

@@ -6,9 +6,13 @@ use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
 
 use super::dialect::MeteredDialect;
+use super::literal_lists::parse_with_long_lists;
 use super::lower_expr::TreeLowering;
+use super::memory::{SMALL_QUERY_TOKENS_MAX, SMALL_SOURCE_BYTES_MAX, check_tree_size};
+use super::script_pieces::{ScriptPieces, advance_location};
 use super::string_literals;
 use super::tree::{QualifiedName, QuerySyntax, SyntaxSummary, TypeSyntax};
+use crate::lexer::take_lexeme;
 use crate::limits::{
     CHAIN_TOKENS_MAX, NUMERIC_DIGITS_MAX, PARSE_ATTEMPTS_PER_TOKEN_MAX, SCRIPT_BYTES_MAX,
     SOURCE_BYTES_MAX, SYNTAX_DEPTH_MAX, too_complex,
@@ -64,6 +68,8 @@ const FOREIGN_KEYWORDS: [Keyword; 42] = {
         FIXEDSTRING,
     ]
 };
+/// The tokens of one statement that are kept while a script is split.
+const KEPT_TOKENS_MAX: usize = SOURCE_BYTES_MAX / 2;
 /// Stack for `sqlparser`, whose frames are large.
 const PARSER_STACK_BYTES: usize = 16 << 20;
 /// The stack size for threads that parse SQL often. On a smaller stack, each parse has to map and
@@ -88,8 +94,14 @@ pub(crate) fn tokenize_at(source: &str, origin: SourcePosition) -> SqlResult<Vec
         Location::new(at.line + origin.line - 1, at.column + indent)
     };
     let dialect = MeteredDialect::for_tokenizer();
-    let tokens = Tokenizer::new(&dialect, source).tokenize_with_location();
-    let mut tokens = tokens.map_err(|error| {
+    let mut tokens = Vec::new();
+    if source.len() > SMALL_SOURCE_BYTES_MAX {
+        // Growing the list would double its peak memory.
+        let mut rest = source;
+        tokens.reserve_exact(std::iter::from_fn(|| take_lexeme(&mut rest)).count());
+    }
+    let outcome = Tokenizer::new(&dialect, source).tokenize_with_location_into_buf(&mut tokens);
+    outcome.map_err(|error| {
         let at = shift(error.location);
         string_literals::report_invalid_token(source, &error).at(locate(Span::new(at, at)))
     })?;
@@ -115,28 +127,24 @@ pub fn check_nesting(source: &str) -> SqlResult<()> {
 
 /// Splits a script into its statements, without the semicolons.
 pub fn split_script(source: &str) -> SqlResult<Vec<&str>> {
-    map_statements(source, |text, _| text)
+    map_statements(source, |text, _| Ok(text))
 }
 
-/// Calls `convert` with the text and the tokens of each statement of a script.
+/// Calls `convert` with the text and the tokens of each statement of a script. Beyond
+/// [`KEPT_TOKENS_MAX`], tokens before the last one can be missing.
 pub(super) fn map_statements<'s, T>(
     source: &'s str,
-    mut convert: impl FnMut(&'s str, &[TokenWithSpan]) -> T,
+    mut convert: impl FnMut(&'s str, &[TokenWithSpan]) -> SqlResult<T>,
 ) -> SqlResult<Vec<T>> {
     let (mut characters, mut at) = (source.chars(), Location::new(1, 1));
     let mut find_offset = |target: Location| {
         while at < target
             && let Some(character) = characters.next()
         {
-            at = if character == '\n' {
-                Location::new(at.line + 1, 1)
-            } else {
-                Location::new(at.line, at.column + 1)
-            };
+            at = advance_location(at, character);
         }
         source.len() - characters.as_str().len()
     };
-    let tokens = tokenize_at(source, SourcePosition { line: 1, column: 1 })?;
     let mut previous = Token::SemiColon;
     let mut is_definition = false;
     let mut depth = 0_usize;
@@ -144,7 +152,7 @@ pub(super) fn map_statements<'s, T>(
     let mut rule_depth: Option<usize> = None;
     // Do not split inside a `BEGIN ATOMIC` body. `depth` counts the `END`s that are still expected:
     // one for the body, and one for each open `CASE`.
-    let statements = tokens.split(|TokenWithSpan { token, .. }| {
+    let mut ends_statement = |token: &Token| {
         // After `.` or `AS`, a keyword is an ordinary name.
         let is_name_position = previous == Token::Period || is_token(&previous, "as");
         if depth == 0 && previous == Token::SemiColon {
@@ -168,12 +176,38 @@ pub(super) fn map_statements<'s, T>(
         };
         previous.clone_from(token);
         depth == 0 && rule_depth.is_none() && *token == Token::SemiColon
-    });
-    let converted = statements.filter_map(|tokens| {
-        let range = find_offset(tokens.first()?.span.start)..find_offset(tokens.last()?.span.end);
-        Some(convert(&source[range], tokens))
-    });
-    Ok(converted.collect())
+    };
+    let mut converted = Vec::new();
+    let mut add_statement = |tokens: &[TokenWithSpan]| -> SqlResult<()> {
+        if let (Some(first), Some(last)) = (tokens.first(), tokens.last()) {
+            let range = find_offset(first.span.start)..find_offset(last.span.end);
+            converted.push(convert(&source[range], tokens)?);
+        }
+        Ok(())
+    };
+    let mut pieces = ScriptPieces::new(source);
+    let mut tokens = pieces.tokenize_next()?;
+    let mut scanned = 0;
+    loop {
+        let mut start = 0;
+        for (at, next) in tokens.iter().enumerate().skip(scanned) {
+            if ends_statement(&next.token) {
+                add_statement(&tokens[start..at])?;
+                start = at + 1;
+            }
+        }
+        if pieces.is_done() {
+            add_statement(&tokens[start..])?;
+            return Ok(converted);
+        }
+        tokens.drain(..start);
+        if tokens.len() > KEPT_TOKENS_MAX {
+            let last = tokens.len() - 1;
+            tokens.drain(KEPT_TOKENS_MAX..last);
+        }
+        scanned = tokens.len();
+        tokens.extend(pieces.tokenize_next()?);
+    }
 }
 
 /// Whether `token` is the unquoted word or the symbol `text`.
@@ -294,6 +328,13 @@ pub(crate) fn parse_query(
         summary.has_locks = true;
         tokens = super::locking::rewrite_lock(cursor)?;
     }
+    // Facts are collected from the whole tree.
+    if tokens.len() > SMALL_QUERY_TOKENS_MAX
+        && summary.facts.is_none()
+        && let Some(query) = parse_with_long_lists(&tokens, summary)?
+    {
+        return Ok(query);
+    }
     parse_tree(tokens, |statement| {
         if let Some(facts) = &mut summary.facts {
             facts.add_tree(statement);
@@ -309,6 +350,7 @@ pub(crate) fn parse_tree<T>(
 ) -> SqlResult<T> {
     let start = TokenCursor::new(&tokens).position();
     check_chain_length(&tokens)?;
+    check_tree_size(&tokens)?;
     tokens = super::normalize::normalize_clauses(&tokens)?;
     tokens = super::rewrite_from::rewrite_from_items(&tokens);
     tokens = super::rewrite_calls::rewrite_calls(&tokens);

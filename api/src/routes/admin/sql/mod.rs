@@ -33,7 +33,7 @@ use std::sync::Arc;
 
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::SqlInspection;
-use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::sql::interpreter::{FREE_QUERY_BYTES, estimate_parsing_bytes, sqlstate};
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
 use axum::extract::{Request, State};
@@ -52,6 +52,7 @@ use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::request::{body, idempotency};
 use aerodb_api_core::sql::{SqlMode, SqlRequest, run_sql};
 use aerodb_api_core::state::ApiState;
+use aerodb_api_http::budget::Reservation;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
@@ -188,6 +189,8 @@ pub(super) async fn run(
     let planning = state.clone();
     let author = caller.clone();
     let check = move || {
+        let _memory = reserve_parsing(&planning, &author, &sql)
+            .map_err(|problem| problem.with_sql_member("committed_statements", 0))?;
         let assumed = as_user.map(|name| inspection::resolve_user(&view, &name)).transpose()?;
         let explain = inspection::strip_explain(&mut sql)?;
         let inspection = SqlInspection { assumed, explain, ..SqlInspection::default() };
@@ -236,6 +239,19 @@ pub(super) async fn run(
         response.results.push(SqlStatementResult::new(&statement.command, set)?);
     }
     Ok(ReadRevision::revision(response.revision).add_to(serialized(StatusCode::OK, &response)?))
+}
+
+/// Blocks a thread of [`run_planner`] until the node has the memory to parse `sql`.
+fn reserve_parsing(
+    state: &ApiState,
+    caller: &Caller,
+    sql: &str,
+) -> Result<Option<Reservation>, Problem> {
+    let bytes = estimate_parsing_bytes(sql).map_err(|error| errors::convert_error(&error))?;
+    if bytes <= FREE_QUERY_BYTES {
+        return Ok(None);
+    }
+    tokio::runtime::Handle::current().block_on(state.reserve_query_memory(caller, bytes)).map(Some)
 }
 
 /// Runs CPU-bound parsing or planning on a blocking thread, under a query permit.

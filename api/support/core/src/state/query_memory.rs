@@ -10,7 +10,9 @@ use aerodb_engine::sql::interpreter::with_memory_pool;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
+use super::ApiState;
 use super::query_threads::wait_without_slot;
+use crate::caller::Caller;
 
 /// One query's memory reservation, and the conditions that cancel a wait for more memory.
 pub(super) struct QueryMemory {
@@ -42,5 +44,21 @@ impl QueryMemory {
             return Err(Problem::new(Code::Overloaded, detail));
         };
         grown
+    }
+}
+
+impl ApiState {
+    /// Reserves `bytes` of the budget for queries, for work that does not run on a query thread.
+    ///
+    /// # Errors
+    /// `overloaded` if the budget stays full.
+    pub async fn reserve_query_memory(
+        &self,
+        caller: &Caller,
+        bytes: usize,
+    ) -> Result<Reservation, Problem> {
+        let reservation = self.front().budgets().queries.open(caller.budget_caller());
+        reservation.grow(bytes).await?;
+        Ok(reservation)
     }
 }

@@ -1,0 +1,142 @@
+//! Estimates the memory of parsing before it is allocated.
+//!
+//! Only the entry points for a client's statements reserve it. The parser itself must not, because
+//! it also compiles stored definitions, and the catalog would cache a failure that is due to load.
+
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::lexer::{LexemeKind, take_lexeme};
+use crate::limits::{LIST_ITEMS_MAX, SOURCE_BYTES_MAX, SYNTAX_TREE_BYTES_MAX, too_complex};
+use crate::{MemoryLease, SqlResult};
+
+/// SQL up to this size is not measured.
+pub(super) const SMALL_SOURCE_BYTES_MAX: usize = 4 << 10;
+/// A query with up to this many tokens is not measured.
+pub(super) const SMALL_QUERY_TOKENS_MAX: usize = 2_000;
+
+// The sizes of `sqlparser`'s types are constants, so that every build refuses the same statements.
+const TOKEN_BYTES: usize = 96;
+const EXPRESSION_BYTES: usize = 384;
+/// An item of a clause such as `FROM` or `ORDER BY`.
+const CLAUSE_ITEM_BYTES: usize = 3 << 10;
+const QUERY_BYTES: usize = 12 << 10;
+
+/// The size of the statement that is being read.
+#[derive(Default)]
+struct StatementSize<'s> {
+    verb: Option<&'s str>,
+    lexemes: usize,
+    commas: usize,
+    bytes: usize,
+}
+
+impl StatementSize<'_> {
+    /// Whether its strings can be code, which is parsed too.
+    fn can_have_body(&self) -> bool {
+        self.verb
+            .is_some_and(|it| it.eq_ignore_ascii_case("do") || it.eq_ignore_ascii_case("create"))
+    }
+}
+
+/// Estimates the memory for splitting `script`, and for parsing and binding one statement at a
+/// time. The result is 0 for a small script.
+///
+/// # Errors
+/// If a statement is too large to run.
+pub fn estimate_parsing_bytes(mut script: &str) -> SqlResult<usize> {
+    if script.len() <= SMALL_SOURCE_BYTES_MAX {
+        return Ok(0);
+    }
+    let mut statement = StatementSize::default();
+    let mut splitting_bytes = 0;
+    let mut peak_bytes = 0;
+    while let Some(lexeme) = take_lexeme(&mut script) {
+        let text = lexeme.text;
+        let tree_bytes = match lexeme.kind {
+            LexemeKind::Word => {
+                statement.verb.get_or_insert(text);
+                if text.eq_ignore_ascii_case("select") { QUERY_BYTES } else { EXPRESSION_BYTES }
+            }
+            LexemeKind::String | LexemeKind::EscapeString | LexemeKind::DollarString
+                if statement.can_have_body() =>
+            {
+                text.len() * TOKEN_BYTES
+            }
+            kind if kind.is_blank() || matches!(text, "," | ")") => 0,
+            _ => EXPRESSION_BYTES,
+        };
+        let token_bytes = TOKEN_BYTES + text.len();
+        splitting_bytes += token_bytes;
+        statement.bytes += token_bytes + tree_bytes;
+        statement.lexemes += 1;
+        statement.commas += usize::from(text == ",");
+        peak_bytes = statement.bytes.max(splitting_bytes).max(peak_bytes);
+        if text == ";" {
+            statement = StatementSize::default();
+        } else if statement.commas > LIST_ITEMS_MAX {
+            return Err(too_complex("list_items_max", LIST_ITEMS_MAX));
+        } else if statement.lexemes > SOURCE_BYTES_MAX {
+            return Err(too_complex("source_bytes_max", SOURCE_BYTES_MAX));
+        }
+    }
+    Ok(peak_bytes)
+}
+
+/// Reserves the memory for parsing and binding `script` in this thread's pool.
+pub(crate) fn reserve_parsing(script: &str) -> SqlResult<MemoryLease> {
+    let lease = MemoryLease::default();
+    lease.cover(estimate_parsing_bytes(script)?)?;
+    Ok(lease)
+}
+
+/// Fails if `sqlparser`'s tree for `tokens` would be too large. Their nesting must be checked.
+pub(super) fn check_tree_size(tokens: &[TokenWithSpan]) -> SqlResult<()> {
+    if tokens.len() <= SMALL_QUERY_TOKENS_MAX {
+        return Ok(());
+    }
+    // What a comma adds within the current brackets, and within each enclosing pair.
+    let mut item_bytes = 0;
+    let mut enclosing = Vec::new();
+    let mut bytes = 0_usize;
+    for token in tokens {
+        bytes += match &token.token {
+            Token::Comma => item_bytes,
+            Token::LParen | Token::LBracket => {
+                enclosing.push(item_bytes);
+                item_bytes = 0;
+                // A list starts with the capacity for four expressions.
+                3 * EXPRESSION_BYTES
+            }
+            Token::RParen | Token::RBracket => {
+                item_bytes = enclosing.pop().unwrap_or(0);
+                0
+            }
+            Token::Word(word) => match word.keyword {
+                Keyword::SELECT | Keyword::TABLE => {
+                    item_bytes = CLAUSE_ITEM_BYTES;
+                    QUERY_BYTES
+                }
+                Keyword::VALUES => {
+                    item_bytes = 0;
+                    2 * QUERY_BYTES
+                }
+                Keyword::FROM
+                | Keyword::JOIN
+                | Keyword::USING
+                | Keyword::BY
+                | Keyword::SET
+                | Keyword::RETURNING => {
+                    item_bytes = CLAUSE_ITEM_BYTES;
+                    CLAUSE_ITEM_BYTES
+                }
+                _ => EXPRESSION_BYTES,
+            },
+            _ => EXPRESSION_BYTES,
+        };
+    }
+    if bytes > SYNTAX_TREE_BYTES_MAX {
+        return Err(too_complex("syntax_tree_bytes_max", SYNTAX_TREE_BYTES_MAX));
+    }
+    Ok(())
+}

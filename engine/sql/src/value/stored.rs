@@ -5,7 +5,7 @@ use aerodb_search::text::is_source_text;
 use super::time::format_timestamp;
 use crate::{
     ConversionCharge, ExactDecimal, JsonValue, RowType, SqlResult, SqlType, SqlValue,
-    UNDECLARED_FIELDS, limit_conversion, sqlstate,
+    StructuredType, UNDECLARED_FIELDS, limit_conversion, sqlstate,
 };
 
 /// Significant digits that survive storage as a 64-bit float.
@@ -72,6 +72,23 @@ impl SqlValue {
             }
             other => other.to_json()?,
         })
+    }
+
+    /// A lower bound of the size of an array's or a row's stored JSON: that of its strings and
+    /// field names. It is 0 for other values.
+    pub fn count_nested_string_bytes(&self) -> usize {
+        let count = |item: &Self| match item {
+            Self::Text(text) => text.len(),
+            Self::Structured(value) if matches!(value.kind, StructuredType::Char(_)) => {
+                value.text.len()
+            }
+            other => other.count_nested_string_bytes(),
+        };
+        match self {
+            Self::Array(items) => items.iter().map(count).sum(),
+            Self::Row(row, fields) => row.name_bytes + fields.iter().map(count).sum::<usize>(),
+            _ => 0,
+        }
     }
 
     /// Parses a stored string. A `tsvector` from a release before 0.3.0 can have the

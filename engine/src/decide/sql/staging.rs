@@ -20,9 +20,9 @@ use crate::decide::error::{DecideError, already_exists};
 use crate::decide::numbers::IdOrigin;
 use crate::decide::refusal;
 use crate::decide::target::TargetCollection;
-use crate::document::body;
 use crate::document::ids::format_integer_id;
 use crate::document::json::Value;
+use crate::document::{body, input};
 use crate::storage::state::record::DocumentRecord;
 
 /// SQL steps for converting and staging a row, and for each index that it has entries in.
@@ -137,8 +137,22 @@ impl OverlayHost<'_, '_> {
             Some(sent) if is_schemaless => Some(&sent.fields[..]),
             _ => existing.map(|existing| &existing.body[..]),
         };
+        let refuse_document = |error: input::Error| -> HostError {
+            if sent.is_some() {
+                return refusal(error.code, error.message).into();
+            }
+            let message = format!("the row cannot be stored in {:?}: {error}", table.collection);
+            SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message)
+                .restricted_if(!is_schemaless)
+                .into()
+        };
         if table.kind == TableKind::Collection {
             self.writer.overlay.require_infinity_level(values)?;
+            // Encoding copies an array several times, so first refuse one that cannot fit.
+            let bytes_min: usize = values.iter().map(SqlValue::count_nested_string_bytes).sum();
+            if bytes_min > self.writer.limits.document_bytes_max {
+                return Err(refuse_document(input::report_oversized_row(self.writer.limits)));
+            }
         }
         let mut fields = table.write_fields(values, template)?;
         let is_migration_or_restore = self.writer.overlay.sql.skips_triggers;
@@ -162,15 +176,7 @@ impl OverlayHost<'_, '_> {
         if let Some(sent) = sent.filter(|sent| sent.id == id && sent.fields == fields.to_bytes()) {
             return Ok(sent.clone());
         }
-        table.prepare_document(&id, &fields, self.writer.limits).map_err(|error| {
-            if sent.is_some() {
-                return refusal(error.code, error.message).into();
-            }
-            let message = format!("the row cannot be stored in {:?}: {error}", table.collection);
-            SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message)
-                .restricted_if(!table.table.definition.is_schemaless)
-                .into()
-        })
+        table.prepare_document(&id, &fields, self.writer.limits).map_err(refuse_document)
     }
 
     /// Inserts, updates or deletes a row. Its keys are enforced when the statement ends.

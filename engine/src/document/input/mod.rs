@@ -325,6 +325,12 @@ pub(crate) fn check_document_size(bytes: usize, limits: &Limits) -> Result<(), E
     Err(Error::new(InputErrorKind::TooLarge, "document_too_large", "", message))
 }
 
+/// The error for a SQL row that is refused before the size of its document is known.
+pub(crate) fn report_oversized_row(limits: &Limits) -> Error {
+    let message = format!("the document exceeds the limit of {} bytes", limits.document_bytes_max);
+    Error::new(InputErrorKind::TooLarge, "document_too_large", "", message)
+}
+
 fn object(value: Value) -> Result<Vec<(String, Value)>, Error> {
     match value {
         Value::Object(fields) => Ok(fields),

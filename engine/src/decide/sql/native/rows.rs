@@ -1,11 +1,13 @@
 //! Converts the documents of a native request to the typed rows that the interpreter writes.
 
+use std::cell::LazyCell;
+
 use aerodb_proto::{FEATURE_LEVEL_10, NewDocument};
 use aerodb_sql::names::quote_always;
 use aerodb_sql::{
     ColumnSource, ConversionCharge, ExpressionKey, IndexDefinition, IndexKind, RowConflict,
-    RowWrite, SqlError, SqlResult, SqlValue, StoredRow, TableField, contain_panics,
-    limit_conversion, sqlstate,
+    RowWrite, SqlError, SqlResult, SqlType, SqlValue, StoredRow, StructuredType, TableField,
+    contain_panics, limit_conversion, sqlstate,
 };
 
 use super::{InsertOptions, RequestedRow, WriteOrigin, refuse_sql};
@@ -16,8 +18,25 @@ use crate::decide::target::TargetCollection;
 use crate::decide::writer::{OverlayWriter, WrittenDocument};
 use crate::document::body::estimate_parse_steps;
 use crate::document::ids::parse_integer_id;
+use crate::document::input::report_oversized_row;
 use crate::document::json::{self, Value};
 use crate::storage::state::record::DocumentRecord;
+
+/// The most memory that the values of a row with padded arrays take for each stored byte.
+const PADDED_EXPANSION_MAX: usize = 24;
+
+/// Whether the type has an array whose elements are stored with padding: the spaces of `char(n)`,
+/// or the omitted fields of a composite value.
+fn has_padded_array(value_type: &SqlType) -> bool {
+    match value_type {
+        SqlType::Array(element) => matches!(
+            **element,
+            SqlType::Row(_) | SqlType::Structured(StructuredType::Char(Some(_)))
+        ),
+        SqlType::Row(row) => row.fields().iter().any(|(_, field)| has_padded_array(field)),
+        _ => false,
+    }
+}
 
 impl OverlayWriter<'_> {
     /// Writes the request's document `sent` over `existing`, as a row of `table`.
@@ -110,6 +129,37 @@ impl OverlayWriter<'_> {
         self.meter.unless_exceeded(row)?.map_err(refuse_sql)
     }
 
+    /// Converts the fields of a request, and stops once padding makes them too large to store.
+    fn convert_sent_row(
+        &self,
+        table: &MappedTable,
+        id: Option<&str>,
+        fields: &Value,
+    ) -> Result<Vec<SqlValue>, DecideError> {
+        let columns = &table.table.definition.columns;
+        let bytes_max = PADDED_EXPANSION_MAX.saturating_mul(self.limits.document_bytes_max);
+        let is_padded =
+            LazyCell::new(|| columns.iter().any(|it| has_padded_array(&it.column_type)));
+        let is_oversized = |bytes: usize| bytes > bytes_max && *is_padded;
+        // Apply the conversion limit of reads too, so that no unreadable row is stored.
+        let mut limit = limit_conversion();
+        let mut built_bytes = 0_usize;
+        let converted = self.convert_row(|charge| {
+            table.read_values_within(id, fields, &mut |bytes| {
+                built_bytes += bytes;
+                if is_oversized(built_bytes) {
+                    return Err(SqlError::new(sqlstate::OUT_OF_MEMORY, "the row is too large"));
+                }
+                limit(bytes).and_then(|()| charge(bytes))
+            })
+        });
+        if is_oversized(built_bytes) {
+            let error = report_oversized_row(self.limits);
+            return Err(refusal(error.code, error.message).into());
+        }
+        converted
+    }
+
     /// Converts a request's document to the old and new rows and the list of assigned columns,
     /// before any SQL has run.
     fn describe_write(
@@ -139,13 +189,7 @@ impl OverlayWriter<'_> {
         let has_id = !options.is_id_generated || uses_id_counter || definition.is_schemaless;
         // The ID is among the fields if `/rest/v1` updates it, or has sent it as a local time.
         let id = fields.get("id").and_then(Value::as_str).unwrap_or(id);
-        // Apply the conversion limit of reads too, so that no unreadable row is stored.
-        let mut limit = limit_conversion();
-        let mut new = self.convert_row(|charge| {
-            table.read_values_within(has_id.then_some(id), fields, &mut |bytes| {
-                limit(bytes).and_then(|()| charge(bytes))
-            })
-        })?;
+        let mut new = self.convert_sent_row(table, has_id.then_some(id), fields)?;
         let mut assigned = match origin {
             // Without columns, there are no defaults for the named fields to override.
             WriteOrigin::Insert(_) if definition.is_schemaless => Ok(Vec::new()),

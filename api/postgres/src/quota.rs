@@ -59,6 +59,16 @@ pub(crate) struct QuotaLease {
 }
 
 impl QuotaLease {
+    /// Sets the lease to `bytes` that are already in use. If they exceed a limit, the next
+    /// reservation fails.
+    pub(crate) fn resize(&mut self, bytes: usize) {
+        if bytes != self.bytes {
+            self.quota.used.fetch_add(bytes, Ordering::Relaxed);
+            self.quota.used_on_node.add(bytes as i64);
+            *self = Self { quota: self.quota.clone(), bytes };
+        }
+    }
+
     /// Reserves `bytes` more. They count even if a limit is exceeded, so the caller must drop the
     /// lease after an error.
     pub(crate) fn grow(&mut self, bytes: usize) -> SqlResult<()> {

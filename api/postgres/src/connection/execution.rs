@@ -20,6 +20,10 @@ use crate::wire::errors::{ConnectionError, ConnectionResult};
 use crate::wire::rows::{FormatList, ResultColumns, RowEncoder};
 use crate::wire::spool::ResultSpool;
 
+/// The statements of a query string up to this size are not charged to the memory quota, so that a
+/// client can always roll back or deallocate.
+const FREE_QUERY_STRING_BYTES: usize = 1 << 10;
+
 /// A statement that runs longer than this stops when its client leaves. A shorter one finishes,
 /// because some clients close the connection without waiting for the result.
 const DISCONNECT_GRACE: Duration = Duration::from_secs(1);
@@ -52,8 +56,16 @@ impl ClientConnection<'_> {
         self.portals.remove("");
         self.entry.begin_statement(text, self.state.now_ms());
         let sources = self.session.parse(text).await?;
-        let statements: Vec<_> =
-            sources.into_iter().map(ClientStatement::new).collect::<SqlResult<_>>()?;
+        let mut statements = Vec::with_capacity(sources.len());
+        let mut memory =
+            (text.len() > FREE_QUERY_STRING_BYTES).then(|| self.storage.memory.open_lease());
+        for source in sources {
+            let statement = ClientStatement::new(source)?;
+            if let Some(memory) = &mut memory {
+                memory.grow(statement.estimate_bytes())?;
+            }
+            statements.push(statement);
+        }
         if statements.is_empty() {
             self.transport.send(&EmptyQueryResponse::new());
         }

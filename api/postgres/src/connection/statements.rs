@@ -92,8 +92,11 @@ impl ClientStatement {
     }
 
     pub(super) fn estimate_bytes(&self) -> usize {
-        let columns = self.columns.as_ref().map_or(0, |columns| columns.wire_types.len());
-        STATEMENT_BYTES + 2 * self.text().len() + FIELD_BYTES * (columns + self.parameters.len())
+        let columns = self.columns.as_ref().map_or(0, |columns| columns.row_type.weight());
+        // A command such as `EXECUTE` keeps each item of its lists as a string.
+        let items = if self.command.is_some() { self.text().matches(',').count() } else { 0 };
+        let fields = columns + self.parameters.len() + items;
+        STATEMENT_BYTES + 2 * self.text().len() + FIELD_BYTES * fields
     }
 }
 

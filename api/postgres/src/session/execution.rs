@@ -150,6 +150,7 @@ impl DatabaseSession {
         }
         self.interrupt = StatementInterrupt::default();
         self.idle_since = Instant::now();
+        self.account_for_state();
         if result.is_err() {
             self.fail();
         }

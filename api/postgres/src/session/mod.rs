@@ -14,6 +14,7 @@ mod idle;
 mod interrupt;
 mod leader;
 mod login;
+mod memory;
 mod notifications;
 mod origins;
 mod point_lookups;
@@ -37,7 +38,7 @@ use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{ConnectionSettings, ConnectionState, SqlError, SqlResult, sqlstate};
 use tokio::time::Instant;
 
-use crate::quota::ByteQuota;
+use crate::quota::{ByteQuota, QuotaLease};
 pub use definitions::{DefinitionService, PlannedDefinition, RewriteMode, StagedDefinitions};
 pub use errors::convert_problem;
 pub(crate) use errors::is_transient;
@@ -81,6 +82,8 @@ pub struct DatabaseSession {
     activity: Arc<dyn ActivitySource>,
     process_id: i32,
     memory: Arc<ByteQuota>,
+    /// Accounts for `variables` and the channels of `listener`.
+    state_memory: QuotaLease,
     leader: LeaderConnection,
     /// The settings and sequence values, which are sent with every statement.
     variables: ConnectionState,
@@ -117,6 +120,7 @@ impl DatabaseSession {
             definitions,
             activity,
             process_id,
+            state_memory: memory.open_lease(),
             memory,
             variables: ConnectionState::default(),
             initial_settings: ConnectionSettings::default(),

@@ -40,7 +40,7 @@ pub struct ChannelNotification {
 /// A session's subscriptions, and its position in the feed of notifications.
 #[derive(Default)]
 pub(super) struct NotificationListener {
-    channels: ListenedChannels,
+    pub(super) channels: ListenedChannels,
     /// Set while there are channels.
     cursor: Option<FeedCursor>,
     pending: VecDeque<ChannelNotification>,

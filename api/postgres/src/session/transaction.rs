@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::errors::build_hinted_error;
 use super::leader::LeaderTransaction;
+use super::memory::NAMED_ENTRY_BYTES;
 use super::notifications::ListenedChannels;
 use super::{DatabaseSession, StagedDefinitions};
 use crate::quota::QuotaLease;
@@ -99,7 +100,7 @@ pub(super) struct SessionSavepoint {
     temporary_tables: SavedTables,
     /// The highest ID that the counters of those tables can have.
     last_counter_id: i64,
-    /// Accounts for those tables, unless the previous savepoint shares them.
+    /// Accounts for the state that it does not share with the previous savepoint.
     _memory: QuotaLease,
     /// The number of used relations. PostgreSQL unlocks the later ones in a rollback.
     relation_count: usize,
@@ -336,14 +337,30 @@ impl DatabaseSession {
                 "Release savepoints.",
             ));
         }
-        let current = &self.variables.temporary_tables;
-        let (temporary_tables, memory) = match self.transaction.savepoints.last() {
-            Some(previous) if previous.temporary_tables == *current => {
-                (previous.temporary_tables.clone(), self.memory.open_lease())
+        let previous = self.transaction.savepoints.last();
+        let mut effects = self.transaction.effects.clone();
+        let mut bytes = size_of::<SessionSavepoint>() + size_of_val(&effects.unfetched_writes[..]);
+        let mut temporary_tables = &self.variables.temporary_tables;
+        match previous {
+            Some(it) if it.temporary_tables == *temporary_tables => {
+                temporary_tables = &it.temporary_tables
             }
-            _ if current.0.is_empty() => (SavedTables::default(), self.memory.open_lease()),
-            _ => (current.clone(), self.memory.lease(current.count_bytes())?),
-        };
+            _ => bytes += temporary_tables.count_bytes(),
+        }
+        let mut settings = &self.variables.settings;
+        match previous {
+            Some(it) if it.settings == *settings => settings = &it.settings,
+            _ => bytes += settings.count_bytes(),
+        }
+        match previous {
+            Some(it) if it.effects.channels == effects.channels => {
+                effects.channels.clone_from(&it.effects.channels)
+            }
+            _ => bytes += effects.channels.as_ref().map_or(0, |it| it.len() * NAMED_ENTRY_BYTES),
+        }
+        let memory = self.memory.lease(bytes)?;
+        let temporary_tables = temporary_tables.clone();
+        let settings = settings.clone();
         self.created_savepoints += 1;
         self.transaction.savepoints.push(SessionSavepoint {
             number: self.created_savepoints,
@@ -352,8 +369,8 @@ impl DatabaseSession {
             last_counter_id: self.variables.last_counter_id(),
             _memory: memory,
             relation_count: self.transaction.used_relations.len(),
-            settings: self.variables.settings.clone(),
-            effects: self.transaction.effects.clone(),
+            settings,
+            effects,
         });
         Ok(())
     }

@@ -48,6 +48,11 @@ impl ConnectionSettings {
         self.0.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
     }
 
+    /// The estimated memory of the settings.
+    pub fn count_bytes(&self) -> usize {
+        self.0.iter().map(|(name, value)| name.len() + value.len() + SETTING_OVERHEAD_BYTES).sum()
+    }
+
     /// The names of the parameters that have defaults, as PostgreSQL spells them.
     pub fn list_names() -> impl Iterator<Item = &'static str> {
         PARAMETERS.iter().map(|parameter| parameter.name)

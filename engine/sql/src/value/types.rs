@@ -109,6 +109,11 @@ impl PartialEq for RowType {
 }
 
 impl RowType {
+    /// The number of fields, with those of nested rows counted twice.
+    pub fn weight(&self) -> usize {
+        self.weight
+    }
+
     /// A row type with these names and types. Fails if it is too wide or too deeply nested.
     pub fn new(fields: Vec<(String, SqlType)>) -> SqlResult<Arc<Self>> {
         Self::with_declared(fields, &[])

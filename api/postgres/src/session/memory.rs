@@ -1,0 +1,23 @@
+//! Charges the state that a session keeps between statements to its memory quota.
+
+use super::DatabaseSession;
+
+/// The estimated memory of a channel, or of the last value of a sequence.
+pub(super) const NAMED_ENTRY_BYTES: usize = 128;
+/// State is charged in whole units of this size, so that most statements change no shared counter.
+const STATE_UNIT_BYTES: usize = 4 << 10;
+
+impl DatabaseSession {
+    /// Updates the charge after a statement. This cannot fail, because the statement may have
+    /// committed, and each part of the state has its own limit.
+    pub(super) fn account_for_state(&mut self) {
+        let variables = &self.variables;
+        let staged_channels = self.transaction.effects.channels.as_ref().map_or(0, |it| it.len());
+        let entries =
+            variables.sequence_values.len() + self.listener.channels.len() + staged_channels;
+        let bytes = variables.settings.count_bytes()
+            + variables.temporary_tables.count_bytes()
+            + entries * NAMED_ENTRY_BYTES;
+        self.state_memory.resize(bytes - bytes % STATE_UNIT_BYTES);
+    }
+}

@@ -15,6 +15,8 @@ pub(super) const POSTGRES_SERVICE: &str = "postgres";
 const PARTIAL_STARTUP: [u8; 8] = [0, 0, 32, 0, 0, 3, 0, 0];
 /// The padding of each prepared statement. It is small enough for the plan cache to keep it.
 const STATEMENT_PADDING_BYTES: usize = 20_000;
+/// The padding of a setting. It is just below the limit for all settings of a connection.
+const SETTING_PADDING_BYTES: usize = 60_000;
 const SCHEMA: &str = "
     create table slots (id int primary key, n int);
     insert into slots select g, g from generate_series(1, 1000) g";
@@ -95,6 +97,14 @@ impl AbusiveSession {
                 loop {
                     let value = format!("{padding}{}", rand::random::<u64>());
                     statements.push(client.prepare(&self.sql.replace("{n}", &value)).await?);
+                }
+            }
+            Abuse::PostgresSavepoints => {
+                let padding = "x".repeat(SETTING_PADDING_BYTES);
+                client.batch_execute("begin").await?;
+                loop {
+                    let value = format!("{padding}{}", rand::random::<u64>());
+                    client.batch_execute(&self.sql.replace("{n}", &value)).await?;
                 }
             }
             _ => loop {

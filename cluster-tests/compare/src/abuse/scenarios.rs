@@ -68,6 +68,10 @@ pub(super) enum Abuse {
     PostgresUnreadRows,
     /// Distinct prepared statements that are never closed
     PostgresStatements,
+    /// Statements of up to 1 MB with long lists, within and beyond the limits
+    PostgresLargeStatements,
+    /// Savepoints that each keep another 60 kB of settings
+    PostgresSavepoints,
     /// Transactions that stay open, and wait for each other's locks
     PostgresTransactions,
 }
@@ -247,6 +251,19 @@ impl Abuse {
             ],
             Self::PostgresUnreadRows => vec![connect("select repeat('x', 20000) from slots")],
             Self::PostgresStatements => vec![connect("select '{n}' from slots")],
+            Self::PostgresLargeStatements => {
+                let line = |head: &str, item: &str, count: usize| -> &'static str {
+                    format!("select count(*) from {head}{})", vec![item; count].join(",")).leak()
+                };
+                vec![
+                    connect(line("(values ", "(1)", 250_000)),
+                    connect(line("(values ", "(1)", 99_000)),
+                    connect(line("slots where id in (", "1", 99_000)),
+                    connect(line("slots where id in (", "1+1", 30_000)),
+                    connect(line("slots where id in (", "(select 1)", 90_000)),
+                ]
+            }
+            Self::PostgresSavepoints => vec![connect("set app.note = '{n}'; savepoint kept")],
             Self::PostgresTransactions => vec![connect("begin; update slots set n = id")],
             Self::FileMetadata => {
                 let metadata = STANDARD.encode(json!({ "note": "x".repeat(40_000) }).to_string());

@@ -59,14 +59,17 @@ pub(crate) struct QuotaLease {
 }
 
 impl QuotaLease {
-    /// Sets the lease to `bytes` that are already in use. If they exceed a limit, the next
-    /// reservation fails.
-    pub(crate) fn resize(&mut self, bytes: usize) {
-        if bytes != self.bytes {
-            self.quota.used.fetch_add(bytes, Ordering::Relaxed);
-            self.quota.used_on_node.add(bytes as i64);
-            *self = Self { quota: self.quota.clone(), bytes };
+    /// Sets the lease to `bytes`. It is unchanged after an error, and shrinking never fails.
+    pub(crate) fn resize(&mut self, bytes: usize) -> SqlResult<()> {
+        if bytes > self.bytes {
+            let mut added = self.quota.lease(bytes - self.bytes)?;
+            self.bytes += std::mem::take(&mut added.bytes);
         }
+        if bytes < self.bytes {
+            drop(Self { quota: self.quota.clone(), bytes: self.bytes - bytes });
+            self.bytes = bytes;
+        }
+        Ok(())
     }
 
     /// Reserves `bytes` more. They count even if a limit is exceeded, so the caller must drop the

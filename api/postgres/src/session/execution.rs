@@ -150,7 +150,11 @@ impl DatabaseSession {
         }
         self.interrupt = StatementInterrupt::default();
         self.idle_since = Instant::now();
-        self.account_for_state();
+        if result.is_ok()
+            && let Err(error) = self.account_for_state()
+        {
+            result = Err(error);
+        }
         if result.is_err() {
             self.fail();
         }

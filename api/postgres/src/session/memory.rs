@@ -1,5 +1,7 @@
 //! Charges the state that a session keeps between statements to its memory quota.
 
+use aerodb_sql::SqlResult;
+
 use super::DatabaseSession;
 
 /// The estimated memory of a channel, or of the last value of a sequence.
@@ -8,9 +10,9 @@ pub(super) const NAMED_ENTRY_BYTES: usize = 128;
 const STATE_UNIT_BYTES: usize = 4 << 10;
 
 impl DatabaseSession {
-    /// Updates the charge after a statement. This cannot fail, because the statement may have
-    /// committed, and each part of the state has its own limit.
-    pub(super) fn account_for_state(&mut self) {
+    /// Updates the charge after a statement. If the state does not fit, the session ends, because
+    /// a rollback would not free it.
+    pub(super) fn account_for_state(&mut self) -> SqlResult<()> {
         let variables = &self.variables;
         let staged_channels = self.transaction.effects.channels.as_ref().map_or(0, |it| it.len());
         let entries =
@@ -18,6 +20,12 @@ impl DatabaseSession {
         let bytes = variables.settings.count_bytes()
             + variables.temporary_tables.count_bytes()
             + entries * NAMED_ENTRY_BYTES;
-        self.state_memory.resize(bytes - bytes % STATE_UNIT_BYTES);
+        let charged = self.state_memory.resize(bytes - bytes % STATE_UNIT_BYTES);
+        // A commit must be reported as a success. The next statement tries again.
+        if self.has_committed {
+            return Ok(());
+        }
+        self.is_closed |= charged.is_err();
+        charged
     }
 }

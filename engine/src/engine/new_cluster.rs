@@ -24,9 +24,9 @@ use crate::storage::state_dir::StateDir;
 /// The minimum increase of the revision, so that the new cluster never issues a revision that a
 /// client of the former cluster has seen.
 const REVISIONS_SKIPPED_MIN: u64 = 1 << 32;
-/// A restore also skips up to this fraction of the unused revisions, which leaves enough for
-/// thousands of successive restores.
-const UNUSED_REVISIONS_DIVISOR: u64 = 512;
+/// The largest random addition to that. The IDs of transactions and HTTP requests are multiples of
+/// the revision, and should remain exact as JSON numbers.
+const REVISIONS_SKIPPED_SPREAD: u64 = 1 << 33;
 /// Revisions are JSON numbers, which represent integers exactly up to this value.
 const REVISION_MAX: u64 = 1 << 53;
 /// Collections that do not apply to a new cluster: the former members and their settings, user
@@ -179,6 +179,5 @@ impl Engine {
 fn choose_first_revision(last: u64, identity: &Identity) -> u64 {
     let digest = Sha256::digest(identity.cluster_id.as_bytes());
     let random = u64::from_be_bytes(std::array::from_fn(|index| digest[index]));
-    let spread = REVISION_MAX.saturating_sub(last) / UNUSED_REVISIONS_DIVISOR;
-    last + REVISIONS_SKIPPED_MIN + random % (spread + 1)
+    last + REVISIONS_SKIPPED_MIN + random % REVISIONS_SKIPPED_SPREAD
 }

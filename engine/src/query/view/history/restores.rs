@@ -11,8 +11,9 @@ use crate::query::view::{QueryError, StateView};
 use crate::storage::error::Error;
 use crate::storage::state::keys;
 
-/// No replica lags by this many revisions.
-const LAG_REVISIONS_MAX: u64 = 1 << 31;
+/// A revision that is further ahead is another cluster's. If this node does lag by so much, its
+/// clients only reload needlessly.
+const LAG_REVISIONS_MAX: u64 = 1 << 21;
 
 /// Which cluster a client's revision comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

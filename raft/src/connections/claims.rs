@@ -24,7 +24,7 @@ impl LockClaims {
         lost: CancellationToken,
     ) -> LockClaim {
         self.0.send_modify(|counts| *counts.entry(term).or_default() += 1);
-        LockClaim { claims: self.clone(), term, scope, lost }
+        LockClaim { claims: self.clone(), term, scope, is_committing: false, lost }
     }
 
     pub(super) async fn wait_until_none_before(&self, term: u64) {
@@ -39,6 +39,8 @@ pub(super) struct LockClaim {
     term: u64,
     /// The scope of its longest-lived lock.
     pub(super) scope: LockScope,
+    /// Whether a commit has been sent whose outcome the client has not seen.
+    pub(super) is_committing: bool,
     lost: CancellationToken,
 }
 
@@ -62,6 +64,7 @@ impl LockWatch {
             let lost = match &*self.0.borrow_and_update() {
                 Some(claim) if claim.lost.is_cancelled() => {
                     return match claim.scope {
+                        _ if claim.is_committing => TransactionError::OutcomeUnknown,
                         LockScope::Session => TransactionError::LocksLost,
                         LockScope::Transaction => TransactionError::Lost,
                     };

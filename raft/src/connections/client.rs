@@ -196,6 +196,7 @@ impl LeaderConnection {
     pub fn claim_locks(&mut self) -> Result<(), TransactionError> {
         let Some(scope) = self.lock_scope else { return Ok(()) };
         if self.find_claimed_scope() == Some(scope) {
+            self.set_committing(false);
             return Ok(());
         }
         let Some(claim) = self.lease.as_ref().and_then(|lease| lease.claim(scope)) else {
@@ -207,6 +208,12 @@ impl LeaderConnection {
 
     fn find_claimed_scope(&self) -> Option<LockScope> {
         self.claim.borrow().as_ref().map(|claim| claim.scope)
+    }
+
+    fn set_committing(&self, is_committing: bool) {
+        self.claim.send_if_modified(|claim| {
+            claim.as_mut().map(|claim| claim.is_committing = is_committing).is_some()
+        });
     }
 
     fn end_claim(&self) {
@@ -332,6 +339,7 @@ impl LeaderConnection {
         let response = self.exchange(&mut request, interrupt).await?;
         let Some(ticket) = response.commit_ticket else { return self.read_outcome(response).await };
         command.op = Some(Op::CommitTransaction(ticket));
+        self.set_committing(true);
         let node = self.handle.node();
         let metrics = &node.upkeep.metrics.transactions;
         match node.submit_write(command, Instant::now() + COMMIT_TIMEOUT).await {

@@ -27,7 +27,7 @@ pub enum TransactionError {
     /// The leader no longer has the connection's session-level locks.
     #[error(
         "the advisory locks of this connection were released because the leader changed or became \
-         unreachable: reconnect, acquire them again, and check whether a pending commit took effect"
+         unreachable: reconnect and acquire them again"
     )]
     LocksLost,
     /// No leader has responded to the commit.

@@ -144,7 +144,7 @@ impl HostedConnection {
             tokio::select! {
                 biased;
                 () = ended.cancelled() => break,
-                () = sleep_until_deadline(deadline) => self.end_transaction(),
+                () = sleep_until_deadline(deadline) => self.expire_transaction().await,
                 Some(next) = requests.recv() => {
                     let result = self.handle(next.request, next.cancel).await;
                     next.message.answer(self.build_response(result).encode_to_vec());
@@ -153,6 +153,17 @@ impl HostedConnection {
         }
         self.end_transaction();
         self.context.registry.locks.release_session(self.owner);
+    }
+
+    /// Rolls back a transaction that has exceeded a time limit between two steps. If it has
+    /// advisory locks, the lease ends first, which disconnects the client.
+    async fn expire_transaction(&mut self) {
+        let LeaseContext { registry, key, ended, .. } = &self.context;
+        if registry.locks.holds_transaction_locks(self.owner) {
+            registry.leases.lock().entry(*key).and_modify(|lease| lease.is_renewable = false);
+            ended.cancelled().await;
+        }
+        self.end_transaction();
     }
 
     /// Runs one request, and leaves its encoded outcome in `unsent`.
@@ -175,8 +186,15 @@ impl HostedConnection {
                 }
             }
             Some(Action::PrepareCommit(preparation)) => {
+                let locks = &self.context.registry.locks;
+                let has_advisory_locks = locks.holds_session_locks(self.owner)
+                    || locks.holds_transaction_locks(self.owner);
                 let prepared = self.prepare_commit(preparation, &interrupt).await;
                 self.transaction = None;
+                // Without a write, nothing else would show that the locks were still valid.
+                if has_advisory_locks && self.ticket.is_none() {
+                    self.context.confirm_leadership(request.supported_term).await?;
+                }
                 build_outcome(prepared?)
             }
             Some(Action::EndTransaction(end)) => {

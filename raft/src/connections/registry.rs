@@ -152,6 +152,8 @@ pub(super) struct GrantedLease {
     /// Cancels that request.
     pub(super) cancel: CancellationToken,
     pub(super) expires: Instant,
+    /// Cleared to make the node give the lease up.
+    pub(super) is_renewable: bool,
     /// Ends the lease.
     pub(super) ended: CancellationToken,
 }

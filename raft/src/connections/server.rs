@@ -73,6 +73,9 @@ fn dispatch(node: &Arc<RaftNode>, message: Message) {
         // The cancellation is for another request than the current one.
         Some(Action::Cancel(_)) => {}
         Some(Action::EndLease(_)) => lease.ended.cancel(),
+        Some(Action::RenewLease(_)) if !lease.is_renewable => {
+            respond(message, ConnectionFailure::Lost)
+        }
         Some(Action::RenewLease(_)) => {
             lease.expires = Instant::now() + LEASE_EXPIRY;
             let context = build_context(lease.ended.clone());
@@ -108,7 +111,16 @@ fn grant_lease(context: LeaseContext, process_id: u32) -> GrantedLease {
         context.registry.leases.lock().remove(&context.key);
     });
     let cancel = CancellationToken::new();
-    GrantedLease { owner, process_id, requests, number: 0, cancel, expires, ended }
+    GrantedLease {
+        owner,
+        process_id,
+        requests,
+        number: 0,
+        cancel,
+        expires,
+        is_renewable: true,
+        ended,
+    }
 }
 
 /// Ends the lease once it is no longer renewed.

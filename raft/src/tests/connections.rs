@@ -231,3 +231,29 @@ async fn transactions_survive_a_stall_of_the_followers() {
     let value = run(&mut open, "select n from notes where id = 'a'").await;
     assert_eq!(value.unwrap(), "[[2]]");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_holder_cannot_commit_on_a_leader_without_a_quorum() {
+    let group = start_group(3, |_| {}).await;
+    let leader = group.leader().await.leader.unwrap();
+    let mut reader = group.node(leader).handle.open_connection(1);
+    run(&mut reader, "select pg_advisory_xact_lock(1)").await.unwrap();
+    let mut writer = group.node(leader).handle.open_connection(2);
+    run(&mut writer, "select pg_advisory_lock(2)").await.unwrap();
+    run(&mut writer, INCREMENT).await.unwrap();
+    writer.claim_locks().unwrap();
+
+    group.isolate(leader);
+    let command = proto::Command { caller: build_caller(), ..Default::default() };
+    let control = StatementControl::default();
+    let loss = writer.watch_locks().wait_for_loss();
+    let writing = async {
+        tokio::select! {
+            error = loss => error,
+            result = writer.commit(command.clone(), &control) => result.unwrap_err(),
+        }
+    };
+    let (read, written) = tokio::join!(reader.commit(command.clone(), &control), writing);
+    assert_eq!(read, Err(TransactionError::Lost));
+    assert_eq!(written, TransactionError::OutcomeUnknown);
+}

@@ -143,11 +143,7 @@ impl DatabaseSession {
         // Boxed, so that an idle connection does not hold the memory of this future.
         // Erasing its type also keeps its callers within the compiler's recursion limit.
         let mut result = self.execute_in_transaction(&run, sink).boxed().await;
-        if !self.is_closed
-            && let Err(error) = self.leader.claim_locks()
-        {
-            result = Err(self.report_leader_error(&error));
-        }
+        result = self.claim_locks().and(result);
         self.interrupt = StatementInterrupt::default();
         self.idle_since = Instant::now();
         if result.is_ok()

@@ -53,6 +53,15 @@ impl DatabaseSession {
         loss.map(|error| SqlError::new(error.sqlstate(), error.to_string()))
     }
 
+    /// Starts to watch the advisory locks that the client is about to learn of. Fails if they are
+    /// already lost.
+    pub(super) fn claim_locks(&mut self) -> SqlResult<()> {
+        if self.is_closed {
+            return Ok(());
+        }
+        self.leader.claim_locks().map_err(|error| self.report_leader_error(&error))
+    }
+
     /// Runs `action` in the transaction, which starts on the leader if it has not yet. The inner
     /// error is the leader's refusal.
     pub(super) async fn attempt_step(

@@ -203,6 +203,7 @@ impl DatabaseSession {
             self.roll_back().await;
         } else if transaction.start.is_some() {
             result = Box::pin(self.commit()).await;
+            result = self.claim_locks().and(result);
         }
         self.idle_since = Instant::now();
         result

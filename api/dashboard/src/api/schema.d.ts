@@ -3104,6 +3104,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/cluster/nodes/{node}/make-voter": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Makes a read replica a voter, so that it counts towards the quorum and can be promoted. Returns
+         *     409 if the node does not respond. The request is idempotent.
+         */
+        post: operations["makeVoter"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/cluster/nodes/{node}/pause": {
         parameters: {
             query?: never;
@@ -5017,6 +5037,11 @@ export interface components {
             /** @description Whether it offers TLS. */
             tls: boolean;
         };
+        /**
+         * @description Whether clients can use the objects that PostgreSQL connections create.
+         * @enum {string}
+         */
+        ConnectionExposure: "on" | "off" | "default";
         /** @description The PostgreSQL ports and connections of a cluster. */
         ConnectionList: {
             /** @description The CA certificates, in PEM format, that verify the nodes under their own names. */
@@ -5200,7 +5225,7 @@ export interface components {
          *     - `last_service_key` (409): The last service key cannot be removed. Create another one first.
          *     - `not_removable` (409): The node cannot be removed safely now, and nothing was changed. See `detail` for what to do first.
          *     - `not_pausable` (409): The node cannot be paused safely now, or its version does not support pausing. Nothing was changed. See `detail` for what to do first.
-         *     - `not_eligible` (409): The node cannot become the leader now, and nothing was changed. See `checks` for the reason.
+         *     - `not_eligible` (409): The node cannot become the leader or a voter now, and nothing was changed. See `detail` or `checks` for the reason.
          *     - `compacted` (410): The revision is older than the retained history. `oldest` is the earliest revision that can be read.
          *     - `precondition_failed` (412): The document's revision does not satisfy `If-Match` or `If-None-Match`. Read the document again and retry.
          *     - `body_too_large` (413): The request body exceeds the size limit of this route.
@@ -6439,6 +6464,8 @@ export interface components {
             cpu_seconds?: number | null;
             /** Format: int64 */
             disk_free_bytes?: number | null;
+            /** @description Whether less than 256 MiB is free, or less than a tenth of a small disk. */
+            disk_full?: boolean;
             /** Format: int64 */
             disk_used_bytes?: number | null;
             /** @description Whether the node's state digest differs from the majority's at the same log index. */
@@ -6456,6 +6483,8 @@ export interface components {
             feature_level?: number | null;
             /** @description Whether the node is still checking for or fetching missing file chunks. */
             fetches_files: boolean;
+            /** @description Whether the node has a Vault key, which a new node then needs too. */
+            has_vault_key?: boolean;
             http_addr: string;
             /**
              * Format: int64
@@ -6485,10 +6514,6 @@ export interface components {
             memory_bytes?: number | null;
             /** @description The settings that must be the same on all nodes but differ on this one, such as `vault_key`. */
             mismatched_settings?: string[];
-            /** @description Whether the node has a Vault key, which a new node then needs too. */
-            has_vault_key?: boolean;
-            /** @description Why the process that responds at the node's address does not count as this member. */
-            unreachable_reason?: string | null;
             /** @description Whether the binary is fully optimized. False for a development build, which is slower. */
             optimized?: boolean | null;
             peer_addr: string;
@@ -6506,6 +6531,8 @@ export interface components {
             snapshot_transfer?: null | components["schemas"]["Transfer"];
             /** @description `healthy`, `lagging`, `recovering`, `paused` or `unreachable`. */
             state: string;
+            /** @description Why the process that responds at the node's address does not count as this member. */
+            unreachable_reason?: string | null;
             /** Format: int64 */
             uptime_ms?: number | null;
             version: string;
@@ -6878,6 +6905,8 @@ export interface components {
             /** @description `permissive` or `restrictive`. */
             kind: string;
             policy: string;
+            /** @description For a policy that SQL created, its condition. It replaces `clause` and `unmet`. */
+            sql?: string | null;
             /** @description The reason that the policy cannot match any document. */
             unmet?: string | null;
         };
@@ -7966,6 +7995,7 @@ export interface components {
         SqlDefinitionList: {
             composite_types: components["schemas"]["SqlCompositeDescription"][];
             enums: components["schemas"]["SqlEnumDescription"][];
+            expose_connection_objects?: null | components["schemas"]["ConnectionExposure"];
             /** @description The schemas that `/rest/v1` serves, starting with the default one. */
             exposed_schemas: string[];
             /**
@@ -8137,6 +8167,8 @@ export interface components {
             script: string;
             /** @description For `check`, the privileges of clients in `public` that no policy limits after the files. */
             unprotected: string[];
+            /** @description For `check`, the exposed tables that lose their row-level security. */
+            unsecured_tables: string[];
         };
         /** @description A row-level security policy. */
         SqlPolicyDescription: {
@@ -8433,6 +8465,11 @@ export interface components {
             revision: number;
             /** Format: int64 */
             term: number;
+            /**
+             * Format: int64
+             * @description The cluster time, in milliseconds since the epoch.
+             */
+            time_ms?: number | null;
             upgrade?: null | components["schemas"]["Upgrade"];
         };
         /** @description Result of a transaction. */
@@ -8471,7 +8508,8 @@ export interface components {
             id?: string | null;
             /**
              * @description `allowed`, `closed` (no policy grants the operation to the caller's role), `hidden` (the
-             *     caller cannot read the document) or `refused`.
+             *     caller cannot read the document), `refused`, or `failed` (a trigger, a constraint or a
+             *     missing privilege rejects the write).
              */
             outcome: string;
             /** @description A human-readable explanation of the outcome. */
@@ -8623,6 +8661,13 @@ export interface components {
             /** @description `cosine`, `product` or `euclidean`. */
             distance?: string | null;
             path: string;
+        };
+        /** @description The status of a read replica that is becoming a voter. */
+        VoterStatus: {
+            /** Format: int64 */
+            node: number;
+            /** @description False while the node is catching up. Repeat the request or check `/cluster`. */
+            voter: boolean;
         };
         /** @description An access path. */
         Way: {
@@ -25463,6 +25508,97 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["Work"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    makeVoter: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The node ID */
+                node: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The node is a voter */
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["VoterStatus"];
+                };
+            };
+            /** @description The node votes once it has caught up */
+            202: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["VoterStatus"];
                 };
             };
             /** @description The API key or access token is missing or invalid */

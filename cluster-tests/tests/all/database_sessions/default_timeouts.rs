@@ -48,3 +48,14 @@ async fn default_timeouts_interrupt_connections() -> Result<()> {
     expect(&client, "begin", OK).await?;
     wait_until_closed(&cluster, &client).await
 }
+
+#[tokio::test]
+async fn logins_that_are_named_like_built_in_roles_get_their_defaults() -> Result<()> {
+    let (cluster, _) = start_cluster(1).await?;
+    for user in ["service_role", "supabase_admin"] {
+        cluster.define_sql(&format!("alter role {user} set lock_timeout = '40s'")).await?;
+        let login = cluster.create_login(user, "service").await?;
+        expect(&login.connect(cluster.node(1)).await?, "show lock_timeout", "40s").await?;
+    }
+    Ok(())
+}

@@ -20,7 +20,8 @@ pub(crate) fn is_internal_role(role: &str) -> bool {
 
 /// Whether the settings of `role` can apply to a PostgreSQL connection.
 pub(crate) fn can_be_login(role: &str) -> bool {
-    role == "postgres" || !is_built_in(role)
+    ["postgres", "service_role", "supabase_admin", READ_ONLY_ROLE].contains(&role)
+        || !is_built_in(role)
 }
 
 /// Whether only servers and administrators use `role`, and never an app's users.

@@ -221,6 +221,18 @@ async function main(directory) {
   console.log(summary)
   await postgres.close()
   await compareClaims({ admin, below, oneOf, node: nodes[0], rounds, seed })
+
+  // `aerodb policy test` leaves a SQL predicate to the cluster.
+  const sql = `create table desks (id text primary key, office text); alter table desks enable row level security;
+    create policy p on desks using (office = auth.jwt() -> 'app_metadata' ->> 'office')`
+  await admin("POST", "/admin/sql", { sql })
+  const callers = { ann: { sub: "ann", app_metadata: { office: 5 } }, bob: { sub: "bob" } }
+  for (const [name, status] of [["ann", 0], ["bob", 1]]) {
+    const tests = [{ collection: "desks", document: { id: "a", office: "5" }, select: [name], insert: [name] }]
+    writeFileSync(join(directory, "tests.json"), JSON.stringify({ callers, collections: { desks: {} }, tests }))
+    const tested = spawnSync(process.env.AERODB_BIN, ["policy", "test", join(directory, "tests.json")], { env, encoding: "utf8" })
+    assert.equal(tested.status, status, tested.stdout + tested.stderr)
+  }
 }
 
 const directory = mkdtempSync(join(tmpdir(), "write-policies-"))

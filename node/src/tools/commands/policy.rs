@@ -12,7 +12,7 @@ use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, segment};
 use crate::shared::exit::UserError;
 use crate::shared::keys::random_key;
 use crate::shared::output::{Align, CommandOutput, TextTable, cell};
-use table::{PolicyMismatch, PolicyTests};
+use table::{PolicyMismatch, PolicyTestResults, PolicyTests};
 
 /// Commands for policies.
 #[derive(Debug, Subcommand)]
@@ -293,7 +293,18 @@ async fn test(file: &Path, connect: &ConnectArgs, output: CommandOutput) -> anyh
             }
         }
     }
-    let (count, differences) = tests.run().map_err(wrong)?;
+    let PolicyTestResults { count, mut differences, deferred } = tests.run().map_err(wrong)?;
+    if !deferred.is_empty() {
+        let client = connect.client()?;
+        for (body, mut mismatch) in deferred {
+            let request = ApiRequest::post("/admin/policies/test").json(&body)?;
+            let result: Value = client.send(&request).await?.json()?;
+            if result["allowed"] != mismatch.expected {
+                mismatch.reason = cell(result["items"][0].get("reason"));
+                differences.push(mismatch);
+            }
+        }
+    }
     let value = json!({ "checked": count, "differences": differences });
     output.result(&value, || match &differences[..] {
         [] => format!("all {count} checks passed"),

@@ -1,5 +1,5 @@
 //! Policy tests: a table of what each caller may do, compared with what policies allow. It is
-//! checked here, without a cluster, by the code that nodes use.
+//! checked here, without a cluster, by the code that nodes use. Only SQL predicates need a cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,6 +9,7 @@ use aerodb_engine::json::{self, Value};
 use aerodb_engine::policy::{CollectionPolicies, PolicyTrial, TrialDocuments, assumed_caller};
 use aerodb_engine::{Limits, prepare};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 /// The content of a file.
 #[derive(Debug, Deserialize)]
@@ -24,6 +25,9 @@ pub(super) struct PolicyTests {
     callers: BTreeMap<String, serde_json::Value>,
     collections: BTreeMap<String, TestedCollection>,
     tests: Vec<PolicyTestRow>,
+    /// The collections whose policies were read from the cluster.
+    #[serde(skip)]
+    from_cluster: BTreeSet<String>,
 }
 
 /// A collection.
@@ -69,6 +73,17 @@ pub(super) struct PolicyMismatch {
     pub(super) reason: String,
 }
 
+/// The results of a file.
+#[derive(Debug)]
+pub(super) struct PolicyTestResults {
+    /// The number of checks, including the deferred ones.
+    pub(super) count: usize,
+    pub(super) differences: Vec<PolicyMismatch>,
+    /// The checks that reach a SQL predicate: a request for the cluster's policy tester, and what
+    /// to report if its result is not the expected one.
+    pub(super) deferred: Vec<(serde_json::Value, PolicyMismatch)>,
+}
+
 fn value(json: &serde_json::Value) -> Result<Value, String> {
     json::parse(json.to_string().as_bytes(), &json::STORED).map_err(|error| error.to_string())
 }
@@ -88,6 +103,7 @@ impl PolicyTests {
     pub(super) fn set_policies(&mut self, collection: &str, policies: Vec<serde_json::Value>) {
         if let Some(content) = self.collections.get_mut(collection) {
             content.policies = Some(policies);
+            self.from_cluster.insert(collection.to_owned());
         }
     }
 
@@ -98,8 +114,8 @@ impl PolicyTests {
         }
     }
 
-    /// How many answers there are, and those that differ.
-    pub(super) fn run(&self) -> Result<(usize, Vec<PolicyMismatch>), String> {
+    /// Runs the checks that need no cluster.
+    pub(super) fn run(&self) -> Result<PolicyTestResults, String> {
         let (now_ms, limits) = (self.now_ms()?, Limits::default());
         let callers = self.callers.iter().map(|(name, claims)| {
             let who = assumed_caller(&value(claims)?)
@@ -109,6 +125,7 @@ impl PolicyTests {
         let callers: Vec<(&str, Principal)> = callers.collect::<Result<_, String>>()?;
         let (policies, documents) = (self.policies()?, self.documents()?);
         let (mut count, mut differences) = (0, Vec::new());
+        let mut deferred = Vec::new();
         for (at, row) in self.tests.iter().enumerate() {
             let place = |error: String| format!("tests/{at}: {error}");
             let policies = policies
@@ -136,22 +153,64 @@ impl PolicyTests {
                     };
                     let trial =
                         PolicyTrial { who, operation, before: &before, after: &after, now_ms };
-                    let (verdict, expected) =
-                        (policies.verdict(&trial, &documents)?, expected.contains(*name));
+                    let expected = expected.contains(*name);
+                    let describe = |reason: String| PolicyMismatch {
+                        caller: (*name).to_owned(),
+                        operation: operation.name(),
+                        document: row.name(),
+                        expected,
+                        reason,
+                    };
                     count += 1;
-                    if verdict.is_allowed() != expected {
-                        differences.push(PolicyMismatch {
-                            caller: (*name).to_owned(),
-                            operation: operation.name(),
-                            document: row.name(),
-                            expected,
-                            reason: verdict.to_string(),
-                        });
+                    match policies.verdict(&trial, &documents) {
+                        Ok(verdict) if verdict.is_allowed() == expected => {}
+                        Ok(verdict) => differences.push(describe(verdict.to_string())),
+                        Err(reason) if policies.run_sql() && self.can_defer(&row.collection) => {
+                            let request = self.build_request(row, name, &trial)?;
+                            deferred.push((request, describe(reason)));
+                        }
+                        Err(error) => return Err(error),
                     }
                 }
             }
         }
-        Ok((count, differences))
+        Ok(PolicyTestResults { count, differences, deferred })
+    }
+
+    /// Whether the cluster can test `collection`. It has its own policies, and its own clock.
+    fn can_defer(&self, collection: &str) -> bool {
+        let reads_time = |it: &TestedCollection| json!(it.policies).to_string().contains("$now");
+        self.from_cluster.contains(collection)
+            && !(self.now.is_some() && self.collections.get(collection).is_some_and(reads_time))
+    }
+
+    /// The body for `POST /admin/policies/test` that corresponds to `trial`.
+    fn build_request(
+        &self,
+        row: &PolicyTestRow,
+        caller: &str,
+        trial: &PolicyTrial<'_>,
+    ) -> Result<serde_json::Value, String> {
+        let is_insert = trial.operation == AccessOperation::Insert;
+        let document = if is_insert { trial.after } else { trial.before };
+        let document: serde_json::Value =
+            serde_json::from_slice(&document.to_bytes()).map_err(|error| error.to_string())?;
+        let change = row.change.as_ref().filter(|_| !is_insert);
+        let mut claims = json!(self.callers.get(caller));
+        if let Some(members) = claims.as_object_mut() {
+            // Without a session, a placeholder such as "ann" would be a third party's malformed ID.
+            members.entry("session_id").or_insert_with(|| json!("test"));
+        }
+        let others: BTreeMap<_, _> =
+            self.collections.iter().map(|(name, content)| (name, &content.documents)).collect();
+        Ok(json!({
+            "collection": row.collection,
+            "caller": claims,
+            "operation": trial.operation.name(),
+            "document": document,
+            "change": change,
+            "others": others,
+        }))
     }
 
     fn now_ms(&self) -> Result<u64, String> {
@@ -239,8 +298,6 @@ impl PolicyTestRow {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -256,7 +313,7 @@ mod tests {
                 { "collection": "notes", "id": "a", "change": { "owner": "bob" }, "update": [] },
             ],
         });
-        let (count, differences) =
+        let PolicyTestResults { count, differences, .. } =
             PolicyTests::read(table.to_string().as_bytes()).unwrap().run().unwrap();
         assert_eq!((count, differences.len()), (9, 1));
         let found = &differences[0];
@@ -346,7 +403,7 @@ mod tests {
             let run = |table: &serde_json::Value| {
                 PolicyTests::read(table.to_string().as_bytes()).and_then(|tests| tests.run())
             };
-            let (count, differences) = run(&table).unwrap();
+            let PolicyTestResults { count, differences, .. } = run(&table).unwrap();
             assert!(count > 0 && differences.is_empty(), "{}: {differences:#?}", file.display());
             let mut clauses = 0;
             for (name, collection) in table["collections"].as_object().unwrap() {
@@ -372,8 +429,7 @@ mod tests {
                 for (policies, what) in changed {
                     let mut weaker = table.clone();
                     weaker["collections"][name]["policies"] = policies;
-                    let fails =
-                        run(&weaker).map_or(true, |(_, differences)| !differences.is_empty());
+                    let fails = run(&weaker).map_or(true, |it| !it.differences.is_empty());
                     assert!(fails, "{}: no test misses a clause of {name}: {what}", file.display());
                 }
             }

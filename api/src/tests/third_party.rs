@@ -245,6 +245,24 @@ async fn third_party_tokens_are_verified_on_every_service() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_token_refresh_changes_offline_access_only_if_a_policy_reads_its_time() {
+    let (api, issuer) = (TestApi::start().await, MockIssuer::start().await);
+    trust(&api, &issuer).await;
+    for (claim, is_kept) in [("org", true), ("iat", false)] {
+        let sql = format!("alter policy own on notes using (owner <> auth.jwt() ->> '{claim}')");
+        api.done("POST", "/admin/sql", Some(KEY), &json!({ "sql": sql })).await;
+        let mut digests = Vec::new();
+        for iat in [1, 2] {
+            let token = issuer.sign(json!({ "org": "a", "iat": iat, "jti": iat }));
+            let pulled = send_as(&api, &token, "POST /offline/v1/notes/pull", "{}").await.json();
+            digests.push(pulled["access"].as_str().unwrap().to_owned());
+        }
+        assert_eq!(digests[0] == digests[1], is_kept, "{claim}");
+    }
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn third_party_claims_reach_sql() {
     let (api, issuer) = (TestApi::start().await, MockIssuer::start().await);
     trust(&api, &issuer).await;

@@ -96,8 +96,8 @@ impl StorageRights {
         } else {
             let (view, who, now_ms) = (caller.attach_settings(view), who.clone(), state.now_ms());
             let objects = view.system_collection(OBJECTS.name);
-            if let Some(objects) = objects.filter(|it| view.policies_have_lookups(it)) {
-                let runs_sql = view.policies_run_sql(&objects);
+            let runs_sql = objects.as_ref().is_some_and(|it| view.policies_run_sql(it, &who));
+            if runs_sql || objects.is_some_and(|it| view.policies_have_lookups(&it)) {
                 let resolve = move || Ok(ObjectPolicies::of(&view, &who, now_ms));
                 state.run_policies(Some(caller), runs_sql, resolve).await?
             } else {

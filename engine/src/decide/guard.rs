@@ -269,8 +269,11 @@ impl<'w> PolicyGuard<'w> {
             target.name,
             operation.name()
         );
-        let code =
-            if *self.principal == Principal::Anonymous { "unauthorized" } else { "forbidden" };
+        let code = match &*self.principal {
+            Principal::Anonymous => "unauthorized",
+            Principal::User(user) if user.is_assumed_anon() => "unauthorized",
+            _ => "forbidden",
+        };
         DecideError::Refused(refusal(code, detail))
     }
 

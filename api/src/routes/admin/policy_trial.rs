@@ -182,13 +182,11 @@ impl TrialItem {
     }
 
     /// Records that the write fails for another reason than a policy.
-    fn fail(&mut self, problem: &Problem, caller: &Caller) {
+    fn fail(&mut self, problem: &Problem) {
         self.allowed = false;
         self.outcome = "failed";
         self.status = problem.status().as_u16();
-        // The message of a trigger can quote its source, or data that only its owner can read.
-        let cause = if caller.is_developer() { problem.detail() } else { problem.code().name() };
-        self.reason = format!("the write fails: {cause}");
+        self.reason = format!("the write fails: {}", problem.detail());
     }
 
     /// Removes the literals of the policies that led to `verdict`.
@@ -278,8 +276,8 @@ fn tried(
         _ if !is_sql_write => None,
         // An admin's triggers would run with more rights than the tester has.
         _ if !who.is_bound_by_policies() => None,
-        // Chosen policies or lookup results could reveal what `security definer` triggers read.
-        _ if !caller.is_developer() && (given.is_some() || wanted.others.is_some()) => None,
+        // The outcome could reveal what `security definer` triggers read.
+        _ if !caller.is_developer() => None,
         Some(given) => preview_policies(state, view, &wanted.collection, &stored, given)?,
         None => Some(view.clone()),
     };
@@ -297,8 +295,11 @@ fn tried(
         CollectionPolicies::of(given.as_ref().unwrap_or(&stored)).map_err(Problem::internal)?;
     let name = &wanted.collection;
     let policies = match view.collection(name).or_else(|| view.system_collection(name)) {
-        Some(collection) => policies.in_collection(&collection),
-        None => policies,
+        Some(collection) if given.is_none() => {
+            view.find_policies(&collection, &who).unwrap_or_default()
+        }
+        Some(collection) => Arc::new(policies.in_collection(&collection)),
+        None => Arc::new(policies),
     };
     let mut others = TrialDocuments::new();
     for (name, documents) in wanted.others.iter().flatten() {
@@ -366,7 +367,7 @@ fn tried(
         if let Some(refusal) = refusal
             && item.allowed
         {
-            item.fail(&refusal_problem(refusal, view.revision()), caller);
+            item.fail(&refusal_problem(refusal, view.revision()));
         }
         items.push(item);
     }

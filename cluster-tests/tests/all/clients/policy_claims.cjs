@@ -21,7 +21,12 @@ const CONDITIONS = [
   "auth.role() = 'authenticated'",
   "auth.role() = 'anon'",
   "auth.jwt() ->> 'aal' <> 'aal2'",
+  "auth.jwt() ->> 'aal' is not null",
+  "(auth.jwt() ->> 'is_anonymous')::boolean is false",
   "office <> auth.email()",
+  "(id = 1 or office = auth.email())",
+  // Row 3 is left out: in AeroDB, the empty `phone` of a user without a number is null.
+  "id < 3 and office = auth.jwt() ->> 'phone'",
   `office = ${METADATA} ->> 'office'`,
   `office <> ${METADATA} ->> 'office'`,
   `team = (${METADATA} ->> 'team')::uuid`,
@@ -84,6 +89,9 @@ module.exports = async function compareClaims({ admin, below, oneOf, node, round
     const app_metadata = { office: vary("5"), team: vary(TEAM) }
     const role = round % 3 === 1 ? "anon" : "authenticated"
     const generated = { sub: vary(TEAM), role: vary(role), aal: vary("aal2"), email: vary("true"), app_metadata }
+    Object.assign(generated, { phone: vary("5"), is_anonymous: oneOf([false, ...ODD_VALUES]) })
+    // An irregular `sub` or `role` would hide mistakes with the other claims.
+    if (round % 3 === 2) Object.assign(generated, { sub: TEAM, role })
     const claims = round < 2 ? undefined : generated
     const account = { email: `claims${seed}-${round}@policies.example`, password: "correct horse" }
     await admin("POST", "/auth/v1/admin/users", { ...account, email_confirm: true, app_metadata })

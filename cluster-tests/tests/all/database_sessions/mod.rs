@@ -6,6 +6,7 @@ mod default_timeouts;
 mod failover;
 mod initial_grants;
 mod leader_changes;
+mod legacy_claims;
 mod memory;
 mod messages;
 mod point_lookups;

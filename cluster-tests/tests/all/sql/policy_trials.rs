@@ -63,3 +63,42 @@ async fn a_policy_test_runs_defaults_and_triggers_and_writes_nothing() -> Result
     assert_eq!(service.query_rows("select id, title from drafts").await?, json!([[1, "plan"]]));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_only_key_runs_no_triggers_and_gets_converted_claims() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    cluster.define_sql(SCHEMA).await?;
+    let service = cluster.client(1);
+    let new_key = json!({ "name": "agent", "kind": "read_only" });
+    let key = service.post("/admin/api-keys", &new_key).await?.ok()?;
+    let reader = service.with_token(key.body["key"].as_str());
+    let author = "0190aaaa-bbbb-7ccc-8ddd-eeeeffff0000";
+    let test = json!({
+        "collection": "drafts", "caller": { "sub": author.to_uppercase() }, "operation": "insert",
+        "document": { "author": author, "title": "spam", "state": "open" },
+    });
+    let tested = reader.post("/admin/policies/test", &test).await?.ok()?;
+    assert_eq!(tested.body["allowed"], true, "{tested}");
+    assert_eq!(tested.body["warnings"][0]["code"], "sql_not_evaluated", "{tested}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_policies_convert_an_uppercase_user_id() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    let policy = "create policy others on storage.objects using (owner <> auth.uid())";
+    cluster.define_sql(policy).await?;
+    let own = "0190aaaa-bbbb-7ccc-8ddd-eeeeffff0000";
+    for operation in ["select", "insert", "delete"] {
+        for owner in [own, "0190aaaa-bbbb-7ccc-8ddd-eeeeffff0001"] {
+            let test = json!({
+                "collection": "_objects", "caller": { "sub": own.to_uppercase() },
+                "operation": operation,
+                "document": { "id": "b/a", "bucket_id": "b", "name": "a", "owner": owner },
+            });
+            let tested = cluster.client(1).post("/admin/policies/test", &test).await?.ok()?;
+            assert_eq!(tested.body["allowed"], owner != own, "{test}: {tested}");
+        }
+    }
+    Ok(())
+}

@@ -84,11 +84,16 @@ impl DefinitionModel {
     pub(super) fn describe_owner_roles(&self) -> Vec<SqlOwnerRole> {
         let owners: BTreeSet<_> =
             self.functions.iter().filter_map(|it| it.owner.as_deref()).collect();
-        owners.into_iter().map(|role| self.describe_owner_role(role)).collect()
+        // A function can only read files.
+        owners.into_iter().map(|role| self.describe_role_rights(role, &["select"])).collect()
     }
 
     /// Lists what `role` may do on each table of the schemas that it can use, and on which rows.
     pub(crate) fn describe_owner_role(&self, role: &str) -> SqlOwnerRole {
+        self.describe_role_rights(role, &ROW_OPERATIONS)
+    }
+
+    fn describe_role_rights(&self, role: &str, file_operations: &[&'static str]) -> SqlOwnerRole {
         let grantees = self.list_grantees(role);
         let is_subject_to_policies = !self.bypassing_roles.contains(role);
         let usage =
@@ -121,17 +126,21 @@ impl DefinitionModel {
                 grants.push(grant);
             }
         }
-        // `anon` and `authenticated` can read `storage.objects` by default; other roles need a
+        // `anon` and `authenticated` can use `storage.objects` by default; other roles need a
         // grant.
-        let reads_files = grantees.iter().any(|&grantee| {
-            let grant = (grantee.to_owned(), "select");
-            (matches!(grantee, "anon" | "authenticated") && !self.file_revocations.contains(&grant))
-                || self.file_grants.contains(&grant)
-        });
-        if reads_files && self.can_use_storage(role) {
+        for &operation in file_operations {
+            let is_granted = grantees.iter().any(|&grantee| {
+                let grant = (grantee.to_owned(), operation);
+                (matches!(grantee, "anon" | "authenticated")
+                    && !self.file_revocations.contains(&grant))
+                    || self.file_grants.contains(&grant)
+            });
+            if !is_granted || !self.can_use_storage(role) {
+                continue;
+            }
             let mut grant = SqlOwnerGrant {
                 collection: OBJECTS_COLLECTION.to_owned(),
-                operation: "select".to_owned(),
+                operation: operation.to_owned(),
                 ..SqlOwnerGrant::default()
             };
             if is_subject_to_policies {

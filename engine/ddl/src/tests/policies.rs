@@ -69,10 +69,17 @@ fn conditions_that_a_filter_would_change_become_predicates() {
         // A filter would compare these claims without converting them.
         "title <> auth.jwt() -> 'app_metadata' ->> 'office'",
         "owner = (auth.jwt() -> 'app_metadata' ->> 'owner')::uuid",
-        "title = auth.email()",
+        "owner = auth.email()::uuid",
     ] {
         assert!(translate(functions, condition)["$sql"].is_string(), "{condition}");
     }
+}
+
+#[test]
+fn claims_with_a_fixed_type_keep_their_filters() {
+    assert_eq!(translate("", "title = auth.email()"), json!({ "title": "$auth.email" }));
+    let lookup = "team in (select team from members where who = (auth.jwt() ->> 'sub')::uuid)";
+    assert_eq!(translate("", lookup), look_up_team("members"));
 }
 
 #[test]

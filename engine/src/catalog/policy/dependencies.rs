@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use super::reachable_code::ReachableCode;
 use super::{PolicyValidation, list_predicates};
 use crate::catalog::Catalog;
 use crate::document::filter::Filter;
@@ -16,6 +17,8 @@ pub(crate) struct PredicateInputs {
     /// The IDs of collections.
     pub(crate) collections: BTreeSet<u32>,
     pub(crate) reads_time: bool,
+    /// The predicate, and those of the tables that it reads.
+    sources: Vec<String>,
 }
 
 impl PredicateInputs {
@@ -36,6 +39,7 @@ impl PredicateInputs {
             if source.is_empty() || !seen_sources.insert(source) {
                 continue;
             }
+            inputs.sources.push(source.to_owned());
             let found = schema.catalog().find_condition_inputs(source);
             inputs.reads_time |= found.reads_time;
             for id in found.tables.into_iter().filter(|id| seen_tables.insert(*id)) {
@@ -65,9 +69,15 @@ impl PredicateInputs {
                 let found = Self::of(catalog, predicate);
                 inputs.reads_time |= found.reads_time;
                 inputs.collections.extend(found.collections);
+                inputs.sources.extend(found.sources);
             }
         }
         inputs
+    }
+
+    /// Whether a predicate or one of its functions names the JWT claim `name`.
+    pub(crate) fn reads_claim(&self, catalog: &Catalog, name: &str) -> bool {
+        self.sources.iter().any(|it| ReachableCode::of(catalog.sql(), it).reads_claim(name))
     }
 
     /// Adds the variables and `$from` lookups of a policy filter. Lookups bypass policies.

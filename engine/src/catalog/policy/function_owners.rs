@@ -37,7 +37,7 @@ pub(crate) struct OwnerRole {
     /// Its policies by collection ID, built on first use.
     policies: Mutex<BTreeMap<u32, Arc<CollectionPolicies>>>,
     /// How those policies read the claims, also by collection ID.
-    pub(super) claim_reads: Mutex<BTreeMap<u32, ClaimReads>>,
+    pub(super) claim_reads: Mutex<BTreeMap<u32, Arc<ClaimReads>>>,
 }
 
 /// The identity of a running function that a custom role owns.
@@ -87,6 +87,7 @@ impl OwnerRole {
     ) -> ParsedPolicy {
         ParsedPolicy {
             definition: Policy {
+                name: format!("SQL policies for {}", self.stored.name),
                 operation: operation.into(),
                 roles: vec![self.stored.name.clone()],
                 ..Policy::default()

@@ -1,85 +1,127 @@
 //! The policies of callers whose claims differ from those of an AeroDB access token.
 //!
-//! The filters that SQL policies are translated into rely on three facts: a user's `sub` is a
-//! canonical UUID, the `role` claim is the caller's role, and `anon` has no other claims. Neither
-//! `SET ROLE` nor a third-party issuer guarantees them. If a table's policies read a claim for
-//! which they do not hold, the original SQL conditions replace the filters.
+//! The filters that SQL policies are translated into rely on these facts: a user's `sub` is a
+//! canonical UUID, the `role` claim is the caller's role, the other standard claims have their
+//! usual types, and `anon` has no claim but `role`. Neither `SET ROLE` nor a third-party issuer
+//! guarantees them. If a table's policies read a claim for which they do not hold, the original SQL
+//! conditions replace the filters.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aerodb_proto::{Collection, Policy, PolicyOperation};
-use aerodb_sql::{CodeFacts, JsonValue, SqlType, SqlValue};
+use aerodb_sql::{JsonValue, RowCondition, SqlType, SqlValue};
 
 use super::function_owners::{OPERATIONS, OwnerRole};
+use super::reachable_code::ReachableCode;
+use super::variables::PolicyVariables;
 use super::{CollectionPolicies, NO_DOCUMENTS, ParsedPolicy, READABLE_POLICY};
 use crate::catalog::Catalog;
 use crate::catalog::credential::{AccessOperation, Principal, SessionUser};
 use crate::catalog::sql::{OBJECTS_COLLECTION, SqlSchema};
+use crate::document::json::Value;
+use crate::query::sql::describe_caller;
 
-/// A set of ways in which SQL can read the claims.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct ClaimReads {
+/// The claims besides `sub` and `role` that filters read.
+const TYPED_CLAIMS: [&str; 4] = ["email", "phone", "aal", "is_anonymous"];
+
+/// A way in which SQL can read the claims.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum ClaimRead {
     /// `sub` as a UUID, as in `auth.uid()`.
-    user_id: bool,
-    /// Any claim as it was sent, as in `auth.role()` or `auth.jwt()`.
-    token: bool,
+    UserId,
+    /// One claim as it was sent.
+    Named(&'static str),
+    /// Any claim as it was sent.
+    Token,
+}
+
+/// How the policies of one role on one collection read the claims.
+#[derive(Debug)]
+pub(super) struct ClaimReads {
+    all: BTreeSet<ClaimRead>,
+    /// Whether only a filter can evaluate one of them. Released versions accepted mistyped
+    /// conditions, such as `uuid_column = auth.jwt() ->> 'sub'`.
+    needs_filters: bool,
+}
+
+/// The reads that filters can get wrong for `user`, who is the caller `who`.
+fn list_irregular_reads(
+    who: &Principal,
+    user: &SessionUser,
+    has_postgres_rules: bool,
+) -> Vec<ClaimRead> {
+    let mut reads = Vec::new();
+    if !user.session_id.is_empty() {
+        return reads;
+    }
+    let claims = describe_caller(who).claims.unwrap_or(JsonValue::Null);
+    let has_own_role = user.assumed.is_none()
+        || matches!(claims.get("role"), Some(JsonValue::String(role)) if **role == *user.role);
+    if !has_own_role {
+        reads.push(ClaimRead::Named("role"));
+    }
+    if user.is_assumed_anon() {
+        if claims.members().iter().any(|(name, _)| &**name != "role") {
+            reads.push(ClaimRead::Token);
+        }
+        reads.extend(claims.get("sub").map(|_| ClaimRead::UserId));
+        return reads;
+    }
+    match SqlValue::parse(&user.id, &SqlType::Uuid).map(|id| id.to_string()) {
+        Ok(id) if id == user.id => {}
+        Err(_) if !user.id.is_empty() => {
+            // Without `postgres_rules`, filters compare a third party's other IDs as strings.
+            let is_strict = has_postgres_rules || user.assumed.is_some();
+            reads.extend(is_strict.then_some(ClaimRead::UserId));
+        }
+        _ => reads.extend([ClaimRead::UserId, ClaimRead::Token]),
+    }
+    let variables = PolicyVariables::of(who, 0);
+    for name in TYPED_CLAIMS {
+        let variable = variables.value(&format!("$auth.claims.{name}")).ok().flatten();
+        let is_flag = name == "is_anonymous";
+        let is_regular = match (claims.get(name), variable) {
+            (None | Some(JsonValue::Null), None) => true,
+            (Some(JsonValue::String(_)), Some(Value::String(_))) => !is_flag,
+            (Some(JsonValue::Bool(sent)), Some(Value::Bool(value))) => is_flag && *sent == value,
+            _ => false,
+        };
+        if !is_regular {
+            reads.push(ClaimRead::Named(name));
+        }
+    }
+    reads
 }
 
 impl ClaimReads {
-    /// The reads that filters can get wrong for `user`.
-    fn find_irregular(user: &SessionUser, has_postgres_rules: bool) -> Self {
-        if !user.session_id.is_empty() {
-            return Self::default();
-        }
-        let claims = user.assumed.as_ref().and_then(|caller| caller.claims.as_ref());
-        let role = claims.and_then(|claims| claims.get("role"));
-        let has_own_role = user.assumed.is_none()
-            || matches!(role, Some(JsonValue::String(role)) if **role == *user.role);
-        if user.is_assumed_anon() {
-            let has_others = matches!(claims, Some(JsonValue::Object(all)) if all.len() > 1);
-            let has_subject = claims.is_some_and(|claims| claims.get("sub").is_some());
-            return Self { user_id: has_subject, token: has_others || !has_own_role };
-        }
-        let canonical = SqlValue::parse(&user.id, &SqlType::Uuid).map(|id| id.to_string());
-        match canonical {
-            Ok(id) if id == user.id => Self { user_id: false, token: !has_own_role },
-            // Without `postgres_rules`, filters compare a third party's other IDs as strings.
-            Err(_) if !user.id.is_empty() => {
-                Self { user_id: has_postgres_rules || user.assumed.is_some(), token: !has_own_role }
-            }
-            _ => Self { user_id: true, token: true },
-        }
-    }
-
     /// The reads of the policies of `role` on `collection`, and on the tables that they query.
-    fn trace(schema: &SqlSchema, role: &OwnerRole, collection: &str) -> Self {
-        let grants = role.stored.grants.iter().filter(|grant| grant.collection == collection);
+    fn trace(schema: &SqlSchema, role: &OwnerRole, collection: &Collection) -> Self {
+        let grants = role.stored.grants.iter().filter(|grant| grant.collection == collection.name);
         let mut pending: Vec<&String> = grants.flat_map(|it| [&it.using, &it.check]).collect();
+        let own_table = schema.table(collection.id).map(|it| &*it.table);
+        let needs_filters = pending.iter().any(|source| {
+            !source.is_empty()
+                && RowCondition::bind(schema.catalog(), own_table, source.as_str()).is_err()
+        });
         let mut seen = BTreeSet::new();
-        let mut reads = Self::default();
+        let mut all = BTreeSet::new();
         while let Some(source) = pending.pop() {
             if source.is_empty() || !seen.insert(source) {
                 continue;
             }
-            let mut facts = CodeFacts::of_expression(source);
-            schema.catalog().add_reachable_code(&mut facts);
-            let calls = |name: &str| facts.calls.iter().any(|call| call.name == name);
-            let reads_token =
-                calls("jwt") || calls("role") || calls("email") || !facts.read_settings.is_empty();
-            reads.token |= reads_token;
-            reads.user_id |= calls("uid");
+            let code = ReachableCode::of(schema, source);
+            all.extend(code.reads_token().then_some(ClaimRead::Token));
+            all.extend(code.reads_user_id().then_some(ClaimRead::UserId));
+            let names = TYPED_CLAIMS.into_iter().chain(["role"]);
+            all.extend(names.filter(|name| code.reads_claim(name)).map(ClaimRead::Named));
             for id in schema.catalog().find_condition_inputs(source).tables {
                 let Some(table) = schema.table(id) else { continue };
                 let grant = role.find_grant(&table.collection, AccessOperation::Select);
                 pending.extend(grant.map(|grant| &grant.using));
             }
         }
-        reads
-    }
-
-    fn overlaps(self, other: Self) -> bool {
-        (self.user_id && other.user_id) || (self.token && other.token)
+        Self { all, needs_filters }
     }
 }
 
@@ -93,30 +135,28 @@ impl Catalog {
     ) -> Option<Arc<CollectionPolicies>> {
         let stored = self.policies(id)?;
         let Principal::User(user) = who else { return Some(stored.clone()) };
-        let irregular = ClaimReads::find_irregular(user, self.has_postgres_rules());
-        if irregular == ClaimReads::default() {
-            return Some(stored.clone());
-        }
         let collection = self.by_id(id)?;
-        let Some(translated) = self.list_translated_policies(collection, user) else {
+        let Some(translated) = self.list_translated_policies(collection) else {
             return Some(stored.clone());
         };
+        let irregular = list_irregular_reads(who, user, self.has_postgres_rules());
+        if irregular.is_empty() {
+            return Some(stored.clone());
+        }
         let role = self.compile_sql().load_role(&user.role).ok()?;
-        let trace = || ClaimReads::trace(self.sql(), &role, &collection.name);
-        let reads = *role.claim_reads.lock().entry(id).or_insert_with(trace);
-        if !reads.overlaps(irregular) {
+        let trace = || Arc::new(ClaimReads::trace(self.sql(), &role, collection));
+        let reads = role.claim_reads.lock().entry(id).or_insert_with(trace).clone();
+        // A user without an ID would pass the filter of `auth.uid() is not null`, and so gets the
+        // error of a mistyped condition.
+        let keeps_filters = reads.needs_filters && (!user.id.is_empty() || user.is_assumed_anon());
+        if keeps_filters || !irregular.iter().any(|read| reads.all.contains(read)) {
             return Some(stored.clone());
         }
         Some(Arc::new(stored.replace_translated(translated, &role, collection, who)))
     }
 
-    fn list_translated_policies<'c>(
-        &'c self,
-        collection: &'c Collection,
-        user: &SessionUser,
-    ) -> Option<&'c [Policy]> {
-        // A role has SQL conditions only for reading files, which is all that SQL can do.
-        let translation = if collection.name == OBJECTS_COLLECTION && user.assumed.is_some() {
+    fn list_translated_policies<'c>(&'c self, collection: &'c Collection) -> Option<&'c [Policy]> {
+        let translation = if collection.name == OBJECTS_COLLECTION {
             self.sql_definitions()?.file_translation.as_deref()?
         } else {
             collection.sql_table.as_ref()?.translation.as_deref()?

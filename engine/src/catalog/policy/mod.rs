@@ -19,6 +19,7 @@ mod dependencies;
 mod function_owners;
 mod irregular_claims;
 mod lookup_deferral;
+mod reachable_code;
 pub(crate) mod setting_uses;
 mod trial;
 mod variables;

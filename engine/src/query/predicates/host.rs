@@ -333,10 +333,14 @@ impl SqlHost for LookupHost<'_> {
         // Translated filters read these settings of older PostgREST versions too.
         if let Some(claim) = name.strip_prefix("request.jwt.claim.")
             && let Some(claims) = &self.scope.caller.described.claims
-            && matches!(claim, "sub" | "role" | "email")
-            && let Some(aerodb_sql::JsonValue::String(value)) = claims.get(claim)
+            && ["sub", "role", "email", "phone", "aal", "session_id", "is_anonymous"]
+                .contains(&claim)
         {
-            return Some(value.to_string());
+            match claims.get(claim) {
+                None | Some(aerodb_sql::JsonValue::Null) => {}
+                Some(aerodb_sql::JsonValue::String(value)) => return Some(value.to_string()),
+                Some(value) => return Some(value.to_string()),
+            }
         }
         let settings = self.run.scans.request_settings();
         // Fail instead of returning null, with which the policy could admit rows that it hides on

@@ -30,7 +30,8 @@ impl StateView {
     /// keys have their scope, and policies decide for all others. `now_ms` is the node's clock.
     ///
     /// `side` selects the policies for the document before or after a write. The call can block on
-    /// disk I/O only if [`StateView::policies_have_lookups`] is true.
+    /// disk I/O only if [`StateView::policies_have_lookups`] or [`StateView::policies_run_sql`] is
+    /// true.
     ///
     /// # Errors
     /// If a `$from` lookup returns too many values, or the storage fails.
@@ -133,9 +134,18 @@ impl StateView {
         self.catalog.sql_definitions().is_some_and(|all| all.has_file_policies)
     }
 
-    /// Whether [`StateView::access`] may run SQL.
-    pub fn policies_run_sql(&self, collection: &Collection) -> bool {
-        self.catalog.policies(collection.id).is_some_and(|policies| policies.run_sql())
+    /// The policies that decide the access of `who` to `collection`. `None` denies all access.
+    pub fn find_policies(
+        &self,
+        collection: &Collection,
+        who: &Principal,
+    ) -> Option<Arc<CollectionPolicies>> {
+        self.catalog.find_policies(collection.id, who)
+    }
+
+    /// Whether [`StateView::access`] may run SQL for `who`.
+    pub fn policies_run_sql(&self, collection: &Collection, who: &Principal) -> bool {
+        self.find_policies(collection, who).is_some_and(|policies| policies.run_sql())
     }
 
     /// Whether `access` admits the document `id` as it is now, or as it last was if it is deleted.

@@ -7,19 +7,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use aerodb_proto::Collection;
-use aerodb_sql::SqlLimits;
+use aerodb_sql::{JsonValue, SqlLimits};
 
 use super::{QueryError, StateView};
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{
     CollectionPolicies, DocumentAccess, MembershipLookup, PolicySide, PredicateInputs,
 };
-use crate::document::filter::{
-    CallerIdentity, Filter, PredicateEvaluator, PredicateOutcome, RowTest,
-};
+use crate::document::filter::{Filter, PredicateEvaluator, PredicateOutcome, RowTest};
 use crate::document::json::Value;
 use crate::query::predicates::PredicateRun;
 
+/// The claims that change whenever a third party refreshes a token.
+const REFRESHED_CLAIMS: [&str; 4] = ["iat", "exp", "nbf", "jti"];
 /// The budget for evaluating a predicate once. The deadline is not checked during an evaluation.
 const EVALUATION_STEPS_MAX: u64 = 4_000_000;
 /// The total budget of one predicate over all documents of a read.
@@ -142,7 +142,16 @@ impl StateView {
             let events = events.collect::<Result<Vec<_>, _>>()?;
             let (catalog, time) =
                 (self.catalog_revision(), inputs.reads_time.then_some(caller.now_ms));
-            mark.push_str(&format!("\n{catalog} {events:?} {time:?} {}", caller.describe()));
+            let mut described = caller.described.clone();
+            if let Some(claims) = &mut described.claims {
+                let mut members = claims.members().to_vec();
+                members.retain(|(name, _)| {
+                    !REFRESHED_CLAIMS.contains(&&**name) || inputs.reads_claim(&self.catalog, name)
+                });
+                *claims = JsonValue::object(members);
+            }
+            let zone = caller.zone.to_key().unwrap_or_default();
+            mark.push_str(&format!("\n{catalog} {events:?} {time:?} {described:?}{zone}"));
         }
         Ok(mark)
     }

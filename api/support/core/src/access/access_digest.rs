@@ -39,7 +39,7 @@ impl DocumentReader<'_> {
             let who = caller.who(view)?;
             let now_ms = self.state.now_ms();
             let now_ms = now_ms - now_ms % TIME_STEP_MS;
-            let runs_sql = view.policies_run_sql(collection);
+            let runs_sql = view.policies_run_sql(collection, &who);
             let (view, collection) = (view.clone(), collection.clone());
             let (operation, side) = (AccessOperation::Select, PolicySide::Before);
             // This may read memberships from disk.

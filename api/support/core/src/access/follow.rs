@@ -116,8 +116,8 @@ pub async fn retain_readable(
         let view = state.local()?;
         let collection = view.collection_by_id(id).filter(|it| has_dynamic_policies(&view, it));
         let Some(collection) = collection else { continue };
-        let (who, now_ms, runs_sql) =
-            (caller.who(&view)?, state.now_ms(), view.policies_run_sql(&collection));
+        let who = caller.who(&view)?;
+        let (now_ms, runs_sql) = (state.now_ms(), view.policies_run_sql(&collection, &who));
         let find_hidden = move || {
             let (select, mut hidden) = (AccessOperation::Select, BTreeSet::new());
             let access = view.access(&collection, &who, select, PolicySide::Before, now_ms)?;
@@ -293,7 +293,7 @@ pub async fn system_access(
             } else {
                 PolicySide::Before
             };
-            let (now_ms, runs_sql) = (state.now_ms(), view.policies_run_sql(&collection));
+            let (now_ms, runs_sql) = (state.now_ms(), view.policies_run_sql(&collection, &who));
             let resolve = move || view.access(&collection, &who, operation, side, now_ms);
             state.run_policies(Some(caller), runs_sql, resolve).await
         }

@@ -203,15 +203,14 @@ impl Subscription {
         // Take the view after the lookup, so that it is at least as recent as the cached changes.
         let view = feed.node.local_view()?;
         self.wanted.confirm(&view)?;
-        if self.wanted.caller.is_bound_by_policies()
-            && view.policies_have_lookups(&self.wanted.collection)
+        let (caller, collection) = (&self.wanted.caller, &self.wanted.collection);
+        if caller.is_bound_by_policies()
+            && (view.policies_have_lookups(collection)
+                || caller.who(&view).is_ok_and(|who| view.policies_run_sql(collection, &who)))
         {
             return Ok(None);
         }
         let access = self.wanted.access(&view)?;
-        if access.runs_sql() {
-            return Ok(None);
-        }
         let fields = self.wanted.readable_fields(&view, self.since)?;
         feed.metrics.from_memory.inc();
         let changes = found.batch.as_ref().map_or(&[][..], |batch| batch.changes.as_slice());

@@ -593,8 +593,8 @@ impl ApiState {
         operation: AccessOperation,
     ) -> Result<DocumentAccess, Problem> {
         let now_ms = self.now_ms();
-        if who.is_bound_by_policies() && view.policies_have_lookups(collection) {
-            let runs_sql = view.policies_run_sql(collection);
+        let runs_sql = view.policies_run_sql(collection, &who);
+        if who.is_bound_by_policies() && (runs_sql || view.policies_have_lookups(collection)) {
             let (view, collection) = (caller.attach_settings(view), collection.clone());
             let resolve =
                 move || view.access(&collection, &who, operation, PolicySide::Before, now_ms);

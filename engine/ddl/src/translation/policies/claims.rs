@@ -2,8 +2,8 @@
 //! `auth.uid()` becomes `$auth.uid`, and `auth.jwt() -> 'app_metadata' ->> 'team'` becomes
 //! `$auth.claims.app_metadata.team`.
 //!
-//! A filter cannot convert a claim as `->>` and casts do, so predicates read all claims but `sub`
-//! and `role`. The engine checks those two for each caller before it uses a filter.
+//! A filter cannot convert a claim as `->>` and casts do, so it reads only claims that have a fixed
+//! type in AeroDB's tokens. The engine checks them for other callers before it uses a filter.
 
 use aerodb_sql::logical::LogicalExpr;
 use aerodb_sql::{SqlType, SqlValue};
@@ -37,7 +37,7 @@ impl FilterTranslator<'_> {
         let claim = format!("$auth.claims.{}", path.join("."));
         if self.has_predicate_form
             && matches!(self.caller, CallerClass::User(_))
-            && !matches!(&path[..], ["sub" | "role"])
+            && !matches!(&path[..], ["sub" | "role" | "email" | "phone" | "aal" | "is_anonymous"])
         {
             return Some(Err(FilterObstacle::new("the claim can be missing or have any type")));
         }

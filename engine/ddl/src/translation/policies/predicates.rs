@@ -54,7 +54,10 @@ impl PolicyTranslation<'_> {
         let from_filters = build_rules(&|text| {
             let filter = self.translate_to_filter(text)?;
             // A mistyped operand must not keep the claims of the others from being converted.
-            if filter.may_lack() && self.facts.has_interpreter() {
+            if filter.may_lack()
+                && self.facts.has_interpreter()
+                && self.load_predicate_error(text).is_some()
+            {
                 return Ok(self.translate_with_predicates(text).unwrap_or(filter));
             }
             Ok(filter)
@@ -178,6 +181,8 @@ impl PolicyTranslation<'_> {
         let source = expression.to_string();
         match self.load_filter(&source) {
             Ok(formula) if !formula.may_lack() => Ok(formula),
+            // A mistyped operand has no predicate.
+            Ok(formula) if self.load_predicate_error(&source).is_some() => Ok(formula),
             // The operand has no filter, or its filter uses an optional variable.
             _ => self.build_predicate(&source),
         }

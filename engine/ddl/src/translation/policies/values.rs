@@ -194,7 +194,7 @@ impl FilterTranslator<'_> {
             (FilterValue::Metadata(name), SqlType::Bool) => Some(FilterValue::Flag(name)),
             (FilterValue::Variable(variable), target) => match (variable.kind, target) {
                 // The cast fails for some strings, and changes the spelling of others.
-                (_, SqlType::Uuid) if self.has_predicate_form && cast.source != SqlType::Uuid => {
+                (_, SqlType::Uuid) if self.has_predicate_form && variable.name != "$auth.uid" => {
                     None
                 }
                 (VariableKind::Metadata, SqlType::Bool) => Some(FilterValue::Flag(variable.name)),

@@ -7,6 +7,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::AUTH_SETTINGS;
+use super::remote_changes::has_local_url;
 use crate::shared::client::{ClusterClient, Error};
 use crate::tools::postgres_rules::{DEFINITIONS, PostgresRules, read_optional};
 
@@ -35,7 +36,9 @@ impl ProjectTraits<'_> {
         }
 
         let settings = read_optional(client, AUTH_SETTINGS).await?;
-        if let Some((current, own)) = settings["site_url"].as_str().zip(self.site_url) {
+        // A new cluster has a local one.
+        let site_url = settings["site_url"].as_str().filter(|url| !has_local_url(url));
+        if let Some((current, own)) = site_url.zip(self.site_url) {
             let differs = current.trim_end_matches('/') != own.trim_end_matches('/');
             return Ok(differs.then(|| format!("the site URL {current}")));
         }
@@ -46,9 +49,11 @@ impl ProjectTraits<'_> {
             return Ok(deployed.is_disjoint(&own).then(|| format!("the function {name}")));
         }
 
-        // A project without migration files creates its tables by other means, such as an ORM.
+        // An earlier deployment would have left its migrations or its site URL. If the project has
+        // neither, the tables may be its own, created by an ORM.
+        let is_first = !versions.is_empty() || self.site_url.is_some_and(|url| !has_local_url(url));
         let definitions = read_optional(client, DEFINITIONS).await?;
-        let is_in_use = (!versions.is_empty() && list_items(&definitions["tables"]).count() > 0)
+        let is_in_use = (is_first && list_items(&definitions["tables"]).count() > 0)
             || PostgresRules::read_for_deployment(client).await? == PostgresRules::Off;
         Ok(is_in_use.then(|| "tables or policies".to_owned()))
     }

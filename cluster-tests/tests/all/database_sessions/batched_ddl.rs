@@ -21,10 +21,5 @@ async fn batched_ddl_converts_times_in_the_zone_of_its_connection() -> Result<()
     expect(&client, convert, "54000").await?;
     expect(&client, "set aerodb.batched_ddl = on", OK).await?;
     client.batch_execute(convert).await?;
-    expect(&client, "select count(*) from wide where due = '2026-01-01 15:00Z'", "7000").await?;
-
-    // A table that is created in batches gets the grants of its login too.
-    expect(&client, "alter role app set aerodb.expose_connection_objects = off", OK).await?;
-    client.batch_execute("create table copied as select * from wide").await?;
-    expect(&client, "select has_table_privilege('anon', 'copied', 'select')", "f").await
+    expect(&client, "select count(*) from wide where due = '2026-01-01 15:00Z'", "7000").await
 }

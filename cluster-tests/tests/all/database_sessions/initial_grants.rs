@@ -60,7 +60,7 @@ async fn new_objects_are_closed_until_they_are_granted() -> Result<()> {
                 "/rest/v1/stored",
                 "/rest/v1/rpc/reveal",
                 "/api/accounts",
-                "/api/accounts/1/_history",
+                "/api/accounts/_changes?since=0",
             ] {
                 let response = client.get(path).await?;
                 ensure!(!response.body.to_string().contains("hush"), "{path}: {response}");

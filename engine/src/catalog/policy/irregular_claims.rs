@@ -20,7 +20,7 @@ use crate::catalog::Catalog;
 use crate::catalog::credential::{AccessOperation, Principal, SessionUser};
 use crate::catalog::sql::{OBJECTS_COLLECTION, SqlSchema};
 use crate::document::json::Value;
-use crate::query::sql::describe_caller;
+use crate::document::sql_values::to_sql_json;
 
 /// The claims besides `sub` and `role` that filters read.
 const TYPED_CLAIMS: [&str; 4] = ["email", "phone", "aal", "is_anonymous"];
@@ -55,7 +55,11 @@ fn list_irregular_reads(
     if !user.session_id.is_empty() {
         return reads;
     }
-    let claims = describe_caller(who).claims.unwrap_or(JsonValue::Null);
+    let variables = PolicyVariables::of(who, 0);
+    let claims = match &user.assumed {
+        Some(assumed) => assumed.claims.clone().unwrap_or(JsonValue::Null),
+        None => to_sql_json(&Value::Object(variables.list_claims())),
+    };
     let has_own_role = user.assumed.is_none()
         || matches!(claims.get("role"), Some(JsonValue::String(role)) if **role == *user.role);
     if !has_own_role {
@@ -77,7 +81,6 @@ fn list_irregular_reads(
         }
         _ => reads.extend([ClaimRead::UserId, ClaimRead::Token]),
     }
-    let variables = PolicyVariables::of(who, 0);
     for name in TYPED_CLAIMS {
         let variable = variables.value(&format!("$auth.claims.{name}")).ok().flatten();
         let is_flag = name == "is_anonymous";

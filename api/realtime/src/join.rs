@@ -154,11 +154,10 @@ fn restart_after_restore(state: &ApiState, join: &mut JoinPayload) -> Result<Opt
     let Some(since) = join.resume.as_mut().and_then(|resume| resume.since.as_mut()) else {
         return Ok(None);
     };
-    let view = state.local()?;
-    if view.find_revision_origin(*since)? == RevisionOrigin::Own {
+    if state.find_revision_origin(*since)? == RevisionOrigin::Own {
         return Ok(None);
     }
-    *since = view.revision();
+    *since = state.read_local_revision()?;
     Ok(Some(*since))
 }
 

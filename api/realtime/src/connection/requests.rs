@@ -25,7 +25,7 @@ impl WebSocketConnection {
             return match received.event.as_str() {
                 "heartbeat" => {
                     // A node that is cut off from its cluster responds, but receives no changes.
-                    let is_ready = self.open.connections.state().handle().readiness().ready;
+                    let is_ready = self.open.connections.state().is_ready();
                     self.reply(&received, if is_ready { "{}" } else { r#"{"ready":false}"# }).await
                 }
                 _ => {

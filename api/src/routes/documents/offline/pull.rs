@@ -169,7 +169,7 @@ async fn pulled(
         }
         PullPosition::Changes { access, .. } if access != answer.access => answer.compare = true,
         PullPosition::Changes { since, .. }
-            if state.local()?.find_revision_origin(since)? == RevisionOrigin::Discarded =>
+            if state.find_revision_origin(since)? == RevisionOrigin::Discarded =>
         {
             answer.compare = true;
         }

@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 use aerodb_engine::credential::{AccessOperation, Principal};
 use aerodb_engine::policy::{DocumentAccess, PolicySide};
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::view::{QueryError, StateView};
+use aerodb_engine::view::{QueryError, RevisionOrigin, StateView};
 use aerodb_engine::{Catalog, Limits};
 use aerodb_proto as proto;
 use aerodb_raft::{Clock, FreshView, Handle, LeaderStages, Messages, ReadConsistency};
@@ -182,6 +182,21 @@ impl ApiState {
     /// The cluster's feature level, as far as this node knows.
     pub fn feature_level(&self) -> u32 {
         self.handle().feature_level()
+    }
+
+    /// Whether `/health/ready` reports this node's replication as ready.
+    pub fn is_ready(&self) -> bool {
+        self.handle().readiness().ready
+    }
+
+    /// The latest revision that this node has applied.
+    pub fn read_local_revision(&self) -> Result<u64, Problem> {
+        Ok(self.local()?.revision())
+    }
+
+    /// Which cluster has issued the revision from which a client wants to resume.
+    pub fn find_revision_origin(&self, revision: u64) -> Result<RevisionOrigin, Problem> {
+        Ok(self.local()?.find_revision_origin(revision)?)
     }
 
     /// The replicated state machine.

@@ -236,6 +236,8 @@ async fn transactions_survive_a_stall_of_the_followers() {
 async fn a_holder_cannot_commit_on_a_leader_without_a_quorum() {
     let group = start_group(3, |_| {}).await;
     let leader = group.leader().await.leader.unwrap();
+    // This opens the node's session, without which a commit would never be sent.
+    group.node(leader).write(insert("b")).await;
     let mut reader = group.node(leader).handle.open_connection(1);
     run(&mut reader, "select pg_advisory_xact_lock(1)").await.unwrap();
     let mut writer = group.node(leader).handle.open_connection(2);

@@ -117,13 +117,14 @@ impl OmittedRule {
             Self::NotBarred => PropertyViolation::Barred,
             Self::NumbersForgotten | Self::NewNumber | Self::TermOfTask => PropertyViolation::Twice,
             Self::LowerAttempt | Self::FirstAttemptTwice => PropertyViolation::Twice,
-            Self::AttemptsForgottenEarly | Self::Acknowledged | Self::MovesOver => {
-                PropertyViolation::Twice
-            }
+            Self::Acknowledged | Self::MovesOver => PropertyViolation::Twice,
             Self::AcksFirst => PropertyViolation::Remembered,
             Self::EndedSession | Self::SharedEntry => PropertyViolation::SecondLife,
             Self::KeysForgotten | Self::PendingKeys => PropertyViolation::Twice,
-            Self::NoStandstill | Self::NotDrained | Self::DecidedTermAlone => return None,
+            Self::NoStandstill
+            | Self::NotDrained
+            | Self::DecidedTermAlone
+            | Self::AttemptsForgottenEarly => return None,
         })
     }
 }

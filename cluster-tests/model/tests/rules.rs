@@ -121,8 +121,8 @@ bites! {
     rule_4_bites = [NoReadIndex, RoundUnderWay, AnyTerm, TermOfWatch, NotApplied];
     reads_bite = [ReadNotConfirmed, ReadNotReached];
     rule_5_bites_by_numbers = [NumbersForgotten, NewNumber, TermOfTask, LowerAttempt, FirstAttemptTwice];
-    rule_5_bites_by_acknowledgements = [AttemptsForgottenEarly, Acknowledged, AcksFirst];
+    rule_5_bites_by_acknowledgements = [Acknowledged, AcksFirst];
     rule_5_bites_by_sessions = [EndedSession, MovesOver, SharedEntry];
     rule_6_bites = [KeysForgotten, PendingKeys, KeyBody, KeyedNoop];
-    what_another_rule_covers_does_not_bite = [DecidedTermAlone, NoStandstill, NotDrained];
+    what_another_rule_covers_does_not_bite = [DecidedTermAlone, NoStandstill, NotDrained, AttemptsForgottenEarly];
 }

@@ -681,9 +681,8 @@ impl<'a> Epoch<'a> {
                 }
             }
             Some(Ok(_)) if self.end.is_none() && self.stalled.is_empty() => {
-                let problem =
-                    format!("entry {} is void, but no earlier one was rejected", entry.seq);
-                return Err(Error::Inconsistent(problem));
+                let problem = "an entry was voided although no earlier entry was rejected";
+                return Err(Error::Inconsistent(format!("{problem} (seq {})", entry.seq)));
             }
             // The entry was void on every node.
             Some(Ok(_)) => self.stalled.push(entry),

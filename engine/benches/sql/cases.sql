@@ -138,7 +138,8 @@ select * from tasks order by id;
 select md5('project' || n % 5)::uuid from generate_series(1, :count / 5) n;
 -- setup:
 select set_config('request.jwt.claims',
-  json_build_object('sub', md5('user0')::uuid, 'role', 'authenticated')::text, false);
+  json_build_object('sub', md5('user0')::uuid, 'role', 'authenticated',
+    'aal', 'aal1', 'is_anonymous', false)::text, false);
 select set_config('role', 'authenticated', false);
 -- measure:
 select id, title, status from tasks where project_id = $1 order by created_at desc limit 20;
@@ -148,7 +149,8 @@ select id, title, status from tasks where project_id = $1 order by created_at de
 select generate_series(1, :count / 100);
 -- setup:
 select set_config('request.jwt.claims',
-  json_build_object('sub', md5('user0')::uuid, 'role', 'authenticated')::text, false);
+  json_build_object('sub', md5('user0')::uuid, 'role', 'authenticated',
+    'aal', 'aal1', 'is_anonymous', false)::text, false);
 select set_config('role', 'authenticated', false);
 -- measure:
 select status, count(*) from tasks group by status order by status;

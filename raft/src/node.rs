@@ -165,7 +165,7 @@ pub(crate) struct NodeUpkeep {
     /// Prometheus metrics, updated by all components.
     pub(crate) metrics: Arc<Metrics>,
     /// CPU time, memory and disk space of this process. Upkeep measures them for the topology.
-    pub(crate) process: ProcessStats,
+    pub(crate) process: Arc<ProcessStats>,
     /// Maintenance requested by a member or an operator. The server waits on it to drain, pause or
     /// restart.
     pub(crate) plans: MaintenancePlans,

@@ -147,8 +147,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let length = batch_length(ready.iter().map(|(entry, _)| entry));
             let (entries, responders): (Vec<_>, Vec<_>) = ready.drain(..length).unzip();
             // Apply usually takes a few microseconds in memory, less than waking another thread.
-            // Large batches and write stalls must not block the consensus thread.
-            let applied = if !can_apply_inline(&entries) || self.engine.is_stalled() {
+            // Large batches and write stalls must not block the consensus thread. Neither must the
+            // revert of a hidden step, whose entry is small.
+            let applied = if !can_apply_inline(&entries)
+                || self.engine.is_stalled()
+                || self.engine.has_hidden_writes()
+            {
                 let state_machine = self.clone();
                 run_blocking(self.spawner.as_ref(), move || state_machine.apply_batch(&entries))
                     .await?

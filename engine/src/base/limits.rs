@@ -43,6 +43,9 @@ pub struct Limits {
     pub large_documents_max: usize,
     /// The size of a large write's log entry. It must stay well below the peers' message size.
     pub large_bytes_max: usize,
+    /// The changed rows that a transaction with full rights keeps in memory. Beyond that, it locks
+    /// its largest tables and moves their rows to the log.
+    pub transaction_memory_rows_max: usize,
     /// The total size of the index entries that one command adds and removes. Together with its
     /// documents, they must fit in a log entry.
     pub command_entries_bytes_max: usize,
@@ -166,6 +169,7 @@ impl Default for Limits {
             bulk_documents_max: 2_000,
             large_documents_max: 101_000,
             large_bytes_max: 48 << 20,
+            transaction_memory_rows_max: 101_000,
             command_entries_bytes_max: 6 << 20,
             command_entries_max: 50_000,
             command_substring_entries_max: 600_000,

@@ -19,6 +19,7 @@ mod builds;
 mod commit;
 mod definitions;
 mod dry_run;
+mod hidden_builds;
 mod interactive;
 mod interactive_steps;
 mod journal;
@@ -40,7 +41,7 @@ use proto::{Command, Effect, Outcome, Refusal, outcome};
 
 use super::error::DecideError;
 use super::locks::{CommandLocks, LockTable, RunSequence, is_failed_statement, is_migration_step};
-use super::overlay::{Overlay, StagedWrites};
+use super::overlay::{Overlay, OwnSteps, StagedWrites};
 use super::sql::OverlaySql;
 use super::writer::{CommitStamp, OverlayWriter};
 use super::xmin::RunXmin;
@@ -121,6 +122,7 @@ struct StagedRun {
     /// The provisional revision and time that the documents have until they are committed.
     stamp: CommitStamp,
     writes: StagedWrites,
+    hidden: OwnSteps,
     sql: OverlaySql,
     locks: CommandLocks,
     /// Set if the run has changed definitions, or created or extended a system collection.

@@ -104,6 +104,7 @@ pub(super) fn compute_changes(
     overlay: &Overlay,
     field_reader: &mut IndexFieldReader,
     collection: u32,
+    id: &str,
     base: Option<&DocumentRecord>,
     now: Option<&DocumentRecord>,
 ) -> Result<IndexChangeSet, DecideError> {
@@ -114,8 +115,7 @@ pub(super) fn compute_changes(
     let (read_base, read_now, entry) = field_reader.select_collection(collection, members);
     let (base, now) = (read_indexed_fields(read_base, base)?, read_indexed_fields(read_now, now)?);
     for index in indexes.iter().filter(|index| index.is_kept()) {
-        // The stored version has no entries in an index that this command has created.
-        let base = if overlay.is_new_index(collection, index) { None } else { base };
+        let base = if overlay.lacks_stored_entries(collection, id, index) { None } else { base };
         // Fast path for an insert: there is nothing to compare, and no unique value to claim.
         if let (None, Some(now), false) = (base, now, index.definition.unique) {
             let added = index

@@ -27,6 +27,7 @@
 
 mod admission;
 mod deadlocks;
+mod hidden_steps;
 mod queues;
 mod requests;
 mod sequences;
@@ -43,7 +44,7 @@ pub(super) use admission::{
 pub(super) use requests::{CommandLocks, LockConflict, LockPurpose, LockRole, StatementSnapshot};
 pub(super) use sequences::{DrawKind, PrivateChanges, RunSequence, UsedSequences};
 pub use table::LockTable;
-pub(super) use table::TransactionLocks;
+pub(super) use table::{TRANSACTIONS_BYTES_MAX, TransactionLocks};
 pub use wait::LockWait;
 
 /// The owners below this number are connections. The others are commands that have had to wait.
@@ -59,6 +60,11 @@ pub(super) enum LockTarget {
     /// The right to change any definition.
     Catalog,
     Table(u32),
+    /// All rows of a table. Explicit row locks share it, and a transaction that takes no row locks
+    /// in the table holds it exclusively.
+    AllRows(u32),
+    /// The right to mark a collection for hidden writes. Commits that change it share this lock.
+    Mark(u32),
     Row(u32, Arc<str>),
     /// A value of a unique key, or the part of a constraint that a search has examined, by its
     /// hash. A collision only causes a needless wait.

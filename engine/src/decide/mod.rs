@@ -33,6 +33,7 @@ mod field_checks;
 mod file_names;
 mod free_numbers;
 mod guard;
+mod hidden;
 mod idempotency;
 mod index_entries;
 mod index_rebuilds;
@@ -94,6 +95,7 @@ pub use detached::{
 use error::DecideError;
 pub use free_numbers::{IdReservation, take_free_ids};
 use guard::PolicyGuard;
+pub use hidden::DiskSpace;
 pub use locks::{LockTable, LockWait};
 pub use numbers::{
     NUMBER_MAX, is_placeholder_id, read_last_id, take_ids, take_ids_before, taken_ids,
@@ -190,7 +192,9 @@ impl Decider {
     pub fn begin(engine: Arc<Engine>, term: u64) -> Result<Self, Error> {
         engine.transaction_ids.lock().term = term;
         let current = engine.current();
-        Ok(Self::begin_at(engine, term, &current.meta, current.catalog.clone()))
+        let decider = Self::begin_at(engine, term, &current.meta, current.catalog.clone());
+        decider.revert_abandoned_marks()?;
+        Ok(decider)
     }
 
     fn begin_at(
@@ -538,6 +542,7 @@ impl Decider {
             self.overlay.remember_outcome(seq, number, &record);
         }
         self.overlay.commit(seq, revision);
+        self.record_ranges(&effects, revision);
         if let Some(journal) = &mut self.journal {
             journal.record(&effects, self.revision + 1);
         }

@@ -14,7 +14,9 @@ pub(super) mod earlier_keys;
 mod effects;
 mod lock_targets;
 mod outcomes;
+mod own_marks;
 mod pending_columns;
+mod spill;
 mod transfer;
 mod write_log;
 
@@ -47,6 +49,8 @@ use crate::storage::state::{INDEX, META, keys};
 use changed_keys::ChangedKeys;
 pub(super) use checkpoint::{CatalogSavepoint, OverlayCheckpoint};
 pub(super) use cursor_snapshots::CursorSnapshot;
+pub(super) use own_marks::{OwnSteps, StepSummary};
+pub(super) use spill::{LOCKED_MEMORY_DIVISOR, SpillState};
 pub(super) use transfer::StagedWrites;
 pub(super) use write_log::OverlaySavepoint;
 use write_log::WriteLog;
@@ -80,6 +84,9 @@ pub(super) struct Overlay {
     changed_keys: RefCell<ChangedKeys>,
     pub(super) sql: OverlaySql,
     pub(super) locks: CommandLocks,
+    /// The hidden steps of the transaction that is running or committing.
+    pub(super) hidden: OwnSteps,
+    pub(super) spill: SpillState,
     catalog: Arc<Catalog>,
     staged_catalog: Option<Catalog>,
     /// The bodies that pending documents had before the staged column changes.
@@ -167,6 +174,8 @@ impl Overlay {
             log: WriteLog::default(),
             changed_keys: RefCell::default(),
             sql: OverlaySql::default(),
+            hidden: OwnSteps::default(),
+            spill: SpillState::default(),
             locks: CommandLocks::new(LockTable::new(meta.revision)),
             next_collection_id,
             decided_collection_id: next_collection_id,
@@ -418,12 +427,13 @@ impl Overlay {
             return (state.view.revision(), state.snapshot.clone());
         }
         let current = self.engine.current();
-        (current.meta.revision, current.store.snapshot())
+        (current.meta.revision, self.catalog.marks().hide(current.store.snapshot()))
     }
 
     pub(super) fn get_meta(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         Ok(match &self.detached {
             Some(state) => state.snapshot.get(META, key)?,
+            None if self.catalog.marks().has_open() => self.snapshot().get(META, key)?,
             None => self.engine.current().store.get(META, key)?,
         })
     }

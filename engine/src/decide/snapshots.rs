@@ -362,6 +362,9 @@ pub(super) fn list_large_changes(overlay: &Overlay) -> Vec<u32> {
     for collection in overlay.staged_replacements() {
         *changed.entry(collection).or_default() += 1;
     }
+    for step in &overlay.hidden.steps {
+        *changed.entry(step.collection).or_default() += step.replaced_count;
+    }
     changed.retain(|_, count| *count >= overlay.limits().snapshot_documents_min);
     changed.into_keys().collect()
 }
@@ -372,7 +375,9 @@ pub(super) fn before_large_change(
     writer: &mut OverlayWriter<'_>,
 ) -> Result<Vec<Effect>, DecideError> {
     let documents_min = writer.limits.snapshot_documents_min;
-    if !writer.snapshot_first || writer.overlay.staged_count() < documents_min {
+    let is_small =
+        writer.overlay.staged_count() < documents_min && writer.overlay.hidden.is_empty();
+    if !writer.snapshot_first || is_small {
         return Ok(Vec::new());
     }
     let mut changed = list_large_changes(writer.overlay);

@@ -276,6 +276,11 @@ impl Engine {
         self.writing.is_locked()
     }
 
+    /// Whether a transaction has marked a collection.
+    pub fn has_hidden_writes(&self) -> bool {
+        self.current.load().catalog.marks().has_open()
+    }
+
     /// True while applying would have to wait for the storage.
     pub fn is_stalled(&self) -> bool {
         self.current().store.is_stalled()

@@ -13,6 +13,7 @@ pub(crate) struct TransactionMetrics {
     pub(crate) lock_wait_seconds: Histogram,
     pub(crate) committed: IntCounter,
     pub(crate) lost: IntCounter,
+    pub(crate) hidden_steps: IntCounter,
 }
 
 impl TransactionMetrics {
@@ -38,6 +39,10 @@ impl TransactionMetrics {
             committed: counter(
                 "aerodb_transactions_committed_total",
                 "Transactions of this node's database connections that have committed changes.",
+            )?,
+            hidden_steps: counter(
+                "aerodb_hidden_steps_total",
+                "Log entries by which this leader has written or reverted uncommitted rows.",
             )?,
             lost: counter(
                 "aerodb_transactions_lost_total",

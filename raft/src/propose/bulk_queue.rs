@@ -86,6 +86,11 @@ impl BulkQueue {
         Some(blocked_until.map_or(next.arrived, |until| until.min(next.arrived + HOLD_MAX)))
     }
 
+    /// The end of the latest pause for compaction.
+    pub(super) fn paused_until(&self) -> Option<Instant> {
+        self.paused_until
+    }
+
     /// Notes a request that would wait behind bulk commands.
     pub(super) fn record_other_request(&mut self, now: Instant) {
         self.window_until = Some(now + WINDOW_HOLDS_FOR);

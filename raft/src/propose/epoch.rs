@@ -105,6 +105,7 @@ pub(super) struct Epoch<'a> {
     /// Commands that are blocked until a detached run ends (see `worker.rs`), in order.
     blocked: Vec<PendingCommand>,
     lock_waiters: LockWaiters,
+    hidden_steps: HiddenStepReceiver,
     connections: Arc<ConnectionRegistry>,
     /// Nothing is decided until this large write is applied.
     large_commit: Option<LargeCommit>,
@@ -141,6 +142,7 @@ impl<'a> Epoch<'a> {
         Self {
             applied_seq: context.engine.meta().seq,
             lock_waiters: LockWaiters::new(context.metrics.clone()),
+            hidden_steps: HiddenStepReceiver(decider.locks().clone()),
             connections,
             context,
             depth,
@@ -172,6 +174,10 @@ impl<'a> Epoch<'a> {
             if self.term_is_over() {
                 self.abandon_term();
                 return Ok(EpochEnd::TermOver);
+            }
+            let paused_until = tasks.bulk.paused_until();
+            if self.accepts_commands() && self.hidden_steps.is_due(paused_until) {
+                self.submit_hidden_step().await?;
             }
             self.fill_entry(tasks).await?;
             self.respond_to_reads();
@@ -206,6 +212,7 @@ impl<'a> Epoch<'a> {
                 () = self.callers.wait_for_turn(self.applied_seq), if is_accepting => {
                     self.take_turn().await?;
                 }
+                () = self.hidden_steps.wait_until_due(paused_until), if is_accepting => {}
                 changed = leadership.changed() => if changed.is_err() {
                     // Raft has stopped, so there will be no results for the entries in flight.
                     self.abandon_term();
@@ -286,6 +293,17 @@ impl<'a> Epoch<'a> {
         {
             self.submit_entry().await;
         }
+        Ok(())
+    }
+
+    /// Submits the next hidden step of a large transaction, as an entry of its own.
+    async fn submit_hidden_step(&mut self) -> Result<(), Error> {
+        self.submit_entry().await;
+        let space = self.context.process.classify_disk_space();
+        self.decider.decide_hidden_step(self.context.clock.now_ms(), space)?;
+        self.context.metrics.transactions.hidden_steps.inc_by(u64::from(self.decider.has_work()));
+        self.building_bulk += self.decider.building_bytes();
+        self.submit_entry().await;
         Ok(())
     }
 

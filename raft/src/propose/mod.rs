@@ -16,6 +16,7 @@ mod batch_delay;
 mod bulk_queue;
 mod caller_queue;
 mod epoch;
+mod hidden_steps;
 mod intake;
 mod lock_waiters;
 mod pipeline_depth;
@@ -36,6 +37,7 @@ use crate::fence::Fence;
 use crate::leadership::Leadership;
 use crate::metrics::Metrics;
 use crate::read::read_index::LeaderReads;
+use crate::runtime::process_stats::ProcessStats;
 use crate::runtime::spawn::Spawner;
 use crate::time::clock::Clock;
 use crate::time::sleep_until_deadline;
@@ -58,6 +60,7 @@ pub(crate) struct ProposerContext {
     pub(crate) reads: LeaderReads,
     pub(crate) spawner: Arc<dyn Spawner>,
     pub(crate) fence: Fence,
+    pub(crate) process: Arc<ProcessStats>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) entry_bytes_max: usize,
     pub(crate) entries_in_flight_min: usize,

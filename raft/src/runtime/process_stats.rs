@@ -5,6 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use aerodb_engine::decide::DiskSpace;
+
 /// The resource usage of this process. Unavailable values are 0.
 pub trait ResourceMonitor: Send + Sync + 'static {
     /// CPU time used so far, microseconds.
@@ -64,6 +66,8 @@ fn usable_blocks(all: u64, free: u64, available: u64) -> u64 {
 
 /// The free space that a node needs for a log file and a table or two.
 const DISK_FREE_BYTES_MIN: u64 = 256 << 20;
+/// Large transactions leave this multiple of the required space free.
+const TRANSACTION_RESERVE_FACTOR: u64 = 3;
 /// On a small disk, this fraction of its size is enough.
 const SMALL_DISK_DIVISOR: u64 = 10;
 
@@ -111,6 +115,13 @@ impl ProcessStats {
     /// Whether the disk was full at the last measurement.
     pub(crate) fn is_disk_full(&self) -> bool {
         self.disk_free_bytes() < required_free_bytes(self.disk_size_bytes())
+    }
+
+    /// Large transactions stop before the disk is full, so that the node can still roll them back.
+    pub(crate) fn classify_disk_space(&self) -> DiskSpace {
+        let reserve_bytes =
+            TRANSACTION_RESERVE_FACTOR * required_free_bytes(self.disk_size_bytes());
+        if self.disk_free_bytes() < reserve_bytes { DiskSpace::Low } else { DiskSpace::Sufficient }
     }
 
     /// Disk space of the data at the last measurement.

@@ -132,7 +132,7 @@ struct StartingNode {
     options: Options,
     services: Services,
     storage: OpenStorage,
-    process: ProcessStats,
+    process: Arc<ProcessStats>,
     metrics: Arc<Metrics>,
     own: StoredNodeIdentity,
     /// Whether the state must be replaced by a snapshot from another member.
@@ -171,7 +171,7 @@ impl StartingNode {
     async fn open(mut options: Options, services: Services) -> Result<Self, StartError> {
         let storage = OpenStorage::open(&options, &services).await?;
         let Services { random, connector, spawner, machine, registry, .. } = &services;
-        let process = ProcessStats::new(machine.clone());
+        let process = Arc::new(ProcessStats::new(machine.clone()));
         let metrics = Metrics::new(registry).map_err(|e| StartError::Options(e.to_string()))?;
         let metrics = Arc::new(metrics);
 
@@ -463,6 +463,7 @@ impl StartingNode {
             spawner: spawner.clone(),
             fence: fence.clone(),
             metrics: metrics.clone(),
+            process: self.process.clone(),
             random: self.services.random.clone(),
             entry_bytes_max: options.entry_bytes_max,
             entries_in_flight_min: options.entries_in_flight_min,

@@ -4,6 +4,8 @@
 //! Its entries are computed only after the last step: rows that the transaction has written carry
 //! their own, and one build step adds those of all other rows.
 //!
+//! A connection's transaction does not load a large table, but uses [`hidden_builds`].
+//!
 //! For example, `BEGIN; CREATE UNIQUE INDEX ...; INSERT ...; COMMIT` must reject duplicates before
 //! the index is stored. The *overlay* holds the transaction's uncommitted rows and catalog.
 
@@ -15,16 +17,17 @@ use aerodb_proto::{Collection, Effect, IndexState, IndexStep, IndexedDocument};
 use aerodb_sql::{SqlError, SqlState, sqlstate};
 use bytes::Bytes;
 
+use super::hidden_builds;
 use crate::catalog::is_system;
 use crate::catalog::sql::to_refusal;
 use crate::decide::error::DecideError;
-use crate::decide::overlay::Overlay;
+use crate::decide::overlay::{LOCKED_MEMORY_DIVISOR, Overlay};
 use crate::decide::stored::parse_members;
 use crate::decide::writer::OverlayWriter;
 use crate::decide::{indexes, references, refusal};
 use crate::document::index::{CompiledIndex, IndexEntries};
-use crate::storage::state::keys;
 use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::{self, META, keys};
 
 /// The largest table on which a transaction builds an index that enforces no constraint. On a
 /// larger one, the build runs after the commit, unless the rows are loaded anyway.
@@ -36,6 +39,49 @@ pub(super) enum RowValidation {
     Performed,
     /// Only for a catalog that is never committed.
     Assumed,
+}
+
+/// Where validation finds the rows that the transaction has not changed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RowSource {
+    Memory,
+    Storage,
+}
+
+fn choose_row_source(overlay: &Overlay, table: u32) -> Result<RowSource, DecideError> {
+    if overlay.hidden.has_marked(table) {
+        return Ok(RowSource::Storage);
+    }
+    let is_loaded = overlay.detached.as_ref().is_some_and(|it| it.loaded_tables.contains(&table));
+    if is_loaded || !overlay.can_mark(table) {
+        return Ok(RowSource::Memory);
+    }
+    let limits = overlay.limits();
+    let stored = overlay.snapshot();
+    let counts = state::collection_counts(&|key| stored.get(META, key), table)?;
+    let row_count = overlay.count_loaded() + counts.documents as usize;
+    let fits = row_count <= limits.transaction_memory_rows_max / LOCKED_MEMORY_DIVISOR
+        && counts.bytes as usize <= limits.large_bytes_max / LOCKED_MEMORY_DIVISOR;
+    Ok(if fits { RowSource::Memory } else { RowSource::Storage })
+}
+
+/// Visits the current version of every row of `table`.
+fn visit_rows(
+    overlay: &Overlay,
+    table: &Collection,
+    source: RowSource,
+    mut visit: impl FnMut(&str, &DocumentRecord) -> Result<(), DecideError>,
+) -> Result<(), DecideError> {
+    for (id, row) in overlay.list_rows(table.id) {
+        check_cancelled(overlay)?;
+        visit(id, row)?;
+    }
+    if source == RowSource::Memory {
+        return Ok(());
+    }
+    hidden_builds::visit_stored_rows(&*overlay.snapshot(), table, |id, row| {
+        if overlay.is_changed(table.id, id) { Ok(()) } else { visit(id, row) }
+    })
 }
 
 /// Completes the index builds and schema checks that the transaction has started.
@@ -85,11 +131,23 @@ fn complete_table(
         if !has_constraint && !is_loaded && overlay.count_applied(id)? > PLAIN_BUILD_ROWS_MAX {
             return Ok(());
         }
-        overlay.load_rows(&table)?;
-        if has_new_schema {
-            validate_schema(overlay, &table)?;
+        let source = choose_row_source(overlay, id)?;
+        match source {
+            RowSource::Memory => overlay.load_rows(&table)?,
+            RowSource::Storage => {
+                overlay.request_definition_locks();
+                for index in &building {
+                    if !overlay.hidden.has_marked(id) {
+                        overlay.lock_and_mark(id)?;
+                    }
+                    hidden_builds::store_entries(overlay, &table, index)?;
+                }
+            }
         }
-        building.iter().try_for_each(|index| validate_index(overlay, &table, index))?;
+        if has_new_schema {
+            validate_schema(overlay, &table, source)?;
+        }
+        building.iter().try_for_each(|index| validate_index(overlay, &table, index, source))?;
     }
 
     let mut table = Collection::clone(&table);
@@ -109,8 +167,7 @@ fn complete_table(
 /// were ready at its snapshot, so `ready_revision` is backdated until the commit. Search indexes
 /// are left out, because their readers use caches of stored entries.
 fn expose_new_indexes(writer: &mut OverlayWriter<'_>, id: u32) -> Result<(), DecideError> {
-    // The transaction's own changes have the revision after that of its snapshot.
-    let snapshot_revision = writer.stamp.revision - 1;
+    let (snapshot_revision, _) = writer.overlay.applied();
     let mut hidden_indexes = list_new_indexes(writer.overlay, id, IndexState::Ready);
     hidden_indexes.retain(|index| index.search.is_none() && !index.serves(snapshot_revision));
     if hidden_indexes.is_empty() {
@@ -127,20 +184,22 @@ fn expose_new_indexes(writer: &mut OverlayWriter<'_>, id: u32) -> Result<(), Dec
 }
 
 /// Fails if a row of `table` violates its pending JSON schema.
-fn validate_schema(overlay: &Overlay, table: &Collection) -> Result<(), DecideError> {
+fn validate_schema(
+    overlay: &Overlay,
+    table: &Collection,
+    source: RowSource,
+) -> Result<(), DecideError> {
     let schemas = overlay.catalog().schemas(table.id);
     let Some(schema) = schemas.and_then(|schemas| schemas.next.as_ref()) else { return Ok(()) };
-    for (id, row) in overlay.list_rows(table.id) {
-        check_cancelled(overlay)?;
+    visit_rows(overlay, table, source, |id, row| {
         let reason = match schema.first_violation_of(&row.body) {
-            Ok(None) => continue,
+            Ok(None) => return Ok(()),
             Ok(Some(violation)) => format!("{}: {}", violation.path, violation.message),
             Err(message) => message,
         };
         let message = format!("row {id:?} does not fit the columns of {:?}: {reason}", table.name);
-        return Err(to_refusal(&SqlError::new(sqlstate::CHECK_VIOLATION, message)).into());
-    }
-    Ok(())
+        Err(to_refusal(&SqlError::new(sqlstate::CHECK_VIOLATION, message)).into())
+    })
 }
 
 /// Fails if a row of `table` violates the foreign key or the uniqueness of `index`.
@@ -148,6 +207,7 @@ fn validate_index(
     overlay: &Overlay,
     table: &Collection,
     index: &CompiledIndex,
+    source: RowSource,
 ) -> Result<(), DecideError> {
     let refuse = |code: SqlState, kind: &str, reason: String| {
         let native = index.definition.name.as_str();
@@ -156,10 +216,14 @@ fn validate_index(
         let message = format!("could not create {kind} \"{name}\" of {:?}: {reason}", table.name);
         Err(to_refusal(&SqlError::new(code, message).with_constraint(name)).into())
     };
-    let mut row_by_key = BTreeMap::new();
+    let refuse_duplicate = |first: &str, second: &str| {
+        let reason = format!("rows {first:?} and {second:?} have duplicate values");
+        refuse(sqlstate::UNIQUE_VIOLATION, "unique index", reason)
+    };
+    // The keys of the rows in memory.
+    let mut row_by_key = BTreeMap::<Vec<u8>, String>::new();
     let mut lookup_count = 0;
-    for (id, row) in overlay.list_rows(table.id) {
-        check_cancelled(overlay)?;
+    visit_rows(overlay, table, source, |id, row| {
         if let Some(reason) =
             references::reference_violation(overlay, (table.id, index), id, &mut lookup_count)?
         {
@@ -169,11 +233,19 @@ fn validate_index(
             // `claims` is false for a key that is exempt from uniqueness because it has a null.
             if index.definition.unique
                 && index.claims(values)
-                && let Some(owner) = row_by_key.insert(values.clone(), id)
+                && overlay.is_changed(table.id, id)
+                && let Some(owner) = row_by_key.insert(values.clone(), id.to_owned())
             {
-                let reason = format!("rows {owner:?} and {id:?} have duplicate values");
-                return refuse(sqlstate::UNIQUE_VIOLATION, "unique index", reason);
+                return refuse_duplicate(&owner, id);
             }
+        }
+        Ok(())
+    })?;
+    if source == RowSource::Storage && index.definition.unique {
+        let find_in_memory = |values: &[u8]| row_by_key.get(values).cloned();
+        let found = hidden_builds::find_stored_duplicate(overlay, table.id, index, find_in_memory)?;
+        if let Some([first, second]) = found {
+            return refuse_duplicate(&first, &second);
         }
     }
     Ok(())

@@ -4,7 +4,8 @@
 //! from changing its rows, but that is checked again here: a log entry that replaces the wrong
 //! version of a row would stop every node that applies it.
 
-use aerodb_proto::{Command, IsolationLevel, Outcome, SqlResults, outcome};
+use aerodb_proto::effect::Kind;
+use aerodb_proto::{Command, Effect, IsolationLevel, Outcome, SqlResults, outcome};
 use aerodb_sql::sqlstate;
 
 use super::open_run::OpenRun;
@@ -14,9 +15,10 @@ use crate::catalog::sql::SQL_COLLECTION;
 use crate::decide::error::{
     DecideError, refuse_concurrent, refuse_lost_transaction, refuse_with_sqlstate,
 };
+use crate::decide::hidden::list_marked_targets;
 use crate::decide::locks::TransactionLocks;
 use crate::decide::numbers::SEQUENCES;
-use crate::decide::overlay::Overlay;
+use crate::decide::overlay::{Overlay, OwnSteps};
 use crate::decide::stored::parse_members;
 use crate::decide::{Decider, OperationDecision};
 use crate::planted;
@@ -150,6 +152,31 @@ impl Decider {
         }
     }
 
+    /// Adds the effects that commit the transaction's hidden steps to `decision`.
+    fn reveal_hidden_writes(
+        &self,
+        decision: OperationDecision,
+        hidden: &OwnSteps,
+    ) -> Result<OperationDecision, DecideError> {
+        let (mut effects, result) = match decision {
+            OperationDecision::Change { effects, result } => (effects, result),
+            unchanged if hidden.is_empty() => return Ok(unchanged),
+            unchanged => (Vec::new(), unchanged.into_result()),
+        };
+        // The commit's locks do not cover a system collection that it has only now created.
+        let marked = list_marked_targets(self.overlay.decided_catalog(), &effects);
+        if marked.into_iter().any(|collection| !hidden.has_marked(collection)) {
+            return Err(refuse_concurrent("update").into());
+        }
+        for collection in hidden.list_marked() {
+            effects.insert(0, Effect { kind: Some(Kind::CommitHidden(collection)) });
+        }
+        for step in hidden.steps.iter().filter(|step| step.has_key_changes) {
+            self.locks().record_key_change(step.collection, self.revision + 1);
+        }
+        Ok(OperationDecision::Change { effects, result })
+    }
+
     /// Validates and stages `commit`, and releases its locks. The decision must be accepted.
     pub(in crate::decide) fn stage_commit(
         &mut self,
@@ -167,7 +194,10 @@ impl Decider {
         };
         commit.validate(&mut run, &self.overlay)?;
         run.locks.use_unstored_sequences(Some(&commit.locks));
-        let decision = self.stage_run((command, principal), *run, time_ms)?;
+        self.overlay.hidden = std::mem::take(&mut run.hidden);
+        let staged = self.stage_run((command, principal), *run, time_ms);
+        let hidden = std::mem::take(&mut self.overlay.hidden);
+        let decision = self.reveal_hidden_writes(staged?, &hidden)?;
         check_built_references(&self.overlay, commit.first_revision)?;
         if let OperationDecision::Change { effects, .. } = &decision {
             self.admit_commit(command, effects, commit.locks);

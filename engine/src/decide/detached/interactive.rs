@@ -59,7 +59,7 @@ pub enum StepProgress<T> {
     Blocked(LockWait),
 }
 
-/// A transaction between its steps. It stores nothing, so dropping it is a rollback. It is
+/// A transaction between its steps. Dropping it is a rollback. It is
 /// empty once it is aborted or prepared.
 pub struct OpenTransaction(Option<Box<ActiveTransaction>>);
 
@@ -363,7 +363,7 @@ impl ActiveTransaction {
         }
         let snapshot = StatementSnapshot { revision, is_fixed: self.is_snapshot_fixed };
         self.run.overlay().locks.begin_attempt(snapshot);
-        Ok(())
+        self.run.overlay().add_own_steps_to_view()
     }
 
     /// Makes all later statements read the current snapshot, except under `READ COMMITTED`.
@@ -387,6 +387,7 @@ impl ActiveTransaction {
                     self.savepoints.create_checkpoint(&self.run);
                 }
                 self.run.context.write(|writer| sql::run_last_step(writer, audit))?;
+                self.run.overlay().lock_for_commit()?;
                 Ok(SqlResults::default())
             }
         }

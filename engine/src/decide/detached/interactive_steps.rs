@@ -132,7 +132,8 @@ impl OpenRun {
     fn raise_provisional_revision(&mut self) -> Result<(), DecideError> {
         let context = &mut self.context;
         let former = context.stamp;
-        context.stamp.revision = context.view.revision() + 1;
+        let hidden_revision = context.decider.overlay.spill.last_revision.unwrap_or(0);
+        context.stamp.revision = context.view.revision().max(hidden_revision) + 1;
         if former.revision == context.stamp.revision {
             return Ok(());
         }

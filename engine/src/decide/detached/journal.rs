@@ -48,11 +48,21 @@ pub(in crate::decide) struct WriteJournal {
     /// The revision of the latest change that is not tracked by key, such as a catalog change.
     /// Every run that has not seen it conflicts.
     barrier: u64,
+    /// The latest commit of hidden writes in each collection. It counts as a write of all keys.
+    hidden_commits: HashMap<u32, u64>,
 }
 
 impl WriteJournal {
     pub(in crate::decide) fn new(hold: WriteHold, filtered: Option<u32>) -> Self {
-        Self { hold, keys: HashMap::new(), filtered, documents: Vec::new(), bytes: 0, barrier: 0 }
+        Self {
+            hold,
+            keys: HashMap::new(),
+            filtered,
+            documents: Vec::new(),
+            bytes: 0,
+            barrier: 0,
+            hidden_commits: HashMap::new(),
+        }
     }
 
     pub(super) fn hold(&self) -> &WriteHold {
@@ -115,7 +125,12 @@ impl WriteJournal {
                 | Kind::ChangeCollection(_)
                 | Kind::DropCollection(_)
                 | Kind::Identity(_) => self.record_barrier(revision),
+                Kind::CommitHidden(collection) => {
+                    self.hidden_commits.insert(*collection, revision);
+                }
                 Kind::NewSession(_)
+                | Kind::HiddenStep(_)
+                | Kind::ForgetRange(_)
                 | Kind::RewriteDoc(_)
                 | Kind::Watermark(_)
                 | Kind::ForgetIdempotency(_)
@@ -169,6 +184,11 @@ impl WriteJournal {
             return Ok(WriteHold::All);
         }
         let mut collections = BTreeSet::new();
+        for (collection, revision) in &self.hidden_commits {
+            if *revision >= first_revision && reads.has_collection(*collection) {
+                collections.insert(*collection);
+            }
+        }
         for (space, written) in &self.keys {
             let later =
                 written.iter().rev().take_while(|(revision, _)| *revision >= first_revision);

@@ -29,7 +29,7 @@ use crate::catalog::policy::SettingScope;
 use crate::catalog::sql::to_refusal;
 use crate::decide::error::DecideError;
 use crate::decide::locks::{CommandLocks, LockRole};
-use crate::decide::overlay::Overlay;
+use crate::decide::overlay::{Overlay, SpillState};
 use crate::decide::sql::StatementSteps;
 use crate::decide::writer::{CommitStamp, OverlayWriter};
 use crate::decide::{Decider, caller, refusal};
@@ -40,6 +40,8 @@ use crate::storage::error::Error;
 
 /// The Raft term of a run's private decider, which never proposes a log entry.
 const UNUSED_TERM: u64 = 0;
+/// The work limit of a transaction that only its client's timeouts can end.
+const UNLIMITED_WORK: u64 = u64::MAX / 4;
 
 /// A run that has begun and not finished.
 pub(super) struct OpenRun {
@@ -70,7 +72,11 @@ pub(super) struct StepContext {
 impl StepContext {
     /// Calls `run` with a writer that has a fresh work budget.
     pub(super) fn write<T>(&mut self, run: impl FnOnce(&mut OverlayWriter<'_>) -> T) -> T {
-        let work_max = self.decider.limits.command_steps_max;
+        let work_max = if self.decider.overlay.spill.is_allowed {
+            UNLIMITED_WORK
+        } else {
+            self.decider.limits.command_steps_max
+        };
         let mut writer = OverlayWriter {
             overlay: &mut self.decider.overlay,
             stamp: self.stamp,
@@ -100,6 +106,17 @@ impl StepContext {
         state.result_bytes_max = READ_RESULT_BYTES_MAX;
         self.has_raised_limits = true;
     }
+
+    /// Lifts the limits on the size of an interactive transaction while its caller has full rights.
+    fn choose_transaction_limits(&mut self) {
+        let overlay = &mut self.decider.overlay;
+        overlay.spill.is_allowed = overlay.feature_level() >= aerodb_proto::FEATURE_LEVEL_11
+            && self.principal.as_ref().is_some_and(Principal::is_developer);
+        if let Some(state) = &mut overlay.detached {
+            state.sql_limits =
+                if overlay.spill.is_allowed { SqlLimits::STREAMING } else { SqlLimits::LARGE };
+        }
+    }
 }
 
 impl OpenRun {
@@ -125,6 +142,7 @@ impl OpenRun {
         decider.overlay.locks.role = LockRole::Detached;
         let time_ms = decider.times.command_time_ms(now_ms, decider.feature_level());
         let stamp = CommitStamp { revision: decider.revision + 1, time_ms };
+        decider.overlay.spill = SpillState::new(meta, time_ms);
         Self {
             first_collection_id: decider.overlay.next_collection_id(),
             context: StepContext {
@@ -158,6 +176,9 @@ impl OpenRun {
         // Each step of a connection is authorized again, but the limits are raised only once.
         if context.may_be_large() && !context.has_raised_limits {
             context.raise_limits();
+        }
+        if context.has_raised_limits && context.decider.overlay.locks.is_transaction() {
+            context.choose_transaction_limits();
         }
         Ok(())
     }
@@ -238,6 +259,7 @@ impl OpenRun {
             // Add the existing rows to the indexes that the transaction has created.
             definitions.entries = builds::stage_entries(&mut self.context.decider.overlay)?;
         }
+        self.overlay().spill_for_commit()?;
         let statements = std::mem::take(&mut self.statements);
         self.context.write(|writer| statements.finish(writer, audit))
     }
@@ -286,7 +308,9 @@ impl OpenRun {
 
         let catalog = StagedCatalog::take(overlay, self.first_collection_id, self.definitions);
         let staged_count = overlay.staged_count();
-        let has_writes = staged_count > 0 || !overlay.locks.sequences.used.is_empty();
+        let has_writes = staged_count > 0
+            || !overlay.hidden.is_empty()
+            || !overlay.locks.sequences.used.is_empty();
         let needs_validation = has_writes || overlay.locks.has_explicit_request;
         if !needs_validation && catalog.is_none() && overlay.sql.audited_reads.is_empty() {
             return Ok(finish_without_commit(stamp, result));
@@ -298,6 +322,7 @@ impl OpenRun {
             reads,
             stamp,
             writes: overlay.take_staged(),
+            hidden: std::mem::take(&mut overlay.hidden),
             sql: std::mem::take(&mut overlay.sql),
             locks: decider.overlay.locks,
             catalog,

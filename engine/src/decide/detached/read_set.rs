@@ -149,6 +149,12 @@ impl ReadSet {
         }
     }
 
+    /// Whether the run has read anything of `collection`.
+    pub(super) fn has_collection(&self, collection: u32) -> bool {
+        self.spaces.keys().any(|(_, read)| *read == collection)
+            || self.filter.as_ref().is_some_and(|(filtered, _)| *filtered == collection)
+    }
+
     /// Whether the run has read one of the `sorted` keys of `space`.
     pub(super) fn intersects(&self, space: KeySpace, sorted: &[&[u8]]) -> bool {
         self.spaces.get(&space).is_some_and(|ranges| ranges.intersects(sorted))
@@ -184,6 +190,21 @@ impl RecordingSnapshot {
         is_cancelled: Arc<AtomicBool>,
     ) -> Self {
         Self { inner, revision, reads: Arc::default(), is_cancelled, index_gaps: Mutex::default() }
+    }
+
+    /// A snapshot that reads `inner`, and adds to the same read set.
+    pub(in crate::decide) fn with_inner(&self, inner: Arc<dyn KvSnapshot>) -> Self {
+        Self {
+            inner,
+            revision: self.revision,
+            reads: self.reads.clone(),
+            is_cancelled: self.is_cancelled.clone(),
+            index_gaps: Mutex::default(),
+        }
+    }
+
+    pub(in crate::decide) fn forget_reads(&self) {
+        self.take_reads();
     }
 
     pub(super) fn take_reads(&self) -> ReadSet {
@@ -308,14 +329,7 @@ impl KvSnapshot for RecordingSnapshot {
     }
 
     fn in_memory(&self) -> Arc<dyn KvSnapshot> {
-        let (reads, is_cancelled) = (self.reads.clone(), self.is_cancelled.clone());
-        Arc::new(Self {
-            inner: self.inner.in_memory(),
-            revision: self.revision,
-            reads,
-            is_cancelled,
-            index_gaps: Mutex::default(),
-        })
+        Arc::new(self.with_inner(self.inner.in_memory()))
     }
 }
 

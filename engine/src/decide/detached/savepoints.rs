@@ -68,6 +68,14 @@ impl SavepointStack {
 
     pub(super) fn create(&mut self, run: &mut OpenRun, lock_count: usize) {
         let overlay = &mut run.context.decider.overlay;
+        // The rows before the new savepoint cannot leave memory for as long as it exists.
+        overlay.spill.savepoint =
+            self.savepoints.last().map(|it| it.overlay.position).unwrap_or_default();
+        if overlay.is_spilling()
+            && let Some(protected) = overlay.find_due_spill(None)
+        {
+            overlay.spill_after(protected);
+        }
         let savepoint = RunSavepoint {
             overlay: overlay.create_savepoint(),
             catalog: overlay.save_catalog(),
@@ -79,6 +87,7 @@ impl SavepointStack {
             lock_count,
             checkpoint: None,
         };
+        overlay.spill.savepoint = savepoint.overlay.position;
         self.bytes += savepoint.measure_memory();
         self.savepoints.push(savepoint);
     }

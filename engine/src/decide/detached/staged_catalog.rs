@@ -17,7 +17,7 @@ use crate::catalog::snapshots::hidden_name;
 use crate::catalog::{Catalog, is_system};
 use crate::decide::catalog_change::CatalogEffects;
 use crate::decide::error::DecideError;
-use crate::decide::overlay::Overlay;
+use crate::decide::overlay::{Overlay, OwnSteps};
 use crate::decide::writer::{CommitStamp, OverlayWriter};
 use crate::decide::{schema, snapshots};
 use crate::storage::state::keys;
@@ -101,14 +101,15 @@ impl StagedCatalog {
         // Replace the records of the changed collections.
         let stamp = writer.stamp;
         let overlay = &mut *writer.overlay;
-        let find_new_record =
-            |id: u32| self.catalog.by_id(id).map(|it| restamp(it, provisional, stamp));
+        let find_new_record = |id: u32, hidden: &OwnSteps| {
+            self.catalog.by_id(id).map(|it| restamp(it, hidden, provisional, stamp))
+        };
         // All names are released first, so that two tables can exchange them.
         for before in &self.changed {
             overlay.catalog_mut().remove(&before.name);
         }
         for before in &self.changed {
-            if let Some(after) = find_new_record(before.id) {
+            if let Some(after) = find_new_record(before.id, &overlay.hidden) {
                 net_effects.extend(replace_record(overlay, before, after, stamp)?);
             }
         }
@@ -116,7 +117,7 @@ impl StagedCatalog {
         // Create the new collections, including those that the run has dropped again.
         let mut transient_drops = Vec::new();
         for id in self.created.clone() {
-            let record = if let Some(record) = find_new_record(id) {
+            let record = if let Some(record) = find_new_record(id, &overlay.hidden) {
                 overlay.catalog_mut().insert(record.clone())?;
                 record
             } else {
@@ -170,14 +171,20 @@ pub(super) fn restamp_staged(
     };
     let changed: Vec<_> = overlay.catalog().iter().filter(is_changed).cloned().collect();
     for record in changed {
-        overlay.catalog_mut().insert(restamp(&record, from, to))?;
+        let record = restamp(&record, &overlay.hidden, from, to);
+        overlay.catalog_mut().insert(record)?;
     }
     Ok(())
 }
 
 /// Replaces the provisional revision and time (`from`) in a record. Revisions from before the run
 /// are lower, so they cannot be mistaken for it.
-fn restamp(record: &Collection, from: CommitStamp, to: CommitStamp) -> Collection {
+fn restamp(
+    record: &Collection,
+    hidden: &OwnSteps,
+    from: CommitStamp,
+    to: CommitStamp,
+) -> Collection {
     let mut record = record.clone();
     if record.created_revision == from.revision {
         record.created_ms = to.time_ms;
@@ -188,6 +195,11 @@ fn restamp(record: &Collection, from: CommitStamp, to: CommitStamp) -> Collectio
             index.ready_revision = to.revision;
         }
     }
+    // A column change must not apply to the hidden rows that were written after it.
+    let mark_revision = hidden.find_mark_revision(record.id);
+    for change in record.column_changes.iter_mut().filter(|it| it.revision == from.revision) {
+        change.revision = mark_revision.map_or(to.revision, |marked| marked.max(from.revision));
+    }
     let schemas = record.schema.iter_mut().chain(&mut record.next_schema);
     let revisions = [
         &mut record.created_revision,
@@ -196,8 +208,7 @@ fn restamp(record: &Collection, from: CommitStamp, to: CommitStamp) -> Collectio
     ]
     .into_iter()
     .chain(schemas.map(|schema| &mut schema.created_revision))
-    .chain(record.date_times.iter_mut().map(|fields| &mut fields.revision))
-    .chain(record.column_changes.iter_mut().map(|change| &mut change.revision));
+    .chain(record.date_times.iter_mut().map(|fields| &mut fields.revision));
     for revision in revisions.filter(|revision| **revision == from.revision) {
         *revision = to.revision;
     }

@@ -26,6 +26,7 @@ use super::{
 use crate::catalog::sql::{MIGRATIONS, SQL_COLLECTION};
 use crate::decide::detached::can_detach;
 use crate::decide::error::refuse_with_sqlstate;
+use crate::decide::hidden::list_marked_targets;
 use crate::decide::numbers::SEQUENCES;
 use crate::decide::{CommandDeferral, CommandVerdict, Decider, OperationDecision};
 
@@ -200,9 +201,18 @@ impl Decider {
         decision: &OperationDecision,
     ) -> Option<Result<CommandVerdict, CommandDeferral>> {
         let effects = match decision {
-            OperationDecision::Change { effects, .. } => Some(&effects[..]),
+            OperationDecision::Change { effects, .. } => {
+                self.request_mark_locks(effects);
+                Some(&effects[..])
+            }
             OperationDecision::Noop { .. } => None,
-            OperationDecision::Internal { .. } => return None,
+            // Only the steps of builds can meet a mark, and those can be discarded.
+            OperationDecision::Internal { effects, .. } => {
+                if self.request_mark_locks(effects) == 0 {
+                    return None;
+                }
+                None
+            }
         };
         if !self.overlay.locks.is_tracked() {
             self.forget_stored_sequences();
@@ -296,6 +306,16 @@ impl Decider {
         let locks = std::mem::take(&mut state.owner_mut(held.owner).held);
         state.record_commit(self.revision + 1, effects, locks.iter().chain(requests.keys()));
         state.owner_mut(held.owner).held = locks;
+        state.commit_hidden_steps(held.owner);
+    }
+
+    /// Makes the command wait for the marks that `effects` meet, and returns their number.
+    fn request_mark_locks(&self, effects: &[Effect]) -> usize {
+        let marked = list_marked_targets(self.overlay.decided_catalog(), effects);
+        for collection in &marked {
+            self.overlay.request_lock(LockTarget::Mark(*collection), LockMode::RowShare);
+        }
+        marked.len()
     }
 
     /// Requests the catalog and table locks, if `effects` create, change or drop a collection.

@@ -13,6 +13,7 @@ use std::task::Waker;
 use aerodb_proto::EarlierLocks;
 use aerodb_sql::{LockMode, LockScope};
 
+use super::hidden_steps::HiddenQueue;
 use super::sequences::{SequenceState, SetvalState};
 use super::{FIRST_COMMAND_OWNER, LockRequest, LockTarget, is_command};
 use crate::base::hash_maps::{DocKey, HashMap};
@@ -145,6 +146,7 @@ pub(super) struct LockState {
     pub(super) key_changes: BTreeMap<u32, u64>,
     /// The counter behind the IDs of transactions, outbox requests and waiting commands.
     pub(super) last_number: u64,
+    pub(super) hidden: HiddenQueue,
 }
 
 impl LockState {

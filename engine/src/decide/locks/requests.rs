@@ -82,7 +82,7 @@ pub(in crate::decide) struct CommandLocks {
     /// reads it, for `NOWAIT`, `SKIP LOCKED` and try-locks.
     pub(in crate::decide) leader_table: Option<LockTable>,
     pub(in crate::decide) role: LockRole,
-    owner: u64,
+    pub(super) owner: u64,
     /// Identifies an interactive transaction in its epoch.
     pub(in crate::decide) transaction_number: u64,
     /// The locks that the attempt needs, in the order of their first requests.
@@ -205,6 +205,18 @@ impl CommandLocks {
             self.acquired_count += 1;
             self.acquire(&request, purpose, LockPolicy::Wait);
         }
+    }
+
+    /// Acquires `request` ahead of the outstanding ones.
+    pub(in crate::decide) fn acquire_first(&mut self, request: LockRequest, purpose: LockPurpose) {
+        self.request(request.clone(), purpose);
+        if !self.must_stop() {
+            self.acquire(&request, purpose, LockPolicy::Wait);
+        }
+    }
+
+    pub(in crate::decide) fn has_fixed_snapshot(&self) -> bool {
+        self.snapshot.is_fixed
     }
 
     /// Returns whether the transaction has obtained the lock. Sets `conflict` if the attempt has to

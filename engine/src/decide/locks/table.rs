@@ -16,7 +16,7 @@ use crate::decide::detached::{WriteHold, WriteJournal};
 use crate::decide::error::refuse_with_sqlstate;
 
 /// The maximum memory that all open transactions can keep between their statements.
-const TRANSACTIONS_BYTES_MAX: usize = 512 << 20;
+pub(in crate::decide) const TRANSACTIONS_BYTES_MAX: usize = 512 << 20;
 /// The memory that is counted for a held lock.
 const LOCK_BYTES: usize = 320;
 /// Allocated numbers start at this multiple of the revision, above those of earlier epochs.
@@ -47,6 +47,7 @@ impl LockTable {
     pub(in crate::decide) fn record_applied(&self, revision: u64) {
         let mut state = self.state();
         state.applied_revision = revision;
+        state.complete_hidden_step();
         let oldest =
             state.list_transactions().filter_map(|it| it.snapshot).fold(revision, u64::min);
         state.forget_releases(oldest);
@@ -120,7 +121,10 @@ impl LockTable {
             let mut others_left = crate::query::sql::LISTED_LOCKS_MAX;
             for request in locks.session.keys().chain(&locks.held) {
                 let left = match request.target {
-                    LockTarget::Row(..) | LockTarget::Value(..) => continue,
+                    LockTarget::Row(..)
+                    | LockTarget::Value(..)
+                    | LockTarget::AllRows(_)
+                    | LockTarget::Mark(_) => continue,
                     LockTarget::Advisory(_) => &mut advisory_left,
                     LockTarget::Catalog | LockTarget::Table(_) => &mut others_left,
                 };
@@ -147,7 +151,7 @@ fn describe_lock(owner: u64, request: &LockRequest) -> LockDescription {
     let mut lock = LockDescription { owner, mode, is_granted: true, ..LockDescription::default() };
     let (lock_type, collection_id) = match request.target {
         LockTarget::Catalog => ("object", 0),
-        LockTarget::Table(id) => ("relation", id),
+        LockTarget::Table(id) | LockTarget::AllRows(id) | LockTarget::Mark(id) => ("relation", id),
         LockTarget::Row(id, _) | LockTarget::Value(id, _) => ("tuple", id),
         LockTarget::Advisory(key) => {
             lock.advisory_key = key.value;
@@ -158,7 +162,7 @@ fn describe_lock(owner: u64, request: &LockRequest) -> LockDescription {
     LockDescription { lock_type: lock_type.to_owned(), collection_id, ..lock }
 }
 
-/// The locks of an open transaction. Dropping this releases them.
+/// The locks of an open transaction. Dropping this releases them, and reverts its hidden steps.
 pub(in crate::decide) struct TransactionLocks {
     pub(super) table: LockTable,
     pub(super) owner: u64,
@@ -166,7 +170,9 @@ pub(in crate::decide) struct TransactionLocks {
 
 impl Drop for TransactionLocks {
     fn drop(&mut self) {
-        self.table.state().end_work(self.owner);
+        let mut state = self.table.state();
+        state.hidden.roll_back(self.owner, 0);
+        state.end_work(self.owner);
     }
 }
 

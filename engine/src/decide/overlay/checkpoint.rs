@@ -12,7 +12,7 @@ use crate::base::hash_maps::{DocKey, HashMap, IndexMap};
 use crate::catalog::Catalog;
 
 /// The memory that is counted for a document or a logged write, besides its body.
-const RECORD_BYTES: usize = 256;
+pub(super) const RECORD_BYTES: usize = 256;
 
 /// A copy of an overlay's documents and undo log. It shares their bodies.
 pub(in crate::decide) struct OverlayCheckpoint {
@@ -42,7 +42,9 @@ impl Overlay {
     pub(in crate::decide) fn measure_memory(&self) -> usize {
         let records = self.staged.len() + self.documents.len() + self.log.writes.len();
         let loaded_bytes = self.detached.as_ref().map_or(0, |state| state.loaded_bytes);
-        self.staged_bytes + loaded_bytes + records * RECORD_BYTES
+        // Until rows are spilled, deferred checks share them with the overlay.
+        let deferred_bytes = if self.hidden.is_empty() { 0 } else { self.sql.deferred.bytes };
+        self.staged_bytes + loaded_bytes + records * RECORD_BYTES + deferred_bytes
     }
 
     /// Copies the documents and the undo log. A savepoint must have started the log already.

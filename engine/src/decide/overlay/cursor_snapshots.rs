@@ -6,6 +6,7 @@ use std::sync::Arc;
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::Overlay;
+use super::write_log::LogPosition;
 use crate::catalog::sql::errors::unsupported;
 use crate::query::view::StateView;
 use crate::storage::kv::KvSnapshot;
@@ -14,9 +15,8 @@ use crate::storage::kv::KvSnapshot;
 pub(in crate::decide) struct CursorSnapshot {
     /// The committed state. Only an interactive transaction moves on to later ones.
     view: Option<Arc<StateView>>,
-    /// The position in the undo log, which is valid for one generation of it.
-    position: usize,
-    log_generation: u64,
+    /// No spill changes the undo log before this position, for as long as the cursor exists.
+    position: Arc<LogPosition>,
 }
 
 /// Whether the indexes or stored columns of a table differ between two states.
@@ -40,11 +40,16 @@ impl Overlay {
         if view.is_none() && self.locks.is_transaction() {
             view = self.detached.as_ref().map(|state| state.view.clone());
         }
-        CursorSnapshot {
-            view,
-            position: self.statement_start(),
-            log_generation: self.log.generation,
+        let position = Arc::new(LogPosition {
+            generation: self.log.generation,
+            writes: self.statement_start(),
+        });
+        if self.locks.is_transaction() {
+            let mut cursors = self.spill.cursors.borrow_mut();
+            cursors.retain(|cursor| cursor.strong_count() > 0);
+            cursors.push(Arc::downgrade(&position));
         }
+        CursorSnapshot { view, position }
     }
 
     /// Makes the current statement read `snapshot`.
@@ -52,18 +57,21 @@ impl Overlay {
         &mut self,
         snapshot: &CursorSnapshot,
     ) -> SqlResult<()> {
-        let has_run_ddl = snapshot.log_generation != self.log.generation;
-        if has_run_ddl && snapshot.position > 0 {
+        let has_run_ddl = snapshot.position.generation != self.log.generation;
+        if has_run_ddl && snapshot.position.writes > 0 {
             return Err(unsupported(
                 "this cursor cannot read further rows after its transaction has run DDL",
                 "Change the definitions before the cursor opens, or after its last fetch.",
             ));
         }
+        // Hidden steps change the view, but not its revision.
+        let has_spilled = self.spill.last_revision.is_some();
         if let (Some(view), Some(state)) = (&snapshot.view, &self.detached)
-            && view.revision() != state.view.revision()
+            && (view.revision() != state.view.revision() || has_spilled)
         {
-            // The rows that DDL has loaded are newer than the snapshot.
-            if (has_run_ddl && !self.documents.is_empty()) || has_layout_changes(view, &state.view)
+            // The rows that DDL has loaded or indexed are newer than the snapshot.
+            if (has_run_ddl && (has_spilled || !self.documents.is_empty()))
+                || has_layout_changes(view, &state.view)
             {
                 let message = "could not serialize access due to a change of definitions while a \
                                cursor was open: retry the transaction";
@@ -71,7 +79,7 @@ impl Overlay {
             }
             self.log.earlier_view = Some(view.clone());
         }
-        self.resume_statement(snapshot.position);
+        self.resume_statement(snapshot.position.writes);
         Ok(())
     }
 
@@ -92,7 +100,10 @@ impl Overlay {
     pub(in crate::decide) fn applied_for_statement(&self) -> (u64, Arc<dyn KvSnapshot>) {
         let Some(view) = &self.log.earlier_view else { return self.applied() };
         let (meta, _, snapshot) = view.share_state();
-        (meta.revision, snapshot)
+        match &self.detached {
+            Some(state) => (meta.revision, Arc::new(state.snapshot.with_inner(snapshot))),
+            None => (meta.revision, snapshot),
+        }
     }
 
     /// Whether a commit after `snapshot` has changed a primary key in `collection`.

@@ -39,6 +39,23 @@ impl Overlay {
                 .is_none_or(|decided| index.definition.id > decided.next_index_id)
     }
 
+    /// Whether the stored version of a document is missing from `index`, because that is new. In a
+    /// marked table, only the loaded rows are.
+    #[inline]
+    pub(in crate::decide) fn lacks_stored_entries(
+        &self,
+        collection: u32,
+        id: &str,
+        index: &CompiledIndex,
+    ) -> bool {
+        self.is_new_index(collection, index)
+            && (!self.hidden.has_marked(collection) || self.is_pending(collection, id))
+    }
+
+    pub(in crate::decide) fn count_loaded(&self) -> usize {
+        self.documents.len()
+    }
+
     /// The number of a collection's documents in the applied state.
     pub(in crate::decide) fn count_applied(&self, collection: u32) -> Result<u64, Error> {
         let applied = self.snapshot();

@@ -1,7 +1,6 @@
 //! Reads and stages documents. A read returns the current command's staged version if there is one,
 //! then a pending version from an unapplied command, and otherwise the applied version.
 
-use super::write_log::LoggedWrite;
 use super::{Overlay, StagedDocument};
 use crate::base::hash_maps::{DocKey, DocRef};
 use crate::base::packed_keys::PackedKeys;
@@ -9,8 +8,8 @@ use crate::decide::locks::LockRole;
 use crate::decide::quota::StagedVersions;
 use crate::planted;
 use crate::storage::error::Error;
-use crate::storage::state::keys;
 use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::{DOC, keys};
 
 impl Overlay {
     /// The document as the command sees it, including its own writes.
@@ -113,13 +112,27 @@ impl Overlay {
 
     #[inline]
     fn read_applied(&self, key: &[u8]) -> Result<Option<DocumentRecord>, Error> {
-        let Some(state) = &self.detached else { return self.engine.current().document(key) };
+        let Some(state) = &self.detached else {
+            if self.catalog.marks().find_open(keys::doc_collection(key)).is_some() {
+                return Ok(self
+                    .snapshot()
+                    .get(DOC, key)?
+                    .map(DocumentRecord::decode)
+                    .transpose()?);
+            }
+            return self.engine.current().document(key);
+        };
         state.snapshot.record_document(key)?;
         state.view.read_stored_document(key)
     }
 
     fn read_applied_many(&self, keys: &PackedKeys) -> Result<Vec<Option<DocumentRecord>>, Error> {
-        let Some(state) = &self.detached else { return self.engine.current().documents(keys) };
+        let Some(state) = &self.detached else {
+            if self.catalog.marks().has_open() {
+                return keys.iter().map(|key| self.read_applied(key)).collect();
+            }
+            return self.engine.current().documents(keys);
+        };
         keys.iter().try_for_each(|key| state.snapshot.record_document(key))?;
         state.view.read_stored(keys)
     }
@@ -251,7 +264,7 @@ impl Overlay {
             }
         };
         if let Some(after) = after {
-            self.log.writes.push(LoggedWrite { document, before, after, previous });
+            self.log.push(document, before, after, previous);
         }
     }
 

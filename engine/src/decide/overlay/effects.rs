@@ -55,7 +55,7 @@ impl Overlay {
                 continue;
             }
             let changes =
-                index_entries::compute_changes(self, &mut field_reader, *collection, base, now);
+                index_entries::compute_changes(self, &mut field_reader, *collection, id, base, now);
             let mut changes = changes.map_err(|error| error.with_document_id(id))?;
             let indexes = std::mem::take(&mut changes.indexes);
             added_references.extend(references::list_added_references(
@@ -104,7 +104,7 @@ impl Overlay {
 
 /// The effect of a document's change from `base` to `now`.
 #[inline]
-fn describe_write(
+pub(super) fn describe_write(
     collection_id: u32,
     id: &str,
     (base, now): (Option<&DocumentRecord>, Option<&DocumentRecord>),

@@ -17,6 +17,10 @@ use crate::decide::stored::parse_members;
 use crate::document::index::CompiledIndex;
 use crate::storage::state::record::DocumentRecord;
 
+/// A transaction that has spilled and has this many locks takes one lock on a referenced table,
+/// instead of further locks on its rows.
+const KEY_SHARE_LOCKS_MAX: usize = 300_000;
+
 /// Returns the encoded keys that the row `version` has in a unique index, except those that a null
 /// exempts from uniqueness. A row that cannot be indexed has none, and is refused later.
 fn list_unique_values(index: &CompiledIndex, version: Option<&DocumentRecord>) -> Vec<Vec<u8>> {
@@ -27,6 +31,12 @@ fn list_unique_values(index: &CompiledIndex, version: Option<&DocumentRecord>) -
 
 impl Overlay {
     pub(in crate::decide) fn request_lock(&self, target: LockTarget, mode: LockMode) {
+        // A marked table is locked as a whole.
+        if let LockTarget::Row(table, _) | LockTarget::Value(table, _) = &target
+            && self.hidden.has_marked(*table)
+        {
+            return;
+        }
         self.locks.request(target.in_mode(mode), LockPurpose::Guard);
     }
 
@@ -38,6 +48,10 @@ impl Overlay {
         before: Option<&DocumentRecord>,
         after: Option<&DocumentRecord>,
     ) {
+        let is_marked = self.hidden.has_marked(collection);
+        if is_marked && before.is_none() {
+            return;
+        }
         let mut values = Vec::new();
         let indexes = self.catalog().indexes(collection).iter();
         // Writes maintain (*keep*) every index except one whose build has failed.
@@ -54,6 +68,9 @@ impl Overlay {
         }
         // As in PostgreSQL, an update that changes no key does not block foreign key checks.
         let keeps_keys = before.is_some() && after.is_some() && values.is_empty();
+        if is_marked && !keeps_keys {
+            self.request_lock(LockTarget::Table(collection), LockMode::Exclusive);
+        }
         let mode = if keeps_keys { LockMode::Exclusive } else { LockMode::AccessExclusive };
         self.request_lock(LockTarget::Table(collection), LockMode::RowExclusive);
         self.request_lock(LockTarget::Row(collection, id.into()), mode);
@@ -78,7 +95,11 @@ impl Overlay {
 
     /// Keeps a referenced row from being deleted, and its keys from changing.
     pub(in crate::decide) fn request_key_share(&self, collection: u32, id: &str) {
-        if self.locks.is_tracked() {
+        if !self.hidden.is_empty()
+            && self.locks.earlier_count + self.locks.count_requests() > KEY_SHARE_LOCKS_MAX
+        {
+            self.request_lock(LockTarget::Table(collection), LockMode::Share);
+        } else if self.locks.is_tracked() {
             self.request_lock(LockTarget::Table(collection), LockMode::RowShare);
             self.request_lock(LockTarget::Row(collection, id.into()), LockMode::AccessShare);
         }
@@ -87,7 +108,7 @@ impl Overlay {
     /// Requests a short-lived lock on a row that causes a constraint violation. If another
     /// transaction is removing the row, the statement then waits and retries instead of failing.
     pub(in crate::decide) fn await_row(&self, collection: u32, id: &str, mode: LockMode) {
-        if self.locks.is_tracked() {
+        if self.locks.is_tracked() && !self.hidden.has_marked(collection) {
             let request = LockTarget::Row(collection, id.into()).in_mode(mode);
             self.locks.request(request, LockPurpose::Transient);
         }

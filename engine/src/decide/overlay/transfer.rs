@@ -48,7 +48,7 @@ impl StagedWrites {
 
 /// Whether the index entries of a collection's documents can change at the commit: they contain the
 /// revision or a time, or the commit itself may write the documents again.
-fn needs_reindexing_at_commit(catalog: &Catalog, collection: u32) -> bool {
+pub(super) fn needs_reindexing_at_commit(catalog: &Catalog, collection: u32) -> bool {
     let is_stamp = |name: &str| SYSTEM_FIELDS.contains(&name);
     catalog.by_id(collection).is_none_or(|found| is_system(&found.name))
         || catalog.indexed_members(collection).is_some_and(|it| it.names().any(is_stamp))

@@ -10,7 +10,9 @@ use std::sync::Arc;
 use aerodb_sql::{AccessedObject, RowVisibility};
 
 use super::Overlay;
+use super::checkpoint::RECORD_BYTES;
 use super::earlier_keys::EarlierKeyCache;
+use super::spill::measure_body;
 use crate::base::hash_maps::DocRef;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
@@ -45,12 +47,41 @@ pub(super) struct LoggedWrite {
     pub(super) after: Option<DocumentRecord>,
     /// The position of the document's previous write.
     pub(super) previous: Option<usize>,
+    /// The size of the writes up to this one, without those that a spill has examined.
+    pub(super) total_bytes: usize,
 }
 
-/// A savepoint: the length of the undo log, and the number and size of the staged documents.
+impl WriteLog {
+    /// The [`LoggedWrite::total_bytes`] before `position`.
+    pub(super) fn measure(&self, position: usize) -> usize {
+        position.checked_sub(1).map_or(0, |last| self.writes[last].total_bytes)
+    }
+
+    pub(super) fn push(
+        &mut self,
+        document: usize,
+        before: Option<DocumentRecord>,
+        after: Option<DocumentRecord>,
+        previous: Option<usize>,
+    ) {
+        let bytes = RECORD_BYTES + measure_body(before.as_ref()) + measure_body(after.as_ref());
+        let total_bytes = self.measure(self.writes.len()) + bytes;
+        self.writes.push(LoggedWrite { document, before, after, previous, total_bytes });
+    }
+}
+
+/// A position in one generation of the log.
+#[derive(Clone, Copy, Default)]
+pub(in crate::decide) struct LogPosition {
+    pub(super) generation: u64,
+    pub(super) writes: usize,
+}
+
+/// A savepoint: the extent of the undo log, the hidden steps and the staged documents.
 #[derive(Clone, Copy)]
 pub(in crate::decide) struct OverlaySavepoint {
-    writes: usize,
+    pub(in crate::decide) position: LogPosition,
+    hidden_steps: usize,
     documents: usize,
     bytes: usize,
 }
@@ -61,14 +92,13 @@ type WriteVersions<'a> = (u32, Option<&'a DocumentRecord>, Option<&'a DocumentRe
 impl Overlay {
     /// Starts logging, unless it has already started. Each document that is already staged counts
     /// as one write, so position 0 is always the state before the command.
-    fn start_log(&mut self) {
+    pub(super) fn start_log(&mut self) {
         if std::mem::replace(&mut self.log.is_started, true) {
             return;
         }
         for (document, staged) in self.staged.values_mut().enumerate() {
             staged.last_write = Some(document);
-            let (before, after) = (staged.base.clone(), staged.now.clone());
-            self.log.writes.push(LoggedWrite { document, before, after, previous: None });
+            self.log.push(document, staged.base.clone(), staged.now.clone(), None);
         }
     }
 
@@ -112,7 +142,11 @@ impl Overlay {
         }
         match (&self.log.earlier_view, staged) {
             (Some(view), _) => {
-                let stored = view.read_stored_document(&keys::doc(collection, id.as_bytes()))?;
+                let key = keys::doc(collection, id.as_bytes());
+                if let Some(state) = &self.detached {
+                    state.snapshot.record_document(&key)?;
+                }
+                let stored = view.read_stored_document(&key)?;
                 self.catalog().upgrade_record(collection, stored)
             }
             (None, Some(staged)) => Ok(staged.base.clone()),
@@ -163,16 +197,24 @@ impl Overlay {
     /// The current state, for [`Overlay::roll_back_to`].
     pub(in crate::decide) fn create_savepoint(&mut self) -> OverlaySavepoint {
         self.start_log();
-        let (writes, documents) = (self.log.writes.len(), self.staged.len());
-        OverlaySavepoint { writes, documents, bytes: self.staged_bytes }
+        OverlaySavepoint {
+            position: LogPosition {
+                generation: self.log.generation,
+                writes: self.log.writes.len(),
+            },
+            hidden_steps: self.hidden.steps.len(),
+            documents: self.staged.len(),
+            bytes: self.staged_bytes,
+        }
     }
 
     /// Undoes what the command has staged since `savepoint`. Later savepoints become invalid.
     pub(in crate::decide) fn roll_back_to(&mut self, savepoint: OverlaySavepoint) {
-        if savepoint.writes < self.log.writes.len() {
+        self.roll_back_steps(savepoint.hidden_steps);
+        if savepoint.position.writes < self.log.writes.len() {
             self.log.earlier_keys.get_mut().clear();
         }
-        for write in self.log.writes.drain(savepoint.writes..).rev() {
+        for write in self.log.writes.drain(savepoint.position.writes..).rev() {
             let Some((key, staged)) = self.staged.get_index_mut(write.document) else { continue };
             (staged.now, staged.last_write) = (write.before, write.previous);
             staged.write_count = staged.write_count.saturating_sub(1);
@@ -185,9 +227,9 @@ impl Overlay {
         self.staged.truncate(savepoint.documents);
         self.staged_bytes = savepoint.bytes;
         let log = &mut self.log;
-        log.statement_start = log.statement_start.min(savepoint.writes);
+        log.statement_start = log.statement_start.min(savepoint.position.writes);
         let earlier = log.rolled_back_to.get().unwrap_or(usize::MAX);
-        log.rolled_back_to.set(Some(earlier.min(savepoint.writes)));
+        log.rolled_back_to.set(Some(earlier.min(savepoint.position.writes)));
     }
 
     /// From here on [`Overlay::roll_back`] undoes what the command stages.

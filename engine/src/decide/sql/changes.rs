@@ -43,6 +43,11 @@ pub(super) struct DocumentChange {
 }
 
 impl DocumentChange {
+    pub(super) fn measure_memory(&self) -> usize {
+        let versions = self.old.iter().chain(&self.new);
+        size_of::<Self>() + versions.map(|it| it.id.len() + it.record.body.len()).sum::<usize>()
+    }
+
     pub(super) fn operation(&self) -> RowOperation {
         RowOperation::classify(self.old.as_ref(), self.new.as_ref())
     }

@@ -81,6 +81,8 @@ pub(super) struct ConstraintQueue {
     reopened_position: usize,
     /// How many of `changes` have had their unique keys checked before the statement ended.
     checked_early: usize,
+    /// The memory of the changes that a spilling transaction has had to keep.
+    kept_bytes: usize,
     level: Range<usize>,
     pass: ConstraintPass,
     /// The part of `level` that `pass` has yet to visit.
@@ -254,6 +256,30 @@ impl OverlayHost<'_, '_> {
         let Some(change) = next.cloned() else { return Ok(()) };
         queue.checked_early += 1;
         self.check_unique_keys(&change, meter)
+    }
+
+    /// Forgets the row that was just stored if it satisfies all keys already, so that a large
+    /// statement does not keep its rows. A later write that breaks a key is checked itself.
+    pub(super) fn drop_satisfied_change(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
+        let queue = &self.statement.constraints;
+        let unvisited = queue.changes.get(queue.level.end..).and_then(<[_]>::last);
+        let Some(change) = unvisited.filter(|it| it.position == queue.write_count).cloned() else {
+            return Ok(());
+        };
+        let mut is_satisfied =
+            queue.checked_early == queue.changes.len() || self.has_unique_keys(&change, meter)?;
+        for task in self.list_key_tasks(&change, meter, |_, _, _| true)? {
+            is_satisfied = is_satisfied && self.try_complete_task(&task, meter)?;
+        }
+        let queue = &mut self.statement.constraints;
+        if is_satisfied {
+            queue.changes.pop();
+            queue.checked_early = queue.checked_early.min(queue.changes.len());
+        } else {
+            queue.kept_bytes += change.measure_memory();
+            meter.check_memory(queue.kept_bytes)?;
+        }
+        Ok(())
     }
 
     /// Visits `change` before any action of its level has run.

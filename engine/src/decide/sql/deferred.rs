@@ -33,12 +33,15 @@ impl ConstraintModes {
 pub(in crate::decide) struct DeferredChecks {
     pub(super) modes: ConstraintModes,
     changes: Vec<Arc<DocumentChange>>,
+    /// An upper bound of the memory of `changes`.
+    pub(in crate::decide) bytes: usize,
 }
 
 /// The modes and the number of deferred checks at a savepoint of an interactive transaction.
 pub(in crate::decide) struct DeferredSavepoint {
     modes: ConstraintModes,
     count: usize,
+    bytes: usize,
 }
 
 impl DeferredChecks {
@@ -47,17 +50,23 @@ impl DeferredChecks {
     }
 
     pub(in crate::decide) fn create_savepoint(&self) -> DeferredSavepoint {
-        DeferredSavepoint { modes: self.modes.clone(), count: self.changes.len() }
+        DeferredSavepoint {
+            modes: self.modes.clone(),
+            count: self.changes.len(),
+            bytes: self.bytes,
+        }
     }
 
     pub(in crate::decide) fn roll_back_to(&mut self, savepoint: &DeferredSavepoint) {
         self.modes.clone_from(&savepoint.modes);
         self.changes.truncate(savepoint.count);
+        self.bytes = savepoint.bytes;
     }
 
     pub(super) fn add(&mut self, change: &Arc<DocumentChange>) {
         if self.changes.last().is_none_or(|last| !Arc::ptr_eq(last, change)) {
             self.changes.push(change.clone());
+            self.bytes += change.measure_memory();
         }
     }
 }
@@ -115,10 +124,12 @@ impl OverlayHost<'_, '_> {
     /// queued, because a rollback to a savepoint can make them invalid again.
     fn check_pending(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
         let changes = std::mem::take(&mut self.writer.overlay.sql.deferred.changes);
+        let bytes = self.writer.overlay.sql.deferred.bytes;
         self.begin_statement();
         let result = changes.iter().try_for_each(|change| self.check_again(change, meter));
         self.end_statement();
         self.writer.overlay.sql.deferred.changes = changes;
+        self.writer.overlay.sql.deferred.bytes = bytes;
         result
     }
 
@@ -143,6 +154,7 @@ impl OverlayWriter<'_> {
         let all = &mut self.overlay.sql.deferred;
         let others = DeferredChecks {
             modes: all.modes.clone(),
+            bytes: all.bytes,
             changes: all.changes.extract_if(.., |it| !tables.contains(&it.collection)).collect(),
         };
         let result = self.check_deferred_constraints();

@@ -153,6 +153,27 @@ impl OverlayHost<'_, '_> {
         })
     }
 
+    /// Completes `task` before its turn, and returns true, if it needs no action and cannot fail.
+    pub(super) fn try_complete_task(
+        &self,
+        task: &KeyTask,
+        meter: &mut SqlMeter,
+    ) -> Result<bool, HostError> {
+        let KeyTask { key, value, .. } = task;
+        if task.direction == KeyDirection::Incoming {
+            // An action fires statement triggers even if no row has the value.
+            let child = self.schema.table(key.referencing.collection());
+            let may_fire = task.action() != SqlKeyAction::Restrict
+                && child.is_some_and(|it| !self.schema.catalog().triggers(&it.table).is_empty());
+            return Ok(!may_fire && !self.has_row(&key.referencing, value, meter)?);
+        }
+        let Some(parent) = self.find_rows(&key.referenced, value, 1, meter)?.pop() else {
+            return Ok(false);
+        };
+        self.writer.overlay.request_key_share(key.referenced.collection(), &parent);
+        Ok(true)
+    }
+
     /// The error that a native request gets if the document `referrer` violates a native reference.
     fn find_native_refusal(&self, task: &KeyTask, referrer: &str) -> Option<Refusal> {
         let KeyTask { change, key, value, .. } = task;

@@ -5,6 +5,7 @@
 mod callbacks;
 mod failures;
 pub(super) mod relation_versions;
+mod spilling;
 
 use std::collections::BTreeMap;
 

@@ -68,8 +68,14 @@ impl OverlayHost<'_, '_> {
         }
         let overlay = &*self.writer.overlay;
 
-        // `owner` returns the document that has the value, which is outdated if it has changed.
-        Ok(overlay.owner(&key)?.filter(|id| !overlay.is_changed(collection, id)))
+        let owner = overlay.owner(&key)?;
+        // Hidden steps can store a value several times before it is checked.
+        if owner.is_some() && overlay.hidden.has_marked(collection) {
+            let ids = self.list_indexed_ids((collection, index), &key, 2, meter)?;
+            return Ok(ids.into_iter().find(|id| id != except));
+        }
+        // `owner` is the document that has the value, which is outdated if it has changed.
+        Ok(owner.filter(|id| !overlay.is_changed(collection, id)))
     }
 
     /// Up to `limit` documents of `collection` that refer to `target` through `index`.

@@ -46,8 +46,17 @@ impl OverlayHost<'_, '_> {
             }
             LockCall::Row(table, key, mode, policy) => {
                 let id = self.schema.mapped(table)?.id();
+                if self.writer.overlay.hidden.has_marked(id) {
+                    return Ok(true);
+                }
                 locks
                     .request(LockTarget::Table(id).in_mode(LockMode::RowShare), LockPurpose::Guard);
+                if mode != LockMode::AccessShare {
+                    locks.request(
+                        LockTarget::AllRows(id).in_mode(LockMode::RowShare),
+                        LockPurpose::Guard,
+                    );
+                }
                 locks.take(
                     LockTarget::Row(id, key.into()).in_mode(mode),
                     LockPurpose::Guard,

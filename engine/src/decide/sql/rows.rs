@@ -315,17 +315,19 @@ impl OverlayHost<'_, '_> {
         if target.integer_ids {
             return Ok(format_counter_id(self.writer.take_number(target)?));
         }
+        let mut time_ms = self.writer.stamp.time_ms;
         let mut random = [0; 10];
         aerodb_sql::SqlHost::fill_random(self, &mut random);
         if self.writer.is_sql_table(target.id) {
             // Keep the rows of one command in their order, by a counter in the 18 leading bits that
             // the UUID's version and variant leave.
-            let counter = self.writer.overlay.staged_count();
+            let counter = self.writer.overlay.staged_count() + self.writer.overlay.spill.row_count;
+            time_ms += (counter >> 18) as u64;
             random[0] = (counter >> 14) as u8;
             random[1] = (counter >> 6) as u8;
             random[2] = counter as u8;
         }
-        let id = uuid::Builder::from_unix_timestamp_millis(self.writer.stamp.time_ms, &random);
+        let id = uuid::Builder::from_unix_timestamp_millis(time_ms, &random);
         Ok(id.into_uuid().to_string())
     }
 

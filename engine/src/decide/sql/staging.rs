@@ -17,6 +17,7 @@ use super::rows::check_operation;
 use crate::catalog::sql::{MappedTable, TableKind};
 use crate::decide::detached::BATCH_ADVICE;
 use crate::decide::error::{DecideError, already_exists};
+use crate::decide::locks::TRANSACTIONS_BYTES_MAX;
 use crate::decide::numbers::IdOrigin;
 use crate::decide::refusal;
 use crate::decide::target::TargetCollection;
@@ -40,6 +41,20 @@ pub(super) struct ProposedRow {
     pub(super) old: Option<DocumentVersion>,
     /// A native patch changes nothing, so the stored version stays.
     pub(super) is_unchanged: bool,
+}
+
+/// Fails if the changes that cannot leave memory exceed what all transactions may keep.
+fn check_unspilled_memory(bytes: usize) -> Result<(), SqlError> {
+    if bytes <= TRANSACTIONS_BYTES_MAX {
+        return Ok(());
+    }
+    let message =
+        format!("the transaction keeps more than {TRANSACTIONS_BYTES_MAX} bytes in memory");
+    let mut error = SqlError::new(sqlstate::OUT_OF_MEMORY, message).with_kind(ErrorKind::Limit);
+    let hint = "Commit more often. Rows stay in memory under row-level security, for deferred \
+                checks, and in tables with auditing, a quota or an unfinished index.";
+    error.hint = Some(hint.to_owned());
+    Err(error)
 }
 
 impl OverlayHost<'_, '_> {
@@ -342,6 +357,9 @@ impl OverlayHost<'_, '_> {
 
     /// Fails if the transaction has written too many rows or bytes.
     pub(super) fn check_staged_size(&self) -> Result<(), HostError> {
+        if self.writer.overlay.spill.is_allowed {
+            return Ok(check_unspilled_memory(self.writer.overlay.measure_memory())?);
+        }
         if let Err(refused) = self.writer.overlay.check_large_count() {
             let mut error = SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, refused.detail)
                 .with_kind(ErrorKind::Limit);

@@ -225,6 +225,24 @@ impl OverlayHost<'_, '_> {
         Ok(())
     }
 
+    /// Whether no other row has a unique value that `change` has added, even of a deferred key.
+    pub(super) fn has_unique_keys(
+        &self,
+        change: &DocumentChange,
+        meter: &mut SqlMeter,
+    ) -> Result<bool, HostError> {
+        let indexes = self.writer.overlay.catalog().indexes(change.collection).iter();
+        for index in indexes.filter(|index| index.definition.unique && index.is_kept()) {
+            match self.check_unique(change, index, meter) {
+                Err(HostError::Sql(error)) if error.code == sqlstate::UNIQUE_VIOLATION => {
+                    return Ok(false);
+                }
+                checked => checked?,
+            }
+        }
+        Ok(true)
+    }
+
     /// Fails if `change` has given its row a key in `index` that another row has.
     fn check_unique(
         &self,

@@ -80,7 +80,7 @@ impl SqlHost for OverlayHost<'_, '_> {
     fn check_interrupt(&self) -> SqlResult<()> {
         let overlay = &*self.writer.overlay;
         let is_cancelled = overlay.detached.as_ref().is_some_and(|it| it.snapshot.is_cancelled());
-        if is_cancelled || overlay.locks.must_stop() {
+        if is_cancelled || overlay.locks.must_stop() || self.failure.is_some() {
             return Err(SqlError::new(sqlstate::QUERY_CANCELED, "the call was cancelled")
                 .with_kind(ErrorKind::Host));
         }
@@ -380,6 +380,9 @@ impl SqlHost for OverlayHost<'_, '_> {
             return Ok(());
         }
         self.attempt(|host| host.route_row(table, old, new, meter))?;
+        if self.may_spill() {
+            self.attempt(|host| host.release_written_rows(meter))?;
+        }
         // The rows of a native request have their own allowance.
         if !self.statement.constraints.is_native {
             self.extend_budget(ACCESS_STEPS_MAX, meter);
@@ -388,6 +391,7 @@ impl SqlHost for OverlayHost<'_, '_> {
     }
 
     fn begin_statement(&mut self) {
+        self.spill_before_nesting();
         let outer_start = self.writer.overlay.begin_statement();
         let outer_view = self.writer.overlay.replace_earlier_view(None);
         let mut statement =
@@ -510,6 +514,7 @@ impl SqlHost for OverlayHost<'_, '_> {
     }
 
     fn open_savepoint(&mut self) {
+        self.spill_before_nesting();
         let modes = self.writer.overlay.sql.deferred.modes.clone();
         self.savepoints.push(super::BlockSavepoint {
             overlay: self.writer.overlay.create_savepoint(),
@@ -524,8 +529,8 @@ impl SqlHost for OverlayHost<'_, '_> {
         if !is_kept {
             let undone =
                 self.writer.overlay.roll_back_block(savepoint.overlay, &savepoint.sequences);
-            if let Err(failure) = undone {
-                self.failure = Some(failure);
+            if let Err(failure) = undone.and_then(|()| self.read_own_steps()) {
+                self.fail(failure);
             }
             if let Some(guard) = self.guard()
                 && guard.principal().function_owner().is_some()

@@ -1,0 +1,186 @@
+//! Decides the *hidden steps* by which a large transaction moves its rows to the log before it
+//! commits. "Hidden writes" in `docs/design/replication.md` has the rules.
+//!
+//! 1. The transaction's overlay marks its largest tables (`overlay/own_marks.rs`), and turns their
+//!    rows into steps (`overlay/spill.rs`).
+//! 2. The steps wait in a queue (`locks/hidden_steps.rs`), while the statement's thread blocks.
+//! 3. The decide task checks each step here, and gives it a revision and a log entry.
+//! 4. Once they are applied, the statement continues on a snapshot that contains them.
+
+use aerodb_proto::effect::Kind;
+use aerodb_proto::hidden_step::Action;
+use aerodb_proto::{Effect, HiddenStep, HiddenWrites, SqlResults, outcome};
+use aerodb_sql::sqlstate;
+
+use super::error::{DecideError, refuse_concurrent, refuse_with_sqlstate};
+use super::writer::CommitStamp;
+use super::{Decider, OperationDecision};
+use crate::catalog::Catalog;
+use crate::document::body;
+use crate::storage::error::Error;
+use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::{self, DOC, keys};
+
+/// A step ends once it has this size. Other writes wait while one is applied.
+pub(super) const STEP_BYTES: usize = 512 << 10;
+/// The maximum number of rows in a step.
+pub(super) const STEP_ROWS_MAX: usize = 2_000;
+
+/// A hidden step that has no revision yet.
+pub(super) struct PlannedStep {
+    pub(super) collection: u32,
+    pub(super) action: StepAction,
+}
+
+pub(super) enum StepAction {
+    Mark,
+    Write {
+        effects: Vec<Effect>,
+        /// The creation time that the transaction has given to its new rows.
+        provisional_ms: u64,
+    },
+    RevertWrite,
+    RevertMark,
+}
+
+/// Whether the disk can take more hidden writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskSpace {
+    /// It can.
+    Sufficient,
+    /// The rest is needed for ordinary writes and for rollbacks.
+    Low,
+}
+
+/// The marked collections that `effects` would change.
+pub(super) fn list_marked_targets(catalog: &Catalog, effects: &[Effect]) -> Vec<u32> {
+    if !catalog.marks().has_open() {
+        return Vec::new();
+    }
+    let targets = effects.iter().filter_map(|effect| match effect.kind.as_ref()? {
+        Kind::PutDoc(put) => Some(put.collection_id),
+        Kind::DeleteDoc(delete) => Some(delete.collection_id),
+        Kind::RewriteDoc(rewrite) => Some(rewrite.collection_id),
+        Kind::IndexStep(step) => Some(step.collection_id),
+        Kind::CreateCollection(collection) => Some(collection.id),
+        Kind::ChangeCollection(change) => change.collection.as_ref().map(|it| it.id),
+        Kind::DropCollection(dropped) => Some(dropped.collection_id),
+        _ => None,
+    });
+    targets.filter(|id| catalog.marks().find_open(*id).is_some()).collect()
+}
+
+/// Gives the rows of a step their revision and time.
+fn stamp_rows(
+    effects: &mut [Effect],
+    provisional_ms: u64,
+    stamp: CommitStamp,
+) -> Result<(), Error> {
+    for effect in effects {
+        let Some(Kind::PutDoc(put)) = &mut effect.kind else { continue };
+        if put.previous_revision == 0 && put.created_ms == provisional_ms {
+            put.created_ms = stamp.time_ms;
+        }
+        put.body = body::restamp(&put.body, Some(put.created_ms), stamp.into())?;
+    }
+    Ok(())
+}
+
+impl Decider {
+    /// Schedules the rollback of all marks, because their transactions ended with the last epoch.
+    pub(super) fn revert_abandoned_marks(&self) -> Result<(), Error> {
+        for collection in self.overlay.catalog().marks().list_open() {
+            let stored = self.engine.current().store.snapshot();
+            let write_count = state::count_hidden_writes(&*stored, collection)?;
+            self.locks().revert_abandoned_mark(collection, write_count);
+        }
+        Ok(())
+    }
+
+    /// Decides the next hidden step, if there is one. It needs an entry of its own, so close the
+    /// entry under construction before and after this call.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn decide_hidden_step(&mut self, now_ms: u64, space: DiskSpace) -> Result<(), Error> {
+        if self.has_work() {
+            return Err(Error::Inconsistent("a hidden step does not start its entry".into()));
+        }
+        let revision = self.revision + 1;
+        let Some(step) = self.locks().take_hidden_step(revision) else { return Ok(()) };
+        let time_ms = self.times.command_time_ms(now_ms, self.feature_level());
+        let action = match step.action {
+            StepAction::Mark => {
+                self.overlay.marks_mut().mark(step.collection, self.revision);
+                Action::Mark(true)
+            }
+            StepAction::Write { mut effects, provisional_ms } => {
+                match self.check_hidden_writes(step.collection, &effects, space) {
+                    Ok(()) => {}
+                    Err(DecideError::Failed(error)) => return Err(error),
+                    Err(DecideError::Refused(refused)) => {
+                        self.locks().refuse_hidden_step(refused);
+                        return Ok(());
+                    }
+                }
+                stamp_rows(&mut effects, provisional_ms, CommitStamp { revision, time_ms })?;
+                Action::Write(HiddenWrites { effects })
+            }
+            StepAction::RevertWrite => Action::Revert(true),
+            StepAction::RevertMark => {
+                self.overlay.marks_mut().unmark(step.collection);
+                Action::Revert(true)
+            }
+        };
+        let step = HiddenStep { collection_id: step.collection, action: Some(action) };
+        let decision = OperationDecision::Change {
+            effects: vec![Effect { kind: Some(Kind::HiddenStep(step)) }],
+            result: outcome::Result::Sql(SqlResults::default()),
+        };
+        drop(self.accept_decision(None, None, decision, time_ms));
+        Ok(())
+    }
+
+    /// Refuses a step unless each row replaces the stored version. Locks should ensure that, but a
+    /// mistake would stop every node. All earlier writes of the collection are applied.
+    fn check_hidden_writes(
+        &self,
+        collection: u32,
+        effects: &[Effect],
+        space: DiskSpace,
+    ) -> Result<(), DecideError> {
+        if space == DiskSpace::Low {
+            let message = "the leader's disk has no space for this transaction: free or add disk \
+                           space, and retry";
+            return Err(refuse_with_sqlstate(sqlstate::DISK_FULL, message).into());
+        }
+        let replaced = effects.iter().filter_map(|effect| match effect.kind.as_ref()? {
+            Kind::PutDoc(it) => Some((keys::doc(collection, &it.id), it.previous_revision)),
+            Kind::DeleteDoc(it) => Some((keys::doc(collection, &it.id), it.previous_revision)),
+            _ => None,
+        });
+        let (keys, revisions): (Vec<Vec<u8>>, Vec<u64>) = replaced.unzip();
+        let keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
+        let stored = self.engine.current().store.snapshot().get_many(DOC, &keys);
+        for (stored, expected) in stored.map_err(Error::from)?.iter().zip(revisions) {
+            let version = stored.as_deref().map(DocumentRecord::split).transpose();
+            if version.map_err(Error::from)?.map_or(0, |(revision, _)| revision) != expected {
+                return Err(refuse_concurrent("update").into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Follows the changes that an accepted command makes to the committed ranges.
+    pub(super) fn record_ranges(&mut self, effects: &[Effect], revision: u64) {
+        for effect in effects {
+            match &effect.kind {
+                Some(Kind::CommitHidden(id)) => self.overlay.marks_mut().commit(*id, revision),
+                Some(Kind::ForgetRange(range)) => {
+                    self.overlay.marks_mut().forget(range.collection_id, range.commit_revision);
+                }
+                _ => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! The queue through which transactions pass their [hidden steps](crate::decide::hidden) to the
+//! decide task.
+//!
+//! It is part of the lock table, because a mark and its lock must change together. While a mark is
+//! stored, [`MARK_OWNER`] holds its lock too. A transaction can therefore roll back and release its
+//! own locks at once, and the reverts follow in the background.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use aerodb_proto::Refusal;
+use aerodb_sql::{LockMode, LockScope};
+use parking_lot::Condvar;
+
+use super::queues::LockState;
+use super::{CommandLocks, FIRST_COMMAND_OWNER, LockRequest, LockTable, LockTarget};
+use crate::decide::error::refuse_lost_transaction;
+use crate::decide::hidden::{PlannedStep, StepAction};
+
+/// Stands for the stored marks in the lock table, and owns the steps of earlier leaders.
+const MARK_OWNER: u64 = FIRST_COMMAND_OWNER - 1;
+/// How often a waiting statement checks whether it has been cancelled.
+const CANCEL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A step that is in the log and has not been reverted, with the ID of its collection.
+#[derive(Clone, Copy)]
+enum DecidedStep {
+    Mark(u32),
+    Write(u32),
+}
+
+/// The steps of one connection.
+#[derive(Default)]
+struct OwnerSteps {
+    decided: Vec<DecidedStep>,
+    /// How many of `decided` remain in force. The others are reverted before `queued` continues.
+    kept_count: usize,
+    queued: VecDeque<PlannedStep>,
+    /// Why the step after the kept ones was refused. Later steps are dropped.
+    failure: Option<Refusal>,
+}
+
+impl OwnerSteps {
+    fn has_work(&self) -> bool {
+        self.decided.len() > self.kept_count || !self.queued.is_empty()
+    }
+
+    fn take_next(&mut self) -> Option<PlannedStep> {
+        if self.decided.len() > self.kept_count {
+            let (collection, action) = match self.decided.pop()? {
+                DecidedStep::Mark(collection) => (collection, StepAction::RevertMark),
+                DecidedStep::Write(collection) => (collection, StepAction::RevertWrite),
+            };
+            return Some(PlannedStep { collection, action });
+        }
+        let step = self.queued.pop_front()?;
+        self.decided.push(match step.action {
+            StepAction::Mark => DecidedStep::Mark(step.collection),
+            _ => DecidedStep::Write(step.collection),
+        });
+        self.kept_count += 1;
+        Some(step)
+    }
+}
+
+/// The step that has been taken and is not applied yet.
+struct StepInFlight {
+    revision: u64,
+    /// The collection whose mark it removes.
+    unmarked: Option<u32>,
+}
+
+/// The hidden steps of an epoch.
+#[derive(Default)]
+pub(super) struct HiddenQueue {
+    owners: BTreeMap<u64, OwnerSteps>,
+    /// The owner of the latest step. Owners take turns.
+    last_owner: u64,
+    in_flight: Option<StepInFlight>,
+    is_closed: bool,
+    decide_task: Option<Waker>,
+    progress: Arc<Condvar>,
+}
+
+impl HiddenQueue {
+    fn find_next_owner(&self) -> Option<u64> {
+        if self.owners.is_empty() || self.in_flight.is_some() {
+            return None;
+        }
+        let mut turns = self.owners.range(self.last_owner + 1..).chain(&self.owners);
+        turns.find(|(_, steps)| steps.has_work()).map(|(owner, _)| *owner)
+    }
+
+    /// Forgets the owners that have nothing left, and wakes everyone who waits for the queue.
+    fn announce_change(&mut self) {
+        self.owners.retain(|_, it| it.has_work() || it.kept_count > 0 || it.failure.is_some());
+        self.progress.notify_all();
+        if let Some(waker) = self.decide_task.take() {
+            waker.wake();
+        }
+    }
+
+    /// Drops or reverts the steps of `owner`, except the first `kept_count`.
+    pub(super) fn roll_back(&mut self, owner: u64, kept_count: usize) {
+        let Some(steps) = self.owners.get_mut(&owner) else { return };
+        if kept_count <= steps.kept_count {
+            steps.kept_count = kept_count;
+            steps.failure = None;
+        }
+        steps.queued.truncate(kept_count - steps.kept_count);
+        self.announce_change();
+    }
+}
+
+fn describe_mark_lock(collection: u32) -> LockRequest {
+    LockTarget::Mark(collection).in_mode(LockMode::Exclusive)
+}
+
+impl LockState {
+    fn release_mark(&mut self, collection: u32) {
+        let request = describe_mark_lock(collection);
+        self.release(MARK_OWNER, &request, LockScope::Transaction);
+        let held = &mut self.owner_mut(MARK_OWNER).held;
+        held.retain(|other| *other != request);
+        if held.is_empty() {
+            self.end_work(MARK_OWNER);
+        }
+    }
+
+    /// Ends the step in flight if it is applied.
+    pub(super) fn complete_hidden_step(&mut self) {
+        let applied = self.applied_revision;
+        let Some(step) = self.hidden.in_flight.take_if(|it| it.revision <= applied) else { return };
+        if let Some(collection) = step.unmarked {
+            self.release_mark(collection);
+        }
+        self.hidden.announce_change();
+    }
+
+    /// Makes the steps of `owner` permanent. Any that it has rolled back are still reverted.
+    pub(super) fn commit_hidden_steps(&mut self, owner: u64) {
+        let Some(steps) = self.hidden.owners.get_mut(&owner) else { return };
+        let count = std::mem::take(&mut steps.kept_count);
+        for step in steps.decided.drain(..count).collect::<Vec<_>>() {
+            if let DecidedStep::Mark(collection) = step {
+                self.release_mark(collection);
+            }
+        }
+    }
+}
+
+impl LockTable {
+    /// Whether [`Decider::decide_hidden_step`](crate::decide::Decider::decide_hidden_step) has
+    /// something to do.
+    pub fn has_hidden_step(&self) -> bool {
+        self.state().hidden.find_next_owner().is_some()
+    }
+
+    /// Lets the decide task wait for [`Self::has_hidden_step`].
+    pub fn poll_hidden_step(&self, context: &mut Context<'_>) -> Poll<()> {
+        let queue = &mut self.state().hidden;
+        if queue.find_next_owner().is_some() {
+            return Poll::Ready(());
+        }
+        queue.decide_task.get_or_insert_with(|| context.waker().clone());
+        Poll::Pending
+    }
+
+    /// Fails the statements that wait for hidden steps, because the epoch has ended.
+    pub fn close_hidden_steps(&self) {
+        let queue = &mut self.state().hidden;
+        queue.is_closed = true;
+        queue.announce_change();
+    }
+
+    /// Schedules the rollback of a mark that an earlier leader has left.
+    pub(in crate::decide) fn revert_abandoned_mark(&self, collection: u32, write_count: usize) {
+        let mut state = self.state();
+        state.grant(MARK_OWNER, &describe_mark_lock(collection), LockScope::Transaction);
+        let decided = &mut state.hidden.owners.entry(MARK_OWNER).or_default().decided;
+        decided.push(DecidedStep::Mark(collection));
+        decided.extend(std::iter::repeat_n(DecidedStep::Write(collection), write_count));
+    }
+
+    /// Takes the next step, which will get `revision` unless it is refused.
+    pub(in crate::decide) fn take_hidden_step(&self, revision: u64) -> Option<PlannedStep> {
+        let mut state = self.state();
+        let owner = state.hidden.find_next_owner()?;
+        let step = state.hidden.owners.get_mut(&owner)?.take_next()?;
+        if matches!(step.action, StepAction::Mark) {
+            state.grant(MARK_OWNER, &describe_mark_lock(step.collection), LockScope::Transaction);
+        }
+        let unmarked = matches!(step.action, StepAction::RevertMark).then_some(step.collection);
+        state.hidden.last_owner = owner;
+        state.hidden.in_flight = Some(StepInFlight { revision, unmarked });
+        Some(step)
+    }
+
+    /// Refuses the write step that was just taken.
+    pub(in crate::decide) fn refuse_hidden_step(&self, failure: Refusal) {
+        let queue = &mut self.state().hidden;
+        queue.in_flight = None;
+        if let Some(steps) = queue.owners.get_mut(&queue.last_owner) {
+            steps.decided.pop();
+            // The owner may have rolled the step back meanwhile.
+            if steps.kept_count > steps.decided.len() {
+                steps.kept_count = steps.decided.len();
+                steps.queued.clear();
+                steps.failure = Some(failure);
+            }
+        }
+        queue.announce_change();
+    }
+}
+
+impl CommandLocks {
+    pub(in crate::decide) fn queue_hidden_step(&self, step: PlannedStep) {
+        let queue = &mut self.table.state().hidden;
+        let steps = queue.owners.entry(self.owner).or_default();
+        if steps.failure.is_none() {
+            steps.queued.push_back(step);
+        }
+        queue.announce_change();
+    }
+
+    /// Drops or reverts the transaction's steps, except the first `kept_count`.
+    pub(in crate::decide) fn roll_back_hidden_steps(&self, kept_count: usize) {
+        self.table.state().hidden.roll_back(self.owner, kept_count);
+    }
+
+    /// Blocks the thread until the transaction's steps and reverts are applied.
+    pub(in crate::decide) fn wait_for_hidden_steps(
+        &self,
+        is_cancelled: impl Fn() -> bool,
+    ) -> Result<(), Refusal> {
+        let mut state = self.table.state();
+        let progress = state.hidden.progress.clone();
+        while !state.hidden.is_closed && !is_cancelled() {
+            let queue = &state.hidden;
+            let steps = queue.owners.get(&self.owner);
+            let is_in_flight = queue.in_flight.is_some() && queue.last_owner == self.owner;
+            if !is_in_flight && !steps.is_some_and(OwnerSteps::has_work) {
+                return steps.and_then(|it| it.failure.clone()).map_or(Ok(()), Err);
+            }
+            progress.wait_for(&mut state, CANCEL_CHECK_INTERVAL);
+        }
+        Err(refuse_lost_transaction())
+    }
+}

@@ -1,0 +1,211 @@
+//! The tables that a transaction has marked for [hidden writes](crate::decide::hidden): which ones
+//! it chooses, how it locks them, and how it reads its own steps.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use aerodb_proto::{AuditScope, Effect};
+use aerodb_sql::LockMode;
+
+use super::Overlay;
+use super::transfer::needs_reindexing_at_commit;
+use crate::catalog::marks::RevisionMarks;
+use crate::decide::error::{DecideError, refuse_lost_transaction};
+use crate::decide::hidden::{PlannedStep, StepAction};
+use crate::decide::locks::{LockPurpose, LockTarget};
+use crate::decide::xmin::RunXmin;
+use crate::document::index::CompiledIndex;
+
+/// A table is marked if it has at least this fraction of the changes in memory.
+const MARKED_SHARE_DIVISOR: usize = 100;
+
+/// What a step has done.
+#[derive(Clone, Copy, Default)]
+pub(in crate::decide) struct StepSummary {
+    pub(in crate::decide) collection: u32,
+    /// The number of existing rows that it has updated or deleted.
+    pub(in crate::decide) replaced_count: usize,
+    pub(in crate::decide) has_key_changes: bool,
+}
+
+struct OwnMark {
+    /// Its position among the transaction's steps.
+    step: usize,
+    revision: u64,
+}
+
+/// The hidden steps of a transaction that are in force.
+#[derive(Default)]
+pub(in crate::decide) struct OwnSteps {
+    marks: BTreeMap<u32, OwnMark>,
+    pub(in crate::decide) steps: Vec<StepSummary>,
+}
+
+impl OwnSteps {
+    #[inline]
+    pub(in crate::decide) fn is_empty(&self) -> bool {
+        self.steps.is_empty()
+    }
+
+    #[inline]
+    pub(in crate::decide) fn has_marked(&self, collection: u32) -> bool {
+        !self.is_empty() && self.marks.contains_key(&collection)
+    }
+
+    pub(in crate::decide) fn list_marked(&self) -> impl Iterator<Item = u32> {
+        self.marks.keys().copied()
+    }
+
+    pub(in crate::decide) fn find_mark_revision(&self, collection: u32) -> Option<u64> {
+        self.marks.get(&collection).map(|mark| mark.revision)
+    }
+}
+
+impl Overlay {
+    /// The marks of all transactions, as the decide task knows them.
+    pub(in crate::decide) fn marks_mut(&mut self) -> &mut RevisionMarks {
+        Arc::make_mut(&mut self.catalog).marks_mut()
+    }
+
+    /// Whether the rows of `collection` can leave memory. They cannot if the commit must examine
+    /// them: for an audit entry, a quota, or an index or foreign key that is being built online.
+    pub(in crate::decide) fn can_mark(&self, collection: u32) -> bool {
+        let catalog = self.catalog();
+        let Some(table) = catalog.by_id(collection) else { return false };
+        let is_settled = |(child, index): &(u32, Arc<CompiledIndex>)| {
+            index.serves(self.spill.first_revision) || self.is_new_index(*child, index)
+        };
+        self.spill.is_allowed
+            && table.sql_table.is_some()
+            && table.restore().is_none()
+            && table.audit() == AuditScope::None
+            && table.quota_bytes == 0
+            && !needs_reindexing_at_commit(catalog, collection)
+            && !self.catalog.indexes(collection).iter().any(|index| index.is_incomplete())
+            && catalog.referrers(collection).iter().all(is_settled)
+    }
+
+    /// The unmarked tables that have a considerable share of the rows in memory.
+    pub(super) fn choose_tables_to_mark(&self) -> Vec<u32> {
+        let mut sizes = BTreeMap::<u32, usize>::new();
+        for ((collection, _), staged) in &self.staged {
+            *sizes.entry(*collection).or_default() += staged.measure_memory();
+        }
+        let bytes_min = sizes.values().sum::<usize>() / MARKED_SHARE_DIVISOR.max(sizes.len());
+        sizes.retain(|id, bytes| {
+            *bytes >= bytes_min && !self.hidden.has_marked(*id) && self.can_mark(*id)
+        });
+        sizes.into_keys().collect()
+    }
+
+    /// Locks `table` against other writers, and marks it. Ends the attempt if it has to wait, or if
+    /// the table has changed since the snapshot.
+    pub(in crate::decide) fn lock_and_mark(&mut self, table: u32) -> Result<(), DecideError> {
+        // Two loads of one table would deadlock if they first acquired their weaker locks.
+        let writers = LockTarget::Table(table).in_mode(LockMode::ShareRowExclusive);
+        self.locks.acquire_first(writers, LockPurpose::Guard);
+        for target in [LockTarget::AllRows(table), LockTarget::Mark(table)] {
+            self.locks.request(target.in_mode(LockMode::Exclusive), LockPurpose::Explicit);
+        }
+        self.mark(table)
+    }
+
+    /// Waits for the marks of others on everything that the commit changes, and keeps new ones
+    /// away. If the rows are too large for one log entry, marks their tables.
+    pub(in crate::decide) fn lock_for_commit(&mut self) -> Result<(), DecideError> {
+        let large =
+            if self.exceeds_one_entry() { self.choose_tables_to_mark() } else { Vec::new() };
+        let mut changed = BTreeSet::new();
+        changed.extend(self.staged.keys().map(|(collection, _)| *collection));
+        if let Some(staged) = &self.staged_catalog {
+            let redefined = self.catalog.iter().filter(|it| staged.by_id(it.id) != Some(*it));
+            changed.extend(redefined.map(|it| it.id));
+            changed.extend(self.decided_collection_id..self.next_collection_id);
+        }
+        // All commits lock in the order of the IDs, so they cannot deadlock.
+        for id in changed.into_iter().filter(|id| !self.hidden.has_marked(*id)) {
+            let mode = if large.contains(&id) { LockMode::Exclusive } else { LockMode::RowShare };
+            self.locks.request(LockTarget::Mark(id).in_mode(mode), LockPurpose::Explicit);
+        }
+        large.into_iter().try_for_each(|table| self.mark(table))
+    }
+
+    /// Acquires the requested locks, and marks `collection`.
+    fn mark(&mut self, collection: u32) -> Result<(), DecideError> {
+        self.locks.acquire_requested();
+        if self.locks.conflict.is_some() {
+            return Err(self.locks.stop().into());
+        }
+        let step = self.hidden.steps.len();
+        self.queue_step(StepAction::Mark, StepSummary { collection, ..StepSummary::default() });
+        self.wait_for_steps()?;
+        let before = self.engine.catalog().marks().find_open(collection);
+        let revision = before.ok_or_else(refuse_lost_transaction)? + 1;
+        self.hidden.marks.insert(collection, OwnMark { step, revision });
+        if !matches!(self.locks.xmin, RunXmin::Reserved(_)) {
+            self.locks.xmin = RunXmin::Reserved(revision);
+        }
+        self.read_own_steps()
+    }
+
+    /// Queues a step that writes `effects`. No row may be read until [`Self::read_own_steps`].
+    pub(in crate::decide) fn queue_writes(&mut self, effects: Vec<Effect>, summary: StepSummary) {
+        let provisional_ms = self.spill.provisional_ms;
+        self.queue_step(StepAction::Write { effects, provisional_ms }, summary);
+    }
+
+    fn queue_step(&mut self, action: StepAction, summary: StepSummary) {
+        self.locks.queue_hidden_step(PlannedStep { collection: summary.collection, action });
+        self.hidden.steps.push(summary);
+        self.spill.is_view_outdated = true;
+    }
+
+    /// Undoes all steps except the first `kept_count`. No row may be read until
+    /// [`Self::read_own_steps`].
+    pub(super) fn roll_back_steps(&mut self, kept_count: usize) {
+        if kept_count < self.hidden.steps.len() {
+            self.hidden.steps.truncate(kept_count);
+            self.hidden.marks.retain(|_, mark| mark.step < kept_count);
+            self.locks.roll_back_hidden_steps(kept_count);
+            self.spill.is_view_outdated = true;
+        }
+    }
+
+    fn wait_for_steps(&self) -> Result<(), DecideError> {
+        let is_cancelled = || self.detached.as_ref().is_none_or(|it| it.snapshot.is_cancelled());
+        Ok(self.locks.wait_for_hidden_steps(is_cancelled)?)
+    }
+
+    /// Like [`Self::read_own_steps`], after the transaction has moved to another snapshot.
+    pub(in crate::decide) fn add_own_steps_to_view(&mut self) -> Result<(), DecideError> {
+        self.spill.committed_view = None;
+        self.spill.is_view_outdated |= !self.hidden.is_empty();
+        self.read_own_steps()
+    }
+
+    /// Waits until all steps and reverts are applied. The marked tables are then read as they are
+    /// now, and all others in the same snapshot as before.
+    pub(in crate::decide) fn read_own_steps(&mut self) -> Result<(), DecideError> {
+        if !self.spill.is_view_outdated {
+            return Ok(());
+        }
+        self.wait_for_steps()?;
+        let latest = self.engine.view()?;
+        // The next leader may have begun to revert the steps.
+        if latest.share_state().0.applied.is_none_or(|it| it.term != self.spill.term) {
+            return Err(refuse_lost_transaction().into());
+        }
+        let Some(state) = &mut self.detached else { return Ok(()) };
+        let committed = self.spill.committed_view.get_or_insert_with(|| state.view.clone());
+        let marked = self.hidden.list_marked().collect();
+        state.view = Arc::new(committed.with_own_writes(&latest, &marked));
+        state.snapshot = Arc::new(state.snapshot.with_inner(state.view.share_state().2));
+        // Only a fixed snapshot can need its reads for validation.
+        if !self.locks.has_fixed_snapshot() {
+            state.snapshot.forget_reads();
+        }
+        self.spill.last_revision = Some(latest.revision());
+        self.spill.is_view_outdated = false;
+        Ok(())
+    }
+}

@@ -1,0 +1,253 @@
+//! Moves the rows of marked tables from a transaction's overlay to
+//! [hidden steps](crate::decide::hidden).
+//!
+//! Savepoints, statements and cursors refer to positions in the undo log. The highest of these is
+//! the *protected* position. A spill changes nothing before it, so all of them stay valid. After it,
+//! each row either leaves memory or keeps only one write.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use aerodb_proto::effect::Kind;
+use aerodb_proto::{Effect, StateMeta};
+use prost::Message;
+
+use super::checkpoint::RECORD_BYTES;
+use super::effects::describe_write;
+use super::own_marks::StepSummary;
+use super::write_log::{LogPosition, LoggedWrite};
+use super::{Overlay, StagedDocument};
+use crate::base::hash_maps::DocKey;
+use crate::decide::error::DecideError;
+use crate::decide::hidden::{STEP_BYTES, STEP_ROWS_MAX};
+use crate::decide::index_entries::{self, IndexFieldReader};
+use crate::decide::xmin::RunXmin;
+use crate::query::view::StateView;
+use crate::storage::state::record::DocumentRecord;
+
+/// The changes that accumulate between two spills, and that a commit can carry itself.
+const SPILL_BYTES: usize = 4 << 20;
+/// The size of a row by which a low `transaction_memory_rows_max` reduces [`SPILL_BYTES`].
+const TYPICAL_ROW_BYTES: usize = 512;
+/// A transaction that already locks whole tables keeps only this fraction of its rows in memory.
+pub(in crate::decide) const LOCKED_MEMORY_DIVISOR: usize = 10;
+
+/// What an interactive transaction needs in order to spill.
+#[derive(Default)]
+pub(in crate::decide) struct SpillState {
+    /// Whether the caller's rights and the feature level allow hidden writes.
+    pub(in crate::decide) is_allowed: bool,
+    /// The term, revision and time at which the transaction began.
+    pub(super) term: u64,
+    pub(super) first_revision: u64,
+    pub(super) provisional_ms: u64,
+    /// The statement's snapshot without the transaction's steps, if they have been added to it.
+    pub(super) committed_view: Option<Arc<StateView>>,
+    /// Whether steps have been queued or rolled back since the snapshot was taken.
+    pub(super) is_view_outdated: bool,
+    /// No step has a higher revision. `None` if there has never been one.
+    pub(in crate::decide) last_revision: Option<u64>,
+    /// The number of rows that have left memory.
+    pub(in crate::decide) row_count: usize,
+    /// The position of the connection's innermost savepoint.
+    pub(in crate::decide) savepoint: LogPosition,
+    /// The positions of the open cursors.
+    pub(super) cursors: RefCell<Vec<Weak<LogPosition>>>,
+    /// The least memory use since tables were last chosen for marking.
+    examined_bytes: usize,
+}
+
+impl SpillState {
+    pub(in crate::decide) fn new(meta: &StateMeta, provisional_ms: u64) -> Self {
+        let term = meta.applied.map_or(0, |id| id.term);
+        Self { term, first_revision: meta.revision, provisional_ms, ..Self::default() }
+    }
+}
+
+/// The rows of marked tables that a spill takes.
+#[derive(Clone, Copy, PartialEq)]
+enum SpilledRows {
+    /// Not those that DDL has loaded, which a running scan of a new index finds only in memory.
+    ExceptLoaded,
+    All,
+}
+
+/// A step under construction.
+#[derive(Default)]
+struct StepBuilder {
+    effects: Vec<Effect>,
+    summary: StepSummary,
+    bytes: usize,
+}
+
+pub(super) fn measure_body(version: Option<&DocumentRecord>) -> usize {
+    version.map_or(0, |version| version.body.len())
+}
+
+impl StagedDocument {
+    pub(super) fn measure_memory(&self) -> usize {
+        RECORD_BYTES + measure_body(self.base.as_ref()) + measure_body(self.now.as_ref())
+    }
+}
+
+impl Overlay {
+    fn choose_spill_bytes(&self) -> usize {
+        SPILL_BYTES.min(self.limits().transaction_memory_rows_max.saturating_mul(TYPICAL_ROW_BYTES))
+    }
+
+    pub(super) fn exceeds_one_entry(&self) -> bool {
+        self.staged_bytes + self.staged.len() * RECORD_BYTES > self.choose_spill_bytes()
+    }
+
+    /// Whether the transaction has outgrown memory, and may spill.
+    #[inline]
+    pub(in crate::decide) fn is_spilling(&self) -> bool {
+        self.spill.is_allowed
+            && (!self.hidden.is_empty() || self.exceeds_memory(self.log.writes.len()))
+    }
+
+    fn exceeds_memory(&self, row_count: usize) -> bool {
+        let divisor = if self.hidden.is_empty() { 1 } else { LOCKED_MEMORY_DIVISOR };
+        // `staged_bytes` includes the old versions.
+        row_count > self.limits().transaction_memory_rows_max / divisor
+            || self.staged_bytes > 2 * self.limits().large_bytes_max / divisor
+    }
+
+    /// Locks and marks the tables whose rows no longer fit into memory.
+    pub(in crate::decide) fn mark_large_tables(&mut self) -> Result<(), DecideError> {
+        let bytes = self.measure_memory();
+        self.spill.examined_bytes = self.spill.examined_bytes.min(bytes);
+        // Choosing examines every row, so it is repeated only after some growth.
+        let has_grown = bytes >= self.spill.examined_bytes + self.choose_spill_bytes();
+        if has_grown && self.exceeds_memory(self.staged.len()) {
+            self.choose_tables_to_mark().into_iter().try_for_each(|id| self.lock_and_mark(id))?;
+            self.spill.examined_bytes = bytes;
+        }
+        Ok(())
+    }
+
+    /// The protected position, if enough has been written after it. `block` is the start of the
+    /// innermost exception block.
+    pub(in crate::decide) fn find_due_spill(&self, block: Option<LogPosition>) -> Option<usize> {
+        let cursors = self.spill.cursors.borrow();
+        let cursors = cursors.iter().filter_map(|cursor| Some(*cursor.upgrade()?));
+        let protected = cursors
+            .chain(block)
+            .chain([self.spill.savepoint])
+            // A savepoint from before DDL has a copy of its log.
+            .filter(|position| position.generation == self.log.generation)
+            .fold(self.statement_start(), |highest, position| highest.max(position.writes))
+            .min(self.log.writes.len());
+        let written = self.log.measure(self.log.writes.len()) - self.log.measure(protected);
+        (written >= self.choose_spill_bytes()).then_some(protected)
+    }
+
+    /// Queues the rows of marked tables that were first written after the position `protected`. No
+    /// row may be read until [`Self::read_own_steps`].
+    pub(in crate::decide) fn spill_after(&mut self, protected: usize) {
+        self.spill_rows(protected, SpilledRows::ExceptLoaded);
+    }
+
+    /// Writes all remaining rows of marked tables. This invalidates every savepoint.
+    pub(in crate::decide) fn spill_for_commit(&mut self) -> Result<(), DecideError> {
+        if self.hidden.is_empty() {
+            return Ok(());
+        }
+        self.start_log();
+        self.spill_rows(0, SpilledRows::All);
+        self.read_own_steps()
+    }
+
+    fn spill_rows(&mut self, protected: usize, selection: SpilledRows) {
+        self.log.earlier_keys.get_mut().clear();
+        let writes = self.log.writes.split_off(protected);
+        let total_bytes = self.log.measure(protected);
+        // Documents are in the order of their first writes.
+        let first = writes.iter().find(|write| write.previous.is_none());
+        let kept_count = first.map_or(self.staged.len(), |write| write.document);
+        let mut later = self.staged.split_off(kept_count).into_iter();
+        let mut steps = BTreeMap::<u32, StepBuilder>::new();
+        let mut reader = IndexFieldReader::default();
+        for write in writes {
+            self.release_body(write.after.as_ref());
+            let document = match write.previous {
+                Some(previous) if previous >= protected => continue,
+                Some(_) => write.document,
+                None => {
+                    let Some((key, staged)) = later.next() else { break };
+                    let is_selected = self.hidden.has_marked(key.0)
+                        && (selection == SpilledRows::All || !self.is_pending(key.0, &key.1));
+                    // A row that cannot be indexed stays, so that the commit reports it.
+                    if is_selected && let Ok(effect) = self.describe_row(&key, &staged, &mut reader)
+                    {
+                        self.add_to_step(steps.entry(key.0).or_default(), &key, &staged, effect);
+                        continue;
+                    }
+                    self.staged.insert_full(key, staged).0
+                }
+            };
+            let staged = &mut self.staged[document];
+            staged.last_write = Some(self.log.writes.len());
+            let after = staged.now.clone();
+            self.staged_bytes += measure_body(after.as_ref());
+            self.log.writes.push(LoggedWrite { document, after, total_bytes, ..write });
+        }
+        for step in steps.into_values().filter(|step| !step.effects.is_empty()) {
+            self.queue_writes(step.effects, step.summary);
+        }
+    }
+
+    fn release_body(&mut self, version: Option<&DocumentRecord>) {
+        self.staged_bytes = self.staged_bytes.saturating_sub(measure_body(version));
+    }
+
+    /// The effect that stores a row, or `None` if the row was inserted and deleted again.
+    fn describe_row(
+        &self,
+        (collection, id): &DocKey,
+        staged: &StagedDocument,
+        reader: &mut IndexFieldReader,
+    ) -> Result<Option<Effect>, DecideError> {
+        let base = staged.base.as_ref();
+        let now = staged.now.as_ref();
+        let mut changes = index_entries::compute_changes(self, reader, *collection, id, base, now)?;
+        // A build that starts after the commit adds all hidden rows itself.
+        for index in self.catalog().indexes(*collection) {
+            if index.is_building() && self.is_new_index(*collection, index) {
+                changes.indexes.retain(|change| change.index_id != index.definition.id);
+            }
+        }
+        let mut effect = describe_write(*collection, id, (base, now), changes.indexes);
+        if let Some(Effect { kind: Some(Kind::PutDoc(put)) }) = &mut effect
+            && let RunXmin::Reserved(xmin) = self.locks.xmin
+        {
+            put.reserved_xmin = xmin;
+        }
+        Ok(effect)
+    }
+
+    /// Moves a row from memory to `step`, and queues that if it is full.
+    fn add_to_step(
+        &mut self,
+        step: &mut StepBuilder,
+        (collection, id): &DocKey,
+        staged: &StagedDocument,
+        effect: Option<Effect>,
+    ) {
+        self.release_body(staged.base.as_ref());
+        self.changed_keys.get_mut().invalidate(*collection, id, || false);
+        self.spill.row_count += 1;
+        let Some(effect) = effect else { return };
+        // Apply also copies the old version to history.
+        step.bytes += effect.encoded_len().max(measure_body(staged.base.as_ref()));
+        step.effects.push(effect);
+        step.summary.collection = *collection;
+        step.summary.replaced_count += usize::from(staged.base.is_some());
+        step.summary.has_key_changes |= staged.is_moved;
+        if step.bytes >= STEP_BYTES || step.effects.len() == STEP_ROWS_MAX {
+            let full = std::mem::take(step);
+            self.queue_writes(full.effects, full.summary);
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Keeps the memory of a large transaction bounded while its SQL runs.
+
+use aerodb_sql::SqlMeter;
+
+use super::{HostError, OverlayHost};
+use crate::decide::error::DecideError;
+
+impl OverlayHost<'_, '_> {
+    /// Whether rows can leave memory now. A row that is being written holds on to its old version,
+    /// and the cached lookups of policies follow the undo log.
+    #[inline]
+    pub(super) fn may_spill(&self) -> bool {
+        let statement = &self.statement;
+        self.writer.overlay.is_spilling()
+            && self.request.is_some()
+            && self.failure.is_none()
+            && statement.proposed.is_none()
+            && statement.service_row.is_none()
+            && !statement.constraints.is_native
+            && self.guard().is_none()
+            && self.assumed.is_none_or(|it| it.guards.iter().all(|guard| guard.get().is_none()))
+    }
+
+    /// Frees what the transaction no longer needs in memory after it has written a row.
+    pub(super) fn release_written_rows(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
+        if !self.writer.overlay.hidden.is_empty() {
+            self.drop_satisfied_change(meter)?;
+        }
+        let spilled = self.writer.overlay.mark_large_tables().and_then(|()| self.spill_if_due());
+        self.applied.take();
+        spilled.map_err(|failure| self.abort(failure).into())
+    }
+
+    /// Spills before a statement or an exception block begins, and protects the earlier rows.
+    #[inline]
+    pub(super) fn spill_before_nesting(&mut self) {
+        if self.may_spill()
+            && let Err(failure) = self.spill_if_due()
+        {
+            self.fail(failure);
+        }
+    }
+
+    fn spill_if_due(&mut self) -> Result<(), DecideError> {
+        let overlay = &mut *self.writer.overlay;
+        let block = self.savepoints.last().map(|savepoint| savepoint.overlay.position);
+        let Some(protected) = overlay.find_due_spill(block) else { return Ok(()) };
+        if !overlay.hidden.is_empty() {
+            // A wait repeats the statement, which is cheaper the earlier it happens.
+            overlay.locks.acquire_requested();
+            if overlay.locks.must_stop() {
+                return Err(overlay.locks.stop().into());
+            }
+            self.pin_statement_views();
+        }
+        self.writer.overlay.spill_after(protected);
+        self.read_own_steps()
+    }
+
+    /// Keeps the running statements on the current snapshot, which lacks the rows to be spilled.
+    fn pin_statement_views(&mut self) {
+        let overlay = &mut *self.writer.overlay;
+        let Some(view) = overlay.detached.as_ref().map(|state| state.view.clone()) else { return };
+        if self.outer_statements.is_empty() {
+            return;
+        }
+        // The first entry is no statement, and the second has no enclosing one.
+        for nested in self.outer_statements.iter_mut().chain([&mut self.statement]).skip(2) {
+            nested.outer_view.get_or_insert_with(|| view.clone());
+        }
+        let pinned = overlay.replace_earlier_view(None).unwrap_or(view);
+        overlay.replace_earlier_view(Some(pinned));
+    }
+
+    /// Continues on a snapshot that has exactly the steps in force.
+    pub(super) fn read_own_steps(&mut self) -> Result<(), DecideError> {
+        if self.writer.overlay.spill.last_revision.is_some() {
+            self.applied.take();
+        }
+        self.writer.overlay.read_own_steps()
+    }
+}

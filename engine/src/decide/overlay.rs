@@ -392,15 +392,18 @@ impl Overlay {
         self.restore_pending();
     }
 
+    /// A collection's latest decided watermark.
+    pub(super) fn read_watermark(&self, collection: u32) -> Result<u64, Error> {
+        if let Some(&raised) = self.watermarks.get(&collection) {
+            return Ok(raised);
+        }
+        let bytes = self.get_meta(&keys::watermark(collection))?;
+        Ok(bytes.map(|bytes| record::number(&bytes)).transpose()?.unwrap_or(0))
+    }
+
     /// Records a watermark. Returns false if it does not increase.
     pub(super) fn raise_watermark(&mut self, mark: &proto::Watermark) -> Result<bool, Error> {
-        let before = match self.watermarks.get(&mark.collection_id) {
-            Some(&raised) => raised,
-            None => {
-                let bytes = self.get_meta(&keys::watermark(mark.collection_id))?;
-                bytes.map(|bytes| record::number(&bytes)).transpose()?.unwrap_or(0)
-            }
-        };
+        let before = self.read_watermark(mark.collection_id)?;
         if mark.revision > before {
             self.watermarks.insert(mark.collection_id, mark.revision);
         }

@@ -7,7 +7,7 @@ use super::error::DecideError;
 use super::overlay::Overlay;
 use super::refusal;
 use crate::storage::error::Error;
-use crate::storage::state::{self, CHANGE, keys, record};
+use crate::storage::state::{CHANGE, keys, record};
 
 /// The documents of a collection that changed after `revision` in the applied state.
 /// [`Overlay::pending_since`] has the unapplied changes.
@@ -39,6 +39,13 @@ pub(super) fn list_written(
     events_max: usize,
 ) -> Result<BTreeSet<String>, DecideError> {
     check_history_retained(overlay, collection, revision)?;
+    // The events of a large transaction precede its commit, so the scan could miss them.
+    let last_range = overlay.catalog().marks().list_committed(collection).last();
+    if last_range.is_some_and(|range| range.commit > revision) {
+        let detail =
+            "a large transaction committed after the request was prepared: retry the request";
+        return Err(refusal("prepared_too_early", detail).into());
+    }
     let snapshot = overlay.snapshot();
     let (from, end) =
         (keys::change(collection, revision.saturating_add(1), 0), keys::collection_end(collection));
@@ -67,7 +74,7 @@ fn check_history_retained(
     collection: u32,
     revision: u64,
 ) -> Result<(), DecideError> {
-    if revision < state::watermark(&*overlay.snapshot(), collection)? {
+    if revision < overlay.read_watermark(collection)? {
         return Err(refusal(
             "prepared_too_early",
             "the changes made since the request was prepared have been compacted: retry the \

@@ -21,7 +21,7 @@ use crate::catalog::is_system;
 use crate::planted;
 use crate::storage::error::Error;
 use crate::storage::state::record::{DocumentRecord, HistoryRecord};
-use crate::storage::state::{self, HISTORY, keys};
+use crate::storage::state::{HISTORY, keys};
 
 /// Finds the collection of an operation: [`TargetCollection::find`] for callers,
 /// [`TargetCollection::find_any`] for services.
@@ -273,7 +273,15 @@ fn check_unchanged(
         return Err(refusal("conflict", detail).into());
     }
     let changed = match writer.overlay.base(target.id, id)? {
-        Some(document) => document.revision > read_revision,
+        Some(document) if document.revision > read_revision => true,
+        Some(document) => {
+            // A large transaction may have committed this row after the read. Only its range shows
+            // that, and ranges below the watermark are forgotten.
+            if document.reserved_xmin != 0 {
+                check_retained(writer, target.id, read_revision)?;
+            }
+            false
+        }
         None => match writer.overlay.pending_deletion(target.id, id) {
             Some(deleted) => deleted > read_revision,
             None => existed_since(writer, target.id, id, read_revision)?,
@@ -287,6 +295,20 @@ fn check_unchanged(
     Err(refusal("conflict", detail).into())
 }
 
+fn check_retained(
+    writer: &OverlayWriter<'_>,
+    collection: u32,
+    revision: u64,
+) -> Result<(), DecideError> {
+    let watermark = writer.overlay.read_watermark(collection)?;
+    if revision < watermark {
+        let detail =
+            format!("revisions before {watermark} have been compacted: read again, then retry");
+        return Err(refusal("compacted", detail).into());
+    }
+    Ok(())
+}
+
 /// Whether a document that no longer exists did exist at or after `revision`.
 fn existed_since(
     writer: &OverlayWriter<'_>,
@@ -295,12 +317,7 @@ fn existed_since(
     revision: u64,
 ) -> Result<bool, DecideError> {
     let snapshot = writer.overlay.snapshot();
-    let watermark = state::watermark(&*snapshot, collection)?;
-    if revision < watermark {
-        let detail =
-            format!("revisions before {watermark} have been compacted: read again, then retry");
-        return Err(refusal("compacted", detail).into());
-    }
+    check_retained(writer, collection, revision)?;
     let (from, to) =
         (keys::history_of(collection, id.as_bytes()), keys::history_end(collection, id.as_bytes()));
     let newest = snapshot

@@ -287,13 +287,13 @@ impl Catalog {
         self.indexes.get(&collection).map(|indexes| &*indexes.members)
     }
 
-    /// The first index that is being built, and its collection.
+    /// The first index that is being built in an unmarked collection, and that collection.
     pub(crate) fn building(&self) -> Option<(u32, &Arc<CompiledIndex>)> {
         let all = self
             .indexes
             .iter()
             .flat_map(|(&id, indexes)| indexes.all.iter().map(move |index| (id, index)));
-        { all }.find(|(_, index)| index.is_building())
+        { all }.find(|(id, index)| index.is_building() && self.marks().find_open(*id).is_none())
     }
 
     /// References to a collection: the referring collections and their indexes.
@@ -353,6 +353,7 @@ impl Catalog {
     pub(crate) fn unchecked_schema(&self) -> Option<(u32, &Arc<Schema>)> {
         self.schemas
             .iter()
+            .filter(|(id, _)| self.marks().find_open(**id).is_none())
             .find_map(|(&id, schemas)| Some((id, schemas.schema_awaiting_validation()?)))
     }
 

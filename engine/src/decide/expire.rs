@@ -35,7 +35,8 @@ pub(super) fn expire(
         .cloned();
     // Restored documents expire only after the restore has finished.
     let is_restoring = writer.overlay.catalog().is_restoring(expire.collection_id);
-    let index = index.filter(|_| !is_restoring);
+    let is_marked = writer.overlay.catalog().marks().find_open(expire.collection_id).is_some();
+    let index = if is_restoring || is_marked { None } else { index };
     let is_referred_to = !writer.overlay.catalog().referrers(expire.collection_id).is_empty();
     let collection = writer.overlay.catalog().by_id(expire.collection_id);
     let target = collection.map(|collection| TargetCollection::from(&**collection));

@@ -27,7 +27,8 @@ impl StateView {
         };
         // Documents of a dropped collection do not expire, so that it can be restored unchanged.
         let live = self.catalog.iter().filter(|collection| collection.dropped().is_none());
-        live.flat_map(|collection| list_ttl_indexes(collection.id)).collect()
+        let unmarked = live.filter(|it| self.catalog.marks().find_open(it.id).is_none());
+        unmarked.flat_map(|collection| list_ttl_indexes(collection.id)).collect()
     }
 
     /// Reads up to `limit` entries of an index, starting at `from`, and finds documents that have

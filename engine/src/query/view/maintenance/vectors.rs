@@ -27,8 +27,11 @@ impl StateView {
         &self,
         expired: DeadlineCheck<'_>,
     ) -> Result<Option<ChangeSettings>, QueryError> {
-        let is_available =
-            |found: &&Arc<Collection>| found.dropped().is_none() && found.restore().is_none();
+        let is_available = |found: &&Arc<Collection>| {
+            found.dropped().is_none()
+                && found.restore().is_none()
+                && self.catalog.marks().find_open(found.id).is_none()
+        };
         for collection in self.catalog.iter().filter(is_available) {
             for index in self.catalog.indexes(collection.id) {
                 if let Some(centers) = self.train_if_due(collection, index, expired)? {

@@ -13,6 +13,7 @@ pub(crate) mod reference_names;
 pub mod schema;
 pub mod snapshots;
 pub(crate) mod sql;
+mod transaction_ranges;
 pub mod vacuum;
 
 pub use collections::*;

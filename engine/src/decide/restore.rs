@@ -200,7 +200,8 @@ fn plan_restore(
         );
         return Err(refusal("collection_not_found", detail).into());
     };
-    let source_at = (source.id, snapshot.revision);
+    let source_revision = writer.overlay.catalog().stable_revision(source.id, snapshot.revision);
+    let source_at = (source.id, source_revision);
     let plan_copy = |writer: &mut OverlayWriter<'_>, definition: Collection, name: &str| {
         let mut marked = new_collection(writer, definition, name)?;
         let id = marked.id;
@@ -230,8 +231,11 @@ fn plan_restore(
         return Err(refusal("collection_not_found", detail).into());
     }
     if current.is_none()
-        && let Some(definition) =
-            snapshot.find_earlier_definition(&source, writer.overlay.feature_level())
+        && let Some(definition) = snapshot.find_earlier_definition(
+            writer.overlay.catalog(),
+            &source,
+            writer.overlay.feature_level(),
+        )
     {
         return plan_copy(writer, definition, &requested.name);
     }
@@ -247,7 +251,7 @@ fn plan_restore(
         );
         return Err(refusal("collection_exists", detail).into());
     }
-    restore_sql::check_rows_fit(snapshot, requested, &destination)?;
+    restore_sql::check_rows_fit(snapshot, requested, source_revision, &destination)?;
     carry_id_counter(writer, &source, &destination)?;
     let undo = match destination.dropped() {
         Some(_) => absent(&requested.name),

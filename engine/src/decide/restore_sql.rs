@@ -69,6 +69,7 @@ pub(super) fn save_sql(
 pub(super) fn check_rows_fit(
     snapshot: &NamedSnapshot,
     saved: &SnapshotCollection,
+    saved_revision: u64,
     target: &Collection,
 ) -> Result<(), proto::Refusal> {
     let earlier = saved.settings().and_then(|it| RowLayout::of(it.sql_table.as_deref()));
@@ -77,7 +78,7 @@ pub(super) fn check_rows_fit(
         return Ok(());
     };
     if target.id == saved.id {
-        earlier.follow_changes(&current, target, snapshot.revision);
+        earlier.follow_changes(&current, target, saved_revision);
     }
     let Some(difference) = earlier.describe_difference(&current) else { return Ok(()) };
     let detail = format!(

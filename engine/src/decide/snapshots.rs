@@ -183,7 +183,9 @@ pub(super) fn list_pins(overlay: &Overlay, collection: u32) -> Result<Vec<u64>, 
     snapshots.retain(|snapshot| snapshot.collections.iter().any(|it| it.id == collection));
     let restores = overlay.catalog().iter().filter_map(|found| found.restore());
     let sources = restores.filter(|it| it.source_id == collection).map(|it| it.source_revision);
-    Ok(snapshots.iter().map(|snapshot| snapshot.revision).chain(sources).collect())
+    let pins =
+        snapshots.iter().map(|it| overlay.catalog().stable_revision(collection, it.revision));
+    Ok(pins.chain(sources).collect())
 }
 
 /// The snapshot called `name`, as the command sees it.

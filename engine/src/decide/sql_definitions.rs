@@ -101,6 +101,10 @@ pub(super) fn change_columns(
         let detail = "earlier writes to the table are still being applied: retry the request";
         return Err(refusal("conflict", detail).into());
     }
+    let revert_revision = columns
+        .revert_revision
+        .map(|since| overlay.catalog().stable_revision(collection.id, since));
+    let columns = &proto::ChangeColumns { revert_revision, ..columns.clone() };
     column_changes::change_columns(collection, columns, stamp.revision).map_err(|error| match error
     {
         ColumnChangeError::Storage(error) => error.into(),

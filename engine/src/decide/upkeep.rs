@@ -5,7 +5,9 @@ use prost::Message;
 use proto::{Effect, IdempotencyRecord, effect::Kind, outcome};
 
 use super::OperationDecision;
+use super::error::DecideError;
 use super::overlay::Overlay;
+use super::snapshots::list_pins;
 use super::times;
 use super::writer::CommitStamp;
 use crate::storage::error::Error;
@@ -15,17 +17,33 @@ pub(super) const DONE: outcome::Result =
     outcome::Result::Done(proto::Done { kept: Vec::new(), kept_because: String::new() });
 
 /// Advances the collections' watermarks: the revisions below which history can be deleted. A
-/// watermark never decreases or exceeds the current revision.
+/// watermark never decreases or exceeds the current revision. It is never within the range of a
+/// large transaction, whose history a rollback and the change feed need as a whole.
 pub(super) fn advance_watermarks(
     overlay: &mut Overlay,
     marks: &proto::AdvanceWatermarks,
     stamp: CommitStamp,
-) -> Result<OperationDecision, Error> {
+) -> Result<OperationDecision, DecideError> {
     let mut effects = Vec::new();
     for mark in &marks.watermarks {
         let known = overlay.catalog().iter().any(|collection| collection.id == mark.collection_id);
-        if known && mark.revision < stamp.revision && overlay.raise_watermark(mark)? {
-            effects.push(Effect { kind: Some(Kind::Watermark(*mark)) });
+        if !known || mark.revision >= stamp.revision {
+            continue;
+        }
+        let collection_id = mark.collection_id;
+        let revision = overlay.catalog().stable_revision(collection_id, mark.revision);
+        let watermark = proto::Watermark { collection_id, revision };
+        if overlay.raise_watermark(&watermark)? {
+            effects.push(Effect { kind: Some(Kind::Watermark(watermark)) });
+        }
+        if overlay.catalog().marks().list_committed(collection_id).is_empty() {
+            continue;
+        }
+        let pins = list_pins(overlay, collection_id)?;
+        for commit_revision in overlay.catalog().list_expired_ranges(collection_id, revision, &pins)
+        {
+            let forget = proto::ForgetRange { collection_id, commit_revision };
+            effects.push(Effect { kind: Some(Kind::ForgetRange(forget)) });
         }
     }
     Ok(OperationDecision::Internal { effects, result: DONE })

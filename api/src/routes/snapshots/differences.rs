@@ -145,8 +145,9 @@ pub(super) async fn read(
             let [added, changed, deleted] = page.counts;
             let next = page.items.last().map(|last| last.id.clone()).filter(|_| page.more);
             let saved = before.settings();
+            let saved_revision = view.stable_revision(before.id, snapshot.revision);
             let columns = match (&saved, &settings) {
-                (Some(saved), Some(later)) => compare_columns(saved, snapshot.revision, later),
+                (Some(saved), Some(later)) => compare_columns(saved, saved_revision, later),
                 _ => Vec::new(),
             };
             collections.push(CollectionDifferences {

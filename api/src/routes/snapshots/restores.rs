@@ -201,8 +201,8 @@ fn list_warnings(view: &StateView, job: &RestoreJob) -> Result<Vec<String>, Prob
             }
             continue;
         }
-        for ColumnDifference { column, kind } in compare_columns(&saved, snapshot.revision, &table)
-        {
+        let revision = view.stable_revision(table.id, snapshot.revision);
+        for ColumnDifference { column, kind } in compare_columns(&saved, revision, &table) {
             let consequence = match kind {
                 ColumnDifferenceKind::Dropped => {
                     "was dropped, so its values are not restored; to recover them, keep the \

@@ -141,6 +141,7 @@ impl NamedSnapshot {
     /// with that definition, because later snapshots may still need the altered one.
     pub(crate) fn find_earlier_definition(
         &self,
+        catalog: &Catalog,
         dropped: &Collection,
         feature_level: u32,
     ) -> Option<Collection> {
@@ -150,7 +151,8 @@ impl NamedSnapshot {
         let saved = self.collections.iter().find(|it| it.id == dropped.id)?.settings()?;
         let saved_layout = RowLayout::of(saved.sql_table.as_deref())?;
         let last_layout = RowLayout::of(dropped.sql_table.as_deref())?;
-        let was_altered = !compare_columns(&saved, self.revision, dropped).is_empty()
+        let revision = catalog.stable_revision(dropped.id, self.revision);
+        let was_altered = !compare_columns(&saved, revision, dropped).is_empty()
             || saved_layout.describe_difference(&last_layout).is_some();
         // The copied rows have exactly the saved columns.
         was_altered.then(|| Collection {
@@ -359,7 +361,9 @@ impl SnapshotPins {
         }
         let Some(snapshots) = catalog.get(SNAPSHOTS.name) else { return Ok(pins) };
         for found in &*index.all(snapshot, snapshots.id)? {
-            found.collections.iter().for_each(|of| pins.add(of.id, found.revision));
+            for covered in &found.collections {
+                pins.add(covered.id, catalog.stable_revision(covered.id, found.revision));
+            }
         }
         Ok(pins)
     }

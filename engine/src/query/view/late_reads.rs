@@ -127,7 +127,7 @@ impl StateView {
         let from = FeedCursor::after(since);
         let (page, _) =
             self.read_feed_part(EventImages::None, collection, from, 1, PAGE_BYTES_MAX)?;
-        Ok(!page.items.is_empty())
+        Ok(page.more || !page.items.is_empty())
     }
 
     fn has_changed_policy_inputs(

@@ -417,7 +417,8 @@ impl StateView {
             None => (None, None),
         };
         if let (Some(revision), Some(as_of)) = (revision, query.as_of)
-            && revision != self.catalog.settled_revision(collection.id, as_of)
+            && self.catalog.settled_revision(collection.id, revision)
+                != self.catalog.settled_revision(collection.id, as_of)
         {
             let problem = format!(
                 "the cursor continues at revision {revision}, but as_of requests revision {as_of}"

@@ -117,7 +117,7 @@ impl StateView {
         Ok(self.catalog.upgrade_record(collection, former.transpose()?)?)
     }
 
-    /// The latest version of a document, or its last version if it is deleted.
+    /// The latest version of a document, or its last committed version if it is deleted.
     pub(in crate::query::view) fn last_version(
         &self,
         collection: u32,
@@ -128,8 +128,14 @@ impl StateView {
         }
         let (from, to) = (keys::history_of(collection, id), keys::history_end(collection, id));
         let mut scan = self.snapshot.scan(HISTORY, &from, &to, false);
-        let Some((_, value)) = scan.next()? else { return Ok(None) };
-        self.decode_former(collection, value.to_vec()).map(Some)
+        while let Some((key, value)) = scan.next()? {
+            let (_, written) = keys::history_parts(key).ok_or_else(corrupt_key_error)?;
+            let replaced = HistoryRecord::decode_to(value)?;
+            if !self.catalog.is_intermediate_version(collection, written, replaced) {
+                return self.decode_former(collection, value.to_vec()).map(Some);
+            }
+        }
+        Ok(None)
     }
 
     /// Decodes a `HISTORY` value, and applies the column changes made since it was written.

@@ -3,6 +3,7 @@
 
 use aerodb_proto::Collection;
 
+use super::net_changes::{FIRST_POSITION, NetChanges};
 use crate::catalog::credential::{CLIENT_KEYS, SERVICE_KEYS};
 use crate::document::query_error::QueryError;
 use crate::planted;
@@ -18,7 +19,7 @@ const RESTORING_MARK: u64 = 1 << 54;
 /// An event of the feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeedEvent {
-    /// The revision of the command.
+    /// The revision of the commit. The rows of a large transaction have a lower `_revision`.
     pub revision: u64,
     /// The event's position within the command.
     pub position: u32,
@@ -33,6 +34,12 @@ pub struct FeedEvent {
 }
 
 impl FeedEvent {
+    /// Whether no event of another collection can have the same revision and position. A large
+    /// transaction numbers the changes of each collection separately.
+    pub fn has_unique_position(&self) -> bool {
+        self.position < FIRST_POSITION
+    }
+
     /// Approximate memory use in bytes.
     fn bytes(&self) -> usize {
         let image = |body: &Option<bytes::Bytes>| body.as_ref().map_or(0, bytes::Bytes::len);
@@ -64,7 +71,7 @@ pub struct FeedRange {
     pub bytes_max: usize,
     /// The page ends even within a revision once it exceeds this many bytes.
     pub split_bytes: usize,
-    /// The page ends even within a revision once it has this many events.
+    /// The page ends even within a revision once it has examined this many stored events.
     pub split_events: usize,
 }
 
@@ -167,7 +174,8 @@ impl StateView {
     }
 
     /// Reads the events of `range`. If the page ends within a revision, also returns the revision
-    /// and position of the next event.
+    /// and position at which to resume. Such a page can be empty, as can the rest of the revision,
+    /// because the writes of a large transaction can cancel each other.
     ///
     /// # Errors
     /// As [`StateView::changes`].
@@ -185,15 +193,28 @@ impl StateView {
         if since >= last_visible {
             return Ok((page, None));
         }
-        let (from, to) = (
-            keys::change(collection.id, since.saturating_add(1), position),
-            keys::change(collection.id, last_visible.saturating_add(1), 0),
-        );
+        let mut net_changes = NetChanges::find(self, collection.id, since)?;
+        let from = match &net_changes {
+            Some(net) if net.range.commit == since + 1 => net.seek(position)?,
+            // The reader got here while the transaction was open, and has seen none of it.
+            Some(net) => net.seek(0)?,
+            None => keys::change(collection.id, since + 1, position),
+        };
+        let to = keys::change(collection.id, last_visible.saturating_add(1), 0);
         let mut scan = self.snapshot.scan(CHANGE, &from, &to, false);
         let mut bytes = 0;
+        let mut examined = 0;
         while let Some((key, value)) = scan.next()? {
-            let Some((revision, position)) = keys::change_parts(key) else {
+            let Some((stored_revision, stored_position)) = keys::change_parts(key) else {
                 return Err(Error::malformed("a change", "corrupt key").into());
+            };
+            if net_changes.as_ref().is_none_or(|net| net.range.commit <= stored_revision) {
+                net_changes = NetChanges::find(self, collection.id, stored_revision)?;
+            }
+            let event = record::ChangeRecord::decode(value)?;
+            let (revision, position) = match &net_changes {
+                Some(net) => (net.range.commit, net.compute_position(&event)?),
+                None => (stored_revision, stored_position),
             };
             let full = page.items.len() >= limit || bytes >= bytes_max;
             let starts_revision = page.items.last().is_some_and(|last| last.revision != revision);
@@ -202,14 +223,19 @@ impl StateView {
                 page.more = true;
                 break;
             }
-            if bytes > split_bytes || page.items.len() >= split_events.max(1) {
+            if bytes > split_bytes || examined >= split_events.max(1) {
                 page.more = true;
                 return Ok((page, Some((revision, position)).filter(|_| !starts_revision)));
             }
-            let event = record::ChangeRecord::decode(value)?;
-            let change = self.build_change(images, collection, (revision, position), event)?;
-            bytes += change.bytes();
-            page.items.push(change);
+            examined += 1;
+            let change = match &net_changes {
+                Some(net) => net.build_change(images, stored_revision, event)?,
+                None => Some(self.build_change(images, collection, (revision, position), event)?),
+            };
+            if let Some(change) = change {
+                bytes += change.bytes();
+                page.items.push(change);
+            }
         }
         Ok((page, None))
     }
@@ -217,7 +243,8 @@ impl StateView {
     /// Whether a collection may have events after `revision`. This reads no storage, so call it
     /// first when checking many collections.
     pub fn may_have_changed(&self, collection: &Collection, revision: u64) -> bool {
-        self.event_revisions.has_events_after(collection.id, revision)
+        let range = self.catalog.find_committed_range(collection.id, revision);
+        range.is_some() || self.event_revisions.has_events_after(collection.id, revision)
     }
 
     /// A counter that every event of a collection changes: comparing it is far cheaper than a scan
@@ -271,7 +298,7 @@ impl StateView {
     }
 
     /// The version that `revision` wrote: the latest, or in history.
-    fn read_image(
+    pub(super) fn read_image(
         &self,
         collection: u32,
         id: &str,

@@ -4,6 +4,7 @@
 pub(super) mod as_of;
 mod changes;
 mod clients;
+mod net_changes;
 mod restores;
 #[cfg(test)]
 mod tests;

@@ -2,4 +2,5 @@
 
 use crate::query::view::tests::*;
 
+mod transactions;
 mod versions;

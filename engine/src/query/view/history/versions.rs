@@ -15,7 +15,7 @@ use crate::storage::state::{HISTORY, keys};
 /// A version of a document and the revisions in which it was current.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DocumentVersion {
-    /// The revision that wrote it.
+    /// The revision that committed it.
     pub from: u64,
     /// The revision that replaced or deleted it; `None` while it is the latest.
     pub to: Option<u64>,
@@ -111,6 +111,10 @@ impl StateView {
             }
             None => None,
         };
+        // Only the cursor needs the revision with which a version is stored.
+        for version in &mut page.items {
+            version.from = self.catalog.commit_revision(collection.id, version.from);
+        }
         Ok(VersionsPage { items: page.items, next_cursor, revision })
     }
 
@@ -178,6 +182,10 @@ impl StateView {
                 }
                 continue;
             }
+            if self.catalog.is_intermediate_version(collection, from, to) {
+                continue;
+            }
+            let to = self.catalog.commit_revision(collection, to);
             // Without policies, this version proves that there is a next page, so skip decoding it.
             if *access == DocumentAccess::Open && page.is_full() {
                 return Ok(());

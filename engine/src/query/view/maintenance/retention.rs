@@ -14,7 +14,8 @@ use crate::storage::error::Error;
 use crate::storage::state::{CHANGE, META, keys, record};
 
 impl StateView {
-    /// The new watermark of each collection that has history past its retention.
+    /// The new watermark of each collection that has history past its retention. An unchanged
+    /// watermark is listed if the range of a large transaction can be forgotten.
     ///
     /// # Errors
     /// When the storage fails.
@@ -46,11 +47,35 @@ impl StateView {
             };
             // Advance only as far as the last expired event. An idle collection's watermark stays
             // put: advancing it would reject resuming subscribers that have missed nothing.
-            if let Some((revision, _)) = self.last_event(collection, watermark, cutoff)? {
+            if let Some(revision) = self.find_last_commit(collection, watermark, cutoff)? {
                 due.push(Watermark { collection_id: collection.id, revision });
+            } else if self.has_expired_ranges(collection.id, watermark)? {
+                due.push(Watermark { collection_id: collection.id, revision: watermark });
             }
         }
         Ok(due)
+    }
+
+    fn has_expired_ranges(&self, collection: u32, watermark: u64) -> Result<bool, QueryError> {
+        if self.catalog.marks().list_committed(collection).is_empty() {
+            return Ok(false);
+        }
+        let pins = self.pins()?.of(collection);
+        Ok(!self.catalog.list_expired_ranges(collection, watermark, pins).is_empty())
+    }
+
+    /// The last revision in `(after, up_to]` that committed writes to a collection.
+    fn find_last_commit(
+        &self,
+        collection: &Collection,
+        after: u64,
+        up_to: u64,
+    ) -> Result<Option<u64>, QueryError> {
+        let up_to = self.catalog.stable_revision(collection.id, up_to);
+        let last_event = self.last_event(collection, after, up_to)?.map(|(revision, _)| revision);
+        let ranges = self.catalog.marks().list_committed(collection.id).iter();
+        let last_range = ranges.map(|range| range.commit).rfind(|commit| *commit <= up_to);
+        Ok(last_event.max(last_range).filter(|revision| *revision > after))
     }
 
     /// The approximate uncompressed size of a collection's retained versions, events and former
@@ -95,7 +120,7 @@ impl StateView {
                 last_event(middle)?.is_none_or(|(_, event)| event.written <= excess_bytes);
             if is_excess { removed = middle } else { retained = middle }
         }
-        Ok(last_event(removed)?.map_or(0, |(revision, _)| revision))
+        Ok(self.find_last_commit(collection, watermark, removed)?.unwrap_or(0))
     }
 
     /// The last event of a collection in the revisions `(after, up_to]`, and its revision.

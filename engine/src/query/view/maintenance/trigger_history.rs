@@ -99,6 +99,7 @@ impl StateView {
         position: u64,
         now_ms: u64,
     ) -> Result<Option<UnreadChanges>, QueryError> {
+        let position = self.catalog.stable_revision(collection.id, position);
         let from = position.max(self.watermark(collection.id)?).saturating_add(1);
         let (from, to) =
             (keys::change(collection.id, from, 0), keys::collection_end(collection.id));
@@ -107,6 +108,7 @@ impl StateView {
         let (revision, _) =
             keys::change_parts(key).ok_or_else(|| Error::malformed("an event", "corrupt key"))?;
         let first = record::ChangeRecord::decode(value)?;
+        let revision = self.catalog.commit_revision(collection.id, revision);
         let since_ms = self.find_revision_time(revision, now_ms)?;
         let written = self.counts(collection)?.history_bytes_written;
         // Subtract the running total of history bytes just before the first unread event.

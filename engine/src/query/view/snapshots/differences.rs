@@ -68,6 +68,10 @@ impl StateView {
         limit: usize,
         expired: &(dyn Fn() -> bool + Sync),
     ) -> Result<DifferencePage, QueryError> {
+        let [before, now] = [before, now].map(|side| PastCollection {
+            id: side.id,
+            revision: self.stable_revision(side.id, side.revision),
+        });
         // Columns that were dropped after the compared revisions still count.
         let mut view: Option<Self> = None;
         for side in [before, now] {

@@ -81,6 +81,7 @@ impl StateView {
     ) -> Result<u64, QueryError> {
         let mut bytes = 0;
         for id in collections {
+            let revision = self.stable_revision(id, revision);
             bytes += self.retained.bytes(id, revision);
             // A dropped collection counts entirely toward the last snapshot that pins it.
             let dropped = self.catalog.by_id(id).filter(|found| found.dropped().is_some());
@@ -103,6 +104,12 @@ impl StateView {
         Ok(self.pins()?.of(collection.id))
     }
 
+    /// The revision of the rows and columns that a snapshot at `revision` has of a collection. It
+    /// is earlier if a large transaction was writing to the collection then.
+    pub fn stable_revision(&self, collection: u32, revision: u64) -> u64 {
+        self.catalog.stable_revision(collection, revision)
+    }
+
     /// The collection that had this name at `revision`: the current one, or a dropped one that a
     /// snapshot pins at this revision.
     pub fn collection_at(&self, name: &str, revision: u64) -> Option<Arc<Collection>> {
@@ -111,6 +118,7 @@ impl StateView {
             return current;
         }
         let is_kept = |dropped: &&Arc<Collection>| {
+            let revision = self.stable_revision(dropped.id, revision);
             self.pins().is_ok_and(|pins| pins.of(dropped.id).contains(&revision))
         };
         let former = self.catalog.dropped_at(name, revision).filter(is_kept).map(|dropped| {
@@ -149,7 +157,11 @@ impl StateView {
                     recreated.push(saved.name.clone());
                     catalog.remove(&dropped.name);
                     let name = saved.name.clone();
-                    let earlier = snapshot.find_earlier_definition(dropped, self.feature_level());
+                    let earlier = snapshot.find_earlier_definition(
+                        &self.catalog,
+                        dropped,
+                        self.feature_level(),
+                    );
                     let definition = earlier.unwrap_or_else(|| Collection::clone(dropped));
                     catalog.insert(Collection { name, past: None, ..definition })?;
                 }

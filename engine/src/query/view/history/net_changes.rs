@@ -1,0 +1,137 @@
+//! Presents the stored events of a large transaction as its net changes, at its commit's revision.
+//!
+//! Several hidden steps can write a document. The first of those events stands for all of them.
+//! Its position derives from the history bytes that the transaction had written by then. That
+//! counter is replicated and increases with every event, so binary search finds a position.
+
+use super::{EventImages, FeedEvent};
+use crate::catalog::marks::CommittedRange;
+use crate::document::query_error::QueryError;
+use crate::query::view::{ChangeKind, StateView};
+use crate::storage::error::Error;
+use crate::storage::state::record::{ChangeRecord, HistoryRecord};
+use crate::storage::state::{CHANGE, HISTORY, keys};
+
+/// The first position of a range. It is above those of the commit's own effects.
+pub(super) const FIRST_POSITION: u32 = 1 << 24;
+/// No event is smaller, so each has its own position.
+const BYTES_PER_POSITION: u64 = 32;
+
+/// The net changes of one transaction in one collection.
+pub(super) struct NetChanges<'v> {
+    view: &'v StateView,
+    collection: u32,
+    pub(super) range: CommittedRange,
+    /// [`ChangeRecord::written`] of the range's first event.
+    first_written: u64,
+}
+
+impl<'v> NetChanges<'v> {
+    /// Returns `None` unless `revision` is within a committed range.
+    pub(super) fn find(
+        view: &'v StateView,
+        collection: u32,
+        revision: u64,
+    ) -> Result<Option<Self>, QueryError> {
+        let Some(range) = view.catalog.find_committed_range(collection, revision) else {
+            return Ok(None);
+        };
+        let mut changes = Self { view, collection, range, first_written: 0 };
+        let first = changes.find_event(pack_key(range.before + 1, 0), pack_key(range.commit, 0))?;
+        changes.first_written = first.map_or(0, |(_, event)| event.written);
+        Ok(Some(changes))
+    }
+
+    /// The position in the feed of one of the range's events.
+    pub(super) fn compute_position(&self, event: &ChangeRecord) -> Result<u32, QueryError> {
+        let offset = event.written.saturating_sub(self.first_written) / BYTES_PER_POSITION;
+        u32::try_from(u64::from(FIRST_POSITION) + offset).map_err(|_| {
+            QueryError::TooExpensive(format!(
+                "the transaction at revision {} is too large for the change feed: read the \
+                 collection again, and resume from the revision of that read",
+                self.range.commit
+            ))
+        })
+    }
+
+    /// The key at which a scan finds the events from `position` on.
+    pub(super) fn seek(&self, position: u32) -> Result<Vec<u8>, QueryError> {
+        let mut low = pack_key(self.range.before + 1, 0);
+        if position <= FIRST_POSITION {
+            return Ok(self.encode_key(low));
+        }
+        let mut high = pack_key(self.range.commit, 0);
+        let written =
+            self.first_written + u64::from(position - FIRST_POSITION) * BYTES_PER_POSITION;
+        while low < high {
+            let middle = low + (high - low) / 2;
+            match self.find_event(middle, high)? {
+                Some((key, event)) if event.written < written => low = key + 1,
+                _ => high = middle,
+            }
+        }
+        Ok(self.encode_key(low))
+    }
+
+    /// The net change of the document that `event` wrote in the step `step_revision`. Returns
+    /// `None` if an earlier event stands for it, or if it exists neither before nor after.
+    pub(super) fn build_change(
+        &self,
+        images: EventImages,
+        step_revision: u64,
+        event: ChangeRecord,
+    ) -> Result<Option<FeedEvent>, QueryError> {
+        if !self.is_first_write(step_revision, &event)? {
+            return Ok(None);
+        }
+        let revision = self.range.commit;
+        let committed = self.view.document_at(self.collection, &event.id, revision)?;
+        let kind = match (event.previous, &committed) {
+            (0, None) => return Ok(None),
+            (0, Some(_)) => ChangeKind::Insert,
+            (_, Some(_)) => ChangeKind::Update,
+            (_, None) => ChangeKind::Delete,
+        };
+        let position = self.compute_position(&event)?;
+        let id = String::from_utf8(event.id.into()).map_err(|e| Error::malformed("a change", e))?;
+        let after = if images == EventImages::None { None } else { committed.map(|it| it.body) };
+        let before = if images == EventImages::Both && kind != ChangeKind::Insert {
+            self.view.read_image(self.collection, &id, event.previous)?
+        } else {
+            None
+        };
+        Ok(Some(FeedEvent { revision, position, kind, id, after, before }))
+    }
+
+    fn is_first_write(&self, step_revision: u64, event: &ChangeRecord) -> Result<bool, QueryError> {
+        if event.previous != 0 {
+            return Ok(event.previous <= self.range.before);
+        }
+        // An insert can follow a deletion by the same transaction.
+        let from = keys::history(self.collection, &event.id, step_revision - 1);
+        let to = keys::history_end(self.collection, &event.id);
+        let mut scan = self.view.snapshot.scan(HISTORY, &from, &to, false);
+        let Some((_, deleted)) = scan.next()? else { return Ok(true) };
+        Ok(HistoryRecord::decode_to(deleted)? <= self.range.before)
+    }
+
+    /// The first event between two packed keys, and its packed key.
+    fn find_event(&self, from: u128, to: u128) -> Result<Option<(u128, ChangeRecord)>, QueryError> {
+        let from = self.encode_key(from);
+        let to = self.encode_key(to);
+        let mut scan = self.view.snapshot.scan(CHANGE, &from, &to, false);
+        let Some((key, value)) = scan.next()? else { return Ok(None) };
+        let (revision, position) =
+            keys::change_parts(key).ok_or_else(|| Error::malformed("a change", "corrupt key"))?;
+        Ok(Some((pack_key(revision, position), ChangeRecord::decode(value)?)))
+    }
+
+    fn encode_key(&self, packed: u128) -> Vec<u8> {
+        keys::change(self.collection, (packed >> u32::BITS) as u64, packed as u32)
+    }
+}
+
+/// An event's stored revision and position as one number, which sorts like its key.
+fn pack_key(revision: u64, position: u32) -> u128 {
+    (u128::from(revision) << u32::BITS) | u128::from(position)
+}

@@ -340,8 +340,14 @@ fn event(
         ),
         _ => return None,
     };
+    // Receivers deduplicate by this ID, and one function can have triggers on several tables.
+    let id = if change.has_unique_position() {
+        format!("{}-{}", change.revision, change.position)
+    } else {
+        format!("{}-{}-{}", change.revision, change.position, trigger.source())
+    };
     let mut headers = vec![
-        ("ce-id", format!("{}-{}", change.revision, change.position)),
+        ("ce-id", id),
         ("ce-type", name),
         ("ce-source", source),
         ("ce-revision", change.revision.to_string()),

@@ -240,7 +240,7 @@ impl ChangeSubscription {
             else {
                 continue;
             };
-            let like = (event.place(), event.kind, &binding.interest.form);
+            let like = (event.place(), event.collection.id, event.kind, &binding.interest.form);
             match shown.last_mut().filter(|_| last == Some(like)) {
                 Some(change) => {
                     change.ids.pop();

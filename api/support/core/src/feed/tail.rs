@@ -17,6 +17,8 @@ use super::{Options, is_there};
 
 /// How long to wait for further changes, so that a busy node reads them in batches.
 const GATHER: Duration = Duration::from_millis(2);
+/// The parts of one revision that this task reads, during which all other collections wait.
+const REVISION_PARTS_MAX: usize = 64;
 
 /// The task that reads new changes. It is idle while there are no subscribers.
 pub(super) struct FeedTailer {
@@ -149,11 +151,19 @@ fn read_on(
     if let Some((large, _)) = split {
         // This revision is too large for the change cache. Groups still get it part by part, so
         // that only those with many events in it have to read it from disk.
+        let mut parts = 0;
         while pass.has_groups(*place) {
+            // If the rest of the revision had no net changes, the part has run past its end.
+            found.items.retain(|change| change.revision <= large);
             let changes: Vec<_> = found.items.into_iter().map(Arc::new).collect();
             pass.deliver(*place, &changes, large)?;
             pass.trim();
-            let Some((_, position)) = split else { break };
+            let Some((_, position)) = split.filter(|(next, _)| *next == large) else { break };
+            parts += 1;
+            if parts == REVISION_PARTS_MAX {
+                pass.skip(*place, large);
+                break;
+            }
             // With a limit of 1, the last part ends with the revision.
             range = FeedRange { since: large - 1, position, limit: 1, ..range };
             (found, split) = view.changes_in(EventImages::Both, collection, range)?;

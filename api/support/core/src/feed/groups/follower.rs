@@ -83,7 +83,7 @@ pub struct EventBatch {
 
 impl EventBatch {
     fn new(mut events: Vec<(usize, Arc<GroupEvent>)>, end: FeedCursor, more: bool) -> Self {
-        events.sort_by_key(|(group, event)| (event.place(), *group));
+        events.sort_by_key(|(group, event)| (event.place(), event.collection.id, *group));
         Self { events, revision: end.revision, resume_at: end.resume_at, more, _hold: None }
     }
 
@@ -412,7 +412,7 @@ fn read_once(
                     let (images, collection) = (EventImages::Both, &sight.collection);
                     let (page, next) =
                         view.read_feed_part(images, collection, since, READ_MAX, bytes_max)?;
-                    // Positions are unique within a revision, also across collections.
+                    // A cursor divides the events of every collection at the same position.
                     to = to.min(next);
                     vacant.insert(page.items.into_iter().map(Arc::new).collect())
                 }

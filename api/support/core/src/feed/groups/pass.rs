@@ -111,6 +111,17 @@ impl DeliveryPass<'_> {
         Ok(())
     }
 
+    /// Makes a collection's groups read from disk up to `to`. [`Self::add`] must follow in this
+    /// pass.
+    pub(in crate::feed) fn skip(&mut self, place: CollectionEpoch, to: u64) {
+        let state = self.groups.state.read();
+        let Some(index) = state.by_place.get(&place) else { return };
+        for group in index.groups() {
+            group.ring.lock().restart(to);
+            self.told.push(group);
+        }
+    }
+
     /// Skips a collection that is being restored. Its events arrive late, so its groups read from
     /// disk up to `revision` to keep them in order.
     pub(in crate::feed) fn hold(&mut self, place: CollectionEpoch, revision: u64) {

@@ -1,6 +1,6 @@
 //! Limits, and the meter that enforces them. Work is counted, never timed, so a call meets the
 //! same limit on every machine. The exception is a [timed](SqlLimits::timed) read, which runs until
-//! its host interrupts it.
+//! its host interrupts it, as does a [streaming](SqlLimits::STREAMING) call.
 
 use crate::{
     MemoryLease, QueryProfile, ScanPath, SessionZone, SqlError, SqlResult, SqlValue, sqlstate,
@@ -74,6 +74,12 @@ pub(crate) const NEAREST_ROWS_MIN: usize = 40;
 pub(crate) const NEAREST_ROWS_MAX: usize = 1_000;
 /// Rows in one page of a scan.
 pub(crate) const PAGE_ROWS_MAX: usize = 256;
+/// The rows that a streaming statement queues before it writes them.
+pub(crate) const SLICE_ROWS_MAX: usize = 1_024;
+/// The size of those rows.
+pub(crate) const SLICE_BYTES_MAX: usize = 1 << 20;
+/// A count that no call reaches, and that hosts can still add to or convert to their own units.
+const UNLIMITED: u64 = 1 << 56;
 /// Steps between two calls of [`crate::SqlHost::check_interrupt`].
 pub(crate) const INTERRUPT_INTERVAL_STEPS: u64 = 50_000;
 /// Bytes that count as one step when they are read or written.
@@ -136,6 +142,18 @@ impl SqlLimits {
         self.written_rows_max > 1
     }
 
+    /// Whether these limits derive from [`Self::STREAMING`].
+    #[inline]
+    pub fn is_streaming(&self) -> bool {
+        self.written_rows_max >= UNLIMITED
+    }
+
+    /// Whether large computed values stop counting as memory once their row is processed.
+    #[inline]
+    pub(crate) fn recounts_values(&self) -> bool {
+        self.is_timed || self.is_streaming()
+    }
+
     /// The memory of a statement up to which it buffers rows that it could also read again.
     pub(crate) fn cache_bytes_max(&self) -> usize {
         self.memory_bytes_max / if self.is_timed { 2 } else { 8 }
@@ -157,6 +175,15 @@ impl SqlLimits {
     /// Like [`Self::DETACHED`], for a caller that may write large transactions.
     pub const LARGE: Self =
         Self { written_rows_max: 404_000, memory_bytes_max: 160 << 20, ..Self::DETACHED };
+    /// For calls that are limited only by memory and by [`crate::SqlHost::check_interrupt`].
+    /// Statements write while they read, so the host's scan cursors must survive writes. Written
+    /// rows do not count as memory: the host must limit how many it holds.
+    pub const STREAMING: Self = Self {
+        steps_max: UNLIMITED,
+        read_rows_max: UNLIMITED,
+        written_rows_max: UNLIMITED,
+        ..Self::LARGE
+    };
     /// For calls that only read.
     pub const READING: Self = Self {
         steps_max: 40_000_000,
@@ -193,7 +220,8 @@ pub struct SqlMeter {
     written_rows: u64,
     /// Memory that is released when the running statement ends.
     pub(crate) statement_bytes: usize,
-    /// The large values that a timed statement has computed. A scan recounts them between rows.
+    /// The large values that a timed or streaming statement has computed. They are recounted
+    /// between rows.
     pub(crate) computed_bytes: usize,
     /// Memory that is released when the running function returns.
     pub(crate) function_bytes: usize,
@@ -343,6 +371,15 @@ impl SqlMeter {
         self.spend(64)
     }
 
+    /// Counts a write to a table, whose old and new rows have `bytes`.
+    pub(crate) fn count_row_write(&mut self, bytes: usize) -> SqlResult<()> {
+        if !self.limits.is_streaming() {
+            return self.count_write(bytes);
+        }
+        self.count_write(0)?;
+        self.spend(bytes / BYTES_PER_STEP)
+    }
+
     /// Counts an HTTP request, which the host has to serialize.
     pub(crate) fn count_request(&mut self, bytes: usize) -> SqlResult<()> {
         self.count_write(bytes)?;
@@ -367,7 +404,7 @@ impl SqlMeter {
     }
 
     #[cold]
-    fn build_memory_error(&self) -> SqlError {
+    pub(crate) fn build_memory_error(&self) -> SqlError {
         let bytes_max = self.limits.memory_bytes_max;
         let mut error = SqlError::limit(sqlstate::OUT_OF_MEMORY, "memory_bytes_max", bytes_max);
         if self.limits.is_timed {
@@ -418,7 +455,7 @@ impl SqlMeter {
         check_value_depth(depth)?;
         if bytes <= TRANSIENT_BYTES_MAX {
             self.spend(bytes / BYTES_PER_STEP)?;
-        } else if self.limits.is_timed {
+        } else if self.limits.recounts_values() {
             self.reserve(bytes)?;
             self.computed_bytes += bytes;
         } else {

@@ -25,6 +25,8 @@ pub struct SessionState {
     /// They are kept in shared batches. Each entry is a changed row and the position of a trigger
     /// among those of its table.
     deferred_triggers: Vec<Arc<[(RowChange, usize)]>>,
+    /// Their memory, under streaming limits. It is stale while there are none.
+    deferred_bytes: usize,
     /// The chunks of the next statement's parameters that have arrived so far. Large parameters
     /// are sent in several requests.
     pub parameter_parts: Vec<Arc<[u8]>>,
@@ -46,6 +48,7 @@ impl SessionState {
     /// Replaces the deferred triggers by those of `source`, which is left without any.
     pub fn take_triggers_from(&mut self, source: &mut Self) {
         self.deferred_triggers = std::mem::take(&mut source.deferred_triggers);
+        self.deferred_bytes = source.deferred_bytes;
     }
 
     /// Keeps the deferred triggers pending after DDL has changed the catalog from `former` to
@@ -142,6 +145,7 @@ impl SqlSession<'_> {
             sequence_values: self.sequence_values.clone(),
             request_locks: self.request_locks.clone(),
             deferred_triggers: Vec::new(),
+            deferred_bytes: 0,
             parameter_parts: Vec::new(),
             portals: crate::SuspendedPortals::default(),
         }
@@ -162,6 +166,18 @@ impl SqlSession<'_> {
         let mut batch = std::mem::take(&mut self.deferred_triggers);
         if batch.is_empty() {
             return Ok(());
+        }
+        // No limit on written rows bounds the triggers of a streaming transaction.
+        if self.meter.limits.is_streaming() {
+            let earlier_bytes =
+                if state.has_deferred_triggers() { state.deferred_bytes } else { 0 };
+            let writes = batch.chunk_by(|(a, _), (b, _)| a.shares_rows(b));
+            let row_bytes: usize = writes.map(|events| events[0].0.count_bytes()).sum();
+            let bytes = earlier_bytes + size_of_val(&batch[..]) + row_bytes;
+            if bytes > self.meter.limits.memory_bytes_max {
+                return Err(self.meter.build_memory_error());
+            }
+            state.deferred_bytes = bytes;
         }
         // The state is cloned for each statement, so keep the number of batches logarithmic.
         // Merge until each batch is at least twice as long as the next.

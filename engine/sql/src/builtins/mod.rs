@@ -80,6 +80,7 @@ pub(crate) use math::add_values;
 pub(crate) use random::SeededGenerator;
 pub(crate) use regex_calls::RegexCache;
 pub(crate) use sequences::{READ_SEQUENCE, SequenceValues, build_sequence_row_type};
+pub(crate) use series::{SeriesValues, open_series};
 pub use settings::STORAGE_OPERATION_SETTING;
 pub(crate) use settings::SessionSettings;
 pub use signatures::{BuiltInSignature, list_built_in_signatures};

@@ -6,14 +6,36 @@ use crate::SqlValue::{self, *};
 use crate::value::time::add_interval;
 use crate::{SqlResult, TimeInterval, sqlstate};
 
+/// The remaining values of a series.
+pub(crate) type SeriesValues = Box<dyn Iterator<Item = SqlValue>>;
+
 /// `generate_series(start, end, step[, zone])`.
 fn generate_series(
     context: &mut CallContext<'_, '_>,
     arguments: &[SqlValue],
 ) -> SqlResult<SqlValue> {
+    let values = iterate_series(context, arguments)?;
+    context.collect(values.map(Ok))
+}
+
+/// Like `generate_series`, but computes each value on demand.
+pub(crate) fn open_series(
+    context: &CallContext<'_, '_>,
+    arguments: &[SqlValue],
+) -> SqlResult<SeriesValues> {
+    if arguments.iter().any(SqlValue::is_null) {
+        return Ok(Box::new(std::iter::empty()));
+    }
+    Ok(Box::new(iterate_series(context, arguments)?))
+}
+
+fn iterate_series(
+    context: &CallContext<'_, '_>,
+    arguments: &[SqlValue],
+) -> SqlResult<impl Iterator<Item = SqlValue> + use<>> {
     let start = &arguments[0];
-    let end = &arguments[1];
-    let step = &arguments[2];
+    let end = arguments[1].clone();
+    let step = arguments[2].clone();
     let zero = match step {
         Int(_) => Int(0),
         Numeric(_) => Numeric(0.into()),
@@ -28,14 +50,14 @@ fn generate_series(
         bail!(sqlstate::INVALID_PARAMETER_VALUE, "the bounds and the step must be finite");
     }
     let zone = read_zone(context, arguments.get(3))?;
-    let advance = |current: &SqlValue| match current {
+    let advance = move |current: &SqlValue| match current {
         Timestamp(at) => add_interval(*at, step.interval()).map(Timestamp).ok(),
         TimestampTz(at) => zone.add_interval(*at, step.interval()).map(TimestampTz).ok(),
-        _ => add_values(current, step).ok(),
+        _ => add_values(current, &step).ok(),
     };
     let values = std::iter::successors(Some(start.clone()), advance);
     // Stop after passing the end in the direction of the step.
-    context.collect(values.take_while(|it| it.cmp(end) != direction).map(Ok))
+    Ok(values.take_while(move |it| it.cmp(&end) != direction))
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {

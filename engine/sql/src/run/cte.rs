@@ -95,10 +95,13 @@ impl<'a> SqlSession<'a> {
     fn load_cte(&mut self, frame: &mut QueryFrame<'_>, cte: &BoundCte) -> SqlResult<()> {
         if frame.buffers[cte.buffer].is_none() {
             let mut rows: PackedRows = PackedRows::default();
+            let is_read = !cte.is_write || cte.reader_count.load(Relaxed) > 0;
             frame.rows_wanted = None;
             self.drain_plan(frame, &cte.plan, &mut |session, frame| {
-                let number = rows.push(frame.read_slots(&cte.slots));
-                session.meter.retain(count_row_bytes(rows.get(number)))?;
+                if is_read {
+                    let number = rows.push(frame.read_slots(&cte.slots));
+                    session.meter.retain(count_row_bytes(rows.get(number)))?;
+                }
                 Ok(true)
             })?;
             frame.buffers[cte.buffer] = Some(Rc::new(rows));

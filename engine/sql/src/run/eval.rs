@@ -414,7 +414,12 @@ impl SqlSession<'_> {
         let value = match function.body {
             FunctionBody::Scalar(body) => {
                 let has_ascii_rules = function.has_ascii_rules;
-                body(&mut CallContext { session: self, result, path, has_ascii_rules }, arguments)?
+                let held_bytes = self.meter.statement_bytes;
+                let mut context = CallContext { session: self, result, path, has_ascii_rules };
+                let value = body(&mut context, arguments)?;
+                // The function's buffers are freed, and its result is charged below.
+                self.meter.statement_bytes = held_bytes;
+                value
             }
             FunctionBody::System(name) => {
                 self.call_system_function(name, arguments, result, path)?

@@ -113,6 +113,7 @@ struct QueryFrame<'p> {
     /// The results of CTEs and uncorrelated subqueries, once they are computed.
     buffers: Vec<Option<Rc<row_table::PackedRows>>>,
     /// Whether scans must finish before their rows are used, because writes invalidate cursors.
+    /// Under streaming limits, the cursors of ordinary table scans stay valid.
     drains_scans: bool,
     /// Whether `events` records all inserted and updated rows, and not only those of upserts.
     tracks_written_rows: bool,
@@ -430,7 +431,7 @@ impl SqlSession<'_> {
         })?;
         let value = value.unwrap_or_default();
         // The scan may have stopped counting the value when it moved to the next row.
-        if self.meter.limits.is_timed && !matches!(plan, PlanNode::Unit) {
+        if self.meter.limits.recounts_values() && !matches!(plan, PlanNode::Unit) {
             self.meter.charge_value(value)
         } else {
             Ok(value)

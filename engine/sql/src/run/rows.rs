@@ -5,10 +5,13 @@
 //! sink asked it to stop.
 
 use std::cmp::Ordering;
+use std::iter::Peekable;
 
 use super::row_batch::{FilterConsumer, ProjectionConsumer, RowConsumer, SinkConsumer};
 use super::set_operations::SetOperationRun;
 use super::{QueryFrame, RowList, RowSink};
+use crate::bind::is_call_of;
+use crate::builtins::{CallContext, SeriesValues, open_series};
 use crate::limits::{BYTES_PER_STEP, with_stack};
 use crate::plan::*;
 use crate::{SortDirection, SqlResult, SqlSession, SqlState, SqlType, SqlValue, sqlstate};
@@ -39,6 +42,29 @@ pub(crate) fn compare_rows(
 #[inline]
 pub(super) fn count_lookup_steps(key: &[SqlValue]) -> usize {
     4 + SqlValue::count_bytes(key) / BYTES_PER_STEP
+}
+
+/// The rows of a set-returning call. They must be read in order.
+enum CallRows {
+    Array(SqlValue),
+    Series(Peekable<SeriesValues>),
+}
+
+impl CallRows {
+    /// Computes the row at `ordinal` if necessary, and returns whether it exists.
+    fn load_row(&mut self, ordinal: usize) -> bool {
+        match self {
+            Self::Array(rows) => ordinal < rows.items().len(),
+            Self::Series(values) => values.peek().is_some(),
+        }
+    }
+
+    fn take_row(&mut self, ordinal: usize) -> Option<SqlValue> {
+        match self {
+            Self::Array(rows) => rows.items().get(ordinal).cloned(),
+            Self::Series(values) => values.next(),
+        }
+    }
 }
 
 impl<'a> SqlSession<'a> {
@@ -219,6 +245,22 @@ impl<'a> SqlSession<'a> {
         Ok(rows.concat())
     }
 
+    fn open_call(&mut self, frame: &mut QueryFrame<'_>, set: &SetCall) -> SqlResult<CallRows> {
+        let call = &set.call;
+        if self.meter.limits.is_streaming() && is_call_of(call, "generate_series") {
+            let arguments = self.eval_all(frame, &call.operands)?;
+            let context = CallContext {
+                session: self,
+                result: &call.result,
+                path: frame.path,
+                has_ascii_rules: false,
+            };
+            return Ok(CallRows::Series(open_series(&context, &arguments)?.peekable()));
+        }
+        let value = self.eval(frame, call)?;
+        Ok(CallRows::Array(if set.returns_set { value } else { SqlValue::array(vec![value]) }))
+    }
+
     /// Emits the results of set-returning calls side by side. Shorter results are padded with
     /// nulls.
     fn run_calls(
@@ -230,13 +272,15 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<bool> {
         let mut results = Vec::new();
         for call in calls {
-            let value = self.eval(frame, &call.call)?;
-            results.push(if call.returns_set { value } else { SqlValue::array(vec![value]) });
+            results.push(self.open_call(frame, call)?);
         }
-        for ordinal in 0..results.iter().map(|rows| rows.items().len()).max().unwrap_or(0) {
-            for (call, rows) in calls.iter().zip(&results) {
+        let outer_bytes = self.meter.computed_bytes;
+        let mut ordinal = 0;
+        while results.iter_mut().any(|rows| rows.load_row(ordinal)) {
+            let bytes_before = self.meter.computed_bytes;
+            for (call, rows) in calls.iter().zip(&mut results) {
                 self.meter.spend(1 + call.slots.len() / 4)?;
-                let row = rows.items().get(ordinal).cloned().unwrap_or_default();
+                let row = rows.take_row(ordinal).unwrap_or_default();
                 if call.is_spread {
                     // A function that returns `record` has its columns declared by the query.
                     let row = row.cast(&SqlType::Record, &call.call.result, &mut self.meter)?;
@@ -253,6 +297,8 @@ impl<'a> SqlSession<'a> {
             if !sink(self, frame)? {
                 return Ok(false);
             }
+            self.recount_computed_bytes(frame, outer_bytes, bytes_before);
+            ordinal += 1;
         }
         Ok(true)
     }

@@ -305,6 +305,11 @@ impl<'a> SqlSession<'a> {
         }
         let mut rows = Vec::new();
         let mut batch = None;
+        let is_drained = frame.drains_scans
+            && (!self.meter.limits.is_streaming()
+                || scan.table.is_temporary
+                || scan.table.is_system
+                || search.is_some());
         let page_lease = crate::MemoryLease::default();
         let outer_bytes = self.meter.computed_bytes;
         loop {
@@ -325,7 +330,7 @@ impl<'a> SqlSession<'a> {
                     self.truncated_searches += 1;
                 }
             }
-            if frame.drains_scans {
+            if is_drained {
                 let bytes =
                     page.rows.iter().map(|row| count_row_bytes(&row.values) + row.key.len());
                 self.meter.retain(bytes.sum())?;
@@ -336,8 +341,8 @@ impl<'a> SqlSession<'a> {
                 rows.append(&mut page.rows);
             }
             // If the statement can write while it reads, emit nothing until the last page is read,
-            // because the host's cursor is valid only while the table is unchanged.
-            if !frame.drains_scans || page.next.is_none() {
+            // because the host's cursor may be valid only while the table is unchanged.
+            if !is_drained || page.next.is_none() {
                 let is_batched = rows.len() >= BATCH_ROWS_MIN
                     && frame.allows_batches
                     && consumer.accepts_batches();

@@ -1,6 +1,6 @@
 //! Runs `INSERT`, `UPDATE` and `DELETE`.
 //!
-//! [`SqlSession::run_modify`] reads all input rows, and then takes each through three steps:
+//! [`SqlSession::run_modify`] queues the input rows, and then takes each through three steps:
 //!
 //! 1. `prepare_write` applies the assignments and defaults.
 //! 2. `run_before_write` runs BEFORE triggers, generated columns, policies and checks.
@@ -15,6 +15,7 @@ mod generated;
 mod inputs;
 mod merge;
 mod partitions;
+mod row_set;
 mod statements;
 mod truncation;
 pub(crate) mod typed_rows;
@@ -34,6 +35,11 @@ use crate::{
 /// Values for fields. `None` is `DEFAULT`.
 type FieldValues<'f> = Vec<(&'f TableField, Option<SqlValue>)>;
 
+/// The memory that computing `fields` has retained.
+fn count_field_bytes(fields: &[(&TableField, Option<SqlValue>)]) -> usize {
+    fields.iter().map(|(_, value)| SqlValue::count_bytes(value.as_slice())).sum()
+}
+
 /// A change of one row, as triggers see it. A statement trigger sees neither version.
 #[derive(Clone)]
 pub(crate) struct RowChange {
@@ -41,6 +47,21 @@ pub(crate) struct RowChange {
     pub(crate) operation: RowOperation,
     pub(crate) old: SqlValue,
     pub(crate) new: SqlValue,
+}
+
+impl RowChange {
+    /// The memory of the old and the new row.
+    pub(crate) fn count_bytes(&self) -> usize {
+        SqlValue::count_bytes(self.old.items()) + SqlValue::count_bytes(self.new.items())
+    }
+
+    /// Whether `other` is a clone, which shares the memory of the rows.
+    pub(crate) fn shares_rows(&self, other: &Self) -> bool {
+        let locate = |it: &Self| {
+            if it.new.is_null() { it.old.items().as_ptr() } else { it.new.items().as_ptr() }
+        };
+        std::ptr::eq(locate(self), locate(other))
+    }
 }
 
 /// A row change that is not stored yet. An insert has no `old` row, and a delete has no `new` one.
@@ -464,7 +485,7 @@ impl SqlSession<'_> {
         }
         if write.cause != WriteCause::Host {
             let rows = write.new.iter().chain(write.old.as_ref().map(|old| &old.values));
-            self.meter.count_write(rows.map(|row| SqlValue::count_bytes(row)).sum())?;
+            self.meter.count_row_write(rows.map(|row| SqlValue::count_bytes(row)).sum())?;
         }
         self.host.write_row(
             write.table,
@@ -546,6 +567,9 @@ impl SqlSession<'_> {
                     return Ok(None);
                 }
                 let fields = self.eval_assignments(frame, assignments)?;
+                if self.meter.limits.is_streaming() {
+                    self.meter.release(count_field_bytes(&fields));
+                }
                 let update = PendingWrite {
                     is_returned: true,
                     cause: write.cause,
@@ -554,8 +578,10 @@ impl SqlSession<'_> {
                 self.perform_write(update, &mut expected_writes, &mut frame.events)?
             }
         };
-        if conflict.assignments.is_some() {
-            frame.events.written_rows(table).extend(stored.clone());
+        if conflict.assignments.is_some()
+            && let Some(row) = &stored
+        {
+            frame.events.written_rows(table).insert(row, &mut self.meter)?;
         }
         Ok(stored)
     }

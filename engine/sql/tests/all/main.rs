@@ -12,6 +12,7 @@ mod prepared;
 #[path = "../../../../cluster-tests/src/skip.rs"]
 #[allow(unreachable_pub)]
 mod skip;
+mod streaming;
 mod views;
 
 use aerodb_sql::testing::MemoryDatabase;

@@ -49,7 +49,8 @@ impl SqlSession<'_> {
             }
         }
         // The row is queued before it is written, so count it against the memory limit.
-        let values = self.retain_row(row)?.into_iter().map(Some);
+        self.meter.retain(SqlValue::count_bytes(&row))?;
+        let values = row.into_iter().map(Some);
         Ok(table.column_fields.iter().zip(values).collect())
     }
 }

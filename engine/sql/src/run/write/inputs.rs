@@ -1,17 +1,18 @@
 //! Turns the input rows of a statement into writes, and sends the written rows to `RETURNING`.
 //!
-//! All input is normally read first, because a write invalidates the cursors of open scans. The
-//! exception is an *interleaved* plan, whose volatile function must see the rows written so far.
+//! All input is normally read first, because a write can invalidate the cursors of open scans. An
+//! *interleaved* plan writes each row at once, because its volatile function must see the rows
+//! written so far. Under streaming limits, the queue is written in *slices* to bound its memory.
 //!
 //! The target row's fields are in the frame's slots from `plan.base` on. One more slot follows. It
 //! holds the row's key while the input is read, and the value of `RETURNING xmax` after the write.
 
-use std::collections::BTreeSet;
-
-use super::{FieldValues, PendingWrite, WriteCause};
-use crate::plan::ModifyPlan;
-use crate::run::{QueryFrame, RowSink};
-use crate::{RowOperation, SqlResult, SqlSession, SqlValue, StoredRow, sqlstate};
+use super::row_set::RowSet;
+use super::{FieldValues, PendingWrite, WriteCause, count_field_bytes};
+use crate::limits::{SLICE_BYTES_MAX, SLICE_ROWS_MAX};
+use crate::plan::{ModifyPlan, PlanNode};
+use crate::run::{QueryFrame, RowSink, count_row_bytes};
+use crate::{RowOperation, SqlMeter, SqlResult, SqlSession, SqlValue, StoredRow, sqlstate};
 
 /// The `xmax` of a row that `ON CONFLICT DO UPDATE` has updated, and of any other live row. Clients
 /// test it to tell whether an upsert has inserted.
@@ -40,11 +41,23 @@ struct QueuedWrite<'p> {
     carried: Vec<SqlValue>,
 }
 
+impl QueuedWrite<'_> {
+    /// The memory that queueing it has retained.
+    fn count_bytes(&self) -> usize {
+        let old_bytes = self.old.as_ref().map_or(0, |old| count_row_bytes(&old.values));
+        old_bytes + count_field_bytes(&self.fields) + count_row_bytes(&self.carried)
+    }
+}
+
 /// The progress of one statement.
 pub(super) struct WriteQueue<'p> {
     pending: Vec<QueuedWrite<'p>>,
-    /// The keys of the target rows so far.
-    claimed: BTreeSet<SqlValue>,
+    /// The memory of `pending`, if it is written in slices.
+    slice_bytes: Option<usize>,
+    /// The meter's `computed_bytes` before the first input row.
+    outer_bytes: usize,
+    /// The keys of the target rows so far, if the input can repeat them.
+    claimed: Option<RowSet>,
     /// How many of the session's writes are known not to have changed a queued target row. If the
     /// session has made more, as in a trigger, [`SqlSession::store_write`] checks the row again.
     expected_writes: u64,
@@ -55,6 +68,15 @@ pub(super) struct WriteQueue<'p> {
 }
 
 impl ModifyPlan {
+    /// Whether several input rows can have the same target row. A plain scan of it has none.
+    fn can_repeat_target(&self) -> bool {
+        let mut node = &self.input;
+        while let PlanNode::Filter(input, _) | PlanNode::Project(input, ..) = node {
+            node = input.as_ref();
+        }
+        !matches!(node, PlanNode::Scan(scan) if scan.base == self.base)
+    }
+
     /// The slot after the fields of the target row, which holds its key.
     fn key_slot(&self) -> usize {
         self.base + self.table.width()
@@ -73,14 +95,17 @@ impl ModifyPlan {
 }
 
 impl WriteQueue<'_> {
-    pub(super) fn new(plan: &ModifyPlan, write_count: u64) -> Self {
+    pub(super) fn new(plan: &ModifyPlan, session: &SqlSession<'_>) -> Self {
         // If a CTE or statement trigger may already have changed the target rows, none of the
         // earlier writes is known to be harmless.
         let expected_writes =
-            if plan.reads_earlier_rows { INITIAL_WRITE_COUNT } else { write_count };
+            if plan.reads_earlier_rows { INITIAL_WRITE_COUNT } else { session.write_count };
+        let is_sliced = session.meter.limits.is_streaming() && !plan.table.is_temporary;
         Self {
             pending: Vec::new(),
-            claimed: BTreeSet::new(),
+            slice_bytes: is_sliced.then_some(0),
+            outer_bytes: session.meter.computed_bytes,
+            claimed: plan.can_repeat_target().then(RowSet::default),
             expected_writes,
             wants_more: true,
             is_copy: false,
@@ -88,10 +113,25 @@ impl WriteQueue<'_> {
     }
 
     /// Returns false if an earlier input row had the same target row.
-    pub(super) fn claim_target(&mut self, frame: &QueryFrame<'_>, plan: &ModifyPlan) -> bool {
-        plan.operation == RowOperation::Insert
-            || plan.has_instead_trigger
-            || self.claimed.insert(frame.slots[plan.key_slot()].clone())
+    pub(super) fn claim_target(
+        &mut self,
+        frame: &QueryFrame<'_>,
+        plan: &ModifyPlan,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<bool> {
+        match &mut self.claimed {
+            Some(claimed)
+                if plan.operation != RowOperation::Insert && !plan.has_instead_trigger =>
+            {
+                claimed.insert(std::slice::from_ref(&frame.slots[plan.key_slot()]), meter)
+            }
+            _ => Ok(true),
+        }
+    }
+
+    fn is_slice_full(&self) -> bool {
+        self.slice_bytes
+            .is_some_and(|bytes| bytes >= SLICE_BYTES_MAX || self.pending.len() >= SLICE_ROWS_MAX)
     }
 }
 
@@ -126,12 +166,12 @@ impl<'a> SqlSession<'a> {
             let assigned: Vec<_> = assignments.iter().map(|(field, _)| field).collect();
             self.begin_writes((table, operation), &assigned, &mut frame.events)?;
         }
-        let mut queue = WriteQueue { is_copy, ..WriteQueue::new(modify, self.write_count) };
+        let mut queue = WriteQueue { is_copy, ..WriteQueue::new(modify, self) };
         // Every input row is written, so an outer `LIMIT` is no hint for the input's scan.
         frame.rows_wanted = None;
         self.run_plan(frame, &modify.input, &mut |session, frame| {
             // A join can produce a target row several times. Only the first one is written.
-            if queue.claim_target(frame, modify) {
+            if queue.claim_target(frame, modify, &mut session.meter)? {
                 let old = session.read_target_row(frame, modify)?;
                 session.queue_writes(frame, modify, old, &mut queue, sink)?;
             }
@@ -178,8 +218,13 @@ impl<'a> SqlSession<'a> {
             } else {
                 self.eval_assignments(frame, assignments)?
             };
-            queue.pending.push(QueuedWrite { plan, old: old.take(), fields, carried });
-            if plan.is_interleaved {
+            let write = QueuedWrite { plan, old: old.take(), fields, carried };
+            if let Some(bytes) = &mut queue.slice_bytes {
+                *bytes += write.count_bytes();
+            }
+            queue.pending.push(write);
+            self.recount_computed_bytes(frame, queue.outer_bytes, queue.outer_bytes);
+            if plan.is_interleaved || queue.is_slice_full() {
                 // Writing overwrites slots that the input still needs.
                 self.meter.spend(frame.slots.len() / COPIED_SLOTS_PER_STEP)?;
                 let slots = frame.slots.clone();
@@ -198,6 +243,7 @@ impl<'a> SqlSession<'a> {
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<()> {
         for mut write in std::mem::take(&mut queue.pending) {
+            self.recount_computed_bytes(frame, queue.outer_bytes, queue.outer_bytes);
             let plan = write.plan;
             let carried = std::mem::take(&mut write.carried);
             let Some(row) = self.apply_queued(frame, write, queue)? else { continue };
@@ -215,6 +261,9 @@ impl<'a> SqlSession<'a> {
                 queue.wants_more =
                     self.emit_rows(frame, [row], plan.base..plan.key_slot(), sink)?;
             }
+        }
+        if let Some(bytes) = &mut queue.slice_bytes {
+            self.meter.release(std::mem::take(bytes));
         }
         Ok(())
     }
@@ -244,8 +293,11 @@ impl<'a> SqlSession<'a> {
             fill_version(frame, plan, old_base, write.old.as_ref().map(|old| &old.values[..]));
         }
         let stored = self.write_or_upsert(frame, plan, write, queue)?;
-        if frame.tracks_written_rows && !is_delete {
-            frame.events.written_rows(&plan.table).extend(stored.clone());
+        if frame.tracks_written_rows
+            && !is_delete
+            && let Some(row) = &stored
+        {
+            frame.events.written_rows(&plan.table).insert(row, &mut self.meter)?;
         }
         if let Some(VersionSlots { old_base, new_base }) = versions {
             if let Some(existing) = read_row_before_upsert(frame, plan) {

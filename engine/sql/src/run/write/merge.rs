@@ -47,7 +47,7 @@ impl<'a> SqlSession<'a> {
         }
 
         // Write the rows.
-        let mut queue = WriteQueue::new(first, self.write_count);
+        let mut queue = WriteQueue::new(first, self);
         self.run_plan(frame, &merge.input, &mut |session, frame| {
             if let Some(write) = session.choose_action(frame, merge)? {
                 // This is the value of `merge_action()` in `RETURNING`.
@@ -89,7 +89,7 @@ impl<'a> SqlSession<'a> {
         queue: &mut WriteQueue<'p>,
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<()> {
-        if !queue.claim_target(frame, write) {
+        if !queue.claim_target(frame, write, &mut self.meter)? {
             let mut error = error!(
                 sqlstate::CARDINALITY_VIOLATION,
                 "MERGE command cannot affect row a second time"

@@ -9,10 +9,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use super::row_set::RowSet;
 use super::{PendingWrite, RowChange, WriteCause, matches_trigger_event};
 use crate::{
-    CascadeAction, RowOperation, RowType, SqlResult, SqlSession, SqlTable, SqlType, SqlValue,
-    TableField, sqlstate,
+    CascadeAction, RowOperation, RowType, SqlError, SqlResult, SqlSession, SqlTable, SqlTrigger,
+    SqlType, SqlValue, TableField, sqlstate,
 };
 
 /// PostgreSQL enforces foreign keys by triggers with this prefix, and fires triggers in name order.
@@ -50,7 +51,7 @@ pub(crate) struct StatementEvents {
     rows: VecDeque<RowEvent>,
     targets: Vec<TargetEvent>,
     /// Keyed by the table's memory address, because temporary tables share one ID.
-    written: BTreeMap<usize, BTreeSet<Vec<SqlValue>>>,
+    written: BTreeMap<usize, RowSet>,
     /// The IDs of the written tables, once for each write. Empty unless there are several writes.
     table_ids: Vec<u32>,
 }
@@ -72,7 +73,7 @@ impl StatementEvents {
     }
 
     /// The rows of `table` that the statement has written, which an upsert must not update again.
-    pub(super) fn written_rows(&mut self, table: &Arc<SqlTable>) -> &mut BTreeSet<Vec<SqlValue>> {
+    pub(super) fn written_rows(&mut self, table: &Arc<SqlTable>) -> &mut RowSet {
         self.written.entry(Arc::as_ptr(table).addr()).or_default()
     }
 
@@ -87,6 +88,11 @@ impl StatementEvents {
         let (at, target) = waiting.min_by_key(|(_, it)| it.position)?;
         self.rows.front().is_none_or(|row| target.position < row.written).then_some(at)
     }
+}
+
+/// Whether the trigger of a unique or exclusion constraint has found a conflicting row.
+fn is_conflict(error: &SqlError) -> bool {
+    matches!(error.code, sqlstate::UNIQUE_VIOLATION | sqlstate::EXCLUSION_VIOLATION)
 }
 
 impl SqlSession<'_> {
@@ -152,7 +158,11 @@ impl SqlSession<'_> {
         if let Some(at) = events.find_target((write.table, write.operation()))
             && let Some(rows) = &mut events.targets[at].transitions
         {
-            rows.push(write.describe());
+            let change = write.describe();
+            if self.meter.limits.is_streaming() {
+                self.meter.retain(size_of::<RowChange>() + change.count_bytes())?;
+            }
+            rows.push(change);
         }
         if write.is_move {
             write.split_move().iter().try_for_each(|half| self.queue_row_events(half, events))
@@ -167,10 +177,12 @@ impl SqlSession<'_> {
         events: &mut StatementEvents,
     ) -> SqlResult<()> {
         let mut described = None;
+        let earlier_count = events.rows.len();
         for (at, trigger) in self.catalog.triggers(write.table).iter().enumerate() {
             if write.matches_row_trigger(trigger, false)
                 && let change = described.get_or_insert_with(|| write.describe())
                 && self.meets_condition(trigger, change)?
+                && !self.try_early_check(trigger, change)?
             {
                 self.meter.retain(size_of::<RowEvent>())?;
                 let precedes_keys = trigger.name() < KEY_TRIGGER_PREFIX;
@@ -184,7 +196,49 @@ impl SqlSession<'_> {
                 });
             }
         }
+        // Other limits have already charged for every written row.
+        if self.meter.limits.is_streaming()
+            && events.rows.len() > earlier_count
+            && let Some(change) = &described
+        {
+            let triggers = self.catalog.triggers(write.table);
+            let mut queued = events.rows.range(earlier_count..);
+            if queued.any(|event| self.is_trigger_deferred(&triggers[event.trigger])) {
+                self.meter.hold_for_session(size_of::<RowChange>() + change.count_bytes())?;
+            } else {
+                self.meter.retain(change.count_bytes())?;
+            }
+        }
         Ok(())
+    }
+
+    /// Runs the trigger of a unique or exclusion constraint now if memory is short, and returns
+    /// whether it has passed. It then need not be queued: of two conflicting rows, the later one
+    /// finds the conflict, and is checked again when the statement ends.
+    fn try_early_check(&mut self, trigger: &SqlTrigger, change: &RowChange) -> SqlResult<bool> {
+        if !self.meter.limits.is_streaming()
+            || self.can_cache_rows()
+            || trigger.enforced_constraint().is_none()
+        {
+            return Ok(false);
+        }
+        match self.run_after_trigger(trigger, change) {
+            Err(error) if is_conflict(&error) => Ok(false),
+            result => result.map(|()| true),
+        }
+    }
+
+    fn run_after_trigger(&mut self, trigger: &SqlTrigger, change: &RowChange) -> SqlResult<()> {
+        self.host.set_searched_constraint(trigger.enforced_constraint());
+        let fired = self.fire_trigger(trigger, change, SqlValue::Null);
+        self.host.set_searched_constraint(None);
+        fired.map(drop)
+    }
+
+    fn is_trigger_deferred(&self, trigger: &SqlTrigger) -> bool {
+        let firing = &trigger.syntax.firing;
+        firing.is_deferrable
+            && self.host.find_constraint_mode(trigger.name()).unwrap_or(firing.is_deferred)
     }
 
     /// Works through the queue. `mark` is the host's `mark_writes` at the start of the statement.
@@ -193,7 +247,10 @@ impl SqlSession<'_> {
         mark: usize,
         mut events: StatementEvents,
     ) -> SqlResult<()> {
+        let computed_bytes = self.meter.computed_bytes;
         loop {
+            // The values that the previous action or trigger computed are freed.
+            self.meter.computed_bytes = computed_bytes;
             let due_target = events.find_due_target();
             let position = match due_target {
                 Some(at) => events.targets[at].position,
@@ -201,6 +258,9 @@ impl SqlSession<'_> {
             };
             if let Some(action) = self.host.next_cascade(mark..position, &mut self.meter)? {
                 self.run_cascade(action, &mut events)?;
+                if self.meter.limits.is_streaming() {
+                    self.poll_interrupt()?;
+                }
             } else if let Some(at) = due_target {
                 for trigger in std::mem::take(&mut events.targets[at].after) {
                     self.fire_for_statement(&events.targets[at], trigger)?;
@@ -279,26 +339,24 @@ impl SqlSession<'_> {
     /// Fires the AFTER row trigger at position `at`, or queues it if it is deferred.
     fn fire_after_row(&mut self, change: &RowChange, at: usize) -> SqlResult<()> {
         let trigger = &self.catalog.triggers(&change.table)[at];
-        let firing = &trigger.syntax.firing;
-        if firing.is_deferrable
-            && self.host.find_constraint_mode(trigger.name()).unwrap_or(firing.is_deferred)
-        {
+        if self.is_trigger_deferred(trigger) {
             self.deferred_triggers.push((change.clone(), at));
             return Ok(());
         }
         let constraint = trigger.enforced_constraint();
-        self.host.set_searched_constraint(constraint);
-        let fired = self.fire_trigger(trigger, change, SqlValue::Null);
-        self.host.set_searched_constraint(None);
+        let fired = self.run_after_trigger(trigger, change);
         // As in PostgreSQL, a deferred constraint queues a second check only after a conflict.
         if let Err(error) = &fired
-            && matches!(error.code, sqlstate::UNIQUE_VIOLATION | sqlstate::EXCLUSION_VIOLATION)
+            && is_conflict(error)
             && constraint.is_some_and(|name| self.host.is_constraint_deferred(&change.table, name))
         {
+            if self.meter.limits.is_streaming() {
+                self.meter.hold_for_session(size_of::<RowChange>() + change.count_bytes())?;
+            }
             self.deferred_triggers.push((change.clone(), at));
             return Ok(());
         }
-        fired.map(drop)
+        fired
     }
 
     /// Fires the deferred triggers, including those that they queue.

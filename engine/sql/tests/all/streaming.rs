@@ -1,0 +1,88 @@
+//! Under streaming limits, the memory of a write does not depend on the number of its rows.
+
+use aerodb_sql::SqlLimits;
+use aerodb_sql::testing::MemoryDatabase;
+
+use crate::{check, set_up};
+
+const OUT_OF_MEMORY: &str = "53200";
+const CARDINALITY_VIOLATION: &str = "21000";
+
+/// Creates a table of 6 MB, with a memory limit of 2 MiB.
+fn set_up_wide_table() -> MemoryDatabase {
+    let mut db = set_up(
+        "create table t (n int, body text);
+         create function ignore_row() returns trigger language plpgsql
+           as $$ begin return null; end $$",
+    );
+    db.limits = SqlLimits { memory_bytes_max: 2 << 20, ..SqlLimits::STREAMING };
+    db.run("insert into t select g, repeat('x', 10000) || g from generate_series(1, 600) g")
+        .unwrap();
+    db
+}
+
+#[test]
+fn writes_exceed_the_memory_limit() {
+    let db = &mut set_up_wide_table();
+    for (statement, expected) in [
+        ("update t set n = n + 1, body = body || 'y'", "(600,2,601)"),
+        ("insert into t select n + 600, body from t", "(1200,2,1201)"),
+        ("delete from t where n > 601", "(600,2,601)"),
+        ("update t set n = n - 1 from generate_series(1, 2) g", "(600,1,600)"),
+        (
+            "merge into t using generate_series(1, 600) g on false
+             when not matched then insert values (-g, repeat('x', 10000) || g)",
+            "(1200,-600,600)",
+        ),
+        ("with gone as (delete from t returning body) select 1", "(0,,)"),
+        (
+            "do $$ begin for i in 1..600 loop
+               insert into t values (i, repeat('x', 10000));
+             end loop; end $$",
+            "(600,1,600)",
+        ),
+    ] {
+        // A join buffers its right side, which must fit in memory.
+        let is_join = statement.contains("generate_series");
+        db.limits.memory_bytes_max = if is_join { 8 << 20 } else { 2 << 20 };
+        check(db, &format!("{statement}; select count(*), min(n), max(n) from t"), expected);
+    }
+}
+
+#[test]
+fn a_series_is_generated_on_demand() {
+    let db = &mut MemoryDatabase { limits: SqlLimits::STREAMING, ..MemoryDatabase::default() };
+    check(db, "select * from generate_series(1, 2000000000) limit 2", "(1) (2)");
+    check(db, "select generate_series(1, 2000000000), unnest(array[7]) limit 2", "(1,7) (2,)");
+    check(db, "select generate_series(2, 1, -1), generate_series(1, 3)", "(2,1) (1,2) (,3)");
+    check(db, "select generate_series(1, null::int)", "");
+}
+
+#[test]
+fn an_upsert_finds_a_repeated_row_in_an_earlier_slice() {
+    let db = &mut set_up_wide_table();
+    db.run("create table u (n int primary key, body text)").unwrap();
+    let upsert = |key: &str| {
+        format!(
+            "insert into u select {key}, body from t where n <= 300
+             on conflict (n) do update set body = excluded.body; select count(*) from u"
+        )
+    };
+    check(db, &upsert("n"), "(300)");
+    check(db, &upsert("n"), "(300)");
+    check(db, &upsert("case n when 300 then 50 else n end"), CARDINALITY_VIOLATION);
+}
+
+#[test]
+fn rows_that_triggers_need_count_as_memory() {
+    for trigger in [
+        "trigger a after delete on t for each row",
+        "trigger a after delete on t referencing old table as gone for each statement",
+        "constraint trigger a after delete on t deferrable initially deferred for each row",
+    ] {
+        let db = &mut set_up_wide_table();
+        db.run(&format!("create {trigger} execute function ignore_row()")).unwrap();
+        check(db, "delete from t", OUT_OF_MEMORY);
+        check(db, "delete from t where n <= 50; select count(*) from t", "(550)");
+    }
+}

@@ -5,7 +5,7 @@
 //! the rows of a document API write, including those of its foreign key actions. Steps are added
 //! while SQL runs, for each scan and for each row that SQL itself writes. A command that exceeds
 //! its budget is retried as a *detached run* on a worker thread, with a larger budget and no rate
-//! limit.
+//! limit. A run with [`SqlLimits::STREAMING`] has no budget either.
 //!
 //! **Each caller has a token bucket,** including API keys and administrators. A command is charged
 //! `spent - FREE_STEPS - request rows * ROW_STEPS`, even if it fails, so ordinary functions and
@@ -127,7 +127,16 @@ impl CommandBudget {
 
     /// Whether the bucket was below empty when the command began.
     fn is_overdrawn(&self) -> bool {
-        self.wait_ms.is_some_and(|wait_ms| wait_ms > REFILL_MS)
+        self.wait_ms.is_some_and(|wait_ms| wait_ms > REFILL_MS) && !self.is_streaming()
+    }
+
+    /// Whether the command neither uses its caller's bucket nor earns extra steps.
+    fn is_unthrottled(&self) -> bool {
+        self.is_exempt || self.is_streaming()
+    }
+
+    fn is_streaming(&self) -> bool {
+        self.detached_limits.as_ref().is_some_and(SqlLimits::is_streaming)
     }
 
     /// The steps that the command may spend in all.
@@ -147,7 +156,7 @@ impl CommandBudget {
 
     /// Returns how much of the `requested` extra budget can be granted for a scan or a written row.
     pub(super) fn extra_steps_allowed(&self, requested: u64) -> u64 {
-        if self.is_exempt || self.is_overdrawn() {
+        if self.is_unthrottled() || self.is_overdrawn() {
             return 0;
         }
         let requested = if self.detached_limits.is_some() {
@@ -163,6 +172,9 @@ impl CommandBudget {
         if !self.is_used() {
             self.wait_ms = Some(if self.is_exempt { 0 } else { shares.wait_ms(caller, now_ms) });
         }
+        if self.is_streaming() {
+            return self.steps_max();
+        }
         self.steps_max().saturating_sub(self.spent)
     }
 
@@ -176,8 +188,8 @@ impl CommandBudget {
         steps: u64,
         now_ms: u64,
     ) -> Option<Refusal> {
-        self.spent += steps;
-        if self.is_exempt {
+        self.spent = self.spent.saturating_add(steps);
+        if self.is_unthrottled() {
             return None;
         }
         let is_exceeded = self.spent > self.steps_max();
@@ -244,6 +256,21 @@ mod tests {
         );
         budget.added_steps = ACCESS_STEPS_MAX * SqlLimits::WRITING.written_rows_max - 7;
         assert_eq!(budget.extra_steps_allowed(300), 7);
+    }
+
+    #[test]
+    fn a_streaming_run_has_no_budget_and_no_rate_limit() {
+        let mut shares = overdraw(0);
+        let wait_ms = shares.wait_ms("ann", 0);
+        let limits = SqlLimits::STREAMING;
+        let mut budget =
+            CommandBudget { detached_limits: Some(limits), ..CommandBudget::default() };
+        for _ in 0..2 {
+            assert_eq!(budget.begin_run(&shares, "ann", 0), limits.steps_max);
+            assert_eq!(budget.extra_steps_allowed(1), 0);
+            assert!(budget.charge(&mut shares, "ann", limits.steps_max, 0).is_none());
+        }
+        assert_eq!(shares.wait_ms("ann", 0), wait_ms);
     }
 
     #[test]

@@ -22,6 +22,13 @@ const VERSION_STEPS: usize = 50;
 /// The factor by which a listing grows when it has too few keys of unwritten documents.
 const LISTING_GROWTH: usize = 4;
 
+/// If a listing skips this many keys of written documents, the keys of the other changed documents
+/// are cached too. Otherwise every page of a scan would skip them again.
+const SKIPPED_KEYS_MAX: usize = 4_096;
+
+/// Sorts after every key, because a key starts with the ID of its collection.
+const END_OF_KEYS: [u8; 8] = [u8::MAX; 8];
+
 /// Identifies the keys of a collection or index, as one statement sees them.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct KeySpace {
@@ -41,6 +48,8 @@ pub(super) struct EarlierKeys {
     ids: BTreeSet<Vec<u8>>,
     /// The keys that those documents had before the statement.
     keys: BTreeSet<Vec<u8>>,
+    /// Whether `keys` also covers the changed documents that the statement has not written.
+    is_complete: bool,
 }
 
 pub(super) type EarlierKeyCache = BTreeMap<KeySpace, EarlierKeys>;
@@ -94,11 +103,21 @@ impl Overlay {
         // Read more of the latest keys until enough belong to documents that were not written.
         let mut batch_size = limit;
         let mut visible_keys = loop {
+            if earlier.is_complete {
+                break Vec::new();
+            }
             let mut latest = list_latest(batch_size)?;
             let count = latest.len();
             latest.retain(|key| listing.find_id(key).is_some_and(|id| !earlier.ids.contains(id)));
             let is_exceeded = meter.spend((count - latest.len()) * VERSION_STEPS).is_err();
-            if count < batch_size || latest.len() >= limit || is_exceeded {
+            if count - latest.len() >= SKIPPED_KEYS_MAX && !is_exceeded {
+                let everything = (&b""[..], &END_OF_KEYS[..]);
+                let mut all =
+                    self.list_changed_keys((collection, index), everything, false, usize::MAX)?;
+                all.retain(|key| listing.find_id(key).is_some_and(|id| !earlier.ids.contains(id)));
+                earlier.keys.extend(all);
+                earlier.is_complete = true;
+            } else if count < batch_size || latest.len() >= limit || is_exceeded {
                 break latest;
             }
             batch_size = batch_size.saturating_mul(LISTING_GROWTH);

@@ -56,8 +56,8 @@ mod upkeep;
 
 pub use checkpoint::Checkpoint;
 pub use connections::{
-    LeaderConnection, LockWatch, StatementControl, TRANSACTION_IDLE_MAX, TRANSACTION_TIME_MAX,
-    TransactionError,
+    LeaderConnection, LockWatch, SpoolDirectory, StatementControl, TRANSACTION_IDLE_MAX,
+    TRANSACTION_TIME_MAX, TransactionError,
 };
 pub use error::Error;
 pub use fence::Fence;

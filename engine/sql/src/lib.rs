@@ -32,6 +32,7 @@ mod locks;
 pub mod logical;
 mod memory_pool;
 pub mod names;
+mod parameter_spool;
 mod plan;
 mod prepared;
 mod profile;
@@ -73,6 +74,7 @@ pub use host::{CompiledJsonSchema, ScanCursor, ScanFunction, ScanPath, ScanTest,
 pub use limits::{ConversionCharge, SqlLimits, SqlMeter, limit_conversion};
 pub use locks::{AdvisoryKey, LockCall, LockMode, LockPolicy, LockScope, RowVersion};
 pub use memory_pool::{FREE_QUERY_BYTES, MemoryLease, with_memory_pool};
+pub use parameter_spool::{ParameterSpool, SpoolDisk, SpoolFile};
 pub use prepared::PreparedStatement;
 pub use profile::{OperatorWork, ProfileEntry, QueryProfile};
 pub use regex::{TranslatedRegex, translate_regex};

@@ -95,6 +95,8 @@ pub struct SqlSession<'a> {
     pub(crate) has_several_statements: bool,
     /// Whether the statement stands for `COPY ... FROM`, and has not begun its write.
     pub(crate) is_copy: bool,
+    /// The rows of `COPY ... FROM`, if they have arrived in batches.
+    pub(crate) copy_rows: Option<crate::ParameterSpool>,
     open_savepoints: usize,
     /// The step count at which the host is next asked for an interrupt.
     next_interrupt_check: u64,
@@ -168,6 +170,7 @@ impl<'a> SqlSession<'a> {
             has_next_statement: false,
             has_several_statements: false,
             is_copy: false,
+            copy_rows: None,
             open_savepoints: 0,
             next_interrupt_check: INTERRUPT_INTERVAL_STEPS,
         }

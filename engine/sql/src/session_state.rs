@@ -29,7 +29,7 @@ pub struct SessionState {
     deferred_bytes: usize,
     /// The chunks of the next statement's parameters that have arrived so far. Large parameters
     /// are sent in several requests.
-    pub parameter_parts: Vec<Arc<[u8]>>,
+    pub parameter_parts: crate::ParameterSpool,
     /// The queries that compute their rows when the connection fetches them.
     pub portals: crate::SuspendedPortals,
 }
@@ -146,7 +146,7 @@ impl SqlSession<'_> {
             request_locks: self.request_locks.clone(),
             deferred_triggers: Vec::new(),
             deferred_bytes: 0,
-            parameter_parts: Vec::new(),
+            parameter_parts: crate::ParameterSpool::default(),
             portals: crate::SuspendedPortals::default(),
         }
     }

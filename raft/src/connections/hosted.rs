@@ -32,6 +32,7 @@ use super::limits::{
     PAGE_BYTES_MAX, RETRY_DELAY, SLOT_WAIT_MAX, STEP_INTERVAL_MAX, TRANSACTION_TIME_MAX,
 };
 use super::registry::{ConnectionRegistry, HostedRequest, LeaseKey};
+use super::spool_directory::SpoolDirectory;
 use crate::node::RaftNode;
 use crate::read::read_index::ReadPoint;
 use crate::runtime::spawn::run_blocking;
@@ -256,7 +257,12 @@ impl HostedConnection {
         let now_ms = node.upkeep.time.now_ms();
         let options = TransactionOptions { owner: self.owner, isolation, now_ms, secret };
         match OpenTransaction::begin(&node.storage.engine, &registry.locks, options) {
-            Ok(Ok(transaction)) => self.transaction = Some(Box::new(transaction)),
+            Ok(Ok(mut transaction)) => {
+                let path = node.options.data_dir.clone();
+                let directory = SpoolDirectory::new(path, node.upkeep.process.machine());
+                transaction.set_spool_disk(Arc::new(directory));
+                self.transaction = Some(Box::new(transaction));
+            }
             Ok(Err(refusal)) => return Ok(Err(refusal)),
             Err(error) => return Err(self.context.fence(&error)),
         }

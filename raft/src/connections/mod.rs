@@ -19,6 +19,7 @@ mod metrics;
 mod registry;
 mod revocation;
 mod server;
+mod spool_directory;
 
 pub use claims::LockWatch;
 pub use client::{LeaderConnection, StatementControl};
@@ -27,6 +28,7 @@ pub use limits::{TRANSACTION_IDLE_MAX, TRANSACTION_TIME_MAX};
 pub(crate) use metrics::TransactionMetrics;
 pub(crate) use registry::{ConnectionHost, ConnectionRegistry};
 pub(crate) use server::start;
+pub use spool_directory::SpoolDirectory;
 
 /// The message topic of requests.
 const REQUEST_TOPIC: &str = "transactions";

@@ -94,6 +94,10 @@ impl ProcessStats {
         }
     }
 
+    pub(crate) fn machine(&self) -> Arc<dyn ResourceMonitor> {
+        self.machine.clone()
+    }
+
     pub(crate) fn cpu_micros(&self) -> u64 {
         self.machine.cpu_micros()
     }

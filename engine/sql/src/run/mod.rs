@@ -12,6 +12,7 @@ pub(crate) mod call_stack;
 mod cardinality;
 mod collation;
 pub(crate) mod condition;
+mod copy_rows;
 mod cte;
 mod cursor;
 mod domain;

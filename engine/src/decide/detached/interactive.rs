@@ -177,6 +177,14 @@ impl OpenTransaction {
         }))
     }
 
+    /// Lets large parameters, such as the rows of `COPY`, overflow to `disk`. Call it before the
+    /// first step.
+    pub fn set_spool_disk(&mut self, disk: Arc<dyn aerodb_sql::SpoolDisk>) {
+        if let Some(active) = &mut self.0 {
+            active.run.connection.parameter_parts = aerodb_sql::ParameterSpool::new(disk);
+        }
+    }
+
     /// Whether the blocked step can continue only after [`Self::set_xmin`].
     pub fn needs_xmin(&self) -> bool {
         let Some(active) = &self.0 else { return false };
@@ -432,8 +440,7 @@ impl ActiveTransaction {
     fn measure_memory(&self) -> usize {
         let overlay = &self.run.context.decider.overlay;
         let read_bytes = overlay.detached.as_ref().map_or(0, |it| it.snapshot.measure_reads());
-        let parts = &self.run.connection.parameter_parts;
-        let parameter_bytes: usize = parts.iter().map(|part| part.len()).sum();
+        let parameter_bytes = self.run.connection.parameter_parts.measure_memory();
         overlay.measure_memory()
             + self.run.connection.portals.count_bytes()
             + parameter_bytes

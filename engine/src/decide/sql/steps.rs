@@ -111,7 +111,7 @@ pub(in crate::decide) fn run_step(
 
     // Large parameters arrive in several requests, and only the last one runs the statement.
     if let Some(call) = request.connection.as_ref().filter(|call| call.is_partial) {
-        session.parameter_parts.push(call.parameters.to_vec().into());
+        session.parameter_parts.append(&call.parameters).map_err(|error| to_refusal(&error))?;
         return Ok(SqlResults::default());
     }
 

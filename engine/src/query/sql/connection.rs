@@ -19,7 +19,7 @@ use aerodb_sql::wire::{
 use aerodb_sql::{
     CommitAction, ConnectionContext, ConnectionSettings, ConnectionState, ErrorKind, PortalFetch,
     ResultSink, RowType, SavedTable, SavedTables, SessionState, SqlError, SqlLimits, SqlResult,
-    SqlSession, SqlTable, SqlType, sqlstate,
+    SqlSession, SqlTable, SqlType, SqlValue, sqlstate,
 };
 
 use super::ScanError;
@@ -326,6 +326,29 @@ impl ConnectionStatement<'_> {
         session.resume_connection(state, context).map(|()| (settings, tables))
     }
 
+    /// Returns the values of the parameters. Batches of rows go to `session` instead.
+    fn load_parameters(
+        &self,
+        session: &mut SqlSession<'_>,
+        mode: &mut StatementMode<'_>,
+    ) -> SqlResult<Vec<SqlValue>> {
+        // Large parameters arrive in several requests, of which this is the last.
+        let mut parts = match mode {
+            StatementMode::Step(transaction)
+                if self.call.has_row_batches || !transaction.parameter_parts.is_empty() =>
+            {
+                transaction.parameter_parts.take()
+            }
+            _ => return unpack_values(&self.call.parameters),
+        };
+        parts.append(&self.call.parameters)?;
+        if !self.call.has_row_batches {
+            return unpack_values(&parts.read(0..parts.len())?);
+        }
+        session.set_copy_rows(parts);
+        Ok(vec![SqlValue::array(Vec::new())])
+    }
+
     /// Prepares and executes the SQL `source`, and returns its row count. A read streams its rows
     /// to its sink; other statements store them in `result`.
     fn run_source(
@@ -338,15 +361,7 @@ impl ConnectionStatement<'_> {
         result: &mut SqlConnectionResult,
     ) -> SqlResult<u64> {
         let (types, details) = unpack_parameter_types(&self.call.parameter_types)?;
-        // Large parameters arrive in several requests, of which this is the last.
-        let mut values = match &mut *mode {
-            StatementMode::Step(transaction) if !transaction.parameter_parts.is_empty() => {
-                let mut packed: Vec<u8> = std::mem::take(&mut transaction.parameter_parts).concat();
-                packed.extend_from_slice(&self.call.parameters);
-                unpack_values(&packed)?
-            }
-            _ => unpack_values(&self.call.parameters)?,
-        };
+        let mut values = self.load_parameters(session, mode)?;
 
         let mut path = settings.search_path();
         if let (StatementMode::Step(transaction), Some(fetch)) = (&*mode, &self.call.fetch) {

@@ -1,0 +1,152 @@
+//! Holds the packed parameters of a statement, which for `COPY ... FROM` can exceed memory.
+//!
+//! The rows of `COPY` are a sequence of *batches*. Each is its length, and then its packed rows.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::wire::{pack_values, unpack_values};
+use crate::{SqlResult, SqlValue, sqlstate};
+
+/// A larger spool moves to a file.
+const MEMORY_BYTES_MAX: u64 = 8 << 20;
+/// The size of the length that precedes a batch.
+const LENGTH_BYTES: usize = size_of::<u32>();
+
+/// Provides temporary files.
+pub trait SpoolDisk: Send + Sync {
+    /// Creates an empty file, whose space is freed when it is dropped.
+    fn create_file(&self) -> SqlResult<Arc<dyn SpoolFile>>;
+}
+
+/// A temporary file. Its methods block.
+pub trait SpoolFile: Send + Sync {
+    /// Writes all of `bytes` at `offset`.
+    fn write(&self, offset: u64, bytes: &[u8]) -> SqlResult<()>;
+
+    /// Fills `buffer` with the bytes at `offset`.
+    fn read(&self, offset: u64, buffer: &mut [u8]) -> SqlResult<()>;
+}
+
+#[derive(Clone, Default)]
+enum SpoolContent {
+    #[default]
+    Empty,
+    Memory(Arc<Vec<u8>>),
+    File {
+        file: Arc<dyn SpoolFile>,
+        length: u64,
+    },
+}
+
+/// Bytes that are appended, and then read any number of times. The default stays in memory.
+///
+/// A clone serves as a savepoint: it does not see later appends. Clones share their file, so
+/// appending to one invalidates those that are longer.
+#[derive(Clone, Default)]
+pub struct ParameterSpool {
+    disk: Option<Arc<dyn SpoolDisk>>,
+    content: SpoolContent,
+}
+
+impl ParameterSpool {
+    /// Creates a spool that overflows to `disk`.
+    pub fn new(disk: Arc<dyn SpoolDisk>) -> Self {
+        Self { disk: Some(disk), content: SpoolContent::Empty }
+    }
+
+    /// The size in bytes.
+    pub fn len(&self) -> u64 {
+        match &self.content {
+            SpoolContent::Empty => 0,
+            SpoolContent::Memory(held) => held.len() as u64,
+            SpoolContent::File { length, .. } => *length,
+        }
+    }
+
+    /// Whether it has no bytes.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The bytes that are in memory.
+    pub fn measure_memory(&self) -> usize {
+        match &self.content {
+            SpoolContent::Memory(held) => held.len(),
+            SpoolContent::Empty | SpoolContent::File { .. } => 0,
+        }
+    }
+
+    /// Returns the content, and leaves this spool empty.
+    #[must_use]
+    pub fn take(&mut self) -> Self {
+        Self { disk: self.disk.clone(), content: std::mem::take(&mut self.content) }
+    }
+
+    /// Adds `bytes` at the end.
+    pub fn append(&mut self, bytes: &[u8]) -> SqlResult<()> {
+        if self.len() + bytes.len() as u64 > MEMORY_BYTES_MAX {
+            self.move_to_file()?;
+        }
+        match &mut self.content {
+            SpoolContent::Empty => self.content = SpoolContent::Memory(Arc::new(bytes.to_vec())),
+            SpoolContent::Memory(held) => Arc::make_mut(held).extend_from_slice(bytes),
+            SpoolContent::File { file, length } => {
+                file.write(*length, bytes)?;
+                *length += bytes.len() as u64;
+            }
+        }
+        Ok(())
+    }
+
+    fn move_to_file(&mut self) -> SqlResult<()> {
+        let Some(disk) = &self.disk else { return Ok(()) };
+        let held: &[u8] = match &self.content {
+            SpoolContent::Empty => &[],
+            SpoolContent::Memory(held) => held.as_slice(),
+            SpoolContent::File { .. } => return Ok(()),
+        };
+        let file = disk.create_file()?;
+        file.write(0, held)?;
+        self.content = SpoolContent::File { file, length: self.len() };
+        Ok(())
+    }
+
+    /// Returns the bytes in `range`.
+    pub fn read(&self, range: Range<u64>) -> SqlResult<Vec<u8>> {
+        if range.start > range.end || range.end > self.len() {
+            bail!(sqlstate::INTERNAL_ERROR, "the parameters of the statement are truncated");
+        }
+        match &self.content {
+            SpoolContent::Empty => Ok(Vec::new()),
+            SpoolContent::Memory(held) => {
+                Ok(held[range.start as usize..range.end as usize].to_vec())
+            }
+            SpoolContent::File { file, .. } => {
+                let mut buffer = vec![0; (range.end - range.start) as usize];
+                file.read(range.start, &mut buffer)?;
+                Ok(buffer)
+            }
+        }
+    }
+
+    /// Adds a batch of `rows`.
+    pub fn append_batch(&mut self, rows: &[SqlValue]) -> SqlResult<()> {
+        let mut batch = vec![0; LENGTH_BYTES];
+        pack_values(rows, &mut batch);
+        let Ok(length) = u32::try_from(batch.len() - LENGTH_BYTES) else {
+            bail!(sqlstate::PROGRAM_LIMIT_EXCEEDED, "a batch of rows exceeds 4 GiB");
+        };
+        batch[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
+        self.append(&batch)
+    }
+
+    /// Returns the rows of the batch at `offset`, and advances `offset` to the next batch.
+    pub(crate) fn read_batch(&self, offset: &mut u64) -> SqlResult<Vec<SqlValue>> {
+        let start = *offset + LENGTH_BYTES as u64;
+        let mut length = [0; LENGTH_BYTES];
+        length.copy_from_slice(&self.read(*offset..start)?);
+        *offset = start + u64::from(u32::from_be_bytes(length));
+        unpack_values(&self.read(start..*offset)?)
+    }
+}

@@ -1,0 +1,61 @@
+//! The row source of `COPY ... FROM`, which has one batch of rows in memory at a time.
+//!
+//! The statement is an `INSERT` that selects the elements of `$1`. That parameter only gives the
+//! rows their type; their values come from a [`ParameterSpool`].
+
+use super::{QueryFrame, RowSink};
+use crate::plan::{BoundExpr, ExprKind, SetCall};
+use crate::{ParameterSpool, SqlResult, SqlSession, SqlType, SqlValue};
+
+/// Whether `$1` is the only input of `expression`.
+fn reads_first_parameter(expression: &BoundExpr) -> bool {
+    match &expression.operands[..] {
+        [only] => reads_first_parameter(only),
+        _ => matches!(expression.kind, ExprKind::Variable(0)),
+    }
+}
+
+impl<'a> SqlSession<'a> {
+    /// Makes the session's statement read the elements of `$1` from the batches in `rows`.
+    pub fn set_copy_rows(&mut self, rows: ParameterSpool) {
+        self.copy_rows = Some(rows);
+    }
+
+    /// Returns the rows of `COPY` if `call` stands for them.
+    pub(super) fn find_copy_rows(&self, call: &SetCall) -> Option<ParameterSpool> {
+        let rows = self.copy_rows.as_ref()?;
+        // Functions, triggers and stored expressions have their own variables.
+        let is_top_level = self.call_depth == 0 && !self.is_in_stored_expression;
+        (is_top_level && reads_first_parameter(&call.call)).then(|| rows.clone())
+    }
+
+    /// Sends `rows` to `sink`, in the slots of `call`.
+    pub(super) fn run_copy_rows(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        rows: &ParameterSpool,
+        call: &SetCall,
+        ordinal_slot: usize,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let outer_computed_bytes = self.meter.computed_bytes;
+        let mut offset = 0;
+        let mut ordinal = 0;
+        while offset < rows.len() {
+            let batch = rows.read_batch(&mut offset)?;
+            self.meter.check_memory(SqlValue::count_bytes(&batch))?;
+            for row in batch {
+                let row = row.cast(&SqlType::Record, &call.call.result, &mut self.meter)?;
+                ordinal += 1;
+                frame.slots[ordinal_slot] = SqlValue::Int(ordinal);
+                let fields = row.items().iter().cloned();
+                if !self.emit_rows(frame, [fields], call.slots.clone(), sink)? {
+                    return Ok(false);
+                }
+                // The sink has counted the values that it keeps.
+                self.meter.computed_bytes = outer_computed_bytes;
+            }
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,155 @@
+//! Temporary files for the data of `COPY`. They have no name, so a crash frees their space. An
+//! error fails only the statement, because they hold no replicated state.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use aerodb_engine::sql::interpreter::{SpoolDisk, SpoolFile, SqlError, SqlResult, sqlstate};
+
+use crate::runtime::process_stats::{ResourceMonitor, required_free_bytes};
+
+/// A file is flushed whenever it has grown by this much. The kernel would otherwise write gigabytes
+/// back at once, and the fsyncs of the Raft log would wait behind them.
+const FLUSH_INTERVAL_BYTES: u64 = 4 << 20;
+
+/// A directory whose temporary files can use all disk space that the node does not reserve.
+#[derive(Clone)]
+pub struct SpoolDirectory {
+    path: PathBuf,
+    machine: Arc<dyn ResourceMonitor>,
+}
+
+struct UnlinkedFile {
+    file: File,
+    directory: SpoolDirectory,
+}
+
+fn report_io_error(error: io::Error) -> SqlError {
+    let code = match error.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => sqlstate::DISK_FULL,
+        _ => sqlstate::IO_ERROR,
+    };
+    SqlError::new(code, format!("cannot use a temporary file for the statement: {error}"))
+}
+
+fn create_unlinked(directory: &Path) -> io::Result<File> {
+    let mut number: u64 = 0;
+    loop {
+        let path = directory.join(format!(".spool-{number}"));
+        match File::options().read(true).write(true).create_new(true).mode(0o600).open(&path) {
+            Ok(file) => return std::fs::remove_file(&path).map(|()| file),
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+impl SpoolDirectory {
+    /// Uses the directory at `path`, whose disk `machine` measures.
+    pub fn new(path: PathBuf, machine: Arc<dyn ResourceMonitor>) -> Self {
+        Self { path, machine }
+    }
+
+    /// Checks that `bytes` more can be written. Blocks the thread.
+    ///
+    /// # Errors
+    /// `53100` if they would use the space that the node reserves.
+    pub fn check_space(&self, bytes: usize) -> SqlResult<()> {
+        let reserved = required_free_bytes(self.machine.disk_size_bytes(&self.path));
+        if self.machine.disk_free_bytes(&self.path).saturating_sub(bytes as u64) < reserved {
+            return Err(report_io_error(io::ErrorKind::StorageFull.into()));
+        }
+        Ok(())
+    }
+}
+
+impl SpoolDisk for SpoolDirectory {
+    fn create_file(&self) -> SqlResult<Arc<dyn SpoolFile>> {
+        let file = create_unlinked(&self.path).map_err(report_io_error)?;
+        Ok(Arc::new(UnlinkedFile { file, directory: self.clone() }))
+    }
+}
+
+impl SpoolFile for UnlinkedFile {
+    fn write(&self, offset: u64, bytes: &[u8]) -> SqlResult<()> {
+        self.directory.check_space(bytes.len())?;
+        self.file.write_all_at(bytes, offset).map_err(report_io_error)?;
+        if offset % FLUSH_INTERVAL_BYTES + bytes.len() as u64 >= FLUSH_INTERVAL_BYTES {
+            self.file.sync_data().map_err(report_io_error)?;
+        }
+        Ok(())
+    }
+
+    fn read(&self, offset: u64, buffer: &mut [u8]) -> SqlResult<()> {
+        self.file.read_exact_at(buffer, offset).map_err(report_io_error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aerodb_engine::sql::interpreter::ParameterSpool;
+
+    use super::*;
+
+    const DISK_BYTES: u64 = 100 << 30;
+    const LARGE_BYTES: usize = 9 << 20;
+
+    struct FixedDisk {
+        free_bytes: u64,
+    }
+
+    impl ResourceMonitor for FixedDisk {
+        fn cpu_micros(&self) -> u64 {
+            0
+        }
+
+        fn memory_bytes(&self) -> u64 {
+            0
+        }
+
+        fn disk_free_bytes(&self, _dir: &Path) -> u64 {
+            self.free_bytes
+        }
+
+        fn disk_size_bytes(&self, _dir: &Path) -> u64 {
+            DISK_BYTES
+        }
+
+        fn disk_used_bytes(&self, _dir: &Path) -> u64 {
+            DISK_BYTES - self.free_bytes
+        }
+    }
+
+    fn open_spool(path: &Path, free_bytes: u64) -> ParameterSpool {
+        let directory = SpoolDirectory::new(path.to_owned(), Arc::new(FixedDisk { free_bytes }));
+        ParameterSpool::new(Arc::new(directory))
+    }
+
+    #[test]
+    fn a_large_spool_leaves_memory_and_can_undo_an_append() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut spool = open_spool(directory.path(), DISK_BYTES);
+        spool.append(b"first").unwrap();
+        spool.append(&vec![b'.'; LARGE_BYTES]).unwrap();
+        assert_eq!(spool.measure_memory(), 0);
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
+
+        spool.clone().append(b"undone").unwrap();
+        spool.append(b"last").unwrap();
+        assert_eq!(spool.read(0..6).unwrap(), b"first.");
+        assert_eq!(spool.read(spool.len() - 5..spool.len()).unwrap(), b".last");
+        assert!(spool.read(0..spool.len() + 1).is_err());
+    }
+
+    #[test]
+    fn a_spool_leaves_the_reserved_space_free() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut spool = open_spool(directory.path(), required_free_bytes(DISK_BYTES));
+        spool.append(b"fits in memory").unwrap();
+        let error = spool.append(&vec![0; LARGE_BYTES]).unwrap_err();
+        assert_eq!(error.code, sqlstate::DISK_FULL);
+    }
+}

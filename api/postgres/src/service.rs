@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use aerodb_api_core::sql::CatalogExtensionCell;
 use aerodb_api_core::state::ApiState;
+use aerodb_raft::{SpoolDirectory, SystemResourceMonitor};
 use prometheus::Registry;
 
 use crate::activity::{ActivityExtension, ActivityRegistry, serve_peer_requests};
@@ -85,10 +86,15 @@ impl PostgresService {
             used_on_node: self.metrics.spool_bytes.clone(),
             node_limit: ByteLimit { name: "node_spool_bytes_max", bytes: NODE_SPOOL_BYTES_MAX },
         };
+        let copy_directory = (rights == LoginRights::Full).then(|| {
+            let path = state.options().spool_dir.clone();
+            Arc::new(SpoolDirectory::new(path, Arc::new(SystemResourceMonitor)))
+        });
         Arc::new(ConnectionStorage {
             memory: Arc::new(memory),
             disk: Arc::new(disk),
             directory: state.options().spool_dir.as_path().into(),
+            copy_directory,
         })
     }
 }

@@ -1,12 +1,20 @@
 //! Runs `COPY`. `COPY TO` is a query, and `COPY FROM` is one `INSERT` of all its rows.
+//!
+//! Those rows are decoded into a spool, which overflows to a temporary file, before the statement
+//! starts. A slow client therefore occupies no thread on the leader, and the statement can run
+//! again after a lock wait or a failover.
 
 use std::sync::Arc;
 
+use aerodb_proto::FEATURE_LEVEL_11;
 use aerodb_sql::names::quote_always;
 use aerodb_sql::protocol_commands::{CopiedTable, CopyOption, CopySource};
 use aerodb_sql::wire::{ValueDecoder, WireFormat};
-use aerodb_sql::{RowType, SqlError, SqlResult, SqlType, SqlValue, limit_conversion, sqlstate};
+use aerodb_sql::{
+    ParameterSpool, RowType, SqlError, SqlResult, SqlType, SqlValue, limit_conversion, sqlstate,
+};
 use pgwire::messages::copy::{CopyData, CopyDone, CopyInResponse, CopyOutResponse};
+use tokio::task::block_in_place;
 
 use super::execution::StatementInput;
 use super::sink::RowOutput;
@@ -14,59 +22,44 @@ use super::statements::ClientStatement;
 use super::{ClientConnection, build_cancellation_error};
 use crate::copy::{CopyDirection, CopyFormat, CopyReader};
 use crate::limits::MESSAGE_BYTES_MAX;
-use crate::quota::QuotaLease;
+use crate::session::CopyInput;
 use crate::wire::errors::{ConnectionError, ConnectionResult, report_violation};
 use crate::wire::messages::ClientMessage;
 use crate::wire::rows::{FormatList, ResultColumns};
 
-/// The rows of `COPY FROM` so far.
-struct CopiedRows {
+/// The size of the decoded rows at which a batch of `COPY FROM` ends.
+const BATCH_BYTES: usize = 1 << 20;
+
+/// Decodes the rows of `COPY FROM`.
+pub(super) struct CopiedRows {
     reader: CopyReader,
     decoder: ValueDecoder,
     format: WireFormat,
     row_type: Arc<RowType>,
-    rows: Vec<SqlValue>,
-    memory: QuotaLease,
+    row_count: u64,
 }
 
 impl CopiedRows {
-    /// Decodes the rows that have arrived.
-    fn fill(&mut self) -> SqlResult<()> {
-        loop {
-            let number = self.rows.len() + 1;
-            let locate = |error| add_location(error, format!("In row {number} of the data."));
-            let Some(fields) = self.reader.read_row().map_err(locate)? else { break };
-            let mut charge = limit_conversion();
-            let mut values = Vec::with_capacity(fields.len());
-            for ((name, value_type), field) in self.row_type.fields().iter().zip(fields) {
-                let locate =
-                    |error| add_location(error, format!("In row {number}, column {name}."));
-                let value =
-                    self.decoder.decode(field.as_deref(), value_type, self.format, &mut charge);
-                values.push(value.map_err(locate)?);
-            }
-            let row = SqlValue::row(&self.row_type, values);
-            self.memory.grow(SqlValue::count_bytes(std::slice::from_ref(&row)))?;
-            self.rows.push(row);
+    /// Decodes the next row, if all of it has arrived.
+    fn decode_row(&mut self) -> SqlResult<Option<SqlValue>> {
+        let number = self.row_count + 1;
+        let locate = |error| add_location(error, format!("In row {number} of the data."));
+        let Some(fields) = self.reader.read_row().map_err(locate)? else { return Ok(None) };
+        let mut charge = limit_conversion();
+        let mut values = Vec::with_capacity(fields.len());
+        for ((name, value_type), field) in self.row_type.fields().iter().zip(fields) {
+            let locate = |error| add_location(error, format!("In row {number}, column {name}."));
+            let value = self.decoder.decode(field.as_deref(), value_type, self.format, &mut charge);
+            values.push(value.map_err(locate)?);
         }
-        Ok(())
+        self.row_count = number;
+        Ok(Some(SqlValue::row(&self.row_type, values)))
     }
 }
 
 fn add_location(mut error: SqlError, location: String) -> SqlError {
     error.detail.get_or_insert(location);
     error
-}
-
-/// Adds a hint about `aerodb import` if the data has exceeded a limit.
-fn recommend_import(mut failure: ConnectionError) -> ConnectionError {
-    if let ConnectionError::Statement(error) = &mut failure
-        && [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY].contains(&error.code)
-    {
-        error.hint =
-            Some("COPY is one transaction. Split the data, or use `aerodb import`.".to_owned());
-    }
-    failure
 }
 
 fn quote_table(table: &CopiedTable) -> String {
@@ -139,7 +132,7 @@ impl ClientConnection<'_> {
         Ok(rows.row_count)
     }
 
-    /// Prepares a statement that inserts an array of rows, and returns it with their type.
+    /// Prepares a statement that inserts the rows in `$1`, and returns it with their type.
     async fn prepare_insert(
         &mut self,
         table: &CopiedTable,
@@ -157,9 +150,7 @@ impl ClientConnection<'_> {
             condition.unwrap_or("true")
         );
         let declared = [Some(SqlType::Row(row_type.clone()).to_array())];
-        let mut insert = self.prepare_text(&text, &declared).await?;
-        insert.is_copy = true;
-        Ok((insert, row_type))
+        Ok((self.prepare_text(&text, &declared).await?, row_type))
     }
 
     /// Runs `COPY .. FROM STDIN`, and returns the number of rows inserted.
@@ -170,10 +161,10 @@ impl ClientConnection<'_> {
         condition: Option<&str>,
         is_last: bool,
     ) -> ConnectionResult<u64> {
-        let (insert, row_type) = self.prepare_insert(table, condition).await?;
+        let (mut insert, row_type) = self.prepare_insert(table, condition).await?;
         let format = CopyFormat::new(options, &row_type, CopyDirection::FromClient)?;
-        // Reserve memory for the reader's buffer. The lease grows with each decoded row.
-        let memory = self.storage.memory.lease(MESSAGE_BYTES_MAX)?;
+        // Reserve memory for the reader's buffer.
+        let _reader_memory = self.storage.memory.lease(MESSAGE_BYTES_MAX)?;
         let codes = vec![format.value_format() as i16; row_type.fields().len()];
         self.transport.send(&CopyInResponse::new(
             format.value_format() as i8,
@@ -185,14 +176,48 @@ impl ClientConnection<'_> {
             reader: CopyReader::new(format),
             decoder: self.build_decoder(),
             row_type,
-            rows: Vec::new(),
-            memory,
+            row_count: 0,
         };
-        while !copied.reader.is_complete() {
-            self.receive_copy_data(&mut copied.reader).await?;
-            copied.fill().map_err(|error| recommend_import(error.into()))?;
+        let mut spool = match self.storage.copy_directory.clone() {
+            Some(directory) if self.state.feature_level() >= FEATURE_LEVEL_11 => {
+                ParameterSpool::new(directory)
+            }
+            _ => return Box::pin(self.copy_through_memory(insert, copied, is_last)).await,
+        };
+
+        let mut memory = self.storage.memory.open_lease();
+        let mut batch = Vec::new();
+        let mut batch_bytes = 0;
+        while let Some(row) = self.receive_row(&mut copied).await? {
+            let row_bytes = SqlValue::count_bytes(std::slice::from_ref(&row));
+            memory.grow(row_bytes)?;
+            batch_bytes += row_bytes;
+            batch.push(row);
+            if batch_bytes >= BATCH_BYTES {
+                block_in_place(|| spool.append_batch(&batch))?;
+                batch.clear();
+                batch_bytes = 0;
+                memory.resize(spool.measure_memory())?;
+            }
         }
-        let parameters = vec![SqlValue::array(std::mem::take(&mut copied.rows))];
+        if spool.is_empty() {
+            // A single small batch stays in memory, so this does not block.
+            spool.append_batch(&batch)?;
+        } else {
+            block_in_place(|| spool.append_batch(&batch))?;
+        }
+        drop(batch);
+        insert.copy = Some(CopyInput::Batches(spool));
+        self.run_copy_insert(&insert, Vec::new(), is_last).await
+    }
+
+    /// Runs the statement of `COPY FROM`, and returns the number of rows inserted.
+    pub(super) async fn run_copy_insert(
+        &mut self,
+        insert: &ClientStatement,
+        parameters: Vec<SqlValue>,
+        is_last: bool,
+    ) -> ConnectionResult<u64> {
         let input = StatementInput {
             parameters,
             output: RowOutput::Packed,
@@ -200,7 +225,21 @@ impl ClientConnection<'_> {
             rows_max: None,
             fetch: None,
         };
-        Ok(self.run_in_session(&insert, input).await.map_err(recommend_import)?.row_count)
+        Ok(self.run_in_session(insert, input).await?.row_count)
+    }
+
+    /// Waits for the next row of `COPY FROM`. Returns `None` at the end of the data.
+    pub(super) async fn receive_row(
+        &mut self,
+        copied: &mut CopiedRows,
+    ) -> ConnectionResult<Option<SqlValue>> {
+        loop {
+            let row = copied.decode_row()?;
+            if row.is_some() || copied.reader.is_complete() {
+                return Ok(row);
+            }
+            self.receive_copy_data(&mut copied.reader).await?;
+        }
     }
 
     /// Waits for one message of `COPY FROM`, and passes its data to `reader`.

@@ -213,7 +213,7 @@ impl ClientConnection<'_> {
         let cancel = self.cancel.child_token();
         let run = StatementRun {
             statement: source,
-            is_copy: statement.is_copy,
+            copy: statement.copy.as_ref(),
             description: statement.description.as_ref(),
             parameters: input.parameters,
             is_last: input.is_last,

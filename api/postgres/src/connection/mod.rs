@@ -4,6 +4,7 @@
 //! `Describe` and `Execute` messages followed by `Sync` (the extended protocol). Either sequence is
 //! an *exchange*: it is an implicit transaction, and ends when the server sends `ReadyForQuery`.
 
+mod buffered_copy;
 mod copy;
 mod cursors;
 mod default_timeouts;

@@ -22,6 +22,15 @@ pub(super) enum RowOutput {
     Packed,
 }
 
+impl RowOutput {
+    fn open_spool(&self, storage: &ConnectionStorage) -> ResultSpool {
+        match self {
+            Self::Copy(..) => ResultSpool::for_copy(storage),
+            Self::Messages(_) | Self::Packed => ResultSpool::new(storage),
+        }
+    }
+}
+
 /// Encodes each row and appends it to a spool, which buffers the result until it is sent.
 pub(super) struct SpoolingSink {
     output: RowOutput,
@@ -38,7 +47,7 @@ pub(super) struct SpoolingSink {
 
 impl SpoolingSink {
     pub(super) fn new(storage: &Arc<ConnectionStorage>, output: RowOutput) -> Self {
-        let spool = ResultSpool::new(storage);
+        let spool = output.open_spool(storage);
         Self {
             output,
             storage: storage.clone(),
@@ -56,7 +65,7 @@ impl ResultSink for SpoolingSink {
     fn begin(&mut self, columns: &Arc<RowType>) -> SqlResult<()> {
         // A statement that runs again starts a new result.
         if self.row_type.replace(columns.clone()).is_some() {
-            self.spool = ResultSpool::new(&self.storage);
+            self.spool = self.output.open_spool(&self.storage);
             self.row_count = 0;
         }
         Ok(())

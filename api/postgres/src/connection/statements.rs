@@ -17,7 +17,7 @@ use super::execution::{StatementInput, StatementResult};
 use super::sink::{RowOutput, read_packed_row};
 use crate::activity::ListedRow;
 use crate::quota::QuotaLease;
-use crate::session::{SessionStatement, StatementDescription, convert_problem};
+use crate::session::{CopyInput, SessionStatement, StatementDescription, convert_problem};
 use crate::wire::errors::ConnectionResult;
 use crate::wire::rows::{FormatList, ResultColumns};
 
@@ -42,8 +42,8 @@ pub(super) struct ClientStatement {
     pub(super) description: Option<StatementDescription>,
     pub(super) parameters: Vec<StatementParameter>,
     pub(super) columns: Option<Arc<ResultColumns>>,
-    /// Whether it is an `INSERT` that stands for `COPY ... FROM`.
-    pub(super) is_copy: bool,
+    /// Set if it is an `INSERT` that stands for `COPY ... FROM`.
+    pub(super) copy: Option<CopyInput>,
 }
 
 /// A parameter as the client sends it.

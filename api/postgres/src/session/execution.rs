@@ -15,7 +15,7 @@ use super::queries::{BoundQuery, returns_rows};
 use super::reads::{choose_explain_mode, describe_explain};
 use super::settings::describe_show;
 use super::statement::StatementAction;
-use super::{DatabaseSession, SessionStatement};
+use super::{CopyInput, DatabaseSession, SessionStatement};
 
 /// The types of a statement's parameters and result.
 #[derive(Clone, Debug, Default)]
@@ -52,8 +52,8 @@ pub trait ResultSink: Send + 'static {
 pub struct StatementRun<'a> {
     /// The statement.
     pub statement: &'a Arc<SessionStatement>,
-    /// Whether it is an `INSERT` that stands for `COPY ... FROM`.
-    pub is_copy: bool,
+    /// Set if it is an `INSERT` that stands for `COPY ... FROM`.
+    pub copy: Option<&'a CopyInput>,
     /// The types that the client received when it prepared the statement. `None` in a simple query.
     pub description: Option<&'a StatementDescription>,
     /// The values of the parameters.

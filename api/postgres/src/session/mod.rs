@@ -17,6 +17,7 @@ mod login;
 mod memory;
 mod notifications;
 mod origins;
+mod parameter_parts;
 mod point_lookups;
 mod queries;
 mod reads;
@@ -46,6 +47,7 @@ pub use execution::{ResultSink, StatementDescription, StatementOutcome, Statemen
 use interrupt::StatementInterrupt;
 pub use notifications::ChannelNotification;
 use notifications::NotificationListener;
+pub use parameter_parts::CopyInput;
 pub use statement::SessionStatement;
 use transaction::SessionTransaction;
 pub use transaction::TransactionStatus;

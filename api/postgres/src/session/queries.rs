@@ -30,10 +30,10 @@ use super::errors::is_transient;
 use super::execution::send_rows;
 use super::interrupt::FailoverRetries;
 use super::statement::INLINE_SOURCE_BYTES_MAX;
-use super::{DatabaseSession, ResultSink, StatementDescription, StatementOutcome, StatementRun};
+use super::{
+    CopyInput, DatabaseSession, ResultSink, StatementDescription, StatementOutcome, StatementRun,
+};
 
-/// Larger parameters, such as the rows of `COPY`, are sent to the leader in several steps.
-const PARAMETER_PART_BYTES_MAX: usize = 2 << 20;
 /// The statements that always write rows.
 const WRITE_VERBS: [&str; 4] = ["INSERT", "UPDATE", "DELETE", "MERGE"];
 
@@ -43,8 +43,8 @@ pub(super) struct BoundQuery<'a> {
     /// The command tag without its row count.
     pub(super) verb: &'static str,
     pub(super) text: &'a str,
-    /// Whether it is an `INSERT` that stands for `COPY ... FROM`.
-    pub(super) is_copy: bool,
+    /// Set if it is an `INSERT` that stands for `COPY ... FROM`.
+    pub(super) copy: Option<&'a CopyInput>,
     pub(super) types: &'a [SqlType],
     /// What `types` omit, such as `varchar` for `text`.
     pub(super) details: &'a [DeclaredType],
@@ -94,7 +94,7 @@ impl<'a> BoundQuery<'a> {
         Self {
             verb,
             text: run.statement.text(),
-            is_copy: run.is_copy,
+            copy: run.copy,
             types: run.description.map(|it| it.parameters.as_slice()).unwrap_or_default(),
             details: run
                 .description
@@ -326,7 +326,10 @@ impl DatabaseSession {
         }
         let notice_count = self.notices.len();
         // The rows of `COPY` may exceed the size of a command.
-        if effect == QueryEffect::Write && !query.is_copy && !self.leader.holds_session_locks() {
+        if effect == QueryEffect::Write
+            && query.copy.is_none()
+            && !self.leader.holds_session_locks()
+        {
             match self.submit_autocommit(query).await {
                 // With this code, the leader asks for a transaction instead: the statement has to
                 // wait, or is too large for a single command.
@@ -377,13 +380,8 @@ impl DatabaseSession {
     /// Runs a statement in the leader's transaction. Large parameters are sent ahead in parts.
     async fn run_in_transaction(&mut self, query: &BoundQuery<'_>) -> SqlResult<SqlResultSet> {
         let mut request = self.build_request(query);
-        while let Some(call) = &mut request.connection
-            && call.parameters.len() > PARAMETER_PART_BYTES_MAX
-        {
-            let parameters = call.parameters.split_to(PARAMETER_PART_BYTES_MAX);
-            let part = SqlConnectionCall { parameters, is_partial: true, ..Default::default() };
-            let part = RunSql { connection: Some(Box::new(part)), ..RunSql::default() };
-            self.run_step(Action::Run(part)).await?;
+        if let Some(call) = &mut request.connection {
+            self.send_leading_parts(call, query.copy).await?;
         }
         let results = self.run_step(Action::Run(request)).await?;
         self.accept_results(results).await
@@ -417,7 +415,7 @@ impl DatabaseSession {
             call.statement_start_micros = call.transaction_start_micros + elapsed_micros;
         }
         let statements = vec![query.text.to_owned()];
-        let copy_positions = if query.is_copy { vec![0] } else { Vec::new() };
+        let copy_positions = if query.copy.is_some() { vec![0] } else { Vec::new() };
         RunSql { statements, copy_positions, connection: Some(Box::new(call)), ..RunSql::default() }
     }
 

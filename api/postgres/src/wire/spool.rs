@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aerodb_api_http::panics;
+use aerodb_raft::SpoolDirectory;
 use aerodb_sql::wire::ByteReader;
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
@@ -22,6 +23,14 @@ pub(crate) struct ConnectionStorage {
     pub(crate) memory: Arc<ByteQuota>,
     pub(crate) disk: Arc<ByteQuota>,
     pub(crate) directory: Arc<Path>,
+    /// Set for a login with full rights, whose `COPY` is exempt from the quota `disk`.
+    pub(crate) copy_directory: Option<Arc<SpoolDirectory>>,
+}
+
+/// What limits the file of a spool.
+enum DiskLimit {
+    Quota(QuotaLease),
+    FreeSpace(Arc<SpoolDirectory>),
 }
 
 /// A queue of messages that is written completely, and then read.
@@ -36,7 +45,7 @@ pub(crate) struct ResultSpool {
     unread: std::ops::Range<usize>,
     largest_message_bytes: usize,
     memory: QuotaLease,
-    disk: QuotaLease,
+    disk: DiskLimit,
 }
 
 fn report_io_error(error: impl std::fmt::Display) -> SqlError {
@@ -56,8 +65,17 @@ impl ResultSpool {
             unread: 0..0,
             largest_message_bytes: 0,
             memory: storage.memory.open_lease(),
-            disk: storage.disk.open_lease(),
+            disk: DiskLimit::Quota(storage.disk.open_lease()),
         }
+    }
+
+    /// Creates the spool of `COPY TO`.
+    pub(crate) fn for_copy(storage: &ConnectionStorage) -> Self {
+        let mut spool = Self::new(storage);
+        if let Some(directory) = &storage.copy_directory {
+            spool.disk = DiskLimit::FreeSpace(directory.clone());
+        }
+        spool
     }
 
     /// Adds a message, whose body `write` appends to its argument.
@@ -78,7 +96,10 @@ impl ResultSpool {
 
     /// Moves the buffered messages to the temporary file, which it creates if necessary.
     fn spill(&mut self) -> SqlResult<()> {
-        self.disk.grow(self.buffer.len())?;
+        match &mut self.disk {
+            DiskLimit::Quota(lease) => lease.grow(self.buffer.len())?,
+            DiskLimit::FreeSpace(directory) => directory.check_space(self.buffer.len())?,
+        }
         let file = match self.file.take() {
             Some(file) => file,
             None => Arc::new(tempfile::tempfile_in(&self.directory).map_err(report_io_error)?),

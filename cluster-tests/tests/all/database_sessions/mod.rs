@@ -5,6 +5,7 @@ mod batched_ddl;
 mod default_timeouts;
 mod failover;
 mod initial_grants;
+mod large_copies;
 mod leader_changes;
 mod legacy_claims;
 mod memory;

@@ -57,7 +57,7 @@ mod upkeep;
 pub use checkpoint::Checkpoint;
 pub use connections::{
     LeaderConnection, LockWatch, SpoolDirectory, StatementControl, TRANSACTION_IDLE_MAX,
-    TRANSACTION_TIME_MAX, TransactionError,
+    TRANSACTION_TIME_MAX, TransactionError, UNLIMITED_TIME,
 };
 pub use error::Error;
 pub use fence::Fence;

@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 use super::claims::{LockClaim, LockWatch};
 use super::error::TransactionError;
 use super::lease::{ConnectionLease, LeaderLink, build_request};
-use super::limits::{COMMIT_TIMEOUT, LEADER_WAIT_MAX, RETRY_DELAY};
+use super::limits::{COMMIT_TIMEOUT, LEADER_WAIT_MAX, RETRY_DELAY, TimeLimits};
 use crate::error::Error;
 use crate::handle::Handle;
 use crate::time::sleep_until_deadline;
@@ -105,6 +105,8 @@ pub struct LeaderConnection {
     /// Present while the leader has state for this connection.
     lease: Option<ConnectionLease>,
     stage: TransactionStage,
+    /// The limits of the next transaction.
+    time_limits: TimeLimits,
     /// The scope of the longest-lived advisory lock, as of the leader's last response.
     lock_scope: Option<LockScope>,
     /// Present while the client relies on advisory locks, even if the lease is lost.
@@ -122,6 +124,7 @@ impl Handle {
             process_id,
             lease: None,
             stage: TransactionStage::Idle,
+            time_limits: TimeLimits::DEFAULT,
             lock_scope: None,
             claim: watch::Sender::default(),
             drawn_serials: BTreeMap::new(),
@@ -167,6 +170,12 @@ impl Handle {
 }
 
 impl LeaderConnection {
+    /// Switches off the leader's limits on the idle and total time of later transactions. They are
+    /// still rolled back if this connection is dropped or its node fails.
+    pub fn lift_time_limits(&mut self) {
+        self.time_limits = TimeLimits::LIFTED;
+    }
+
     /// Whether a transaction is open on the leader, as of its last response.
     pub fn is_in_transaction(&self) -> bool {
         self.stage == TransactionStage::Open
@@ -243,6 +252,7 @@ impl LeaderConnection {
         let mut request = build_request(Action::Step(step));
         let result = if self.stage == TransactionStage::Idle {
             request.begin = Some(isolation.into());
+            request.lifts_time_limits = self.time_limits == TimeLimits::LIFTED;
             self.begin(&mut request, &interrupt).await
         } else {
             self.send_step(&mut request, &interrupt).await

@@ -28,9 +28,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::limits::{
-    PAGE_BYTES_MAX, RETRY_DELAY, SLOT_WAIT_MAX, STEP_INTERVAL_MAX, TRANSACTION_TIME_MAX,
-};
+use super::limits::{PAGE_BYTES_MAX, RETRY_DELAY, SLOT_WAIT_MAX, STEP_INTERVAL_MAX, TimeLimits};
 use super::registry::{ConnectionRegistry, HostedRequest, LeaseKey};
 use super::spool_directory::SpoolDirectory;
 use crate::node::RaftNode;
@@ -123,6 +121,8 @@ pub(super) struct HostedConnection {
     transaction: Option<Box<OpenTransaction>>,
     /// The time limit of the open or prepared transaction.
     deadline: Option<Instant>,
+    /// The limits that the latest transaction began with.
+    time_limits: TimeLimits,
     slot: Option<OwnedSemaphorePermit>,
     /// The ticket of the prepared transaction.
     ticket: Option<u64>,
@@ -133,7 +133,16 @@ pub(super) struct HostedConnection {
 impl HostedConnection {
     pub(super) fn new(context: LeaseContext, owner: u64) -> Self {
         let unsent = Bytes::new();
-        Self { context, owner, transaction: None, deadline: None, slot: None, ticket: None, unsent }
+        Self {
+            context,
+            owner,
+            transaction: None,
+            deadline: None,
+            time_limits: TimeLimits::DEFAULT,
+            slot: None,
+            ticket: None,
+            unsent,
+        }
     }
 
     /// Serves `requests` until the lease ends, and then releases all locks. A running statement is
@@ -141,7 +150,8 @@ impl HostedConnection {
     pub(super) async fn serve(mut self, mut requests: mpsc::Receiver<HostedRequest>) {
         let ended = self.context.ended.clone();
         loop {
-            let deadline = self.deadline.map(|end| end.min(Instant::now() + STEP_INTERVAL_MAX));
+            let interval = self.time_limits.step_interval;
+            let deadline = self.deadline.map(|end| end.min(Instant::now() + interval));
             tokio::select! {
                 biased;
                 () = ended.cancelled() => break,
@@ -175,6 +185,10 @@ impl HostedConnection {
     ) -> RequestResult<()> {
         let lock_timeout = request.lock_timeout_ms.map(Duration::from_millis);
         let interrupt = RequestInterrupt { cancel, lock_timeout };
+        if request.begin.is_some() {
+            self.time_limits =
+                if request.lifts_time_limits { TimeLimits::LIFTED } else { TimeLimits::DEFAULT };
+        }
         let outcome = match request.action {
             Some(Action::Step(step)) => {
                 self.context.catch_up(request.supported_term).await?;
@@ -267,7 +281,7 @@ impl HostedConnection {
             Err(error) => return Err(self.context.fence(&error)),
         }
         node.upkeep.metrics.transactions.open.inc();
-        self.deadline = Some(Instant::now() + TRANSACTION_TIME_MAX);
+        self.deadline = Some(Instant::now() + self.time_limits.total);
         self.slot = slot;
         Ok(Ok(()))
     }

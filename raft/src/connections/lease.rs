@@ -5,7 +5,6 @@
 //! before its first renewal.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use aerodb_engine::sql::interpreter::LockScope;
 use aerodb_proto::connection_request::Action;
@@ -19,15 +18,12 @@ use super::claims::LockClaim;
 use super::error::TransactionError;
 use super::limits::{
     LEADER_WAIT_MAX, LEASE_DURATION, RENEWAL_INTERVAL, RETRY_DELAY, SMALL_REQUEST_BYTES_MAX,
-    TRANSACTION_TIME_MAX,
+    UNLIMITED_TIME,
 };
 use super::{LARGE_REQUEST_TOPIC, REQUEST_TOPIC};
 use crate::error::Error;
 use crate::messages::MessageError;
 use crate::node::RaftNode;
-
-/// A last resort. Normally the leader's own limits or the loss of the lease end a request.
-const RESPONSE_TIMEOUT: Duration = TRANSACTION_TIME_MAX.saturating_mul(2);
 
 /// Sends the requests of one lease to the leader of one term.
 #[derive(Clone)]
@@ -64,14 +60,15 @@ impl LeaderLink {
         request.encode_to_vec().into()
     }
 
-    /// Delivers a request at most once, and waits for its response.
+    /// Delivers a request at most once, and waits for its response. A statement can take any time,
+    /// so the caller must stop waiting when the lease ends.
     pub(super) async fn ask(&self, body: Bytes) -> Result<ConnectionResponse, TransactionError> {
         let is_small = body.len() <= SMALL_REQUEST_BYTES_MAX;
         let topic = if is_small { REQUEST_TOPIC } else { LARGE_REQUEST_TOPIC };
         let messages = &self.node.network.messages;
         let began = Instant::now();
         loop {
-            match messages.ask(self.leader, topic, body.clone(), RESPONSE_TIMEOUT).await {
+            match messages.ask(self.leader, topic, body.clone(), UNLIMITED_TIME).await {
                 Ok(response) => {
                     return ConnectionResponse::decode(response)
                         .map_err(|_| TransactionError::Lost);

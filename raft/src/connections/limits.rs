@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-/// How long a client may leave its transaction idle. Its connection enforces this.
+/// How long a client may leave its transaction idle by default. Its connection enforces this.
 pub const TRANSACTION_IDLE_MAX: Duration = Duration::from_secs(30);
-/// How long a transaction may be open on the leader.
+/// How long a transaction may be open on the leader, unless its node lifts the limits.
 pub const TRANSACTION_TIME_MAX: Duration = Duration::from_secs(300);
 /// How long the leader waits for the next step. This includes sending results to the client.
 pub(super) const STEP_INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// Stands for a limit that is switched off. Unlike `Duration::MAX`, it can be added to an instant.
+pub const UNLIMITED_TIME: Duration = Duration::from_secs(365 * 86_400);
 
 /// The maximum number of open transactions on the leader. Further ones wait for a slot.
 pub(super) const TRANSACTIONS_MAX: u32 = 256;
@@ -35,7 +37,7 @@ pub(super) const REVOCATION_RETRY_DELAY: Duration = Duration::from_millis(200);
 pub(super) const LEADER_WAIT_MAX: Duration = Duration::from_secs(10);
 /// The delay before the next attempt to reach the leader or a quorum.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(20);
-/// How long a commit is resent before its outcome is reported as unknown.
+/// How long a commit is resent at least. The submitter extends this while there is a quorum.
 pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a promotion waits for open transactions.
 pub(super) const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);
@@ -46,3 +48,16 @@ pub(super) const SMALL_REQUEST_BYTES_MAX: usize = 8 << 10;
 pub(super) const PAGE_BYTES_MAX: usize = 1 << 20;
 /// The maximum number of listed locks. Waiters come first.
 pub(super) const LISTED_LOCKS_MAX: usize = 10_000;
+
+/// The time limits that the leader applies to one transaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct TimeLimits {
+    pub(super) total: Duration,
+    pub(super) step_interval: Duration,
+}
+
+impl TimeLimits {
+    pub(super) const DEFAULT: Self =
+        Self { total: TRANSACTION_TIME_MAX, step_interval: STEP_INTERVAL_MAX };
+    pub(super) const LIFTED: Self = Self { total: UNLIMITED_TIME, step_interval: UNLIMITED_TIME };
+}

@@ -24,7 +24,7 @@ mod spool_directory;
 pub use claims::LockWatch;
 pub use client::{LeaderConnection, StatementControl};
 pub use error::TransactionError;
-pub use limits::{TRANSACTION_IDLE_MAX, TRANSACTION_TIME_MAX};
+pub use limits::{TRANSACTION_IDLE_MAX, TRANSACTION_TIME_MAX, UNLIMITED_TIME};
 pub(crate) use metrics::TransactionMetrics;
 pub(crate) use registry::{ConnectionHost, ConnectionRegistry};
 pub(crate) use server::start;

@@ -37,6 +37,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// How long to wait for a response before resending. Lost responses are rare, because a broken
 /// stream reports an error.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a connection still waits for an unknown outcome once the cluster has no quorum.
+const QUORUM_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Sends commands to the leader. Cheap to clone.
 #[derive(Clone)]
@@ -71,7 +73,8 @@ enum SubmitAttempt {
 
 impl RaftNode {
     /// Submits a client's command and returns its outcome, with the leader's stage timings. The
-    /// command is decided at most once.
+    /// command is decided at most once. If a connection's write may have reached the log,
+    /// `deadline` is extended for as long as the cluster has a quorum.
     ///
     /// # Errors
     /// [`Error::Overloaded`] immediately if this node or the leader is at capacity.
@@ -100,6 +103,12 @@ impl RaftNode {
         submitter.metrics.session_open.dec();
         outcome
     }
+}
+
+/// Whether `command` is a connection's autocommit statement, or the commit of its transaction.
+fn is_connection_write(command: &Command) -> bool {
+    find_commit_ticket(command).is_some()
+        || matches!(&command.op, Some(Op::RunSql(run)) if run.connection.is_some())
 }
 
 /// Abandons a wait once quorum loss is established. Only for commands that cannot be in the log.
@@ -183,7 +192,7 @@ impl SubmitterState {
         node: &Arc<RaftNode>,
         command: Command,
         bytes: usize,
-        deadline: Instant,
+        mut deadline: Instant,
     ) -> Result<(Outcome, Option<LeaderStages>), Error> {
         let command = Arc::new(command);
         let mut sequence = unless_quorum_lost(node, self.take_number(deadline)).await?;
@@ -241,6 +250,10 @@ impl SubmitterState {
             }
             if !may_be_logged && node.confirm_quorum_loss().await {
                 return Err(Error::QuorumLost);
+            }
+            // An unknown outcome closes the connection, which a slow commit does not justify.
+            if may_be_logged && is_connection_write(&command) && node.has_quorum() {
+                deadline = deadline.max(Instant::now() + QUORUM_WAIT_MAX);
             }
             if Instant::now() >= deadline {
                 let never_taken = || {

@@ -171,7 +171,9 @@ impl<'a> ClientConnection<'a> {
 
     async fn handle_messages(&mut self) -> ConnectionResult<()> {
         loop {
+            self.session.begin_idle();
             let frame = self.receive().await?;
+            self.session.end_idle();
             // Boxed, so that an idle connection does not keep the memory of a running statement.
             Box::pin(self.handle_frame(frame)).await?;
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::Problem;
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_engine::snapshots::SNAPSHOTS;
 use aerodb_engine::{StateView, prepare};
 use aerodb_proto::transaction_step::Action;
@@ -17,7 +17,7 @@ use aerodb_sql::{SessionZone, SqlResult, sqlstate};
 use futures::future::BoxFuture;
 
 use super::DatabaseSession;
-use super::errors::{build_hinted_error, report_unknown_outcome};
+use super::errors::{build_hinted_error, is_transient, report_unknown_outcome};
 use super::interrupt::FailoverRetries;
 
 /// What a statement outside a transaction may do if it has to rewrite more rows than fit into one.
@@ -182,8 +182,15 @@ impl DatabaseSession {
         let earlier = match self.transaction.effects.definitions.clone() {
             Some(earlier) => earlier,
             None => {
-                let created = Box::pin(self.create_snapshot_store()).await;
-                created.map_err(|problem| self.report_write_problem(&problem))?;
+                let mut retries = FailoverRetries::default();
+                while let Err(problem) = Box::pin(self.create_snapshot_store()).await {
+                    // The creation is idempotent, so it can be repeated after an unknown outcome.
+                    let can_retry =
+                        is_transient(&problem) || problem.code() == Code::OutcomeUnknown;
+                    if !can_retry || !retries.pause(&self.interrupt).await? {
+                        return Err(self.report_write_problem(&problem));
+                    }
+                }
                 self.run_step(Action::LockCatalog(true)).await?;
                 let view = self.read_current().await?;
                 self.definitions.begin(&self.state, &self.caller, view)

@@ -7,7 +7,6 @@ use aerodb_sql::{
     DeclaredType, RowType, SessionCommand, SqlError, SqlResult, SqlType, SqlValue, sqlstate,
 };
 use futures::FutureExt;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::interrupt::StatementInterrupt;
@@ -137,15 +136,17 @@ impl DatabaseSession {
         sink: S,
     ) -> SqlResult<StatementOutcome<S>> {
         self.has_committed = false;
-        let timeout = self.variables.settings.read_timeout("statement_timeout");
-        let deadline = timeout.map(|timeout| Instant::now() + timeout);
+        let deadline = self.find_statement_deadline();
         self.interrupt = StatementInterrupt { cancel: run.cancel.clone(), deadline };
         // Boxed, so that an idle connection does not hold the memory of this future.
         // Erasing its type also keeps its callers within the compiler's recursion limit.
         let mut result = self.execute_in_transaction(&run, sink).boxed().await;
         result = self.claim_locks().and(result);
         self.interrupt = StatementInterrupt::default();
-        self.idle_since = Instant::now();
+        if result.as_ref().is_err_and(|error| error.code == sqlstate::QUERY_CANCELED) {
+            // The deadline may have been that of the transaction.
+            result = self.check_transaction_time().and(result);
+        }
         if result.is_ok()
             && let Err(error) = self.account_for_state()
         {

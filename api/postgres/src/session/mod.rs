@@ -106,7 +106,8 @@ pub struct DatabaseSession {
     interrupt: StatementInterrupt,
     listener: NotificationListener,
     notices: Vec<SqlNotice>,
-    idle_since: Instant,
+    /// Set while the session waits for a message outside a statement.
+    idle_since: Option<Instant>,
     is_closed: bool,
 }
 
@@ -136,9 +137,13 @@ impl DatabaseSession {
             interrupt: StatementInterrupt::default(),
             listener: NotificationListener::default(),
             notices: Vec::new(),
-            idle_since: Instant::now(),
+            idle_since: None,
             is_closed: false,
         };
+        if session.caller.is_developer() {
+            // The session enforces the limits, because its settings can change them at any time.
+            session.leader.lift_time_limits();
+        }
         session.apply_startup_settings(parameters).await?;
         Ok(session)
     }
@@ -150,7 +155,6 @@ impl DatabaseSession {
 
     /// Fails if the login has been revoked, or the transaction has failed.
     pub fn check_usable(&mut self) -> SqlResult<()> {
-        self.idle_since = Instant::now();
         self.check_login()?;
         if self.transaction.is_failed {
             let message =

@@ -3,7 +3,7 @@
 //! | Statement | Runs |
 //! |---|---|
 //! | A read that does not depend on uncommitted writes | On this node |
-//! | An autocommit write | On the leader, as one replicated command |
+//! | A small autocommit write | On the leader, as one replicated command |
 //! | Any other | On the leader, as a *step* (one request) of an open transaction |
 //!
 //! A *view* is a snapshot of the database, not a SQL view. A statement *commits alone* if it ends
@@ -34,6 +34,9 @@ use super::{
     CopyInput, DatabaseSession, ResultSink, StatementDescription, StatementOutcome, StatementRun,
 };
 
+/// An autocommit write with more text and parameters runs as a transaction. As one command, it
+/// would delay all other writes, and could not be cancelled.
+const AUTOCOMMIT_BYTES_MAX: usize = 64 << 10;
 /// The statements that always write rows.
 const WRITE_VERBS: [&str; 4] = ["INSERT", "UPDATE", "DELETE", "MERGE"];
 
@@ -331,8 +334,8 @@ impl DatabaseSession {
             && !self.leader.holds_session_locks()
         {
             match self.submit_autocommit(query).await {
-                // With this code, the leader asks for a transaction instead: the statement has to
-                // wait, or is too large for a single command.
+                // With this code, the statement needs a transaction instead: it has to wait, or
+                // is too large for a single command.
                 Err(error) if error.code == sqlstate::NO_ACTIVE_SQL_TRANSACTION => {}
                 results => return self.accept_results(results?).await,
             }
@@ -355,7 +358,13 @@ impl DatabaseSession {
     async fn submit_autocommit(&mut self, query: &BoundQuery<'_>) -> SqlResult<SqlResults> {
         let mut retries = FailoverRetries::default();
         loop {
-            let op = Op::RunSql(self.build_request(query));
+            let request = self.build_request(query);
+            let parameter_bytes = request.connection.as_ref().map_or(0, |it| it.parameters.len());
+            if query.text.len() + parameter_bytes > AUTOCOMMIT_BYTES_MAX {
+                let message = "the statement needs a transaction";
+                return Err(SqlError::new(sqlstate::NO_ACTIVE_SQL_TRANSACTION, message));
+            }
+            let op = Op::RunSql(request);
             let problem = match self.state.write(&self.caller, None, op).await {
                 Ok(outcome) => {
                     self.has_committed = true;

@@ -13,7 +13,7 @@ use aerodb_engine::sql::{
 };
 use aerodb_engine::view::QueryError;
 use aerodb_proto::SqlResultSet;
-use aerodb_raft::{ReadConsistency, TRANSACTION_TIME_MAX};
+use aerodb_raft::{ReadConsistency, TRANSACTION_TIME_MAX, UNLIMITED_TIME};
 use aerodb_sql::{RowType, SqlError, SqlMeter, SqlResult, SqlType, SqlValue, sqlstate};
 use serde_json::Value;
 
@@ -131,7 +131,11 @@ impl DatabaseSession {
         };
 
         let query_time_max = Duration::from_millis(self.state.live_limits().query_ms_max());
-        let time_max = query_time_max.max(TRANSACTION_TIME_MAX);
+        let time_max = if self.caller.is_developer() {
+            UNLIMITED_TIME
+        } else {
+            query_time_max.max(TRANSACTION_TIME_MAX)
+        };
         let running = self.state.blocking_for(Some(&self.caller), time_max, work);
         // The statement can be interrupted, the node can fail to run it, or it can exceed
         // `time_max`.

@@ -134,7 +134,8 @@ impl DatabaseSession {
         let name = change.name.as_str();
         let mut settings = self.variables.settings.clone();
         // `RESET` and `SET ... TO DEFAULT` have no value, and restore the one from startup.
-        let value = change.value.as_deref().or_else(|| self.initial_settings.get(name));
+        let value =
+            change.value.as_deref().or_else(|| self.initial_settings.find_restoring_value(name));
         settings.set(name, value, change.lifetime)?;
         if !self.caller.is_developer() && change.value.is_some() {
             check_read_only_login(name, &settings)?;

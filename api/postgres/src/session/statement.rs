@@ -156,7 +156,8 @@ impl DatabaseSession {
         &self,
         work: impl FnOnce() -> SqlResult<T> + Send + 'static,
     ) -> SqlResult<T> {
-        let done = self.state.blocking_of(Some(&self.caller), move |_| Ok(work())).await;
+        let running = self.state.blocking_of(Some(&self.caller), move |_| Ok(work()));
+        let done = self.interrupt.guard(running).await?;
         done.map_err(|problem| convert_problem(&problem))?
     }
 }

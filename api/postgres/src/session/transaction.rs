@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use aerodb_engine::StateView;
 use aerodb_proto::{IsolationLevel, SqlRelationVersion};
@@ -70,6 +71,8 @@ pub(super) struct SessionTransaction {
 
 pub(super) struct TransactionStart {
     pub(super) instant: Instant,
+    /// The total of its completed waits for the client.
+    pub(super) idle_time: Duration,
     /// The value of `now()`.
     pub(super) time_ms: u64,
     /// The settings that a rollback restores.
@@ -205,7 +208,6 @@ impl DatabaseSession {
             result = Box::pin(self.commit()).await;
             result = self.claim_locks().and(result);
         }
-        self.idle_since = Instant::now();
         result
     }
 
@@ -220,6 +222,7 @@ impl DatabaseSession {
         self.variables.remove_unused_counters(restorable);
         transaction.start.get_or_insert_with(|| TransactionStart {
             instant: Instant::now(),
+            idle_time: Duration::ZERO,
             time_ms: self.state.now_ms(),
             temporary_tables: self.variables.temporary_tables.clone(),
             last_counter_id: self.variables.last_counter_id(),

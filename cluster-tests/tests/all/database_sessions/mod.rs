@@ -16,6 +16,7 @@ mod schemaless_parameters;
 mod script_locks;
 mod sequences;
 mod sleeps;
+mod time_limits;
 
 use std::time::Duration;
 

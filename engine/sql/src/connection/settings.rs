@@ -23,6 +23,10 @@ const TRANSACTION_MODES: [(&str, &str); 3] = [
     ("transaction_deferrable", "default_transaction_deferrable"),
 ];
 
+/// The timeouts that replace a built-in limit, even with their default value of 0. Restoring the
+/// default therefore unsets them.
+const LIMIT_OVERRIDES: [&str; 2] = ["idle_in_transaction_session_timeout", "transaction_timeout"];
+
 /// How long a new value lasts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SettingLifetime {
@@ -74,6 +78,16 @@ impl ConnectionSettings {
         }
     }
 
+    /// Whether the parameter is a timeout that is unset, so that its built-in limit applies.
+    pub fn keeps_built_in_limit(&self, name: &str) -> bool {
+        LIMIT_OVERRIDES.contains(&name) && !self.0.contains_key(name)
+    }
+
+    /// The value with which [`Self::set`] restores the current state of the parameter.
+    pub fn find_restoring_value(&self, name: &str) -> Option<&str> {
+        if self.keeps_built_in_limit(name) { None } else { self.get(name) }
+    }
+
     /// Like [`Self::get`], but includes the server's constants.
     pub fn show(&self, name: &str) -> Option<String> {
         self.get(name).map(str::to_owned).or_else(|| crate::system::read_setting(name))
@@ -122,6 +136,7 @@ impl ConnectionSettings {
             error.hint = Some("Keep large values in a table.".to_owned());
             return Err(error);
         }
+        let is_unset = value.is_none() && LIMIT_OVERRIDES.contains(&name);
         let value = self.normalize(name, value)?;
         // `SET SESSION AUTHORIZATION` also undoes `SET ROLE`.
         if name == SESSION_ROLE {
@@ -133,6 +148,9 @@ impl ConnectionSettings {
             self.store(mode, &current, SettingLifetime::Transaction);
         }
         self.store(name, &value, lifetime);
+        if is_unset {
+            Arc::make_mut(&mut self.0).remove(name);
+        }
         Ok(())
     }
 
@@ -173,7 +191,7 @@ impl ConnectionSettings {
     /// and a session-wide change discards that saved value.
     fn store(&mut self, name: &str, value: &str, lifetime: SettingLifetime) {
         let outer_key = Arc::<str>::from(format!("{OUTER_PREFIX}{name}"));
-        let current = Arc::<str>::from(self.get(name).unwrap_or_default());
+        let current = Arc::<str>::from(self.find_restoring_value(name).unwrap_or_default());
         let values = Arc::make_mut(&mut self.0);
         if lifetime == SettingLifetime::Transaction || Self::is_transaction_mode(name) {
             values.entry(outer_key).or_insert(current);
@@ -190,7 +208,8 @@ impl ConnectionSettings {
             let Some(name) = key.strip_prefix(OUTER_PREFIX) else { continue };
             let values = Arc::make_mut(&mut self.0);
             values.remove(key);
-            if Self::is_transaction_mode(name) {
+            let was_unset = outer.is_empty() && LIMIT_OVERRIDES.contains(&name);
+            if was_unset || Self::is_transaction_mode(name) {
                 values.remove(name);
             } else {
                 values.insert(name.into(), outer.clone());
@@ -206,7 +225,7 @@ impl ConnectionSettings {
                 || [ROLE, SESSION_ROLE].contains(&name)
                 || Self::is_transaction_mode(name);
             if !is_kept {
-                self.set(name, initial.get(name), SettingLifetime::Session)?;
+                self.set(name, initial.find_restoring_value(name), SettingLifetime::Session)?;
             }
         }
         Ok(())
@@ -236,6 +255,28 @@ mod tests {
             let result = settings.set(name, Some(value), Session);
             let shown = result.as_ref().map(|()| settings.get(name).unwrap());
             assert_eq!(shown.map_err(|error| error.code), expected, "{name} = {value}");
+        }
+    }
+
+    #[test]
+    fn a_built_in_limit_returns_when_its_override_ends() {
+        for name in LIMIT_OVERRIDES {
+            let initial = ConnectionSettings::default();
+            let mut settings = initial.clone();
+            settings.set(name, Some("0"), Transaction).unwrap();
+            assert!(!settings.keeps_built_in_limit(name));
+            settings.end_transaction();
+            assert!(settings.keeps_built_in_limit(name));
+
+            settings.set(name, Some("0"), Session).unwrap();
+            settings.set(name, None, Transaction).unwrap();
+            assert!(settings.keeps_built_in_limit(name));
+            settings.end_transaction();
+            assert!(!settings.keeps_built_in_limit(name));
+
+            settings.reset_all(&initial).unwrap();
+            assert!(settings.keeps_built_in_limit(name));
+            assert_eq!(settings.get(name), Some("0"));
         }
     }
 

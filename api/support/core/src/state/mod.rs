@@ -69,6 +69,9 @@ pub use query_threads::choose_read_priority;
 pub(crate) use query_threads::keep_priority;
 use services::ServiceRegistry;
 
+/// The shortest timeout of a PostgreSQL connection's command, whatever the limit of HTTP requests.
+const CONNECTION_WRITE_TIME_MIN: Duration = Duration::from_secs(10);
+
 /// One caller can hold at most the total number of permits divided by this.
 const SHARE: usize = 4;
 
@@ -410,8 +413,14 @@ impl ApiState {
     ) -> Result<T, Problem> {
         let _stage = begin_stage(RequestStage::Query);
         let permit = self.query_permit(caller);
-        let Ok(turn) = tokio::time::timeout(self.live_limits().request_time_max(), permit).await
-        else {
+        // A connection waits until its own `statement_timeout`.
+        let is_connection = caller.and_then(Caller::login).is_some();
+        let wait_max = if is_connection {
+            aerodb_raft::UNLIMITED_TIME
+        } else {
+            self.live_limits().request_time_max()
+        };
+        let Ok(turn) = tokio::time::timeout(wait_max, permit).await else {
             return Err(Problem::new(
                 Code::Overloaded,
                 "too many queries are running on this node",
@@ -721,8 +730,11 @@ impl ApiState {
         let stage = begin_stage(RequestStage::Write);
         let command = proto::Command { request_id, traceparent: stage.traceparent(), ..command };
         budget::note_write();
-        let writing =
-            self.0.handle.write_with_stages(command, self.live_limits().request_time_max());
+        let mut timeout = self.live_limits().request_time_max();
+        if caller.and_then(Caller::login).is_some() {
+            timeout = timeout.max(CONNECTION_WRITE_TIME_MIN);
+        }
+        let writing = self.0.handle.write_with_stages(command, timeout);
         let (mut outcome, stages) = panics::of_cluster(writing).await?;
         if let Some(LeaderStages { leader, queue, decide, commit }) = stages {
             let is_here = leader == self.node_id();

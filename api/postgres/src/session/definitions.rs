@@ -196,7 +196,6 @@ impl DatabaseSession {
                 self.definitions.begin(&self.state, &self.caller, view)
             }
         };
-        Box::pin(self.validate_used_relations()).await?;
         let path = self.search_path().unwrap_or_else(|| vec!["public".to_owned()]);
         let planning = earlier.plan(text, path, self.zone(), self.transaction.effects.has_written);
         let planned = self.interrupt.guard(planning).await?;

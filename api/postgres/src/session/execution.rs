@@ -214,11 +214,7 @@ impl DatabaseSession {
         let mut row_count = 0;
         let tag = match command {
             SessionCommand::Query(verb) => {
-                let error = match self.run_query(&BoundQuery::new(verb, run), sink).await {
-                    Ok(outcome) => return Ok(outcome),
-                    Err(error) => error,
-                };
-                return Err(Box::pin(self.explain_missing_name(error)).await);
+                return self.run_query(&BoundQuery::new(verb, run), sink).await;
             }
             SessionCommand::Explain { is_analyzed, query_offset } => {
                 let text = &run.statement.text()[*query_offset..];

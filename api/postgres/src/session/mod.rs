@@ -26,7 +26,6 @@ mod sleep;
 mod statement;
 mod transaction;
 mod transaction_id;
-mod used_relations;
 
 use std::sync::Arc;
 

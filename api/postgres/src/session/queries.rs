@@ -157,10 +157,7 @@ impl DatabaseSession {
         let types: Vec<_> = types.collect();
         let view = Box::pin(self.read_session_view()).await?;
         let prepared = self.prepare(&view, text, &types, details).await?;
-        let columns = match prepared.describe() {
-            Ok(columns) => columns,
-            Err(error) => return Err(Box::pin(self.explain_missing_name(error)).await),
-        };
+        let columns = prepared.describe()?;
         let declared_parameters = (0..prepared.parameter_types().len()).map(|index| {
             let is_declared = declared.get(index).is_some_and(Option::is_some);
             let source = if is_declared { details } else { prepared.declared_parameters() };
@@ -409,9 +406,6 @@ impl DatabaseSession {
             process_id: self.process_id,
             rows_max: query.rows_max,
             fetch: query.fetch.cloned(),
-            tracks_relations: !self.transaction.is_autocommit
-                && self.isolation() == IsolationLevel::ReadCommitted,
-            used_relations: self.transaction.used_relations.clone(),
             row_type: query.columns.map(pack_columns).unwrap_or_default(),
             ..SqlConnectionCall::default()
         };
@@ -441,7 +435,6 @@ impl DatabaseSession {
                 update_connection_state(&mut self.variables, changes);
             }
             self.transaction.effects.has_deferred_triggers |= wire_result.has_deferred_triggers;
-            self.transaction.used_relations.extend_from_slice(&wire_result.new_relations);
             if wire_result.sleep_micros > 0 {
                 Box::pin(self.sleep(wire_result)).await?;
             }

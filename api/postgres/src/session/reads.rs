@@ -99,10 +99,6 @@ impl DatabaseSession {
         let who = self.caller.who(&view).map_err(|problem| self.report_problem(&problem))?;
         let mut request = self.build_request(query);
         request.transaction_id = self.transaction.id;
-        if let Some(call) = &mut request.connection {
-            // After DDL, `view` lacks the committed catalog, and the query reads no tables.
-            call.tracks_relations &= self.transaction.effects.definitions.is_none();
-        }
         let now_ms = self.read_transaction_time_ms();
         let has_rows = returns_rows(query.verb);
         let state = self.state.clone();

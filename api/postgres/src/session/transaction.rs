@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use aerodb_engine::StateView;
-use aerodb_proto::{IsolationLevel, SqlRelationVersion};
+use aerodb_proto::IsolationLevel;
 use aerodb_sql::{
     ConnectionSettings, SavedTables, SettingLifetime, SqlError, SqlResult, TransactionCommand,
     sqlstate,
@@ -64,8 +64,6 @@ pub(super) struct SessionTransaction {
     /// Set once the transaction has started on the leader.
     pub(super) leader: Option<LeaderTransaction>,
     pub(super) effects: TransactionEffects,
-    /// The tables and views that PostgreSQL would have locked, as they were at their first use.
-    pub(super) used_relations: Vec<SqlRelationVersion>,
     pub(super) savepoints: Vec<SessionSavepoint>,
 }
 
@@ -105,8 +103,6 @@ pub(super) struct SessionSavepoint {
     last_counter_id: i64,
     /// Accounts for the state that it does not share with the previous savepoint.
     _memory: QuotaLease,
-    /// The number of used relations. PostgreSQL unlocks the later ones in a rollback.
-    relation_count: usize,
     effects: TransactionEffects,
 }
 
@@ -372,7 +368,6 @@ impl DatabaseSession {
             temporary_tables,
             last_counter_id: self.variables.last_counter_id(),
             _memory: memory,
-            relation_count: self.transaction.used_relations.len(),
             settings,
             effects,
         });
@@ -389,7 +384,6 @@ impl DatabaseSession {
         self.variables.settings = savepoint.settings.clone();
         self.variables.temporary_tables = savepoint.temporary_tables.clone();
         self.transaction.effects = savepoint.effects.clone();
-        self.transaction.used_relations.truncate(savepoint.relation_count);
         self.transaction.is_failed = false;
         Ok(())
     }

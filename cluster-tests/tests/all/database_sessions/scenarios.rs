@@ -100,7 +100,7 @@ async fn locks_and_side_effects_cover_only_the_returned_rows() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_transaction_fails_if_others_truncate_or_alter_what_it_has_read() -> Result<()> {
+async fn a_transaction_continues_if_others_truncate_or_alter_what_it_has_read() -> Result<()> {
     ScenarioRunner::start().await?.run_file(include_str!("read_relations.txt"), 0).await
 }
 

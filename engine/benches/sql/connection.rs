@@ -9,7 +9,7 @@ use aerodb_engine::sql::{
     unpack_columns, update_connection_state,
 };
 use aerodb_proto::command::Op;
-use aerodb_proto::{Outcome, RunSql, SqlConnectionCall, SqlRelationVersion, SqlResults, outcome};
+use aerodb_proto::{Outcome, RunSql, SqlConnectionCall, SqlResults, outcome};
 use aerodb_sql::wire::{pack_parameter_types, pack_values, unpack_rows};
 use aerodb_sql::{ConnectionState, RowType, SqlType, SqlValue, sqlstate};
 
@@ -28,7 +28,6 @@ pub(crate) struct Connection<'a> {
 struct TransactionBlock {
     /// The transaction on the leader, which the first write or lock starts.
     open: Option<OpenTransaction>,
-    used_relations: Vec<SqlRelationVersion>,
 }
 
 /// A statement with its parameters.
@@ -146,9 +145,7 @@ impl<'a> Connection<'a> {
             row_type: columns.map(pack_columns).unwrap_or_default(),
             ..SqlConnectionCall::default()
         };
-        if let Some(block) = &self.block {
-            call.tracks_relations = true;
-            call.used_relations = block.used_relations.clone();
+        if self.block.is_some() {
             call.transaction_start_micros = NOW_MS.cast_signed() * 1_000;
             call.statement_start_micros = call.transaction_start_micros;
         }
@@ -163,9 +160,8 @@ impl<'a> Connection<'a> {
         if let Some(changes) = &output.state {
             update_connection_state(&mut self.state, changes);
         }
-        match &mut self.block {
-            Some(block) => block.used_relations.extend(output.new_relations),
-            None => self.state.settings.end_transaction(),
+        if self.block.is_none() {
+            self.state.settings.end_transaction();
         }
         if let Some(columns) = unpack_columns(&output.row_type)? {
             sink.begin(&columns);

@@ -486,17 +486,6 @@ pub trait SqlHost {
         Ok(())
     }
 
-    /// Whether the running writes stand for `TRUNCATE`, or for DDL that rewrites their table.
-    fn is_rewriting(&self) -> bool {
-        false
-    }
-
-    /// Records that the table with this ID is truncated, refreshed or rewritten. In PostgreSQL,
-    /// that waits for the transactions that have read it.
-    fn record_rewrite(&mut self, _table: u32) -> SqlResult<()> {
-        Ok(())
-    }
-
     /// Takes, probes or releases a lock, and returns whether that succeeded. In order to wait, the
     /// host ends the call and runs it again. A host that only reads a snapshot needs no locks.
     fn lock(&mut self, _call: crate::LockCall<'_>) -> SqlResult<bool> {

@@ -54,8 +54,6 @@ pub(crate) struct BoundQuery {
     pub(crate) assumptions: Vec<(usize, SqlType)>,
     /// The fields that the caller needs privileges for.
     pub(crate) field_uses: Vec<crate::FieldUse>,
-    /// The permanent tables that it names, directly or through views.
-    pub(crate) tables: Vec<Arc<crate::SqlTable>>,
     /// The views that it reads. Plans are shared, so privileges are checked at each run.
     pub(crate) views: Vec<ViewUse>,
     /// The functions that the caller must be able to execute, whether or not they run.

@@ -78,8 +78,6 @@ pub struct SqlSession<'a> {
     pub(crate) connection: Option<crate::ConnectionContext>,
     /// What the statement has read after a `pg_sleep`.
     pub(crate) late_reads: crate::connection::LateReadLog,
-    /// The tables and views that queries have used, by ID. `None` unless they are tracked.
-    pub(crate) used_relations: Option<BTreeMap<u32, Arc<crate::SqlTable>>>,
     /// The triggers to fire when the call ends: a row change, and an index into its table's
     /// triggers.
     pub(crate) deferred_triggers: Vec<(RowChange, usize)>,
@@ -164,7 +162,6 @@ impl<'a> SqlSession<'a> {
             portal_fetch: None,
             connection: None,
             late_reads: Default::default(),
-            used_relations: None,
             deferred_triggers: Vec::new(),
             replaced_triggers: Vec::new(),
             has_next_statement: false,

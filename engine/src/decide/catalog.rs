@@ -7,7 +7,6 @@ use proto::{Collection, Effect, effect::Kind, outcome};
 
 use super::error::{DecideError, collection_not_found};
 use super::overlay::Overlay;
-use super::sql::delete_rewrite_marker;
 use super::target::TargetCollection;
 use super::writer::{CommitStamp, OverlayWriter};
 use super::{OperationDecision, numbers, references, refusal, schema, snapshots, system};
@@ -111,7 +110,6 @@ pub(super) fn drop(
     drop: &proto::DropCollection,
 ) -> Result<OperationDecision, DecideError> {
     let collection = find_droppable(writer.overlay, &drop.name, |_| false)?;
-    delete_rewrite_marker(writer.overlay, collection.id)?;
     Ok(OperationDecision::Change {
         effects: snapshots::drop_collection(writer, &collection)?,
         result: outcome::Result::Done(proto::Done::default()),

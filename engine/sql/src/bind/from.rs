@@ -146,9 +146,6 @@ impl QueryBinder<'_> {
         name: &str,
     ) -> SqlResult<BoundRelation> {
         let base = self.allocate_slots(table.width() + 1)?;
-        if !table.is_system && !table.is_temporary {
-            self.used_tables.push(table.clone());
-        }
         // Track the table for column privileges, unless a view reads it with its owner's rights.
         if !self.view.as_owner && !table.is_system && !table.is_temporary {
             self.field_uses.tables.push((base, table.clone()));

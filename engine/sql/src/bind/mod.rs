@@ -171,8 +171,6 @@ struct QueryBinder<'a> {
     /// Whether the statement has an `ON CONFLICT` clause.
     has_upsert: bool,
     field_uses: field_uses::FieldUses,
-    /// See [`BoundQuery::tables`].
-    used_tables: Vec<Arc<SqlTable>>,
     /// The [`BoundRelation::marker`] slots that system columns can read, and what each one holds.
     system_columns: Vec<(usize, system_columns::SystemColumn)>,
     /// The number of function calls and writes that can change a table while a scan is open.
@@ -289,7 +287,6 @@ fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlR
         slot_count: binder.slot_count,
         buffer_count: binder.buffer_count,
         assumptions: std::mem::take(&mut binder.assumptions).into_iter().collect(),
-        tables: std::mem::take(&mut binder.used_tables),
         views: std::mem::take(&mut binder.views),
         field_uses: std::mem::take(&mut binder.field_uses.uses),
     })
@@ -414,7 +411,6 @@ impl<'a> QueryBinder<'a> {
             has_writing_cte: false,
             has_upsert: false,
             field_uses: field_uses::FieldUses::default(),
-            used_tables: Vec::new(),
             system_columns: Vec::new(),
             writing_calls: 0,
             volatile_calls: 0,

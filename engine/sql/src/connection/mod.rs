@@ -5,7 +5,6 @@ mod late_reads;
 pub(crate) mod listed_settings;
 mod parameters;
 mod settings;
-mod used_relations;
 
 use std::collections::BTreeMap;
 

@@ -63,9 +63,6 @@ impl SqlSession<'_> {
         if was_populated != Some(options.has_data) {
             self.host.set_populated(table, options.has_data)?;
         }
-        if !options.is_concurrent {
-            self.host.record_rewrite(table.definition.id)?;
-        }
         let table = quote_relation(&table.definition.schema, &table.definition.name);
         let query = quote_relation(MATERIALIZED_SCHEMA, query);
         let was_refreshing = std::mem::replace(&mut self.is_refreshing, true);

@@ -238,7 +238,6 @@ impl SqlSession<'_> {
                 "writes are not allowed in a non-volatile function"
             );
         }
-        self.record_relations(query);
         if !query.field_uses.is_empty() {
             self.host.authorize_fields(&query.field_uses)?;
         }
@@ -277,17 +276,10 @@ impl SqlSession<'_> {
         {
             self.late_reads.slept_micros = connection.sleep_micros;
         }
-        let earlier_write_count = self.write_count;
         let result = run(self, query, &mut frame).and_then(|result| {
             first_write
                 .map(|first_write| self.finish_statement(first_write, frame.events))
                 .transpose()?;
-            if self.write_count > earlier_write_count && self.host.is_rewriting() {
-                query
-                    .written_tables
-                    .iter()
-                    .try_for_each(|table| self.host.record_rewrite(*table))?;
-            }
             Ok(result)
         });
         self.late_reads.slept_micros = outer_slept_micros;

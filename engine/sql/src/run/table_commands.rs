@@ -282,16 +282,11 @@ impl SqlSession<'_> {
         for (number, table) in tables.iter().enumerate() {
             deletions.push(format!("d{number} as (delete from {})", quote_table(table)));
         }
-        let earlier_write_count = self.write_count;
         let mode = self.host.trigger_mode();
         self.host.set_trigger_mode(crate::TriggerMode::Off);
         let result = self.run_generated(&format!("with {} select 1", deletions.join(", ")));
         self.host.set_trigger_mode(mode);
-        result?;
-        if self.write_count > earlier_write_count {
-            tables.iter().try_for_each(|table| self.host.record_rewrite(table.definition.id))?;
-        }
-        Ok(())
+        result
     }
 
     /// Refuses the cases in which a `DELETE` without triggers would not behave like `TRUNCATE`.

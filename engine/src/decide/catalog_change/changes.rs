@@ -10,7 +10,6 @@ use super::effects::CatalogEffects;
 use crate::catalog::index_replacements;
 use crate::decide::error::DecideError;
 use crate::decide::overlay::Overlay;
-use crate::decide::sql::delete_rewrite_marker;
 use crate::decide::writer::{CommitStamp, OverlayWriter};
 use crate::decide::{OperationDecision, catalog, indexes, policies, refusal, schema, snapshots};
 use crate::storage::error::Error;
@@ -118,7 +117,6 @@ impl<'c> CatalogChanges<'c> {
     ) -> Result<(), DecideError> {
         let is_also_dropped = |name: &str| is_later(&self.dropped, name, at);
         let collection = catalog::find_droppable(writer.overlay, &drop.name, is_also_dropped)?;
-        delete_rewrite_marker(writer.overlay, collection.id)?;
         self.waiting.retain(|waiting| waiting.collection != drop.name);
         if !self.effects.is_new(collection.id) {
             self.at_risk.insert(collection.id);

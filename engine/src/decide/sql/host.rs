@@ -4,7 +4,6 @@
 
 mod callbacks;
 mod failures;
-pub(super) mod relation_versions;
 mod spilling;
 
 use std::collections::BTreeMap;

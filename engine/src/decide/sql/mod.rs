@@ -54,7 +54,6 @@ use proto::{Command, Effect, RunSql, outcome};
 
 use super::audit::DocumentReads;
 use super::error::DecideError;
-use super::locks::is_migration_step;
 use super::writer::OverlayWriter;
 use super::{OperationDecision, system};
 use crate::catalog::credential::{AccessOperation, Principal};
@@ -67,7 +66,6 @@ use crate::query::sql::{SqlTrace, run_traced, trace_session};
 use assumed_callers::{ASSUMED_CALLERS_MAX, AssumedCallers};
 pub(super) use deferred::{DeferredChecks, DeferredSavepoint};
 use host::OverlayHost;
-pub(super) use host::relation_versions::delete_rewrite_marker;
 pub use outbox::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 pub(super) use shares::rate_limit_key;
 use shares::{CommandBudget, SqlShares};
@@ -90,8 +88,6 @@ pub(super) struct OverlaySql {
     trace: Option<Box<SqlTrace>>,
     /// The command migrates or restores data, so no trigger fires.
     pub(super) skips_triggers: bool,
-    /// The DDL planner has decided whether triggers fire, and not the client.
-    is_planned_step: bool,
     /// The command has updated or deleted a row that contains a NUL character.
     has_changed_row_with_nul: bool,
     /// The settings that describe the HTTP request of the command, if its route has them.
@@ -141,7 +137,6 @@ impl OverlaySql {
         self.expected_revision = None;
         self.has_secrets.set(false);
         self.skips_triggers = command.skips_triggers;
-        self.is_planned_step = is_migration_step(command);
         self.request_settings = match &command.op {
             Some(Op::RunSql(run)) => Some(run.settings.clone()),
             Some(Op::ApplyMigration(_) | Op::SqlTransaction(_)) => Some(BTreeMap::new()),

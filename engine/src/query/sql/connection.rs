@@ -4,27 +4,23 @@
 //! A *host* gives the interpreter its data: a read-only snapshot, or the leader's uncommitted
 //! state.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aerodb_proto::sql_temporary_table::OnCommit;
 use aerodb_proto::{
     Refusal, RunSql, SqlConnectionCall, SqlConnectionResult, SqlConnectionSettings,
-    SqlConnectionState, SqlLateRead, SqlRelationVersion, SqlResultSet, SqlTemporaryTable,
-    SqlTemporaryTables,
+    SqlConnectionState, SqlLateRead, SqlResultSet, SqlTemporaryTable, SqlTemporaryTables,
 };
 use aerodb_sql::wire::{
     pack_rows, pack_types, unpack_parameter_types, unpack_types, unpack_values,
 };
 use aerodb_sql::{
     CommitAction, ConnectionContext, ConnectionSettings, ConnectionState, ErrorKind, PortalFetch,
-    ResultSink, RowType, SavedTable, SavedTables, SessionState, SqlError, SqlLimits, SqlResult,
-    SqlSession, SqlTable, SqlType, SqlValue, sqlstate,
+    ResultSink, RowType, SavedTable, SavedTables, SessionState, SqlError, SqlHost, SqlLimits,
+    SqlResult, SqlSession, SqlType, SqlValue, sqlstate,
 };
 
-use super::ScanError;
 use super::execute::{PARSE_STEPS_PER_BYTE, SqlOutput};
-use super::relation_versions::{CommittedRelations, VersionedHost};
 use crate::catalog::credential::Principal;
 use crate::catalog::policy::SettingScope;
 use crate::catalog::sql::SqlSchema;
@@ -181,18 +177,14 @@ impl ConnectionStatement<'_> {
     /// Runs the statement. If it fails, the host undoes its writes.
     pub(crate) fn execute(
         &self,
-        host: &mut dyn VersionedHost,
+        host: &mut dyn SqlHost,
         limits: SqlLimits,
         mode: StatementMode<'_>,
     ) -> SqlOutput {
         host.open_savepoint();
         let mut session = SqlSession::new(self.schema.catalog(), &mut *host, limits);
-        if self.call.tracks_relations {
-            session.track_relations();
-        }
-        let is_autocommit = matches!(mode, StatementMode::Autocommit);
         let result = self.run_in_session(&mut session, mode);
-        let mut result = result.map_err(|error| session.replace_late_error(error));
+        let result = result.map_err(|error| session.replace_late_error(error));
         // Keep possibly invalid SQL out of the query statistics. They redact literals, but a value
         // in such SQL can look like an identifier.
         if result.as_ref().is_err_and(|it| !matches!(it.kind, ErrorKind::Limit | ErrorKind::Host)) {
@@ -201,23 +193,7 @@ impl ConnectionStatement<'_> {
         let source_bytes = self.run.statements.first().map_or(0, String::len) as u64;
         let steps = session.meter().steps() + source_bytes * PARSE_STEPS_PER_BYTE;
         super::trace_session(session.meter());
-        let used = session.take_used_relations();
         let lasting_state = session.save_lasting_state();
-        // A concurrent change can also be the cause of an error, such as a missing row.
-        if !used.is_empty() && !result.as_ref().is_err_and(|it| it.kind == ErrorKind::Host) {
-            match self.validate_relations(host, used) {
-                Ok(added) => {
-                    if !is_autocommit
-                        && let Ok(set) = &mut result
-                        && let Some(output) = &mut set.connection
-                    {
-                        output.new_relations = added;
-                    }
-                }
-                Err(ScanError::Sql(error)) => result = Err(error),
-                Err(ScanError::Storage(cause)) => result = Err(host.report_storage_failure(cause)),
-            }
-        }
         let has_failed = result.is_err() && self.who.is_developer();
         let lasting_changes = has_failed.then(|| Box::new(self.list_changes(&lasting_state)));
         host.close_savepoint(result.is_ok());
@@ -227,23 +203,6 @@ impl ConnectionStatement<'_> {
             failed_statement: None,
             lasting_changes,
         }
-    }
-
-    /// Fails if a relation in `used` has changed since the transaction first used it. Returns the
-    /// versions of those that it had not used before.
-    fn validate_relations(
-        &self,
-        host: &dyn VersionedHost,
-        mut used: BTreeMap<u32, Arc<SqlTable>>,
-    ) -> Result<Vec<SqlRelationVersion>, ScanError> {
-        let relations = CommittedRelations {
-            catalog: host.committed_catalog(),
-            read_revision: &|collection, id| host.read_committed_revision(collection, id),
-        };
-        if !host.caller().is_owner {
-            relations.add_policy_inputs(&mut used);
-        }
-        relations.validate_uses(&self.call.used_relations, &used)
     }
 
     /// Restores the connection's state, runs the statement, and returns its result with the changes

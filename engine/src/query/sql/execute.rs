@@ -19,7 +19,6 @@ use aerodb_sql::{
 use prost::Message;
 
 use super::connection::{ConnectionStatement, StatementMode};
-use super::relation_versions::VersionedHost;
 use super::render::ResultWriter;
 use crate::catalog::credential::Principal;
 use crate::catalog::sql::errors::{to_refusal, truncate_text};
@@ -122,7 +121,7 @@ impl SqlOutput {
 /// Runs `run` as one transaction: if any part fails, the host undoes all its writes.
 pub(crate) fn execute(
     schema: &SqlSchema,
-    host: &mut dyn VersionedHost,
+    host: &mut dyn SqlHost,
     run: &RunSql,
     who: &Principal,
     limits: SqlLimits,
@@ -144,7 +143,7 @@ fn inspect_sequence(host: &mut dyn SqlHost, name: &str) -> SqlOutput {
 /// triggers stay pending until a request without statements.
 pub(crate) fn execute_with_state(
     schema: &SqlSchema,
-    host: &mut dyn VersionedHost,
+    host: &mut dyn SqlHost,
     run: &RunSql,
     who: &Principal,
     limits: SqlLimits,

@@ -13,7 +13,6 @@ mod narrowing;
 mod notifications;
 pub(crate) mod population;
 mod random;
-pub(crate) mod relation_versions;
 mod render;
 mod row_forms;
 mod scan;

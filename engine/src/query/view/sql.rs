@@ -6,9 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use aerodb_proto::{
-    AuditScope, Collection, Refusal, RunSql, SqlDefinitions, SqlRelationVersion, SqlResults,
-};
+use aerodb_proto::{AuditScope, Collection, Refusal, RunSql, SqlDefinitions, SqlResults};
 use aerodb_sql::system::SystemCatalog;
 use aerodb_sql::{
     ErrorKind, RowOperation, ScanCursor, ScanPage, ScanPath, ScanRequest, ScanSearch, SearchKind,
@@ -28,7 +26,6 @@ use crate::catalog::sql::errors::unsupported;
 use crate::catalog::sql::{MappedTable, SQL_COLLECTION, SqlSchema};
 use crate::query::index_usage::IndexUsage;
 use crate::query::predicates::{PolicyMessages, PolicySession, read_zone};
-use crate::query::sql::relation_versions::{CommittedRelations, VersionedHost};
 use crate::query::sql::sequences::{SequenceLayout, SequenceSource, StoredSequence};
 use crate::query::sql::{self, NoticeLog, READ_RESULT_BYTES_MAX, ScanError, ScanSource, SqlRandom};
 use crate::query::sql::{AdvisoryLockUse, HeldAdvisoryLocks};
@@ -123,26 +120,6 @@ impl StateView {
         let Some(sequences) = self.catalog.get(collection) else { return Ok(unused) };
         let Some(document) = self.get(sequences, id)? else { return Ok(unused) };
         Ok(StoredSequence::parse(&document.body)?)
-    }
-
-    /// Returns the error for a transaction that has `used` a relation that has changed since.
-    ///
-    /// # Errors
-    /// When the storage fails.
-    pub fn find_relation_change(
-        &self,
-        used: &[SqlRelationVersion],
-    ) -> Result<Option<SqlError>, QueryError> {
-        let relations = CommittedRelations {
-            catalog: &self.catalog,
-            read_revision: &|collection, id| self.read_document_revision(collection, id),
-        };
-        Ok(relations.find_change(used)?)
-    }
-
-    fn read_document_revision(&self, collection: u32, id: &str) -> Result<u64, Error> {
-        let document = self.document(collection, id.as_bytes()).map_err(to_storage_error)?;
-        Ok(document.map_or(0, |it| it.revision))
     }
 
     /// A copy of this view in which policies see the `settings` of a request, such as its headers.
@@ -514,20 +491,6 @@ impl ReadingHost<'_> {
         let rows = rows.collect::<SqlResult<_>>()?;
         let next = page.next_cursor.map(|cursor| Rc::new(cursor) as ScanCursor);
         Ok(ScanPage { rows, next, ordered_keys: 0 })
-    }
-}
-
-impl VersionedHost for ReadingHost<'_> {
-    fn committed_catalog(&self) -> &Catalog {
-        &self.view.catalog
-    }
-
-    fn read_committed_revision(&self, collection: u32, id: &str) -> Result<u64, Error> {
-        self.view.read_document_revision(collection, id)
-    }
-
-    fn report_storage_failure(&mut self, cause: Error) -> SqlError {
-        self.fail(cause.into())
     }
 }
 

@@ -454,14 +454,6 @@ impl SqlHost for OverlayHost<'_, '_> {
         })
     }
 
-    fn is_rewriting(&self) -> bool {
-        self.writer.overlay.sql.is_planned_step && self.trigger_mode() == TriggerMode::Off
-    }
-
-    fn record_rewrite(&mut self, table: u32) -> SqlResult<()> {
-        self.attempt(|host| Ok(host.stage_rewrite_marker(table)?))
-    }
-
     fn lock(&mut self, call: LockCall<'_>) -> SqlResult<bool> {
         self.attempt(|host| Ok(host.run_lock_call(call)? && host.check_cursor_lock(call)?))
     }

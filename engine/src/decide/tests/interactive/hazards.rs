@@ -9,7 +9,6 @@
 //! `loose` has no constraints. The *outbox* queues the requests of `net.http_post`.
 
 use super::*;
-use crate::query::sql::relation_versions::name_rewrite_marker;
 use crate::testing::{create_index, delete};
 
 /// The planner samples `c` to plan the join, but the join itself matches none of its rows.
@@ -206,38 +205,6 @@ fn a_command_that_fails_on_a_locked_row_waits_and_runs_again() {
         a commit
         http resume",
     );
-    clients.finish();
-}
-
-#[test]
-fn a_table_has_a_rewrite_marker_from_its_truncation_until_its_drop() {
-    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
-    let marker = name_rewrite_marker(clients.leader.node.view().collection("bookings").unwrap().id);
-    let has_marker = |clients: &TestClients| {
-        let view = clients.leader.node.view();
-        view.get(&view.system_collection("_sql").unwrap(), &marker).unwrap().is_some()
-    };
-    let insert = script(&["insert into bookings (id, room, n) values ('a', 1, 1)"]);
-    assert!(clients.leader.submit(&Command { skips_triggers: true, ..insert }).changed);
-    assert!(!has_marker(&clients));
-    // The planner turns `TRUNCATE` into this step.
-    let action = proto::sql_transaction_step::Action::Run(proto::SqlStatementStep {
-        statements: vec!["delete from bookings".to_owned()],
-        is_internal: true,
-        skips_triggers: true,
-        ..Default::default()
-    });
-    let truncation = proto::SqlTransaction {
-        time_zone: String::new(),
-        catalog_revision: clients.leader.node.view().catalog_revision(),
-        steps: vec![proto::SqlTransactionStep { action: Some(action) }],
-    };
-    clients.run(b'b'.into(), Action::Define(truncation));
-    clients.play("b commit");
-    assert!(has_marker(&clients));
-    let dropping = command(Op::DropCollection(proto::DropCollection { name: "bookings".into() }));
-    assert!(clients.leader.submit(&dropping).changed);
-    assert!(!has_marker(&clients));
     clients.finish();
 }
 

@@ -63,7 +63,7 @@ pub fn inserts(
     )
 }
 
-/// Results of applying `entries`, without writing.
+/// Results of applying the first run of `entries`, without writing.
 ///
 /// # Errors
 /// As [`Engine::apply`].

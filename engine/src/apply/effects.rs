@@ -10,6 +10,7 @@ use hashbrown::hash_map::Entry;
 use prost::Message;
 use proto::{CollectionCounts, Effects, IdempotencyRecord, StateMeta, effect::Kind};
 
+use super::hidden::{find_hidden_step, list_hidden_effects};
 use super::indexes::IndexWrites;
 use super::sessions::SessionOutcomes;
 use crate::base::hash_maps::HashMap;
@@ -39,13 +40,19 @@ pub(super) struct EffectWriter<'a> {
     absent: std::vec::IntoIter<bool>,
     /// The keys and values that this run adds to the `history` column family.
     history: Vec<(Vec<u8>, Vec<u8>)>,
-    indexes: IndexWrites,
+    pub(super) indexes: IndexWrites,
     /// The counts of each collection, including this run's changes.
     counts: HashMap<u32, CollectionCounts>,
     /// Whether change events record the bytes written to history. This depends on the current log
     /// entry's feature level.
     counts_history: bool,
     pub(super) outcomes: SessionOutcomes,
+    /// Whether the next effect is the hidden step that starts the current log entry.
+    pub(super) expects_hidden_step: bool,
+    /// The collection in which this run reverts hidden writes.
+    pub(super) reverted: Option<u32>,
+    /// The inconsistent indexes of each collection whose hidden writes the current command commits.
+    pub(super) indexes_to_flag: Vec<(u32, Vec<u32>)>,
 }
 
 /// Size of a version moved to history, in bytes: its body, and the whole record.
@@ -70,6 +77,9 @@ impl<'a> EffectWriter<'a> {
             counts: HashMap::new(),
             counts_history: false,
             outcomes: SessionOutcomes::default(),
+            expects_hidden_step: false,
+            reverted: None,
+            indexes_to_flag: Vec::new(),
         }
     }
 
@@ -132,6 +142,7 @@ impl<'a> EffectWriter<'a> {
         self.indexes.counts_roles = batch.feature_level >= proto::FEATURE_LEVEL_ROLES;
         self.indexes.can_rebuild = batch.feature_level >= proto::FEATURE_LEVEL_7;
         self.absent = self.check_new_are_absent(&batch)?.into_iter();
+        self.expects_hidden_step = find_hidden_step(&batch).is_some();
         for effects in batch.effects {
             self.apply_effects(effects)?;
         }
@@ -160,7 +171,8 @@ impl<'a> EffectWriter<'a> {
     /// With fewer than two inserts, returns an empty list, and `copy_to_history` does the lookup.
     fn check_new_are_absent(&self, batch: &proto::Batch) -> Result<Vec<bool>, Error> {
         let mut keys = PackedKeys::default();
-        for effect in batch.effects.iter().flat_map(|effects| &effects.effects) {
+        let visible = batch.effects.iter().flat_map(|effects| &effects.effects);
+        for effect in list_hidden_effects(batch).iter().chain(visible) {
             if let Some(Kind::PutDoc(put)) = &effect.kind
                 && put.previous_revision == 0
             {
@@ -199,6 +211,9 @@ impl<'a> EffectWriter<'a> {
             }
             self.apply_effect(kind, position as u32)?;
         }
+        while let Some((collection, indexes)) = self.indexes_to_flag.pop() {
+            self.flag_indexes(collection, &indexes)?;
+        }
         if effects.session != 0 {
             self.outcomes.record(effects.session, effects.number, outcome);
         }
@@ -218,6 +233,7 @@ impl<'a> EffectWriter<'a> {
             Kind::RewriteDoc(rewrite) => self.rewrite_doc(rewrite)?,
             Kind::CreateCollection(collection) => self.create_collection(&collection)?,
             Kind::DropCollection(dropped) => {
+                self.drop_ranges(dropped.collection_id)?;
                 self.delete_meta(keys::collection(dropped.collection_id));
                 self.batch.put(
                     META,
@@ -235,6 +251,9 @@ impl<'a> EffectWriter<'a> {
             }
             Kind::ChangeCollection(change) => self.change_collection(change)?,
             Kind::IndexStep(step) => self.apply_index_step(step)?,
+            Kind::HiddenStep(step) => self.apply_hidden_step(step)?,
+            Kind::CommitHidden(collection) => self.commit_hidden(collection)?,
+            Kind::ForgetRange(forget) => self.forget_range(forget)?,
             Kind::NewSession(session) => self.new_session(session.node_id)?,
             Kind::Identity(identity) => {
                 self.batch.put(META, keys::IDENTITY, identity.encode_to_vec())
@@ -257,7 +276,7 @@ impl<'a> EffectWriter<'a> {
         Ok(())
     }
 
-    fn put_doc(&mut self, put: proto::PutDoc, position: u32) -> Result<(), Error> {
+    pub(super) fn put_doc(&mut self, put: proto::PutDoc, position: u32) -> Result<(), Error> {
         let (collection, revision) = (put.collection_id, self.meta.revision);
         let key = keys::doc(collection, &put.id);
         let replaced = self.copy_to_history(collection, &put.id, &key, put.previous_revision)?;
@@ -285,7 +304,11 @@ impl<'a> EffectWriter<'a> {
         self.record_event(collection, position, event, Some(added_bytes), replaced)
     }
 
-    fn delete_doc(&mut self, delete: &proto::DeleteDoc, position: u32) -> Result<(), Error> {
+    pub(super) fn delete_doc(
+        &mut self,
+        delete: &proto::DeleteDoc,
+        position: u32,
+    ) -> Result<(), Error> {
         let (collection, revision, previous) =
             (delete.collection_id, self.meta.revision, delete.previous_revision);
         if previous == 0 {
@@ -326,7 +349,7 @@ impl<'a> EffectWriter<'a> {
         Ok(())
     }
 
-    fn load_counts(&mut self, collection: u32) -> Result<&mut CollectionCounts, Error> {
+    pub(super) fn load_counts(&mut self, collection: u32) -> Result<&mut CollectionCounts, Error> {
         Ok(match self.counts.entry(collection) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(vacant) => vacant
@@ -448,8 +471,14 @@ impl<'a> EffectWriter<'a> {
         if inconsistent.is_empty() {
             return Ok(());
         }
+        self.remember_inconsistent_indexes(collection, &inconsistent)?;
+        self.flag_indexes(collection, &inconsistent)
+    }
+
+    /// Flags those of the `inconsistent` indexes that are in the catalog.
+    fn flag_indexes(&mut self, collection: u32, inconsistent: &[u32]) -> Result<(), Error> {
         let key = keys::collection(collection);
-        let stored = self.get_meta(&key)?.unwrap_or_default();
+        let Some(stored) = self.get_meta(&key)? else { return Ok(()) };
         let mut collection =
             proto::Collection::decode(stored).map_err(|e| Error::malformed("a collection", e))?;
         let mut has_changed = false;
@@ -468,7 +497,22 @@ impl<'a> EffectWriter<'a> {
     /// records the progress.
     fn apply_index_step(&mut self, step: proto::IndexStep) -> Result<(), Error> {
         let (collection, index) = (step.collection_id, step.index_id);
-        for document in step.documents {
+        self.add_index_entries(collection, index, step.documents)?;
+        let key = keys::walk_progress(collection, index);
+        match step.progress {
+            Some(progress) => self.batch.put(META, key, progress.encode_to_vec()),
+            None => self.batch.delete(META, key),
+        }
+        Ok(())
+    }
+
+    pub(super) fn add_index_entries(
+        &mut self,
+        collection: u32,
+        index: u32,
+        documents: Vec<proto::IndexedDocument>,
+    ) -> Result<(), Error> {
+        for document in documents {
             let change = proto::IndexChange {
                 index_id: index,
                 removed: Vec::new(),
@@ -484,11 +528,6 @@ impl<'a> EffectWriter<'a> {
                 &[change],
                 true,
             )?;
-        }
-        let key = keys::walk_progress(collection, index);
-        match step.progress {
-            Some(progress) => self.batch.put(META, key, progress.encode_to_vec()),
-            None => self.batch.delete(META, key),
         }
         Ok(())
     }
@@ -590,15 +629,17 @@ fn takes_revision(kind: &Kind) -> bool {
         | Kind::DeleteDoc(_)
         | Kind::CreateCollection(_)
         | Kind::DropCollection(_)
+        | Kind::CommitHidden(_)
         | Kind::ChangeCollection(_) => true,
         // The new revision keeps older readers from caching the former bytes again.
-        Kind::RewriteDoc(_) => true,
+        Kind::RewriteDoc(_) | Kind::HiddenStep(_) => true,
         Kind::NewSession(_)
         | Kind::Identity(_)
         | Kind::Watermark(_)
         | Kind::ForgetIdempotency(_)
         | Kind::RedateIdempotency(_)
         | Kind::IndexStep(_)
+        | Kind::ForgetRange(_)
         | Kind::Release(_)
         | Kind::Backup(_) => false,
     }

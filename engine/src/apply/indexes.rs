@@ -353,7 +353,7 @@ fn duplicate_entry_error(key: &[u8]) -> Error {
 }
 
 /// Splits an entry in its log format into role and values.
-fn split_entry(entry: &[u8]) -> Result<(EntryRole, &[u8]), Error> {
+pub(super) fn split_entry(entry: &[u8]) -> Result<(EntryRole, &[u8]), Error> {
     let parts =
         entry.split_first().and_then(|(role, values)| Some((EntryRole::from_byte(*role)?, values)));
     parts.ok_or_else(|| Error::UnknownOperation("an index entry with an unknown role".into()))

@@ -3,6 +3,7 @@
 //! and calls nothing whose result could change between versions.
 
 mod effects;
+mod hidden;
 mod indexes;
 mod sessions;
 #[cfg(test)]
@@ -55,13 +56,16 @@ pub enum ApplyResult {
 pub(crate) struct ApplyBatch {
     pub(crate) batch: WriteBatch,
     pub(crate) meta: StateMeta,
+    /// One result for each entry of the run.
     pub(crate) applied: Vec<ApplyResult>,
     /// The collections whose documents have changed.
     pub(crate) changed: Vec<u32>,
+    /// The collection in which hidden writes are reverted.
+    pub(crate) reverted: Option<u32>,
 }
 
-/// Computes the writes of `entries` for the state whose counters are `meta`. Later entries see the
-/// effects of earlier ones.
+/// Computes the writes of the first run of `entries` for the state whose counters are `meta`. Later
+/// entries see the effects of earlier ones. An entry with a hidden step is a run of its own.
 pub(crate) fn plan(
     store: &dyn KvStore,
     cached: &DocumentCache,
@@ -82,30 +86,41 @@ pub(crate) fn plan(
             );
             return Err(Error::Inconsistent(problem));
         }
-        applied.push(match &entry.payload {
+        let mut has_hidden_step = false;
+        let result = match &entry.payload {
             ApplyPayload::Blank => ApplyResult::Internal,
             ApplyPayload::Membership(membership) => {
                 writer.put_membership(entry.log_id, membership.clone());
                 ApplyResult::Internal
             }
             ApplyPayload::Batch(bytes) => {
-                apply_batch(&mut writer, entry.log_id.term, bytes.clone())?
+                let batch = proto::Batch::decode(bytes.clone())
+                    .map_err(|e| Error::malformed("a log entry", e))?;
+                has_hidden_step = hidden::find_hidden_step(&batch).is_some();
+                if has_hidden_step && !applied.is_empty() {
+                    break;
+                }
+                apply_batch(&mut writer, entry.log_id.term, batch)?
             }
-        });
+        };
+        applied.push(result);
         writer.meta.applied = Some(entry.log_id);
+        if has_hidden_step {
+            break;
+        }
     }
+    let reverted = writer.reverted;
     let (meta, changed) = (writer.meta, writer.changed_collections());
     let mut batch = writer.finish()?;
     batch.put(META, keys::STATE, meta.encode_to_vec());
-    Ok(ApplyBatch { batch, meta, applied, changed })
+    Ok(ApplyBatch { batch, meta, applied, changed, reverted })
 }
 
 fn apply_batch(
     writer: &mut EffectWriter<'_>,
     term: u64,
-    bytes: Bytes,
+    batch: proto::Batch,
 ) -> Result<ApplyResult, Error> {
-    let batch = proto::Batch::decode(bytes).map_err(|e| Error::malformed("a log entry", e))?;
     if batch.feature_level > proto::FEATURE_LEVEL {
         let problem = format!(
             "feature level {}; the highest supported level is {}",

@@ -7,5 +7,6 @@ use crate::testing::{
     SeededRandom, TestEngine, TestLeader, ack, command, keyed, put, random, replay,
 };
 
+mod hidden;
 mod refuses;
 mod replicas;

@@ -1,17 +1,15 @@
 //! The in-memory catalog: every collection's record at one revision, with its compiled indexes,
 //! schemas, policies and references (foreign keys).
-//!
-//! A *restore* rolls a collection back to a snapshot over several revisions. Those revisions are
-//! *unsettled*: they hold a partly restored state, which readers must not see.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use aerodb_proto::{Collection, ColumnChange, RevisionRange, SqlDefinitions};
+use aerodb_proto::{Collection, ColumnChange, SqlDefinitions, StateMeta};
 use aerodb_sql::RowOperation;
 use prost::Message;
 
 use crate::catalog::credential::USERS;
+use crate::catalog::marks::RevisionMarks;
 use crate::catalog::policy::{CollectionPolicies, PredicateInputs};
 use crate::catalog::schema::Schema;
 use crate::catalog::schema::versions::SchemaVersions;
@@ -57,8 +55,7 @@ pub struct Catalog {
     /// The references (foreign keys) to each collection, by its ID: the referring collection and
     /// the index that defines the reference.
     referrers: BTreeMap<u32, Vec<(u32, Arc<CompiledIndex>)>>,
-    /// The revision ranges in which a restore was incomplete, by the collection's ID.
-    unsettled: BTreeMap<u32, Vec<RevisionRange>>,
+    marks: RevisionMarks,
     /// The added, renamed and dropped columns that must be applied when older rows are read, by the
     /// collection's ID.
     column_changes: BTreeMap<u32, Arc<[ColumnChange]>>,
@@ -85,7 +82,7 @@ struct CollectionIndexes {
 }
 
 impl Catalog {
-    /// Reads the catalog that `snapshot` holds.
+    /// Reads the collections that `snapshot` holds. [`Self::refresh`] adds the marks.
     pub(crate) fn load(snapshot: &dyn KvSnapshot, revision: u64) -> Result<Self, Error> {
         Self::default().reload(snapshot, revision)
     }
@@ -117,6 +114,37 @@ impl Catalog {
             catalog.insert_decoded(collection, Some(record))?;
         }
         Ok(catalog)
+    }
+
+    /// Whether the collections and marks are those of the state whose counters are `meta`.
+    pub(crate) fn is_current(&self, meta: &StateMeta) -> bool {
+        self.revision == meta.catalog_revision && self.marks.version == meta.marks_version
+    }
+
+    /// A copy with the collections and marks of `snapshot`, whose counters are `meta`.
+    pub(crate) fn refresh(
+        &self,
+        snapshot: &dyn KvSnapshot,
+        meta: &StateMeta,
+    ) -> Result<Self, Error> {
+        let mut catalog = if self.revision == meta.catalog_revision {
+            self.clone()
+        } else {
+            self.reload(snapshot, meta.catalog_revision)?
+        };
+        if catalog.marks.version != meta.marks_version {
+            catalog.marks.reload(snapshot, meta.marks_version)?;
+        }
+        Ok(catalog)
+    }
+
+    pub(crate) fn marks(&self) -> &RevisionMarks {
+        &self.marks
+    }
+
+    /// Changing the marks affects neither the catalog's revision nor its compiled SQL.
+    pub(crate) fn marks_mut(&mut self) -> &mut RevisionMarks {
+        &mut self.marks
     }
 
     /// The compiled SQL definitions. The first call after a change compiles them.
@@ -236,11 +264,9 @@ impl Catalog {
         self.iter().find(had_name)
     }
 
-    /// Returns `revision` or, if it is unsettled, the last revision before that restore began.
+    /// Returns `revision` or, if it is unsettled, the last revision before its mark.
     pub(crate) fn settled_revision(&self, collection: u32, revision: u64) -> u64 {
-        let Some(unsettled) = self.unsettled.get(&collection) else { return revision };
-        let range = unsettled.iter().find(|range| (range.first..=range.last).contains(&revision));
-        range.map_or(revision, |range| range.first - 1)
+        self.marks.settled_revision(collection, revision)
     }
 
     /// Returns the column changes to apply when reading older rows of a collection.
@@ -273,8 +299,7 @@ impl Catalog {
 
     /// Whether a restore is writing to a collection.
     pub(crate) fn is_restoring(&self, collection: u32) -> bool {
-        let unsettled = self.unsettled.get(&collection).and_then(|unsettled| unsettled.last());
-        unsettled.is_some_and(|range| range.last == u64::MAX)
+        self.marks.is_restoring(collection)
     }
 
     /// The indexes of a collection, whatever their state.
@@ -423,17 +448,7 @@ impl Catalog {
                 self.defaults.insert(collection.id, Arc::new(defaults));
             }
         }
-        let mut unsettled =
-            collection.past.as_ref().map_or_else(Vec::new, |past| past.unsettled.clone());
-        if let Some(restore) = collection.restore() {
-            // A running restore has an open-ended range.
-            unsettled.push(RevisionRange { first: restore.before + 1, last: u64::MAX });
-        }
-        if unsettled.is_empty() {
-            self.unsettled.remove(&collection.id);
-        } else {
-            self.unsettled.insert(collection.id, unsettled);
-        }
+        self.marks.set_restores(&collection);
         let changes = collection.column_changes.iter().filter(|it| column_changes::alters_rows(it));
         let changes: Arc<[ColumnChange]> = changes.cloned().collect();
         if changes.is_empty() {
@@ -475,7 +490,7 @@ impl Catalog {
             self.schemas.remove(&collection.id);
             self.policies.remove(&collection.id);
             self.defaults.remove(&collection.id);
-            self.unsettled.remove(&collection.id);
+            self.marks.remove_restores(collection.id);
             self.column_changes.remove(&collection.id);
             self.update_referrers(collection.id, true);
             self.sql = self.sql.create_successor();

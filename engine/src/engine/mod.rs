@@ -159,12 +159,23 @@ impl Engine {
             .transpose()
     }
 
-    /// Applies committed entries in order, as one atomic batch, and returns the result of each.
+    /// Applies committed entries in order, and returns the result of each. They are written as one
+    /// atomic batch, except that an entry with a hidden step has its own.
     ///
     /// # Errors
     /// Any error stops the node. Nothing is skipped or retried.
     pub fn apply(&self, entries: &[ApplyEntry]) -> Result<Vec<ApplyResult>, Error> {
         let _writing = self.writing.lock();
+        let mut results = self.apply_run(entries)?;
+        while results.len() < entries.len() {
+            let next = self.apply_run(&entries[results.len()..])?;
+            results.extend(next);
+        }
+        Ok(results)
+    }
+
+    /// Applies as many of `entries` as can be written in one batch.
+    fn apply_run(&self, entries: &[ApplyEntry]) -> Result<Vec<ApplyResult>, Error> {
         let current = self.current();
         let plan = apply::plan(&*current.store, &current.document_cache, &current.meta, entries)?;
         let (level, former) = (plan.meta.level_in_force(), current.meta.level_in_force());
@@ -178,6 +189,9 @@ impl Engine {
         current.document_cache.set_catalog_revision(plan.meta.catalog_revision);
         current.document_cache.update(plan.batch.single_writes(DOC), plan.meta.revision);
         current.derived_cache.record(&plan.batch, plan.meta.revision)?;
+        if let Some(collection) = plan.reverted {
+            current.derived_cache.evict_collection(collection);
+        }
         current.event_revisions.note(plan.changed.into_iter(), plan.meta.revision);
         // A deliberate bug that tests can enable, to check that they detect a non-atomic apply.
         if planted!("change-outside-the-batch") {
@@ -187,15 +201,12 @@ impl Engine {
         } else {
             current.store.write(plan.batch, false)?;
         }
-        let catalog = match plan.meta.catalog_revision == current.meta.catalog_revision {
-            true => current.catalog.clone(),
-            false => {
-                let catalog = current
-                    .catalog
-                    .reload(&*current.store.snapshot(), plan.meta.catalog_revision)?;
-                current.derived_cache.retain_indexes(&catalog);
-                Arc::new(catalog)
-            }
+        let catalog = if current.catalog.is_current(&plan.meta) {
+            current.catalog.clone()
+        } else {
+            let catalog = current.catalog.refresh(&*current.store.snapshot(), &plan.meta)?;
+            current.derived_cache.retain_indexes(&catalog);
+            Arc::new(catalog)
         };
         self.current.store(Arc::new(current.followed_by(plan.meta, catalog)));
         Ok(plan.applied)
@@ -329,7 +340,8 @@ fn load_state(
     if level > known {
         return Err(Error::NewerData { level, known });
     }
-    let catalog = Arc::new(Catalog::load(&*store.snapshot(), meta.catalog_revision)?);
+    let catalog = Catalog::load(&*store.snapshot(), meta.catalog_revision)?;
+    let catalog = Arc::new(catalog.refresh(&*store.snapshot(), &meta)?);
     let event_revisions = Arc::new(EventRevisions::new(meta.revision));
     let (meta, generation) = (Arc::new(meta), Arc::new(SharedDir::new(dir)));
     let document_cache = Arc::new(DocumentCache::new(limits.document_cache_bytes_max));

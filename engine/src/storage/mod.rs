@@ -1,10 +1,12 @@
 //! The key-value store, the format of the state on disk, and node-local caches of its records.
 
+pub(crate) mod before_mark;
 pub(crate) mod document_cache;
 pub(crate) mod error;
 pub(crate) mod event_revisions;
 pub mod kv;
 pub(crate) mod retained_versions;
+pub(crate) mod routed_snapshot;
 pub(crate) mod shared_dir;
 pub(crate) mod state;
 pub(crate) mod state_dir;

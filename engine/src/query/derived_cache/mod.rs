@@ -175,6 +175,12 @@ impl DerivedCache {
         Ok(())
     }
 
+    /// Frees the segments of a collection whose hidden writes a batch reverts, which a tail cannot
+    /// express. Must be called after [`Self::record`] and before the batch is written.
+    pub(crate) fn evict_collection(&self, collection: u32) {
+        self.table.lock().retain(|prefix| keys::doc_collection(prefix) != collection);
+    }
+
     /// Frees the segments of indexes that are not in `catalog`.
     pub(crate) fn retain_indexes(&self, catalog: &Catalog) {
         self.table.lock().retain(|prefix| {

@@ -34,6 +34,7 @@ impl StateView {
     pub(super) fn with_snapshot(&self, snapshot: Arc<dyn crate::storage::kv::KvSnapshot>) -> Self {
         Self {
             snapshot,
+            marked: self.marked.clone(),
             meta: self.meta,
             catalog: self.catalog.clone(),
             limits: self.limits.clone(),

@@ -17,6 +17,7 @@ mod initial_grants;
 mod late_reads;
 mod list;
 mod maintenance;
+mod marked;
 mod memory_reads;
 mod notifications;
 pub(crate) mod plan;
@@ -52,6 +53,7 @@ pub use maintenance::{
     EngineDigest, ExpirySearch, IndexBuildProgress, IndexInfo, TRIGGER_POSITIONS, UnreadChanges,
     VacuumRetention,
 };
+use marked::{MarkedCollections, MarkedRead};
 pub use notifications::ReadNotifications;
 pub use plan::{AccessPath, PlanCandidate};
 #[cfg(test)]
@@ -88,7 +90,9 @@ use crate::storage::state::{DOC, META, keys};
 
 /// A consistent snapshot of the state. Its functions may block on the disk.
 pub struct StateView {
+    /// The data, without the hidden writes of open transactions.
     snapshot: Arc<dyn KvSnapshot>,
+    marked: Option<Arc<MarkedCollections>>,
     meta: StateMeta,
     catalog: Arc<Catalog>,
     limits: Limits,
@@ -147,10 +151,13 @@ impl StateView {
             .map(|bytes| decode_meta(&bytes))
             .transpose()?
             .unwrap_or_default();
-        let catalog = match meta.catalog_revision == cached.revision {
-            true => cached.clone(),
-            false => Arc::new(cached.reload(&*snapshot, meta.catalog_revision)?),
+        let catalog = if cached.is_current(&meta) {
+            cached.clone()
+        } else {
+            Arc::new(cached.refresh(&*snapshot, &meta)?)
         };
+        let marked = MarkedCollections::collect(catalog.marks(), &snapshot);
+        let snapshot = catalog.marks().hide(snapshot);
         let (cached, uses, helpers) =
             (current.document_cache.clone(), current.uses.clone(), current.helpers.clone());
         let touched = current.event_revisions.clone();
@@ -158,6 +165,7 @@ impl StateView {
             (Arc::default(), OnceLock::new(), current.generation.clone());
         Ok(Self {
             snapshot,
+            marked,
             meta,
             catalog,
             limits,
@@ -270,6 +278,9 @@ impl StateView {
     /// Returns the revision at which readers see `collection`. This is the view's revision, unless
     /// the collection is being restored: readers then see it as it was before the restore began.
     pub fn settled_revision(&self, collection: &Collection) -> u64 {
+        if let Some(MarkedRead::OwnWrites(latest)) = self.find_marked_read(collection.id) {
+            return latest;
+        }
         self.catalog.settled_revision(collection.id, self.revision())
     }
 
@@ -309,7 +320,7 @@ impl StateView {
     /// Reads a document from the cache or the store, without applying later column changes.
     #[inline]
     pub(crate) fn read_stored_document(&self, key: &[u8]) -> Result<Option<DocumentRecord>, Error> {
-        if let Some(cached) = self.decode_if_visible(self.document_cache.get(key))? {
+        if let Some(cached) = self.decode_if_visible(key, self.document_cache.get(key))? {
             return Ok(Some(cached));
         }
         self.snapshot.get(DOC, key)?.map(|stored| self.decode_and_cache(key, stored)).transpose()
@@ -337,7 +348,8 @@ impl StateView {
             .document_cache
             .get_many(&keys)
             .into_iter()
-            .map(|cached| self.decode_if_visible(cached));
+            .zip(&keys)
+            .map(|(cached, key)| self.decode_if_visible(key, cached));
         let mut found = found.collect::<Result<Vec<_>, _>>()?;
         let misses: Vec<usize> =
             (0..found.len()).filter(|position| found[*position].is_none()).collect();
@@ -353,9 +365,13 @@ impl StateView {
         Ok(found)
     }
 
-    /// A cached version, unless it is newer than this view.
-    fn decode_if_visible(&self, cached: Option<Bytes>) -> Result<Option<DocumentRecord>, Error> {
-        if !self.document_cache.serves(self.meta.revision) {
+    /// A cached version, unless it is newer than this view or its collection is marked.
+    fn decode_if_visible(
+        &self,
+        key: &[u8],
+        cached: Option<Bytes>,
+    ) -> Result<Option<DocumentRecord>, Error> {
+        if !self.document_cache.serves(self.meta.revision) || self.is_marked_document(key) {
             return Ok(None);
         }
         let cached = cached.map(DocumentRecord::decode).transpose()?;
@@ -367,7 +383,9 @@ impl StateView {
         let stored = Bytes::from(stored);
         // Decoded first: damaged data must not enter the cache.
         let document = DocumentRecord::decode(stored.clone())?;
-        self.document_cache.fill(key, &stored, self.meta.revision);
+        if !self.is_marked_document(key) {
+            self.document_cache.fill(key, &stored, self.meta.revision);
+        }
         Ok(document)
     }
 

@@ -286,6 +286,22 @@ pub trait KvScan {
     fn next(&mut self) -> Result<Option<KeyValue<'_>>>;
 }
 
+pub(crate) struct EmptyScan;
+
+impl KvScan for EmptyScan {
+    fn next(&mut self) -> Result<Option<KeyValue<'_>>> {
+        Ok(None)
+    }
+}
+
+pub(crate) struct FailedScan(pub(crate) Error);
+
+impl KvScan for FailedScan {
+    fn next(&mut self) -> Result<Option<KeyValue<'_>>> {
+        Err(self.0.clone())
+    }
+}
+
 /// Scans several ranges in sequence.
 struct ChainedScan<'a, S: ?Sized> {
     snapshot: &'a S,

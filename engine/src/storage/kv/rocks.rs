@@ -36,8 +36,8 @@ use self::scan::{RangeScan, ScanOrder};
 use self::skipped_keys::SkippedKeys;
 use self::synced_marker::SyncedMarker;
 use super::{
-    Cf, Error, KeyRange, KeyValue, KvScan, KvSnapshot, KvStore, Result, StoreEnv, StoreErrorKind,
-    StoreOptions, StoreWrite, UnflushedData, WalMode, WriteBatch,
+    Cf, EmptyScan, Error, FailedScan, KeyRange, KvScan, KvSnapshot, KvStore, Result, StoreEnv,
+    StoreErrorKind, StoreOptions, StoreWrite, UnflushedData, WalMode, WriteBatch,
 };
 
 /// The fraction of a memtable used for its Bloom filter: ten bits per key for index entries.
@@ -581,22 +581,6 @@ impl KvSnapshot for RocksSnapshot {
 
     fn in_memory(&self) -> Arc<dyn KvSnapshot> {
         Arc::new(Self { shared: self.shared.clone(), families: self.families, reads_disk: false })
-    }
-}
-
-struct EmptyScan;
-
-impl KvScan for EmptyScan {
-    fn next(&mut self) -> Result<Option<KeyValue<'_>>> {
-        Ok(None)
-    }
-}
-
-struct FailedScan(Error);
-
-impl KvScan for FailedScan {
-    fn next(&mut self) -> Result<Option<KeyValue<'_>>> {
-        Err(self.0.clone())
     }
 }
 

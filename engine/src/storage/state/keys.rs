@@ -38,6 +38,8 @@ const COLLECTION_COUNTS: u8 = b'C';
 const INDEX_COUNTS: u8 = b'x';
 const WALK_PROGRESS: u8 = b'p';
 const REVISION_TIME: u8 = b'r';
+const MARKS: u8 = b'm';
+const HIDDEN_UNDO: u8 = b'u';
 
 fn key(parts: &[&[u8]]) -> Vec<u8> {
     parts.concat()
@@ -112,6 +114,11 @@ pub(crate) fn history_parts(key: &[u8]) -> Option<(&[u8], u64)> {
     (*end == 0).then(|| (id, !u64::from_be_bytes(*from)))
 }
 
+/// The `doc` key and the first revision in a `history` key.
+pub(crate) fn split_history_key(key: &[u8]) -> Option<(&[u8], u64)> {
+    split_index_history_key(key).map(|(document, inverted)| (document, !inverted))
+}
+
 pub(crate) fn change(collection: u32, revision: u64, position: u32) -> Vec<u8> {
     key(&[&collection.to_be_bytes(), &revision.to_be_bytes(), &position.to_be_bytes()])
 }
@@ -180,10 +187,38 @@ pub(crate) fn walk_progress(collection: u32, index: u32) -> Vec<u8> {
 
 /// The ranges in `meta` of a collection's per-index records.
 pub(crate) fn index_meta_ranges(collection: u32) -> [(Vec<u8>, Vec<u8>); 2] {
-    let range = |tag: u8| {
-        (key(&[&[tag], &collection.to_be_bytes()]), key(&[&[tag], &collection_end(collection)]))
-    };
-    [INDEX_COUNTS, WALK_PROGRESS].map(range)
+    [INDEX_COUNTS, WALK_PROGRESS].map(|tag| meta_range(tag, collection))
+}
+
+/// The ranges in `meta` of the counters of a collection and its indexes.
+pub(crate) fn counter_ranges(collection: u32) -> [(Vec<u8>, Vec<u8>); 2] {
+    [COLLECTION_COUNTS, INDEX_COUNTS].map(|tag| meta_range(tag, collection))
+}
+
+fn meta_range(tag: u8, collection: u32) -> (Vec<u8>, Vec<u8>) {
+    (key(&[&[tag], &collection.to_be_bytes()]), key(&[&[tag], &collection_end(collection)]))
+}
+
+/// The collection, if `key` is in its [`counter_ranges`].
+pub(crate) fn counter_collection(key: &[u8]) -> Option<u32> {
+    match key {
+        [COLLECTION_COUNTS | INDEX_COUNTS, rest @ ..] => Some(doc_collection(rest)),
+        _ => None,
+    }
+}
+
+/// A collection's [`aerodb_proto::CollectionMarks`].
+pub(crate) fn marks(collection: u32) -> Vec<u8> {
+    key(&[&[MARKS], &collection.to_be_bytes()])
+}
+
+pub(crate) fn all_marks() -> (Vec<u8>, Vec<u8>) {
+    (vec![MARKS], vec![MARKS + 1])
+}
+
+/// The [`aerodb_proto::HiddenUndo`] of a write step. Ordinals start at 0 with each mark.
+pub(crate) fn hidden_undo(collection: u32, ordinal: u32) -> Vec<u8> {
+    key(&[&[HIDDEN_UNDO], &collection.to_be_bytes(), &ordinal.to_be_bytes()])
 }
 
 pub(crate) fn collection(id: u32) -> Vec<u8> {

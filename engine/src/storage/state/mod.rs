@@ -2,6 +2,7 @@
 
 pub(crate) mod entry_role;
 pub(crate) mod keys;
+pub(crate) mod marks;
 pub(crate) mod record;
 
 use aerodb_proto::{CollectionCounts, IndexCounts};
@@ -9,6 +10,7 @@ use prost::Message;
 
 use crate::storage::error::Error;
 use crate::storage::kv::{self, Cf, KvSnapshot, StoreOptions, WalMode};
+pub(crate) use marks::count_hidden_writes;
 
 /// Latest version of each document.
 pub(crate) const DOC: Cf = Cf(0);

@@ -76,7 +76,9 @@ impl StateView {
     /// When the storage fails.
     pub fn digest_with_pauses(&self, pause: &mut dyn FnMut()) -> Result<EngineDigest, Error> {
         let mut hasher = DigestHasher::new(pause);
-        self.digest_collections(&mut hasher, |_| true)?;
+        // Replicas must also agree on hidden writes, whose collection may not be in the catalog.
+        let ids = self.catalog.iter().map(|it| it.id).chain(self.catalog.marks().list_open());
+        self.with_snapshot(self.raw_snapshot().clone()).digest_collections(&mut hasher, ids)?;
         self.digest_range(&mut hasher, META, &[], &[u8::MAX], |key, _| Ok(!keys::is_local(key)))?;
         Ok(EngineDigest {
             applied_index: self.applied_index(),
@@ -87,6 +89,7 @@ impl StateView {
 
     /// A digest of the user collections: their settings, documents, history, events and indexes. A
     /// cluster restored from a backup has the same digest, regardless of its members and revision.
+    /// Hidden writes are excluded, because that cluster reverts them.
     ///
     /// # Errors
     /// When the storage fails.
@@ -102,7 +105,8 @@ impl StateView {
     ) -> Result<String, Error> {
         let mut hasher = DigestHasher::new(pause);
         let is_user_collection = |collection: &Collection| !is_system(&collection.name);
-        self.digest_collections(&mut hasher, is_user_collection)?;
+        let ids = self.catalog.iter().filter(|it| is_user_collection(it)).map(|it| it.id);
+        self.digest_collections(&mut hasher, ids)?;
         for collection in self.catalog.iter().filter(|collection| is_user_collection(collection)) {
             let key = keys::collection(collection.id);
             hasher.hash.update(&self.snapshot.get(META, &key)?.unwrap_or_default());
@@ -113,11 +117,11 @@ impl StateView {
     fn digest_collections(
         &self,
         hasher: &mut DigestHasher<'_>,
-        included: impl Fn(&Collection) -> bool,
+        ids: impl Iterator<Item = u32>,
     ) -> Result<(), Error> {
         let mut watermarks = BTreeMap::new();
-        for collection in self.catalog.iter().filter(|collection| included(collection)) {
-            watermarks.insert(collection.id, state::watermark(&*self.snapshot, collection.id)?);
+        for id in ids {
+            watermarks.insert(id, state::watermark(&*self.snapshot, id)?);
         }
         for cf in [DOC, CHANGE, HISTORY, INDEX, INDEX_HISTORY] {
             for (&id, &watermark) in &watermarks {

@@ -7,6 +7,7 @@ use crate::document::index::CompiledIndex;
 use crate::document::query_error::QueryError;
 use crate::query::derived_cache::{SegmentBuilder, SegmentLookup, SegmentRead};
 use crate::query::view::StateView;
+use crate::query::view::marked::MarkedRead;
 use crate::storage::kv::prefix_end;
 use crate::storage::state::keys;
 
@@ -29,8 +30,14 @@ impl SegmentSource<'_> {
         mut builder: B,
     ) -> Result<Option<SegmentRead<B::Segment>>, QueryError> {
         let Self { view, collection, index, revision, expired } = *self;
+        // The cache records hidden writes under their revisions, and they may yet be reverted.
+        let cached_revision = match view.find_marked_read(collection) {
+            None => revision,
+            Some(MarkedRead::Before(before)) => revision.min(before),
+            Some(MarkedRead::OwnWrites(_)) => return Ok(None),
+        };
         let key = keys::index_entry(collection, index.definition.id, prefix, &[]);
-        let mut build = match view.derived_cache.look_up::<B::Segment>(&key, revision) {
+        let mut build = match view.derived_cache.look_up::<B::Segment>(&key, cached_revision) {
             SegmentLookup::Hit(read) => return Ok(Some(read)),
             SegmentLookup::Unavailable => return Ok(None),
             SegmentLookup::Miss(build) => build,

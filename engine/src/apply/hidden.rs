@@ -1,0 +1,286 @@
+//! Applies the hidden steps of large transactions, and their commits.
+//!
+//! A hidden step is the first command of its run, and no other command of that run touches its
+//! collection. It can therefore read the store directly.
+
+use aerodb_proto::effect::Kind;
+use aerodb_proto::hidden_step::Action;
+use aerodb_proto::{
+    Batch, CollectionMarks, CommittedRange, Effect, ForgetRange, HiddenStep, HiddenUndo, OpenMark,
+};
+use bytes::Bytes;
+use prost::Message;
+
+use super::effects::EffectWriter;
+use super::indexes::split_entry;
+use crate::storage::before_mark::FormerPair;
+use crate::storage::error::Error;
+use crate::storage::kv::{Cf, KvSnapshot};
+use crate::storage::state::marks::{decode_marks, read_counters};
+use crate::storage::state::record::ChangeRecord;
+use crate::storage::state::{CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys};
+
+/// The hidden step that starts a log entry.
+pub(super) fn find_hidden_step(batch: &Batch) -> Option<&HiddenStep> {
+    match batch.effects.first()?.effects.as_slice() {
+        [Effect { kind: Some(Kind::HiddenStep(step)) }] => Some(step),
+        _ => None,
+    }
+}
+
+/// The effects inside the hidden step that starts a log entry.
+pub(super) fn list_hidden_effects(batch: &Batch) -> &[Effect] {
+    match find_hidden_step(batch) {
+        Some(HiddenStep { action: Some(Action::Write(writes)), .. }) => &writes.effects,
+        _ => &[],
+    }
+}
+
+impl EffectWriter<'_> {
+    pub(super) fn apply_hidden_step(&mut self, step: HiddenStep) -> Result<(), Error> {
+        let collection = step.collection_id;
+        if !std::mem::take(&mut self.expects_hidden_step) {
+            return Err(mark_error(collection, "has a hidden step that does not start its entry"));
+        }
+        let raw = self.store.snapshot();
+        match step.action {
+            Some(Action::Mark(_)) => self.mark(&*raw, collection),
+            Some(Action::Write(writes)) => self.write_hidden(&*raw, collection, writes.effects),
+            Some(Action::Revert(_)) => self.revert(&*raw, collection),
+            None => Err(Error::UnknownOperation("unknown hidden step".into())),
+        }
+    }
+
+    fn mark(&mut self, raw: &dyn KvSnapshot, collection: u32) -> Result<(), Error> {
+        let mut marks = self.get_marks(collection)?;
+        if marks.open.is_some() {
+            return Err(mark_error(collection, "is marked twice"));
+        }
+        marks.open = Some(OpenMark {
+            before: self.meta.revision - 1,
+            counters: read_counters(raw, collection)?,
+            ..OpenMark::default()
+        });
+        self.publish_marks(collection, &marks);
+        Ok(())
+    }
+
+    fn write_hidden(
+        &mut self,
+        raw: &dyn KvSnapshot,
+        collection: u32,
+        effects: Vec<Effect>,
+    ) -> Result<(), Error> {
+        let mut marks = self.get_marks(collection)?;
+        let mark = marks.open.as_mut().ok_or_else(|| unmarked_error(collection))?;
+        let undo = HiddenUndo {
+            revision: self.meta.revision,
+            added_index_keys: list_added_index_keys(collection, &effects)?,
+            counters: read_counters(raw, collection)?,
+        };
+        self.batch.put(META, keys::hidden_undo(collection, mark.writes), undo.encode_to_vec());
+        mark.writes += 1;
+        self.put_marks(collection, &marks);
+        self.indexes.prefetch(self.store, &effects)?;
+        for (position, effect) in effects.into_iter().enumerate() {
+            match effect.kind {
+                Some(Kind::PutDoc(put)) if put.collection_id == collection => {
+                    self.put_doc(put, position as u32)?;
+                }
+                Some(Kind::DeleteDoc(delete)) if delete.collection_id == collection => {
+                    self.delete_doc(&delete, position as u32)?;
+                }
+                Some(Kind::IndexStep(step))
+                    if step.collection_id == collection && step.progress.is_none() =>
+                {
+                    self.add_index_entries(collection, step.index_id, step.documents)?;
+                }
+                _ => return Err(mark_error(collection, "has an irreversible hidden effect")),
+            }
+        }
+        Ok(())
+    }
+
+    fn revert(&mut self, raw: &dyn KvSnapshot, collection: u32) -> Result<(), Error> {
+        let mut marks = self.get_marks(collection)?;
+        let mark = marks.open.as_mut().ok_or_else(|| unmarked_error(collection))?;
+        if mark.writes == 0 {
+            marks.open = None;
+            self.publish_marks(collection, &marks);
+            return Ok(());
+        }
+        mark.writes -= 1;
+        let key = keys::hidden_undo(collection, mark.writes);
+        self.put_marks(collection, &marks);
+        let stored =
+            raw.get(META, &key)?.ok_or_else(|| mark_error(collection, "lacks an undo record"))?;
+        let undo = HiddenUndo::decode(Bytes::from(stored))
+            .map_err(|e| Error::malformed("an undo record", e))?;
+        self.batch.delete(META, key);
+        self.reverted = Some(collection);
+        self.undo_writes(raw, collection, undo)
+    }
+
+    /// Deletions come first, because a key that the step wrote may also have an earlier value.
+    fn undo_writes(
+        &mut self,
+        raw: &dyn KvSnapshot,
+        collection: u32,
+        undo: HiddenUndo,
+    ) -> Result<(), Error> {
+        for counter in read_counters(raw, collection)? {
+            self.batch.delete(META, counter.key.to_vec());
+        }
+        for counter in undo.counters {
+            self.batch.put(META, counter.key.to_vec(), counter.value);
+        }
+        for key in undo.added_index_keys {
+            self.batch.delete(INDEX, key.to_vec());
+        }
+        let from = keys::change(collection, undo.revision, 0);
+        let to = keys::change(collection, undo.revision + 1, 0);
+        let mut events = raw.scan(CHANGE, &from, &to, false);
+        while let Some((key, value)) = events.next()? {
+            let event = ChangeRecord::decode(value)?;
+            self.batch.delete(CHANGE, key);
+            if event.previous == 0 {
+                self.batch.delete(DOC, keys::doc(collection, &event.id));
+            } else {
+                let version = keys::history(collection, &event.id, event.previous);
+                self.restore_from_history(raw, DOC, version, undo.revision - 1)?;
+            }
+            for entry in event.former_entries {
+                self.restore_from_history(raw, INDEX, entry, undo.revision - 1)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes `key` from the history of `cf`, and moves it back if it was current at `revision`.
+    fn restore_from_history(
+        &mut self,
+        raw: &dyn KvSnapshot,
+        cf: Cf,
+        key: Vec<u8>,
+        revision: u64,
+    ) -> Result<(), Error> {
+        let history = if cf == DOC { HISTORY } else { INDEX_HISTORY };
+        let Some(stored) = raw.get(history, &key)? else {
+            return Err(mark_error(keys::doc_collection(&key), "lacks the history for a rollback"));
+        };
+        let former = FormerPair::decode(cf, &key, &stored, revision)?;
+        if let Some(value) = former.value {
+            self.batch.put(cf, former.key, value);
+        }
+        self.batch.delete(history, key);
+        Ok(())
+    }
+
+    pub(super) fn commit_hidden(&mut self, collection: u32) -> Result<(), Error> {
+        let mut marks = self.get_marks(collection)?;
+        let mark = marks.open.take().ok_or_else(|| unmarked_error(collection))?;
+        for ordinal in 0..mark.writes {
+            self.batch.delete(META, keys::hidden_undo(collection, ordinal));
+        }
+        marks.committed.push(CommittedRange { before: mark.before, commit: self.meta.revision });
+        self.publish_marks(collection, &marks);
+        if !mark.inconsistent_indexes.is_empty() {
+            self.indexes_to_flag.push((collection, mark.inconsistent_indexes));
+        }
+        // This lists the collection as changed, so that subscribers look for its events.
+        self.load_counts(collection)?;
+        Ok(())
+    }
+
+    /// Keeps inconsistent indexes of a marked collection until its commit, because they may not be
+    /// in the catalog yet.
+    pub(super) fn remember_inconsistent_indexes(
+        &mut self,
+        collection: u32,
+        indexes: &[u32],
+    ) -> Result<(), Error> {
+        let mut marks = self.get_marks(collection)?;
+        let Some(mark) = &mut marks.open else { return Ok(()) };
+        mark.inconsistent_indexes.extend_from_slice(indexes);
+        mark.inconsistent_indexes.sort_unstable();
+        mark.inconsistent_indexes.dedup();
+        self.put_marks(collection, &marks);
+        Ok(())
+    }
+
+    pub(super) fn forget_range(&mut self, forget: ForgetRange) -> Result<(), Error> {
+        let mut marks = self.get_marks(forget.collection_id)?;
+        let found = marks.committed.iter().position(|it| it.commit == forget.commit_revision);
+        if let Some(position) = found {
+            marks.committed.remove(position);
+            self.publish_marks(forget.collection_id, &marks);
+        }
+        Ok(())
+    }
+
+    /// Deletes the ranges of a collection that is being dropped.
+    pub(super) fn drop_ranges(&mut self, collection: u32) -> Result<(), Error> {
+        let marks = self.get_marks(collection)?;
+        if marks.open.is_some() {
+            return Err(mark_error(collection, "is dropped while it is marked"));
+        }
+        if !marks.committed.is_empty() {
+            self.publish_marks(collection, &CollectionMarks::default());
+        }
+        Ok(())
+    }
+
+    fn get_marks(&self, collection: u32) -> Result<CollectionMarks, Error> {
+        Ok(decode_marks(&self.get_meta(&keys::marks(collection))?.unwrap_or_default())?)
+    }
+
+    fn put_marks(&mut self, collection: u32, marks: &CollectionMarks) {
+        if marks.open.is_none() && marks.committed.is_empty() {
+            self.delete_meta(keys::marks(collection));
+        } else {
+            self.put_meta(keys::marks(collection), marks.encode_to_vec());
+        }
+    }
+
+    /// Stores a change that the in-memory catalog must load.
+    fn publish_marks(&mut self, collection: u32, marks: &CollectionMarks) {
+        self.put_marks(collection, marks);
+        self.meta.marks_version += 1;
+    }
+}
+
+/// The keys that `effects` add to `index`, sorted.
+fn list_added_index_keys(collection: u32, effects: &[Effect]) -> Result<Vec<Bytes>, Error> {
+    let mut added: Vec<Bytes> = Vec::new();
+    let mut add = |index: u32, id: &[u8], entries: &[Bytes]| -> Result<(), Error> {
+        for entry in entries {
+            added.push(keys::index_entry(collection, index, split_entry(entry)?.1, id).into());
+        }
+        Ok(())
+    };
+    for effect in effects {
+        match &effect.kind {
+            Some(Kind::PutDoc(put)) => {
+                for change in &put.indexes {
+                    add(change.index_id, &put.id, &change.added)?;
+                }
+            }
+            Some(Kind::IndexStep(step)) => {
+                for document in &step.documents {
+                    add(step.index_id, &document.id, &document.added)?;
+                }
+            }
+            _ => {}
+        }
+    }
+    added.sort_unstable();
+    Ok(added)
+}
+
+fn unmarked_error(collection: u32) -> Error {
+    mark_error(collection, "has a hidden step or commit, but no mark")
+}
+
+fn mark_error(collection: u32, problem: &str) -> Error {
+    Error::Inconsistent(format!("collection {collection} {problem}"))
+}

@@ -1,0 +1,68 @@
+//! How a view reads the collections that open transactions have marked.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::StateView;
+use crate::catalog::marks::RevisionMarks;
+use crate::storage::kv::KvSnapshot;
+use crate::storage::routed_snapshot::RoutedSnapshot;
+use crate::storage::state::keys;
+
+/// The marked collections of a view. Its catalog cannot tell them, because it can be replaced.
+pub(super) struct MarkedCollections {
+    /// The store's snapshot, including all hidden writes.
+    raw: Arc<dyn KvSnapshot>,
+    reads: BTreeMap<u32, MarkedRead>,
+}
+
+/// The state in which a view shows a marked collection.
+#[derive(Clone, Copy)]
+pub(super) enum MarkedRead {
+    /// As it was at this revision, the last before the mark.
+    Before(u64),
+    /// With the hidden writes up to this revision, which can exceed that of the view.
+    OwnWrites(u64),
+}
+
+impl MarkedCollections {
+    /// Returns `None` if no transaction has an open mark.
+    pub(super) fn collect(marks: &RevisionMarks, raw: &Arc<dyn KvSnapshot>) -> Option<Arc<Self>> {
+        if !marks.has_open() {
+            return None;
+        }
+        let read = |id: u32| Some((id, MarkedRead::Before(marks.find_open(id)?)));
+        let reads = marks.list_open().filter_map(read).collect();
+        Some(Arc::new(Self { raw: raw.clone(), reads }))
+    }
+}
+
+impl StateView {
+    /// This view, except that `collections` are read from `latest`, including their hidden writes.
+    pub(crate) fn with_own_writes(&self, latest: &Self, collections: &BTreeSet<u32>) -> Self {
+        let routes = collections.iter().map(|&id| (id, latest.raw_snapshot().clone())).collect();
+        let mut reads = self.marked.as_ref().map(|it| it.reads.clone()).unwrap_or_default();
+        reads.extend(collections.iter().map(|&id| (id, MarkedRead::OwnWrites(latest.revision()))));
+        Self {
+            marked: Some(Arc::new(MarkedCollections { raw: self.raw_snapshot().clone(), reads })),
+            statistics: Arc::default(),
+            ..self.with_snapshot(Arc::new(RoutedSnapshot { base: self.snapshot.clone(), routes }))
+        }
+    }
+
+    /// The store's snapshot, including all hidden writes.
+    pub(super) fn raw_snapshot(&self) -> &Arc<dyn KvSnapshot> {
+        self.marked.as_ref().map_or(&self.snapshot, |marked| &marked.raw)
+    }
+
+    #[inline]
+    pub(super) fn find_marked_read(&self, collection: u32) -> Option<MarkedRead> {
+        self.marked.as_ref()?.reads.get(&collection).copied()
+    }
+
+    /// Whether the document at `key` must bypass the document cache, which mirrors the store.
+    #[inline]
+    pub(super) fn is_marked_document(&self, key: &[u8]) -> bool {
+        self.marked.as_ref().is_some_and(|it| it.reads.contains_key(&keys::doc_collection(key)))
+    }
+}

@@ -1,0 +1,122 @@
+//! Merges the pairs that hidden writes have not touched with those that they moved to history.
+
+use super::{BeforeMarkSnapshot, FormerPair, read_write_revision};
+use crate::storage::kv::{Cf, EmptyScan, KeyRange, KeyValue, KvScan, Result};
+use crate::storage::state::{DOC, HISTORY, INDEX, INDEX_HISTORY, keys};
+
+/// Both inputs advance in step, also over invisible pairs, so that a short scan does not search
+/// the whole history for its next visible pair.
+pub(super) struct BeforeMarkScan<'a> {
+    cf: Cf,
+    before: u64,
+    range: KeyRange,
+    reverse: bool,
+    current: MergeInput<'a>,
+    former: MergeInput<'a>,
+}
+
+/// A scan and its next pair, in the format of the scanned column family.
+struct MergeInput<'a> {
+    scan: Box<dyn KvScan + 'a>,
+    head: Head,
+    key: Vec<u8>,
+    value: Vec<u8>,
+}
+
+/// The state of an input's next pair.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Head {
+    Unread,
+    Visible,
+    Invisible,
+    End,
+}
+
+impl<'a> MergeInput<'a> {
+    fn new(scan: Box<dyn KvScan + 'a>) -> Self {
+        Self { scan, head: Head::Unread, key: Vec::new(), value: Vec::new() }
+    }
+}
+
+impl<'a> BeforeMarkScan<'a> {
+    pub(super) fn new(
+        snapshot: &'a BeforeMarkSnapshot,
+        cf: Cf,
+        from: &[u8],
+        to: &[u8],
+        reverse: bool,
+    ) -> Self {
+        // A history key continues with NUL and a revision. If `to` is a key followed by NUL, it
+        // must be extended beyond those revisions.
+        let extend = |revision_end: u64| {
+            if to.last() != Some(&0) {
+                return to.to_vec();
+            }
+            let extended = [to, revision_end.to_be_bytes().as_slice()].concat();
+            extended.min(keys::collection_end(snapshot.collection))
+        };
+        let former: Box<dyn KvScan + 'a> = match cf {
+            DOC => snapshot.raw.scan(HISTORY, from, &extend(u64::MAX), reverse),
+            INDEX => snapshot.raw.scan(INDEX_HISTORY, from, &extend(snapshot.before + 1), reverse),
+            _ => Box::new(EmptyScan),
+        };
+        Self {
+            cf,
+            before: snapshot.before,
+            range: (from.to_vec(), to.to_vec()),
+            reverse,
+            current: MergeInput::new(snapshot.raw.scan(cf, from, to, reverse)),
+            former: MergeInput::new(former),
+        }
+    }
+
+    fn read_current(&mut self) -> Result<Head> {
+        let Some((key, value)) = self.current.scan.next()? else { return Ok(Head::End) };
+        key.clone_into(&mut self.current.key);
+        if read_write_revision(self.cf, key, value)? > self.before {
+            return Ok(Head::Invisible);
+        }
+        value.clone_into(&mut self.current.value);
+        Ok(Head::Visible)
+    }
+
+    fn read_former(&mut self) -> Result<Head> {
+        let Some((key, value)) = self.former.scan.next()? else { return Ok(Head::End) };
+        let FormerPair { key, value } = FormerPair::decode(self.cf, key, value, self.before)?;
+        key.clone_into(&mut self.former.key);
+        let (from, to) = &self.range;
+        match value {
+            Some(value) if from.as_slice() <= key && key < to.as_slice() => {
+                self.former.value = value;
+                Ok(Head::Visible)
+            }
+            _ => Ok(Head::Invisible),
+        }
+    }
+}
+
+impl KvScan for BeforeMarkScan<'_> {
+    fn next(&mut self) -> Result<Option<KeyValue<'_>>> {
+        loop {
+            if self.current.head == Head::Unread {
+                self.current.head = self.read_current()?;
+            }
+            if self.former.head == Head::Unread {
+                self.former.head = self.read_former()?;
+            }
+            // At most one pair of each key is visible, so the order of equal keys is irrelevant.
+            let is_current_next = match (self.current.head, self.former.head) {
+                (Head::End, Head::End) => return Ok(None),
+                (Head::End, _) => false,
+                (_, Head::End) => true,
+                _ if self.reverse => self.current.key >= self.former.key,
+                _ => self.current.key <= self.former.key,
+            };
+            let head = if is_current_next { &mut self.current.head } else { &mut self.former.head };
+            if std::mem::replace(head, Head::Unread) == Head::Visible {
+                let input = if is_current_next { &self.current } else { &self.former };
+                return Ok(Some((input.key.as_slice(), input.value.as_slice())));
+            }
+        }
+    }
+}

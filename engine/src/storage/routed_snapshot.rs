@@ -1,0 +1,116 @@
+//! A snapshot that reads some collections from other snapshots.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::storage::kv::{Cf, KeyRange, KeyValue, KvScan, KvSnapshot, Result, UnflushedData};
+use crate::storage::state::{META, keys};
+
+/// Routes each read by the collection in its key. In `meta`, only lookups of counters are routed.
+pub(crate) struct RoutedSnapshot {
+    pub(crate) base: Arc<dyn KvSnapshot>,
+    /// The collections that are not read from `base`, by ID.
+    pub(crate) routes: BTreeMap<u32, Arc<dyn KvSnapshot>>,
+}
+
+impl RoutedSnapshot {
+    fn route(&self, cf: Cf, key: &[u8]) -> &Arc<dyn KvSnapshot> {
+        let collection = if cf == META {
+            keys::counter_collection(key)
+        } else {
+            Some(keys::doc_collection(key))
+        };
+        collection.and_then(|id| self.routes.get(&id)).unwrap_or(&self.base)
+    }
+
+    /// The keys inside `from..to` at which the route changes, in ascending order.
+    fn list_boundaries(&self, from: &[u8], to: &[u8]) -> Vec<Vec<u8>> {
+        let ids = self.routes.keys();
+        let all = ids.flat_map(|&id| [keys::collection_prefix(id), keys::collection_end(id)]);
+        let mut inside: Vec<_> =
+            all.filter(|key| from < key.as_slice() && key.as_slice() < to).collect();
+        inside.dedup();
+        inside
+    }
+}
+
+impl KvSnapshot for RoutedSnapshot {
+    fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        self.route(cf, key).get(cf, key)
+    }
+
+    fn get_many(&self, cf: Cf, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>> {
+        let mut values = Vec::with_capacity(keys.len());
+        for group in keys.chunk_by(|a, b| Arc::ptr_eq(self.route(cf, a), self.route(cf, b))) {
+            values.extend(self.route(cf, group[0]).get_many(cf, group)?);
+        }
+        Ok(values)
+    }
+
+    fn bytes_between(&self, cf: Cf, from: &[u8], to: &[u8]) -> Result<u64> {
+        self.route(cf, from).bytes_between(cf, from, to)
+    }
+
+    fn unflushed_between(&self, cf: Cf, from: &[u8], to: &[u8]) -> Result<UnflushedData> {
+        self.route(cf, from).unflushed_between(cf, from, to)
+    }
+
+    fn scan<'a>(&'a self, cf: Cf, from: &[u8], to: &[u8], reverse: bool) -> Box<dyn KvScan + 'a> {
+        if cf == META {
+            return self.base.scan(cf, from, to, reverse);
+        }
+        let mut bounds = self.list_boundaries(from, to);
+        if bounds.is_empty() {
+            return self.route(cf, from).scan(cf, from, to, reverse);
+        }
+        bounds.insert(0, from.to_vec());
+        bounds.push(to.to_vec());
+        let mut remaining = Vec::new();
+        for part in bounds.windows(2) {
+            remaining.push(self.route(cf, &part[0]).scan(cf, &part[0], &part[1], reverse));
+        }
+        if !reverse {
+            remaining.reverse();
+        }
+        Box::new(ConcatenatedScan { remaining, key: Vec::new(), value: Vec::new() })
+    }
+
+    fn scan_ranges<'a>(&'a self, cf: Cf, ranges: Vec<KeyRange>) -> Box<dyn KvScan + 'a> {
+        if cf != META
+            && let (Some((from, _)), Some((_, to))) = (ranges.first(), ranges.last())
+            && self.list_boundaries(from, to).is_empty()
+        {
+            let source = self.route(cf, from);
+            return source.scan_ranges(cf, ranges);
+        }
+        let remaining =
+            ranges.iter().rev().map(|(from, to)| self.scan(cf, from, to, false)).collect();
+        Box::new(ConcatenatedScan { remaining, key: Vec::new(), value: Vec::new() })
+    }
+
+    fn in_memory(&self) -> Arc<dyn KvSnapshot> {
+        let routes = self.routes.iter().map(|(id, source)| (*id, source.in_memory())).collect();
+        Arc::new(Self { base: self.base.in_memory(), routes })
+    }
+}
+
+struct ConcatenatedScan<'a> {
+    /// A stack with the running scan on top.
+    remaining: Vec<Box<dyn KvScan + 'a>>,
+    key: Vec<u8>,
+    value: Vec<u8>,
+}
+
+impl KvScan for ConcatenatedScan<'_> {
+    fn next(&mut self) -> Result<Option<KeyValue<'_>>> {
+        while let Some(scan) = self.remaining.last_mut() {
+            if let Some((key, value)) = scan.next()? {
+                key.clone_into(&mut self.key);
+                value.clone_into(&mut self.value);
+                return Ok(Some((self.key.as_slice(), self.value.as_slice())));
+            }
+            self.remaining.pop();
+        }
+        Ok(None)
+    }
+}

@@ -42,6 +42,10 @@ pub(crate) fn measure(work: &mut dyn FnMut() -> Result<()>) -> Result<Costs> {
 }
 
 fn read_cpu_ns() -> u64 {
+    // For `deploy/checks/counts`: rustix reads the clock through the vDSO, which Valgrind unmaps.
+    if std::env::var_os("AERODB_BENCH_UNTIMED").is_some() {
+        return 0;
+    }
     let time = clock_gettime(ClockId::ProcessCPUTime);
     time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
 }

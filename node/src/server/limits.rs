@@ -32,6 +32,9 @@ pub(crate) struct Limits {
     /// Maximum memory per query for IDs, grouping and sorting, in bytes. Queries that need more
     /// return 400 `query_too_expensive`.
     pub(crate) query_bytes_max: u64,
+    /// Changed rows that a transaction with full rights keeps in memory. Beyond that, it locks the
+    /// table against other writers and spills the rows to disk.
+    pub(crate) transaction_memory_rows_max: u64,
     /// Maximum number of concurrent requests. Additional requests return 503 `overloaded`.
     pub(crate) requests_in_flight_max: u64,
     /// Duration after which a request is logged as slow.
@@ -101,6 +104,7 @@ impl Limits {
             request_ms_max: 10_000,
             query_ms_max: 30_000,
             query_bytes_max: 64 << 20,
+            transaction_memory_rows_max: 101_000,
             requests_in_flight_max: 4_096,
             slow_request_ms: 1_000,
             drain_ms_max: 10_000,

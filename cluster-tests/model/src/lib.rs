@@ -3,8 +3,8 @@
 //! the implementation uses the same names. The crate's README.md lists what is not modeled.
 //!
 //! `action` defines the state transitions, `properties` the invariants, and [`rules`] the rules
-//! that can be disabled. [`detached`] and [`locks`] are separate models of large transactions and
-//! of connections.
+//! that can be disabled. [`detached`], [`locks`] and [`hidden`] are separate models of large
+//! transactions, connections and hidden writes.
 
 // Nothing here runs in a simulation: the clock says how long a check took.
 #![allow(clippy::disallowed_methods)]
@@ -14,6 +14,7 @@ pub mod command;
 pub mod config;
 mod decide;
 pub mod detached;
+pub mod hidden;
 pub mod locks;
 pub mod machine;
 pub mod print;

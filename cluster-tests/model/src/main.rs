@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use anyhow::{Context, ensure};
 use clap::{Parser, Subcommand, ValueEnum};
 use decide_model::detached::{DetachedModel, OmittedDetachedRule};
+use decide_model::hidden::{HiddenModel, OmittedHiddenRule};
 use decide_model::locks::{LockModel, OmittedLockRule};
 use decide_model::print::PrintedTrace;
 use decide_model::rules::OmittedRule;
@@ -48,6 +49,12 @@ enum ModelCheckerCommand {
         #[arg(long, value_name = "RULE")]
         without: Option<OmittedLockRule>,
     },
+    /// Visits every state of the model of hidden writes.
+    Hidden {
+        /// Omits this rule, and prints a shortest counterexample.
+        #[arg(long, value_name = "RULE")]
+        without: Option<OmittedHiddenRule>,
+    },
     /// Lists the bounds and the rules.
     List,
 }
@@ -82,6 +89,10 @@ fn main() -> anyhow::Result<ExitCode> {
         ModelCheckerCommand::Locks { without } => {
             let report = run::check(&LockModel { omitted: without }, true);
             print_report(&mut out, &report, without.map(OmittedLockRule::property))?
+        }
+        ModelCheckerCommand::Hidden { without } => {
+            let report = run::check(&HiddenModel { omitted: without }, true);
+            print_report(&mut out, &report, without.map(OmittedHiddenRule::property))?
         }
         ModelCheckerCommand::List => list(&mut out)?,
     };

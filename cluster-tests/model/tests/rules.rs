@@ -4,6 +4,7 @@
 
 use clap::ValueEnum;
 use decide_model::detached::{DetachedModel, OmittedDetachedRule};
+use decide_model::hidden::{HiddenModel, OmittedHiddenRule};
 use decide_model::locks::{LockModel, OmittedLockRule};
 use decide_model::print::PrintedTrace;
 use decide_model::rules::OmittedRule;
@@ -60,6 +61,23 @@ fn locks_hold() {
 fn locks_need_each_rule() {
     for &rule in OmittedLockRule::value_variants() {
         let report = run::check(&LockModel { omitted: Some(rule) }, true);
+        let violated: Vec<&str> = report.broken.iter().map(|(property, _)| *property).collect();
+        assert_eq!(violated, [rule.property()], "{rule:?}: {report}");
+    }
+}
+
+#[test]
+fn hidden_writes_hold() {
+    let report = run::check(&HiddenModel { omitted: None }, true);
+    assert!(report.broken.is_empty(), "{:#?}", report.broken);
+    assert_eq!(report.missing, [] as [&str; 0], "what must happen in some run");
+    eprintln!("{report}");
+}
+
+#[test]
+fn hidden_writes_need_each_rule() {
+    for &rule in OmittedHiddenRule::value_variants() {
+        let report = run::check(&HiddenModel { omitted: Some(rule) }, true);
         let violated: Vec<&str> = report.broken.iter().map(|(property, _)| *property).collect();
         assert_eq!(violated, [rule.property()], "{rule:?}: {report}");
     }

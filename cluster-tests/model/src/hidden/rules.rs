@@ -1,0 +1,75 @@
+//! The rules that can be omitted, and the property that each one protects.
+
+use clap::ValueEnum;
+
+use super::properties::{CONFLICTS, FEED, PROGRESS, READS, REFERENCES, STORAGE};
+
+/// A rule to omit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum OmittedHiddenRule {
+    /// Readers ignore an open mark.
+    MarkIgnored,
+    /// A hidden row enters a shared cache.
+    HiddenRowCached,
+    /// A mark changes the catalog.
+    MarkInCatalog,
+    /// Another command writes to a marked table.
+    MarkedTableWritten,
+    /// Deadlock detection ignores the table lock.
+    DeadlockUndetected,
+    /// A child does not wait for a spilled change of its parent's key.
+    SpilledParentUnlocked,
+    /// Steps take no revision.
+    RevisionShared,
+    /// The version that a row replaces is not checked.
+    VersionUnchecked,
+    /// A row from before the savepoint leaves memory.
+    OlderRowSpilled,
+    /// The oldest step is reverted first.
+    RevertedInOrder,
+    /// A revert leaves index entries.
+    IndexNotReverted,
+    /// A revert leaves history and events.
+    HistoryNotReverted,
+    /// A Raft snapshot or backup lacks the mark.
+    MarkNotStored,
+    /// A new leader leaves the mark.
+    MarkNotReverted,
+    /// A read or named snapshot inside a committed range is not settled.
+    RangeIgnored,
+    /// The watermark passes an open mark.
+    WatermarkNotPinned,
+    /// A range is forgotten before the watermark passes it.
+    RangeForgottenEarly,
+    /// The feed delivers hidden steps.
+    StepsDelivered,
+    /// A subscriber that resumes inside a range misses its earlier steps.
+    CursorNotSettled,
+    /// Others conflict with the steps instead of the commit.
+    ConflictAtStep,
+}
+
+impl OmittedHiddenRule {
+    /// The property that is violated without it.
+    #[must_use]
+    pub const fn property(self) -> &'static str {
+        match self {
+            Self::MarkInCatalog | Self::ConflictAtStep => CONFLICTS,
+            Self::HistoryNotReverted | Self::StepsDelivered | Self::CursorNotSettled => FEED,
+            Self::DeadlockUndetected | Self::MarkNotReverted => PROGRESS,
+            Self::MarkIgnored
+            | Self::HiddenRowCached
+            | Self::RevisionShared
+            | Self::RangeIgnored
+            | Self::WatermarkNotPinned
+            | Self::RangeForgottenEarly => READS,
+            Self::SpilledParentUnlocked => REFERENCES,
+            Self::MarkedTableWritten
+            | Self::VersionUnchecked
+            | Self::OlderRowSpilled
+            | Self::RevertedInOrder
+            | Self::IndexNotReverted
+            | Self::MarkNotStored => STORAGE,
+        }
+    }
+}

@@ -88,3 +88,6 @@ pub use wait::{give_up, wait_until};
 
 /// The number of a node, from 1.
 pub type NodeId = u64;
+
+/// The server flag that makes transactions spill their rows to the log about every three rows.
+pub const SPILL_EARLY_FLAG: &str = "--limit=transaction_memory_rows_max=3";

@@ -61,6 +61,11 @@ pub fn build_node_command(
 ) -> io::Result<Command> {
     let mut command = Command::new(binary);
     command.args(args).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+    if let Ok(limits) = std::env::var("AERODB_TEST_LIMITS")
+        && args.iter().any(|arg| arg == "server")
+    {
+        command.arg(format!("--limit={limits}"));
+    }
     // Variables of the caller's shell must not configure the nodes.
     for (name, _) in
         std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("AERODB_"))

@@ -136,14 +136,15 @@ impl FaultRunConfig {
         if let Some(bug) = &self.planted {
             planted::named(bug)?;
         }
-        let postgres = workload::named(&self.workload)?.uses_connections();
+        let workload = workload::named(&self.workload)?;
+        let postgres = workload.uses_connections();
         let spec = JepsenClusterSpec {
             nodes: self.nodes,
             seed: self.seed,
             folder: std::path::absolute(self.folder())?,
             binary: self.binary.clone(),
             needs: FaultRequirements { postgres, ..nemesis::needs(&self.nemesis)? },
-            args: self.args.clone(),
+            args: [workload.server_args(), self.args.clone()].concat(),
             planted: self.planted.clone(),
         };
         spec.check()?;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use async_trait::async_trait;
+use cluster_tests::SPILL_EARLY_FLAG;
 use rand::RngExt;
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -27,9 +28,11 @@ const USER: &str = "bank";
 /// How long a login or a transaction may take.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// Enough rows to spill twice under [`SPILL_EARLY_FLAG`].
+const SPILLED_PAYERS: u64 = 10;
 
 /// How a transfer avoids a lost update.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TransferMethod {
     /// Each statement adds to the balance.
     Increments,
@@ -39,6 +42,8 @@ enum TransferMethod {
     Snapshot,
     /// One statement outside a transaction.
     Autocommit,
+    /// [`SPILLED_PAYERS`] accounts pay, so a reader that sees a hidden step gets a wrong total.
+    Spilled,
 }
 
 struct BankTransfer {
@@ -50,9 +55,7 @@ struct BankTransfer {
 }
 
 impl BankTransfer {
-    fn draw(worker: &mut WorkloadClient) -> Self {
-        use TransferMethod::{Autocommit, Increments, RowLocks, Snapshot};
-        let methods = [Increments, RowLocks, Snapshot, Autocommit];
+    fn draw(worker: &mut WorkloadClient, methods: &[TransferMethod]) -> Self {
         Self {
             method: methods[worker.rng.random_range(0..methods.len())],
             from: accounts::draw_busy_account(worker),
@@ -72,6 +75,17 @@ impl BankTransfer {
             return client.batch_execute(&block).await;
         }
         let transaction = client.transaction().await?;
+        if matches!(method, TransferMethod::Spilled) {
+            let script = format!(
+                "update accounts set balance = balance - {amount}
+                 where id > {from} - {SPILLED_PAYERS} and id <= {from};
+                 update accounts set balance = balance + {amount} * {SPILLED_PAYERS}
+                 where id = {to};
+                 {record}"
+            );
+            transaction.batch_execute(&script).await?;
+            return transaction.commit().await;
+        }
         let mut locking = "for update";
         if matches!(method, TransferMethod::Snapshot) {
             transaction.batch_execute("set transaction isolation level repeatable read").await?;
@@ -115,12 +129,24 @@ impl BankConnection {
 }
 
 /// The bank workload, with half of its operations replaced by those of connections.
-#[derive(Default)]
 pub(super) struct ConnectionBankWorkload {
+    methods: Vec<TransferMethod>,
     http: BankWorkload,
     password: OnceLock<String>,
     /// The idle connections of each node.
     idle: Mutex<BTreeMap<u64, Vec<BankConnection>>>,
+}
+
+impl Default for ConnectionBankWorkload {
+    fn default() -> Self {
+        use TransferMethod::{Autocommit, Increments, RowLocks, Snapshot};
+        Self {
+            methods: vec![Increments, RowLocks, Snapshot, Autocommit],
+            http: BankWorkload::default(),
+            password: OnceLock::new(),
+            idle: Mutex::default(),
+        }
+    }
 }
 
 #[async_trait]
@@ -131,6 +157,14 @@ impl Workload for ConnectionBankWorkload {
 
     fn uses_connections(&self) -> bool {
         true
+    }
+
+    fn server_args(&self) -> Vec<String> {
+        if self.methods.contains(&TransferMethod::Spilled) {
+            vec![SPILL_EARLY_FLAG.to_owned()]
+        } else {
+            Vec::new()
+        }
     }
 
     async fn setup(&self, worker: &mut WorkloadClient) -> Result<()> {
@@ -156,7 +190,7 @@ impl Workload for ConnectionBankWorkload {
             return self.http.step(worker).await;
         }
         // 97 % of these operations are transfers, and the others read the total balance.
-        let transfer = worker.chance(97).then(|| BankTransfer::draw(worker));
+        let transfer = worker.chance(97).then(|| BankTransfer::draw(worker, &self.methods));
         let op = match &transfer {
             Some(BankTransfer { method, token, .. }) => {
                 let arguments = json!({ "ticket": token, "method": format!("{method:?}") });
@@ -191,6 +225,12 @@ impl Workload for ConnectionBankWorkload {
 }
 
 impl ConnectionBankWorkload {
+    pub(super) fn with_spills() -> Self {
+        let mut workload = Self::default();
+        workload.methods.push(TransferMethod::Spilled);
+        workload
+    }
+
     async fn take_connection(&self, worker: &WorkloadClient, node: u64) -> Result<BankConnection> {
         while let Some(connection) = self.idle.lock().await.entry(node).or_default().pop() {
             if !connection.client.is_closed() {

@@ -48,6 +48,11 @@ pub trait Workload: Send + Sync {
         false
     }
 
+    /// The flags that it needs for `aerodb server`.
+    fn server_args(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Preparation before the first step, by one worker.
     async fn setup(&self, _worker: &mut WorkloadClient) -> Result<()> {
         Ok(())
@@ -99,6 +104,11 @@ pub const ALL: &[NamedWorkload] = &[
         name: "bank-postgres",
         about: "the same, while PostgreSQL connections transfer money between the same rows",
         make: || Arc::new(connections::ConnectionBankWorkload::default()),
+    },
+    NamedWorkload {
+        name: "bank-spilled",
+        about: "the same, and some transfers spill their rows to the log before they commit",
+        make: || Arc::new(connections::ConnectionBankWorkload::with_spills()),
     },
     NamedWorkload {
         name: "seats",

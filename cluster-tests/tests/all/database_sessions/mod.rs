@@ -4,6 +4,7 @@ mod access;
 mod batched_ddl;
 mod default_timeouts;
 mod failover;
+mod hidden_writes;
 mod initial_grants;
 mod large_copies;
 mod leader_changes;

@@ -41,6 +41,7 @@ use tokio::time::Instant;
 use super::batch_delay::BatchDelay;
 use super::bulk_queue::{BulkQueue, bulk_weight};
 use super::caller_queue::{CallerQueue, CallerTurn, CommandCost, HeldCommand, OVERDUE_TURNS_TIME};
+use super::hidden_steps::HiddenStepReceiver;
 use super::lock_waiters::LockWaiters;
 use super::pipeline_depth::PipelineDepth;
 use super::worker::RunOrder;

@@ -7,6 +7,7 @@
 mod definitions;
 mod hazards;
 mod hermitage;
+mod hidden;
 mod locking;
 
 use std::collections::BTreeMap;
@@ -110,12 +111,17 @@ struct TestClients {
     isolation: IsolationLevel,
     /// Whether decided commands stay unapplied.
     is_lagging: bool,
+    disk_space: DiskSpace,
     leader: TestLeader,
 }
 
 impl TestClients {
     fn new(isolation: IsolationLevel) -> Self {
-        let mut leader = check(COLLECTIONS);
+        Self::with_limits(isolation, Limits::default())
+    }
+
+    fn with_limits(isolation: IsolationLevel, limits: Limits) -> Self {
+        let mut leader = check_with(limits, COLLECTIONS);
         leader.build(usize::MAX);
         define_tables(&mut leader);
         leader.build(usize::MAX);
@@ -125,6 +131,7 @@ impl TestClients {
             blocked_command: None,
             isolation,
             is_lagging: false,
+            disk_space: DiskSpace::Sufficient,
             leader,
         }
     }
@@ -201,8 +208,12 @@ impl TestClients {
             self.transactions.remove(&owner).unwrap_or_else(|| self.begin(owner).unwrap());
         let now_ms = self.leader.clock_ms;
         let progress = match &step {
-            Some(step) => transaction.step(step, now_ms, Arc::default()).unwrap(),
-            None => match transaction.prepare_commit(None, now_ms, Arc::default()).unwrap() {
+            Some(step) => {
+                self.serve_hidden_steps(|| transaction.step(step, now_ms, Arc::default()).unwrap())
+            }
+            None => match self.serve_hidden_steps(|| {
+                transaction.prepare_commit(None, now_ms, Arc::default()).unwrap()
+            }) {
                 StepProgress::Done(Ok(prepared)) => {
                     return self
                         .submit(command(Op::CommitTransaction(0)), WorkGrant::Commit(prepared));

@@ -1,0 +1,115 @@
+//! Transactions that spill their rows as hidden steps.
+
+use super::*;
+use crate::testing::TestEngine;
+
+const LOAD: &str =
+    "a insert into c (id, n, code) select n::text, n, n from generate_series(3, 12) n";
+
+impl TestClients {
+    fn with_early_spills(isolation: IsolationLevel) -> Self {
+        Self::with_limits(isolation, Limits { transaction_memory_rows_max: 3, ..Limits::default() })
+    }
+
+    /// Runs `work` on another thread, while this one acts as the decide task.
+    pub(super) fn serve_hidden_steps<T: Send>(&mut self, work: impl FnOnce() -> T + Send) -> T {
+        std::thread::scope(|scope| {
+            let worker = scope.spawn(work);
+            while !worker.is_finished() {
+                apply_hidden_steps(&mut self.leader, self.disk_space);
+                std::thread::park_timeout(std::time::Duration::from_micros(200));
+            }
+            worker.join().unwrap()
+        })
+    }
+}
+
+fn apply_hidden_steps(leader: &mut TestLeader, space: DiskSpace) {
+    while leader.decider.locks().has_hidden_step() {
+        leader.append();
+        leader.decider.decide_hidden_step(leader.clock_ms, space).unwrap();
+        leader.append();
+        leader.apply();
+    }
+}
+
+/// A new leader whose log ends after `length` entries of `former`.
+fn take_over(former: &TestLeader, length: usize) -> TestLeader {
+    let node = TestEngine::new();
+    let mut leader = TestLeader {
+        decider: Decider::begin(node.engine().clone(), 0).unwrap(),
+        node,
+        log: former.log[..length].to_vec(),
+        term: former.term,
+        clock_ms: former.clock_ms,
+    };
+    leader.new_term();
+    leader
+}
+
+#[test]
+fn a_failover_after_any_entry_restores_the_digest() {
+    let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+    let digest = clients.leader.node.view().collections_digest().unwrap();
+    let first_length = clients.leader.log.len() + 1;
+    clients.play(LOAD);
+    clients.play(
+        "a update c set code = code + 1
+         a savepoint
+         a delete from c
+         a undo
+         a delete from c where code > 9
+         a commit
+         b select count(*), sum(code) from c => [[8,44]]",
+    );
+    assert!(clients.leader.log.len() > first_length + 10);
+    for length in first_length..clients.leader.log.len() {
+        let mut leader = take_over(&clients.leader, length);
+        assert!(leader.node.engine().has_hidden_writes(), "{length}");
+        assert_eq!(leader.node.view().collections_digest().unwrap(), digest, "{length}");
+        apply_hidden_steps(&mut leader, DiskSpace::Low);
+        assert!(!leader.node.engine().has_hidden_writes(), "{length}");
+        assert_eq!(leader.node.view().collections_digest().unwrap(), digest, "{length}");
+    }
+    clients.finish();
+}
+
+#[test]
+fn a_full_disk_rolls_the_transaction_back() {
+    let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+    let digest = clients.leader.node.view().collections_digest().unwrap();
+    clients.play(LOAD);
+    clients.disk_space = DiskSpace::Low;
+    clients.play("a update c set n = 0 => error 53100");
+    apply_hidden_steps(&mut clients.leader, DiskSpace::Low);
+    assert!(!clients.leader.node.engine().has_hidden_writes());
+    assert_eq!(clients.leader.node.view().collections_digest().unwrap(), digest);
+    clients.finish();
+}
+
+#[test]
+fn a_write_waits_until_a_rollback_is_complete() {
+    let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+    clients.play(LOAD);
+    clients.play(
+        "http select count(*) from c => [[2]]
+         a rollback
+         http insert into c (id, n, code) values ('3', 0, 3) => waits",
+    );
+    apply_hidden_steps(&mut clients.leader, DiskSpace::Sufficient);
+    clients.play("http resume \n b select count(*) from c => [[3]]");
+    clients.finish();
+}
+
+#[test]
+fn a_serializable_reader_conflicts_with_the_commit() {
+    let mut clients = TestClients::with_early_spills(IsolationLevel::Serializable);
+    clients.play(LOAD);
+    clients.play(
+        "b select count(*) from c => [[2]]
+         b insert into bookings (id, room, n) values ('b', 1, 1)
+         a commit
+         b commit => error 40001",
+    );
+    clients.finish();
+}

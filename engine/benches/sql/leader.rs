@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use aerodb_engine::apply::{ApplyEntry, ApplyPayload, ApplyResult};
 use aerodb_engine::decide::{
-    CommandNumber, CommandVerdict, Decider, OpenTransaction, StepProgress, TransactionOptions,
-    WorkGrant,
+    CommandNumber, CommandVerdict, Decider, DiskSpace, OpenTransaction, StepProgress,
+    TransactionOptions, WorkGrant,
 };
 use aerodb_engine::kv::rocks::RocksEnv;
 use aerodb_engine::{Engine, Limits, view};
@@ -104,7 +104,7 @@ impl Leader {
         }
     }
 
-    fn apply(&mut self) -> Result<()> {
+    fn apply_entry(&mut self) -> Result<()> {
         let (seq, batch) = self.decider.close().ok_or("the command has no log entry")?;
         let entry = batch.encode_to_vec();
         LOG_BYTES.fetch_add(entry.len() as u64, Relaxed);
@@ -113,6 +113,12 @@ impl Leader {
         let payload = ApplyPayload::Batch(entry.into());
         assert_eq!(self.engine.apply(&[ApplyEntry { log_id, payload }])?, [ApplyResult::Effective]);
         self.decider.applied(seq);
+        Ok(())
+    }
+
+    /// Applies a command, and acknowledges its outcome.
+    fn apply(&mut self) -> Result<()> {
+        self.apply_entry()?;
         if let Some(next) = &mut self.next_number {
             let range = proto::NumberRange { first: next.number, last: next.number };
             self.decider.acknowledge(next.session, &[range])?;
@@ -144,8 +150,28 @@ impl Leader {
         require_done(transaction.step(&step, NOW_MS, Arc::default())?)
     }
 
+    /// Runs `work` on another thread, and applies the hidden steps for which it waits.
+    fn serve_hidden_steps<T: Send>(&mut self, work: impl FnOnce() -> T + Send) -> Result<T> {
+        std::thread::scope(|scope| {
+            let worker = scope.spawn(work);
+            while !worker.is_finished() {
+                if self.decider.has_work() {
+                    self.apply_entry()?;
+                } else if self.decider.locks().has_hidden_step() {
+                    self.decider.decide_hidden_step(NOW_MS, DiskSpace::Sufficient)?;
+                } else {
+                    std::thread::sleep(std::time::Duration::from_micros(100));
+                }
+            }
+            worker.join().map_err(|_| "the commit has panicked".into())
+        })
+    }
+
     pub(crate) fn commit(&mut self, mut transaction: OpenTransaction) -> Result<()> {
-        let prepared = require_done(transaction.prepare_commit(None, NOW_MS, Arc::default())?)?;
+        let is_large = transaction.needs_hidden_steps();
+        let mut prepare = || transaction.prepare_commit(None, NOW_MS, Arc::default());
+        let progress = if is_large { self.serve_hidden_steps(prepare)? } else { prepare() };
+        let prepared = require_done(progress?)?;
         let grant = WorkGrant::Commit(prepared.map_err(describe_refusal)?);
         let ticket = 1;
         require_success(self.propose(Op::CommitTransaction(ticket), grant)?).map(drop)

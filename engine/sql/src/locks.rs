@@ -111,7 +111,9 @@ pub enum RowVersion {
     },
     /// This transaction has written or deleted it.
     Uncommitted {
-        /// How often it has done so.
+        /// How often it has done so since the row last left memory.
         write_count: usize,
+        /// The revision at which that happened, if it has.
+        spill_revision: Option<u64>,
     },
 }

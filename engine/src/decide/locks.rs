@@ -63,6 +63,8 @@ pub(super) enum LockTarget {
     /// All rows of a table. Explicit row locks share it, and a transaction that takes no row locks
     /// in the table holds it exclusively.
     AllRows(u32),
+    /// All keys of a table. It replaces key shares, and conflicts with deletes and key changes.
+    AllKeys(u32),
     /// The right to mark a collection for hidden writes. Commits that change it share this lock.
     Mark(u32),
     Row(u32, Arc<str>),

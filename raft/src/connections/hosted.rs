@@ -25,10 +25,12 @@ use aerodb_proto::{
 use bytes::Bytes;
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::limits::{PAGE_BYTES_MAX, RETRY_DELAY, SLOT_WAIT_MAX, STEP_INTERVAL_MAX, TimeLimits};
+use super::limits::{
+    PAGE_BYTES_MAX, RETRY_DELAY, SLOT_WAIT_MAX, STEP_INTERVAL_MAX, THREAD_SLOT_TIME_MAX, TimeLimits,
+};
 use super::registry::{ConnectionRegistry, HostedRequest, LeaseKey};
 use super::spool_directory::SpoolDirectory;
 use crate::node::RaftNode;
@@ -352,8 +354,15 @@ impl HostedConnection {
         loop {
             let thread = self.context.ended.run_until_cancelled(threads.acquire()).await;
             let thread = thread.ok_or(ConnectionFailure::Lost)?;
-            let progress = self.run_on_thread(work.clone(), interrupt.wait(deadline)).await?;
-            drop(thread);
+            let interrupted = async {
+                let early = timeout(THREAD_SLOT_TIME_MAX, interrupt.wait(deadline)).await;
+                drop(thread);
+                match early {
+                    Ok(failure) => failure,
+                    Err(_) => interrupt.wait(deadline).await,
+                }
+            };
+            let progress = self.run_on_thread(work.clone(), interrupted).await?;
             let wait = match progress {
                 _ if Instant::now() >= deadline => return Err(ConnectionFailure::TimeLimit),
                 StepProgress::Done(result) => return Ok(result),

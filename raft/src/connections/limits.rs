@@ -21,6 +21,9 @@ pub(super) const LEASES_MAX: usize = 4_096;
 pub(super) const STEP_THREADS_MAX: usize = 16;
 /// The maximum number of separate threads for commits, which must not wait for slow statements.
 pub(super) const COMMIT_THREADS_MAX: usize = 4;
+/// After this time, a thread no longer counts against those two limits, so that long statements
+/// cannot block all others. [`TRANSACTIONS_MAX`] bounds their number.
+pub(super) const THREAD_SLOT_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// How long a node relies on its locks after it has sent a successful renewal.
 pub(super) const LEASE_DURATION: Duration = Duration::from_secs(5);

@@ -107,6 +107,8 @@ pub(super) struct Epoch<'a> {
     blocked: Vec<PendingCommand>,
     lock_waiters: LockWaiters,
     hidden_steps: HiddenStepReceiver,
+    /// The entry of the latest hidden step.
+    hidden_seq: u64,
     connections: Arc<ConnectionRegistry>,
     /// Nothing is decided until this large write is applied.
     large_commit: Option<LargeCommit>,
@@ -153,6 +155,7 @@ impl<'a> Epoch<'a> {
             callers: CallerQueue::default(),
             blocked: Vec::new(),
             large_commit: None,
+            hidden_seq: 0,
             building: Vec::new(),
             building_bulk: 0,
             in_flight: VecDeque::new(),
@@ -239,11 +242,13 @@ impl<'a> Epoch<'a> {
     }
 
     fn accepts_commands(&self) -> bool {
+        // Hidden steps follow each other without a gap, so they must not take the only slot.
+        let hidden_count = usize::from(self.hidden_seq > self.applied_seq);
         self.end.is_none()
             && !self.paused
             && self.stalled.is_empty()
             && self.large_commit.is_none()
-            && self.in_flight.len() < self.depth.allowed()
+            && self.in_flight.len() < self.depth.allowed() + hidden_count
     }
 
     /// The weight of the bulk commands that are decided and not applied.
@@ -302,7 +307,11 @@ impl<'a> Epoch<'a> {
         self.submit_entry().await;
         let space = self.context.process.classify_disk_space();
         self.decider.decide_hidden_step(self.context.clock.now_ms(), space)?;
-        self.context.metrics.transactions.hidden_steps.inc_by(u64::from(self.decider.has_work()));
+        if !self.decider.has_work() {
+            return Ok(());
+        }
+        self.context.metrics.transactions.hidden_steps.inc();
+        self.hidden_seq = self.decider.next_seq();
         self.building_bulk += self.decider.building_bytes();
         self.submit_entry().await;
         Ok(())

@@ -5,6 +5,7 @@
 //!
 //! `ctid` is `KEY XMIN`, or `KEY TAG.N` for the running transaction's `N`th write of the row. It
 //! therefore changes at the commit, and a comparison with a value from before the commit fails.
+//! If a large transaction has spilled the row, the revision of that step follows.
 
 use super::FunctionRegistry;
 use crate::{RowVersion, SqlResult, SqlSession, SqlValue, WriteRevision};
@@ -54,8 +55,9 @@ fn read_ctid(session: &mut SqlSession<'_>, arguments: &[SqlValue], key: &str) ->
         Some(RowVersion::Committed { revision, .. }) => {
             format!("{key} {}", revision % XID_MODULUS)
         }
-        Some(RowVersion::Uncommitted { write_count }) => {
-            format!("{key} {}.{write_count}", find_ctid_tag(session).unwrap_or(0))
+        Some(RowVersion::Uncommitted { write_count, spill_revision }) => {
+            let spill = spill_revision.map(|it| format!(".{it}")).unwrap_or_default();
+            format!("{key} {}.{write_count}{spill}", find_ctid_tag(session).unwrap_or(0))
         }
         None => format!("{key} 0"),
     })
@@ -81,7 +83,17 @@ fn resolve_ctid(
     {
         refuse!("a ctid that was read before its row was committed", "Read the row again.");
     }
-    let is_visible = read_ctid(session, arguments, key)? == ctid.str();
+    let current = read_ctid(session, arguments, key)?;
+    // Writes are counted anew after a spill, so a count from before it cannot be compared.
+    let mut given = version.split('.').skip(1);
+    let current_spill = current[key.len()..].split('.').nth(2);
+    if given.next().is_some_and(|count| count != "0")
+        && current_spill.is_some()
+        && given.next() != current_spill
+    {
+        refuse!("a ctid that was read before its row left memory", "Read the row again.");
+    }
+    let is_visible = current == ctid.str();
     Ok(SqlValue::text(if is_visible { key } else { "" }))
 }
 

@@ -60,8 +60,9 @@ fn choose_row_source(overlay: &Overlay, table: u32) -> Result<RowSource, DecideE
     let stored = overlay.snapshot();
     let counts = state::collection_counts(&|key| stored.get(META, key), table)?;
     let row_count = overlay.count_loaded() + counts.documents as usize;
+    let bytes = overlay.detached.as_ref().map_or(0, |it| it.loaded_bytes) + counts.bytes as usize;
     let fits = row_count <= limits.transaction_memory_rows_max / LOCKED_MEMORY_DIVISOR
-        && counts.bytes as usize <= limits.large_bytes_max / LOCKED_MEMORY_DIVISOR;
+        && bytes <= limits.large_bytes_max / LOCKED_MEMORY_DIVISOR;
     Ok(if fits { RowSource::Memory } else { RowSource::Storage })
 }
 
@@ -79,8 +80,13 @@ fn visit_rows(
     if source == RowSource::Memory {
         return Ok(());
     }
-    hidden_builds::visit_stored_rows(&*overlay.snapshot(), table, |id, row| {
-        if overlay.is_changed(table.id, id) { Ok(()) } else { visit(id, row) }
+    let Some(state) = &overlay.detached else { return Ok(()) };
+    // The DDL locks this table and those that it references, so the reads need no validation.
+    state.snapshot.read_unrecorded(|| {
+        hidden_builds::visit_stored_rows(&*state.snapshot, table, |id, row| {
+            state.snapshot.forget_reads();
+            if overlay.is_changed(table.id, id) { Ok(()) } else { visit(id, row) }
+        })
     })
 }
 

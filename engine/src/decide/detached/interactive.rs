@@ -185,6 +185,13 @@ impl OpenTransaction {
         }
     }
 
+    /// Whether [`Self::prepare_commit`] may block until the decide task has taken hidden steps.
+    pub fn needs_hidden_steps(&self) -> bool {
+        let Some(active) = &self.0 else { return false };
+        let overlay = &active.run.context.decider.overlay;
+        !overlay.hidden.is_empty() || overlay.exceeds_one_entry()
+    }
+
     /// Whether the blocked step can continue only after [`Self::set_xmin`].
     pub fn needs_xmin(&self) -> bool {
         let Some(active) = &self.0 else { return false };

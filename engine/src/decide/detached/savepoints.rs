@@ -72,7 +72,7 @@ impl SavepointStack {
         overlay.spill.savepoint =
             self.savepoints.last().map(|it| it.overlay.position).unwrap_or_default();
         if overlay.is_spilling()
-            && let Some(protected) = overlay.find_due_spill(None)
+            && let Some(protected) = overlay.find_due_spill(0)
         {
             overlay.spill_after(protected);
         }

@@ -119,6 +119,12 @@ impl StagedCatalog {
         for id in self.created.clone() {
             let record = if let Some(record) = find_new_record(id, &overlay.hidden) {
                 overlay.catalog_mut().insert(record.clone())?;
+                let cleared_indexes = list_transient_indexes(&overlay.hidden, 0, &record);
+                if !cleared_indexes.is_empty() {
+                    let change =
+                        ChangeCollection { collection: Some(record.clone()), cleared_indexes };
+                    transient_drops.push(Effect { kind: Some(Kind::ChangeCollection(change)) });
+                }
                 record
             } else {
                 // Use up the ID, because system documents such as a counter can be named after it.
@@ -136,6 +142,16 @@ impl StagedCatalog {
     }
 }
 
+/// The indexes after `last_id` that the run has dropped again, if they can have hidden entries.
+fn list_transient_indexes(hidden: &OwnSteps, last_id: u32, table: &Collection) -> Vec<u32> {
+    if !hidden.has_marked(table.id) {
+        return Vec::new();
+    }
+    (last_id + 1..=table.next_index_id)
+        .filter(|id| table.indexes.iter().all(|index| index.id != *id))
+        .collect()
+}
+
 /// Replaces the catalog record `before` with `after`, and returns the effects. They also clear the
 /// entries of dropped indexes, and the validation progress of a replaced schema.
 fn replace_record(
@@ -149,6 +165,7 @@ fn replace_record(
         effects.push(schema::record_progress(overlay, after.id, None));
     }
     let mut cleared_indexes: Vec<u32> = before.indexes.iter().map(|index| index.id).collect();
+    cleared_indexes.extend(list_transient_indexes(&overlay.hidden, before.next_index_id, &after));
     cleared_indexes.retain(|id| after.indexes.iter().all(|index| index.id != *id));
     for index in &cleared_indexes {
         overlay.forget_owners(keys::index_prefix(after.id, *index));

@@ -178,20 +178,22 @@ impl LockState {
         })
     }
 
-    /// Makes `owner` a holder of a lock that is grantable.
-    pub(super) fn grant(&mut self, owner: u64, request: &LockRequest, scope: LockScope) {
+    /// Makes `owner` a holder of a lock that is grantable. Returns false if it already was one.
+    pub(super) fn grant(&mut self, owner: u64, request: &LockRequest, scope: LockScope) -> bool {
         let entry = self.entries.entry(request.target.clone()).or_default();
         let state = self.owners.entry(owner).or_default();
         let released = entry.find_conflicting_release(request.mode);
         state.needed_revision = state.needed_revision.max(released);
         let holder = LockHolder { owner, mode: request.mode, scope };
-        if !entry.holders.contains(&holder) {
+        let is_new = !entry.holders.contains(&holder);
+        if is_new {
             entry.holders.push(holder);
             if scope == LockScope::Transaction {
                 state.held.push(request.clone());
                 state.advisory_count += usize::from(request.is_advisory());
             }
         }
+        is_new
     }
 
     pub(super) fn enqueue(&mut self, owner: u64, request: &LockRequest) {

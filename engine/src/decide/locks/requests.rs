@@ -247,10 +247,13 @@ impl CommandLocks {
             }
             return false;
         }
-        state.grant(self.owner, request, LockScope::Transaction);
+        // A lock from before a new snapshot cannot have been released since. Without this, a long
+        // statement could fall behind `horizon` in every attempt.
+        let was_held = !state.grant(self.owner, request, LockScope::Transaction);
+        let horizon = if was_held && !self.snapshot.is_fixed { 0 } else { state.horizon };
         // A holder that committed after the snapshot may have changed the target. Releases up to
         // the revision `horizon` may be unrecorded, so any older snapshot counts as stale.
-        if state.find_conflicting_release(request).max(state.horizon) > self.snapshot.revision {
+        if state.find_conflicting_release(request).max(horizon) > self.snapshot.revision {
             if !self.snapshot.is_fixed {
                 self.conflict = Some(LockConflict::Stale);
             } else if purpose != LockPurpose::Explicit && !request.is_advisory() {

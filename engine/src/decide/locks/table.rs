@@ -124,6 +124,7 @@ impl LockTable {
                     LockTarget::Row(..)
                     | LockTarget::Value(..)
                     | LockTarget::AllRows(_)
+                    | LockTarget::AllKeys(_)
                     | LockTarget::Mark(_) => continue,
                     LockTarget::Advisory(_) => &mut advisory_left,
                     LockTarget::Catalog | LockTarget::Table(_) => &mut others_left,
@@ -151,7 +152,10 @@ fn describe_lock(owner: u64, request: &LockRequest) -> LockDescription {
     let mut lock = LockDescription { owner, mode, is_granted: true, ..LockDescription::default() };
     let (lock_type, collection_id) = match request.target {
         LockTarget::Catalog => ("object", 0),
-        LockTarget::Table(id) | LockTarget::AllRows(id) | LockTarget::Mark(id) => ("relation", id),
+        LockTarget::Table(id)
+        | LockTarget::AllRows(id)
+        | LockTarget::AllKeys(id)
+        | LockTarget::Mark(id) => ("relation", id),
         LockTarget::Row(id, _) | LockTarget::Value(id, _) => ("tuple", id),
         LockTarget::Advisory(key) => {
             lock.advisory_key = key.value;

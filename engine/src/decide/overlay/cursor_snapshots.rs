@@ -93,7 +93,10 @@ impl Overlay {
 
     /// The revision that the current statement reads, unless that is the latest one.
     pub(in crate::decide) fn earlier_revision(&self) -> Option<u64> {
-        self.log.earlier_view.as_ref().map(|view| view.revision())
+        self.log
+            .earlier_view
+            .as_ref()
+            .map(|view| view.find_own_revision().unwrap_or(view.revision()))
     }
 
     /// Like [`Self::applied`], for the state that the current statement reads.

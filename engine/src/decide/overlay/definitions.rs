@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use aerodb_proto::Collection;
 
+use super::spill::measure_body;
 use super::{Overlay, PendingDocument, WriteLog};
 use crate::catalog::Catalog;
 use crate::catalog::column_changes::upgrade_record;
@@ -126,8 +127,15 @@ impl Overlay {
         let exists = |id: u32| catalog.by_id(id).is_some_and(|found| found.dropped().is_none());
         self.staged.retain(|(collection, _), _| exists(*collection));
         self.documents.retain(|(collection, _), _| exists(*collection));
+        self.staged_bytes = 0;
         for staged in self.staged.values_mut() {
             staged.last_write = None;
+            self.staged_bytes +=
+                measure_body(staged.base.as_ref()) + measure_body(staged.now.as_ref());
+        }
+        if let Some(state) = &mut self.detached {
+            state.loaded_bytes =
+                self.documents.values().map(|it| measure_body(it.document.as_ref())).sum();
         }
         let generation = self.log.generation + 1;
         self.log = WriteLog::default();

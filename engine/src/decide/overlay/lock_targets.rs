@@ -17,9 +17,9 @@ use crate::decide::stored::parse_members;
 use crate::document::index::CompiledIndex;
 use crate::storage::state::record::DocumentRecord;
 
-/// A transaction that has spilled and has this many locks takes one lock on a referenced table,
-/// instead of further locks on its rows.
-const KEY_SHARE_LOCKS_MAX: usize = 300_000;
+/// A transaction that has spilled and has this many locks locks all keys of a referenced table,
+/// instead of further rows.
+const KEY_SHARE_LOCKS_MAX: usize = 200_000;
 
 /// Returns the encoded keys that the row `version` has in a unique index, except those that a null
 /// exempts from uniqueness. A row that cannot be indexed has none, and is refused later.
@@ -68,11 +68,16 @@ impl Overlay {
         }
         // As in PostgreSQL, an update that changes no key does not block foreign key checks.
         let keeps_keys = before.is_some() && after.is_some() && values.is_empty();
-        if is_marked && !keeps_keys {
-            self.request_lock(LockTarget::Table(collection), LockMode::Exclusive);
-        }
+
         let mode = if keeps_keys { LockMode::Exclusive } else { LockMode::AccessExclusive };
         self.request_lock(LockTarget::Table(collection), LockMode::RowExclusive);
+        if before.is_some() && !keeps_keys {
+            self.request_lock(LockTarget::AllKeys(collection), LockMode::RowExclusive);
+            if is_marked {
+                // Without row locks, only this keeps others from referencing the key.
+                self.request_lock(LockTarget::Table(collection), LockMode::Exclusive);
+            }
+        }
         self.request_lock(LockTarget::Row(collection, id.into()), mode);
         for value in values {
             self.request_lock(value, LockMode::Exclusive);
@@ -98,7 +103,8 @@ impl Overlay {
         if !self.hidden.is_empty()
             && self.locks.earlier_count + self.locks.count_requests() > KEY_SHARE_LOCKS_MAX
         {
-            self.request_lock(LockTarget::Table(collection), LockMode::Share);
+            self.request_lock(LockTarget::Table(collection), LockMode::RowShare);
+            self.request_lock(LockTarget::AllKeys(collection), LockMode::Share);
         } else if self.locks.is_tracked() {
             self.request_lock(LockTarget::Table(collection), LockMode::RowShare);
             self.request_lock(LockTarget::Row(collection, id.into()), LockMode::AccessShare);
@@ -109,6 +115,11 @@ impl Overlay {
     /// transaction is removing the row, the statement then waits and retries instead of failing.
     pub(in crate::decide) fn await_row(&self, collection: u32, id: &str, mode: LockMode) {
         if self.locks.is_tracked() && !self.hidden.has_marked(collection) {
+            if self.catalog.marks().find_open(collection).is_some() {
+                // The owner of the mark takes no row locks.
+                let table = LockTarget::Table(collection).in_mode(LockMode::RowShare);
+                self.locks.request(table, LockPurpose::Transient);
+            }
             let request = LockTarget::Row(collection, id.into()).in_mode(mode);
             self.locks.request(request, LockPurpose::Transient);
         }

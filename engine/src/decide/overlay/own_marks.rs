@@ -15,6 +15,7 @@ use crate::decide::hidden::{PlannedStep, StepAction};
 use crate::decide::locks::{LockPurpose, LockTarget};
 use crate::decide::xmin::RunXmin;
 use crate::document::index::CompiledIndex;
+use crate::storage::state::record::DocumentRecord;
 
 /// A table is marked if it has at least this fraction of the changes in memory.
 const MARKED_SHARE_DIVISOR: usize = 100;
@@ -54,6 +55,16 @@ impl OwnSteps {
 
     pub(in crate::decide) fn list_marked(&self) -> impl Iterator<Item = u32> {
         self.marks.keys().copied()
+    }
+
+    /// The revision of the `stored` row, if one of these steps has written it.
+    pub(in crate::decide) fn find_spill_revision(
+        &self,
+        collection: u32,
+        stored: Option<&DocumentRecord>,
+    ) -> Option<u64> {
+        let revision = stored?.revision;
+        (revision > self.find_mark_revision(collection)?).then_some(revision)
     }
 
     pub(in crate::decide) fn find_mark_revision(&self, collection: u32) -> Option<u64> {

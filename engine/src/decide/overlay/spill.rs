@@ -30,7 +30,7 @@ use crate::storage::state::record::DocumentRecord;
 const SPILL_BYTES: usize = 4 << 20;
 /// The size of a row by which a low `transaction_memory_rows_max` reduces [`SPILL_BYTES`].
 const TYPICAL_ROW_BYTES: usize = 512;
-/// A transaction that already locks whole tables keeps only this fraction of its rows in memory.
+/// Once a transaction has outgrown memory, it keeps only this fraction of the limit there.
 pub(in crate::decide) const LOCKED_MEMORY_DIVISOR: usize = 10;
 
 /// What an interactive transaction needs in order to spill.
@@ -96,7 +96,7 @@ impl Overlay {
         SPILL_BYTES.min(self.limits().transaction_memory_rows_max.saturating_mul(TYPICAL_ROW_BYTES))
     }
 
-    pub(super) fn exceeds_one_entry(&self) -> bool {
+    pub(in crate::decide) fn exceeds_one_entry(&self) -> bool {
         self.staged_bytes + self.staged.len() * RECORD_BYTES > self.choose_spill_bytes()
     }
 
@@ -108,7 +108,8 @@ impl Overlay {
     }
 
     fn exceeds_memory(&self, row_count: usize) -> bool {
-        let divisor = if self.hidden.is_empty() { 1 } else { LOCKED_MEMORY_DIVISOR };
+        let has_outgrown = self.spill.row_count > self.limits().transaction_memory_rows_max;
+        let divisor = if has_outgrown { LOCKED_MEMORY_DIVISOR } else { 1 };
         // `staged_bytes` includes the old versions.
         row_count > self.limits().transaction_memory_rows_max / divisor
             || self.staged_bytes > 2 * self.limits().large_bytes_max / divisor
@@ -127,17 +128,17 @@ impl Overlay {
         Ok(())
     }
 
-    /// The protected position, if enough has been written after it. `block` is the start of the
-    /// innermost exception block.
-    pub(in crate::decide) fn find_due_spill(&self, block: Option<LogPosition>) -> Option<usize> {
+    /// The protected position, if enough has been written after it. `nested_start` is the highest
+    /// start of an enclosing statement or exception block.
+    pub(in crate::decide) fn find_due_spill(&self, nested_start: usize) -> Option<usize> {
         let cursors = self.spill.cursors.borrow();
         let cursors = cursors.iter().filter_map(|cursor| Some(*cursor.upgrade()?));
         let protected = cursors
-            .chain(block)
+            
             .chain([self.spill.savepoint])
             // A savepoint from before DDL has a copy of its log.
             .filter(|position| position.generation == self.log.generation)
-            .fold(self.statement_start(), |highest, position| highest.max(position.writes))
+            .fold(self.statement_start().max(nested_start), |highest, position| highest.max(position.writes))
             .min(self.log.writes.len());
         let written = self.log.measure(self.log.writes.len()) - self.log.measure(protected);
         (written >= self.choose_spill_bytes()).then_some(protected)

@@ -74,7 +74,7 @@ impl WriteLog {
 #[derive(Clone, Copy, Default)]
 pub(in crate::decide) struct LogPosition {
     pub(super) generation: u64,
-    pub(super) writes: usize,
+    pub(in crate::decide) writes: usize,
 }
 
 /// A savepoint: the extent of the undo log, the hidden steps and the staged documents.

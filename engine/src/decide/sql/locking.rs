@@ -41,22 +41,27 @@ impl OverlayHost<'_, '_> {
             // No connection has a transaction or a lock, so nothing can conflict.
             _ if !locks.is_tracked() => Ok(true),
             LockCall::ProbeRow(table, key, mode) => {
-                let row = LockTarget::Row(self.schema.mapped(table)?.id(), key.into());
-                Ok(locks.probe(&row.in_mode(mode)))
+                let id = self.schema.mapped(table)?.id();
+                let all_rows = LockTarget::AllRows(id).in_mode(LockMode::RowShare);
+                let row = LockTarget::Row(id, key.into()).in_mode(mode);
+                Ok(locks.probe(&row) && (mode == LockMode::AccessShare || locks.probe(&all_rows)))
             }
             LockCall::Row(table, key, mode, policy) => {
                 let id = self.schema.mapped(table)?.id();
                 if self.writer.overlay.hidden.has_marked(id) {
                     return Ok(true);
                 }
+                let all_rows = LockTarget::AllRows(id).in_mode(LockMode::RowShare);
+                if mode != LockMode::AccessShare
+                    && !locks
+                        .take(all_rows, LockPurpose::Guard, policy)
+                        .map_err(HostError::Request)?
+                {
+                    return Ok(false);
+                }
                 locks
                     .request(LockTarget::Table(id).in_mode(LockMode::RowShare), LockPurpose::Guard);
-                if mode != LockMode::AccessShare {
-                    locks.request(
-                        LockTarget::AllRows(id).in_mode(LockMode::RowShare),
-                        LockPurpose::Guard,
-                    );
-                }
+
                 locks.take(
                     LockTarget::Row(id, key.into()).in_mode(mode),
                     LockPurpose::Guard,
@@ -97,7 +102,8 @@ impl OverlayHost<'_, '_> {
         let overlay = &*self.writer.overlay;
         let name = &self.schema.mapped(table)?.collection;
         let Some(collection) = overlay.catalog().get(name) else { return Ok(true) };
-        let is_own = overlay.is_staged(collection.id, key);
+        let is_own =
+            overlay.is_staged(collection.id, key) || overlay.hidden.has_marked(collection.id);
         if !is_own && overlay.earlier_revision().is_none() {
             return Ok(true);
         }
@@ -148,13 +154,19 @@ impl OverlayHost<'_, '_> {
         let write_count = overlay.count_own_writes(collection.id, key, visibility);
         if write_count > 0 {
             meter.spend(1)?;
-            return Ok(Some(RowVersion::Uncommitted { write_count }));
+            let stored = overlay.base(collection.id, key)?;
+            let spill_revision = overlay.hidden.find_spill_revision(collection.id, stored.as_ref());
+            return Ok(Some(RowVersion::Uncommitted { write_count, spill_revision }));
         }
         let document = match visibility {
             RowVisibility::Snapshot => overlay.before_statement(collection.id, key)?,
             RowVisibility::Latest => overlay.document(collection.id, key)?,
         };
         meter.charge_read(document.as_ref().map_or(0, |it| it.body.len()))?;
+        let spill_revision = overlay.hidden.find_spill_revision(collection.id, document.as_ref());
+        if spill_revision.is_some() {
+            return Ok(Some(RowVersion::Uncommitted { write_count: 0, spill_revision }));
+        }
         Ok(document
             .map(|it| RowVersion::Committed { revision: it.xmin(), created_ms: it.created_ms }))
     }

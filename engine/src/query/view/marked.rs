@@ -38,6 +38,14 @@ impl MarkedCollections {
 }
 
 impl StateView {
+    /// The latest revision whose hidden writes this view shows, if any.
+    pub(crate) fn find_own_revision(&self) -> Option<u64> {
+        self.marked.as_ref()?.reads.values().find_map(|read| match read {
+            MarkedRead::OwnWrites(revision) => Some(*revision),
+            MarkedRead::Before(_) => None,
+        })
+    }
+
     /// This view, except that `collections` are read from `latest`, including their hidden writes.
     pub(crate) fn with_own_writes(&self, latest: &Self, collections: &BTreeSet<u32>) -> Self {
         let routes = collections.iter().map(|&id| (id, latest.raw_snapshot().clone())).collect();

@@ -43,8 +43,11 @@ impl OverlayHost<'_, '_> {
 
     fn spill_if_due(&mut self) -> Result<(), DecideError> {
         let overlay = &mut *self.writer.overlay;
-        let block = self.savepoints.last().map(|savepoint| savepoint.overlay.position);
-        let Some(protected) = overlay.find_due_spill(block) else { return Ok(()) };
+        let block_start = self.savepoints.last().map_or(0, |it| it.overlay.position.writes);
+        // A statement that reads for a cursor can start before those that enclose it.
+        let statements = self.outer_statements.iter().chain([&self.statement]);
+        let nested_start = statements.map(|it| it.outer_start).fold(block_start, usize::max);
+        let Some(protected) = overlay.find_due_spill(nested_start) else { return Ok(()) };
         if !overlay.hidden.is_empty() {
             // A wait repeats the statement, which is cheaper the earlier it happens.
             overlay.locks.acquire_requested();

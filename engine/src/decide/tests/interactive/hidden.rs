@@ -1,7 +1,6 @@
 //! Transactions that spill their rows as hidden steps.
 
 use super::*;
-use crate::testing::TestEngine;
 
 const LOAD: &str =
     "a insert into c (id, n, code) select n::text, n, n from generate_series(3, 12) n";

@@ -134,7 +134,6 @@ impl Overlay {
         let cursors = self.spill.cursors.borrow();
         let cursors = cursors.iter().filter_map(|cursor| Some(*cursor.upgrade()?));
         let protected = cursors
-            
             .chain([self.spill.savepoint])
             // A savepoint from before DDL has a copy of its log.
             .filter(|position| position.generation == self.log.generation)

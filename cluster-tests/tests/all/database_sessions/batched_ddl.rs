@@ -1,6 +1,7 @@
 //! DDL that is too large for one transaction, and runs under `aerodb.batched_ddl`.
 
 use anyhow::Result;
+use serde_json::json;
 
 use super::{OK, expect, start_cluster};
 
@@ -10,7 +11,9 @@ async fn batched_ddl_converts_times_in_the_zone_of_its_connection() -> Result<()
     let client = login.connect(cluster.node(1)).await?;
     expect(&client, "create table wide (id serial primary key, due timestamp, pad text)", OK)
         .await?;
-    // Together, the rows exceed `large_bytes_max`.
+    // A quota keeps the rows of a transaction in memory, where they exceed `large_bytes_max`.
+    let quota = json!({ "quota_bytes": 1_000_000_000 });
+    cluster.client(1).patch("/admin/collections/wide", &quota).await?.ok()?;
     let insert = "insert into wide (due, pad)
         select timestamp '2026-01-02', repeat('x', 8000) from generate_series(1, 500)";
     for _ in 0..14 {

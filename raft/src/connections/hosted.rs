@@ -35,7 +35,7 @@ use super::registry::{ConnectionRegistry, HostedRequest, LeaseKey};
 use super::spool_directory::SpoolDirectory;
 use crate::node::RaftNode;
 use crate::read::read_index::ReadPoint;
-use crate::runtime::spawn::run_blocking;
+use crate::runtime::spawn::run_transaction_work;
 use crate::time::clock::Clock;
 use crate::time::sleep_until_deadline;
 
@@ -421,7 +421,7 @@ impl HostedConnection {
         let now_ms = node.upkeep.time.now_ms();
         let is_cancelled = Arc::<AtomicBool>::default();
         let flag = is_cancelled.clone();
-        let mut running = pin!(run_blocking(node.storage.spawner.as_ref(), move || {
+        let mut running = pin!(run_transaction_work(node.storage.spawner.as_ref(), move || {
             let progress = work(&mut transaction, now_ms, flag);
             (transaction, progress)
         }));

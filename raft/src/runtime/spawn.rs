@@ -18,6 +18,11 @@ pub trait Spawner: Send + Sync + 'static {
     /// Runs blocking work off the asynchronous threads.
     fn blocking(&self, work: Box<dyn FnOnce() + Send>);
 
+    /// Like [`Self::blocking`], for a transaction's work, which can wait for the decide task.
+    fn transaction(&self, work: Box<dyn FnOnce() + Send>) {
+        self.blocking(work);
+    }
+
     /// Runs a future to completion on a dedicated thread, where it may block.
     fn dedicated(&self, name: &'static str, work: BoxFuture<'static, ()>);
 
@@ -172,6 +177,21 @@ where
     let (tx, rx) = oneshot::channel();
     // Sending fails when the caller was dropped meanwhile.
     spawner.blocking(Box::new(move || drop(tx.send(work()))));
+    receive_result(rx).await
+}
+
+/// Like [`run_blocking`], with [`Spawner::transaction`].
+pub(crate) async fn run_transaction_work<T, F>(spawner: &dyn Spawner, work: F) -> T
+where
+    T: Send + 'static,
+    F: FnOnce() -> T + Send + 'static,
+{
+    let (tx, rx) = oneshot::channel();
+    spawner.transaction(Box::new(move || drop(tx.send(work()))));
+    receive_result(rx).await
+}
+
+async fn receive_result<T>(rx: oneshot::Receiver<T>) -> T {
     match rx.await {
         Ok(result) => result,
         // The work was dropped because the runtime, including this task, is shutting down.

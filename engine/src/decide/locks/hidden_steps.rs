@@ -5,14 +5,16 @@
 //! stored, [`MARK_OWNER`] holds its lock too. A transaction can therefore roll back and release its
 //! own locks at once, and the reverts follow in the background.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use aerodb_proto::Refusal;
 use aerodb_sql::{LockMode, LockScope};
-use parking_lot::Condvar;
+use parking_lot::{Condvar, MutexGuard};
 
 use super::queues::LockState;
 use super::{CommandLocks, FIRST_COMMAND_OWNER, LockRequest, LockTable, LockTarget};
@@ -23,6 +25,30 @@ use crate::decide::hidden::{PlannedStep, StepAction};
 const MARK_OWNER: u64 = FIRST_COMMAND_OWNER - 1;
 /// How often a waiting statement checks whether it has been cancelled.
 const CANCEL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+type StepPause = Box<dyn Fn() -> ControlFlow<()>>;
+
+thread_local! {
+    static PAUSE: RefCell<Option<StepPause>> = const { RefCell::new(None) };
+}
+
+/// Makes this thread call `pause` while it waits for hidden steps, so that a simulation decides
+/// when it continues. `Break` fails the statement.
+pub fn set_hidden_step_pause(pause: impl Fn() -> ControlFlow<()> + 'static) {
+    PAUSE.set(Some(Box::new(pause)));
+}
+
+/// Releases the lock table until the queue may have changed.
+fn wait_for_progress(state: &mut MutexGuard<'_, LockState>) -> ControlFlow<()> {
+    PAUSE.with_borrow(|pause| {
+        if let Some(pause) = pause {
+            return MutexGuard::unlocked(state, pause);
+        }
+        let progress = state.hidden.progress.clone();
+        progress.wait_for(state, CANCEL_CHECK_INTERVAL);
+        ControlFlow::Continue(())
+    })
+}
 
 /// A step that is in the log and has not been reverted, with the ID of its collection.
 #[derive(Clone, Copy)]
@@ -236,7 +262,6 @@ impl CommandLocks {
         is_cancelled: impl Fn() -> bool,
     ) -> Result<(), Refusal> {
         let mut state = self.table.state();
-        let progress = state.hidden.progress.clone();
         while !state.hidden.is_closed && !is_cancelled() {
             let queue = &state.hidden;
             let steps = queue.owners.get(&self.owner);
@@ -244,7 +269,9 @@ impl CommandLocks {
             if !is_in_flight && !steps.is_some_and(OwnerSteps::has_work) {
                 return steps.and_then(|it| it.failure.clone()).map_or(Ok(()), Err);
             }
-            progress.wait_for(&mut state, CANCEL_CHECK_INTERVAL);
+            if wait_for_progress(&mut state).is_break() {
+                break;
+            }
         }
         Err(refuse_lost_transaction())
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use aerodb_proto as proto;
 use aerodb_raft::{Handle, StatementControl, TransactionError};
+use proto::savepoint_change::Change;
 use proto::transaction_step::Action;
 use tokio::time::sleep;
 
@@ -18,6 +19,15 @@ pub enum SimTransactionEnd {
     Disconnect,
 }
 
+/// A statement of a transaction.
+#[derive(Clone, Debug)]
+pub enum SimStatement {
+    /// Reads or writes rows.
+    Sql(String),
+    /// Creates, releases or rolls back to a savepoint.
+    Savepoint(Change),
+}
+
 /// A transaction of a connection.
 #[derive(Clone, Debug)]
 pub struct SimTransaction {
@@ -26,7 +36,7 @@ pub struct SimTransaction {
     /// Its isolation level.
     pub isolation: proto::IsolationLevel,
     /// One statement for each step.
-    pub statements: Vec<String>,
+    pub statements: Vec<SimStatement>,
     /// The client's delay after each statement.
     pub pause: Duration,
     /// The timeouts of each statement.
@@ -40,12 +50,17 @@ impl SimTransaction {
     pub(crate) async fn run(self, handle: &Handle) -> Result<proto::Outcome, TransactionError> {
         let mut connection = handle.open_connection(1);
         for statement in self.statements {
-            let run = proto::RunSql { statements: vec![statement], ..Default::default() };
-            let step = proto::TransactionStep {
-                caller: self.caller.clone(),
-                action: Some(Action::Run(run)),
-                ..Default::default()
-            };
+            let mut step =
+                proto::TransactionStep { caller: self.caller.clone(), ..Default::default() };
+            match statement {
+                SimStatement::Sql(sql) => {
+                    let run = proto::RunSql { statements: vec![sql], ..Default::default() };
+                    step.action = Some(Action::Run(run));
+                }
+                SimStatement::Savepoint(change) => {
+                    step.savepoints.push(proto::SavepointChange { change: Some(change) });
+                }
+            }
             let outcome = connection.step(step, self.isolation, &self.control).await?;
             if matches!(outcome.result, Some(proto::outcome::Result::Refusal(_))) {
                 return Ok(outcome);

@@ -8,6 +8,7 @@ use aerodb_raft::ReadConsistency;
 use tokio::time::{Instant, sleep};
 
 use crate::call::{SimReadSubject, SimRefusalReason, SimReply, SimRequest};
+use crate::check::hidden_log::HiddenLog;
 use crate::check::model::query::OracleQuery;
 use crate::check::model::{OracleFields, SimOperation, SimPrecondition};
 use crate::check::observed_history::{ObservedRead, ObservedReadSubject, ObservedWriteEnd};
@@ -168,8 +169,9 @@ async fn follow_all(
     }
 }
 
-/// All nodes have applied the same entry and hold the same state.
+/// All nodes have applied the same entry and hold the same state, without a mark.
 async fn agrees(world: &Arc<SimWorld>, client: &mut SimClient) -> Result<(), String> {
+    HiddenLog::replay(&world.checker.lock().canon)?.check_unmarked()?;
     let mut digests = Vec::new();
     for node in &world.plan.list_final_hosts() {
         match client.ask(*node, SimRequest::Digest).await {

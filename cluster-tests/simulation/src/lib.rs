@@ -21,6 +21,7 @@ mod clocks;
 pub mod connection;
 pub mod echo;
 mod finale;
+mod lockstep;
 pub mod nemesis;
 mod network;
 mod node;

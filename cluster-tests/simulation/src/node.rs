@@ -11,6 +11,7 @@ use rand::{Rng, SeedableRng};
 use tokio::sync::mpsc;
 
 use crate::call::{self, SimReply};
+use crate::check::hidden_writes::MEMORY_ROWS_MAX;
 use crate::check::large_writes::INLINE_DOCUMENTS_MAX;
 use crate::plan::{SimPlan, SimWorkload, name};
 use crate::seams::{SimClock, SimConnector, SimMachine, SimThreads};
@@ -108,7 +109,7 @@ fn given(plan: &SimPlan, place: &SimHost, life: u64, fence: Fence) -> (Options, 
         clock: Arc::new(SimClock::new(trace::now(), place.skew_ms.clone())),
         random: Arc::new(move |bytes| rng.lock().fill_bytes(bytes)),
         connector: Arc::new(SimConnector),
-        spawner: Arc::new(SimThreads::new(seed ^ 0x5eed, place.slowness.clone())),
+        spawner: Arc::new(SimThreads::new(seed ^ 0x5eed, plan.workload, place.slowness.clone())),
         machine: Arc::new(SimMachine),
         registry: prometheus::Registry::new(),
         limits: Limits {
@@ -118,6 +119,11 @@ fn given(plan: &SimPlan, place: &SimHost, life: u64, fence: Fence) -> (Options, 
                 INLINE_DOCUMENTS_MAX
             } else {
                 Limits::default().bulk_documents_max
+            },
+            transaction_memory_rows_max: if plan.workload == SimWorkload::Hidden {
+                MEMORY_ROWS_MAX
+            } else {
+                Limits::default().transaction_memory_rows_max
             },
             ..Limits::default()
         },

@@ -60,6 +60,8 @@ pub enum SimWorkload {
     Locks,
     /// Clients contend for advisory locks. It also runs only on request.
     Advisory,
+    /// Transactions spill their rows as hidden writes. It also runs only on request.
+    Hidden,
 }
 
 impl SimWorkload {
@@ -71,7 +73,8 @@ impl SimWorkload {
             | Self::Sql
             | Self::Large
             | Self::Locks
-            | Self::Advisory => None,
+            | Self::Advisory
+            | Self::Hidden => None,
             Self::Append => Some(APPEND),
             Self::Unique => Some(UNIQUE),
             Self::Indexes => Some(INDEXED),
@@ -85,7 +88,12 @@ impl SimWorkload {
             index,
         };
         match self {
-            Self::Documents | Self::Sql | Self::Large | Self::Locks | Self::Advisory => Vec::new(),
+            Self::Documents
+            | Self::Sql
+            | Self::Large
+            | Self::Locks
+            | Self::Advisory
+            | Self::Hidden => Vec::new(),
             Self::Append => {
                 let empty = || {
                     SimStepAction::Insert(OracleFields::from([(

@@ -13,8 +13,8 @@ use tracing_subscriber::layer::SubscriberExt;
 use turmoil::Sim;
 
 use crate::call;
-use crate::check::SimCoverage;
 use crate::check::oracle::{self, OracleReport};
+use crate::check::{SimCoverage, hidden_writes};
 use crate::client::SimClient;
 use crate::echo;
 use crate::finale;
@@ -235,6 +235,11 @@ fn judge(world: &SimWorld, simulated: Duration) -> SeedReport {
             oracle::judge(&checker.canon, &world.history.lock(), &world.pruned_collections());
         (checker.coverage.indexes_ready, checker.coverage.indexes_failed) = (built, failed);
         wrong.into_iter().take(10).for_each(|wrong| checker.violate(wrong));
+        let history = world.history.lock();
+        if let Err(problem) = hidden_writes::check(&checker.canon, &history, &mut checker.coverage)
+        {
+            checker.violate(problem);
+        }
     }
     trace::copy_log_counts(&mut checker.coverage);
     checker.coverage.voids = checker.canon.voids;

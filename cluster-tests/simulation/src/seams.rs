@@ -18,6 +18,9 @@ use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, Sleep, sleep};
 use turmoil::net::{TcpListener, TcpStream};
 
+use crate::lockstep;
+use crate::plan::SimWorkload;
+
 /// When the simulated world begins: 2026-01-01, milliseconds since the Unix epoch.
 const EPOCH_MS: u64 = 1_767_225_600_000;
 
@@ -130,14 +133,15 @@ pub struct Slowness {
 /// log's writer is such work too: jobs that come while a batch is under way queue up behind it, as
 /// they do behind an fsync.
 pub struct SimThreads {
+    workload: SimWorkload,
     slowness: Arc<Mutex<Slowness>>,
     rng: Arc<Mutex<SmallRng>>,
 }
 
 impl SimThreads {
     /// Threads whose delays follow from `seed`.
-    pub fn new(seed: u64, slowness: Arc<Mutex<Slowness>>) -> Self {
-        Self { slowness, rng: Arc::new(Mutex::new(SmallRng::seed_from_u64(seed))) }
+    pub fn new(seed: u64, workload: SimWorkload, slowness: Arc<Mutex<Slowness>>) -> Self {
+        Self { workload, slowness, rng: Arc::new(Mutex::new(SmallRng::seed_from_u64(seed))) }
     }
 }
 
@@ -159,6 +163,18 @@ impl Spawner for SimThreads {
         tokio::spawn(async move {
             sleep(delay).await;
             work();
+        });
+    }
+
+    fn transaction(&self, work: Box<dyn FnOnce() + Send>) {
+        // The transactions of other workloads never spill, so they need no thread.
+        if self.workload != SimWorkload::Hidden {
+            return self.blocking(work);
+        }
+        let delay = draw(&self.rng, self.slowness.lock().blocking);
+        tokio::spawn(async move {
+            sleep(delay).await;
+            lockstep::run(work).await;
         });
     }
 

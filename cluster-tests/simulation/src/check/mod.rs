@@ -8,6 +8,8 @@ pub mod advisory_locks;
 pub mod append;
 pub mod canon;
 mod commit;
+pub(crate) mod hidden_log;
+pub mod hidden_writes;
 pub mod large_writes;
 pub mod locks;
 mod log;
@@ -152,6 +154,13 @@ pub struct SimCoverage {
     pub large_writes_in_run_2: u64,
     pub large_writes_in_run_3: u64,
     pub large_writes_by_filter: u64,
+    /// Hidden steps with rows, by how they ended.
+    pub spills_committed: u64,
+    pub spills_reverted: u64,
+    /// Reads at a revision at which their table had hidden rows, and feed pages that start at one.
+    pub reads_in_hidden_ranges: u64,
+    /// Writes of the `hidden` workload that passed the validation of their read revision.
+    pub validated_increments: u64,
 }
 
 /// Committed entry at an index.

@@ -6,6 +6,7 @@ use aerodb_engine::view::FeedEvent;
 use aerodb_proto as proto;
 
 use super::append::ObservedTransaction as Appended;
+use super::hidden_writes::{ObservedTableRead, ObservedTableWrite};
 use super::large_writes::ObservedFamilyWrite;
 use super::locks::ObservedLocking;
 use super::model::SimOperation;
@@ -155,4 +156,8 @@ pub struct ObservedHistory {
     pub family_writes: Vec<ObservedFamilyWrite>,
     /// The requests of the `locks` workload.
     pub lockings: Vec<ObservedLocking>,
+    /// The writes of the `hidden` workload.
+    pub table_writes: Vec<ObservedTableWrite>,
+    /// Its reads.
+    pub table_reads: Vec<ObservedTableRead>,
 }

@@ -19,7 +19,7 @@ use super::observed_history::{
     ObservedFeedPage, ObservedHistory, ObservedKeyUse, ObservedRead, ObservedReadSubject,
     ObservedRefusal, ObservedWrite, ObservedWriteEnd,
 };
-use super::{append, large_writes, locks, seats};
+use super::{append, hidden_writes, large_writes, locks, seats};
 use crate::call::SimRefusalReason;
 use crate::clocks::{self, EXPIRING};
 
@@ -89,6 +89,7 @@ struct LoggedEffects {
 fn is_unmodeled(collection: &str) -> bool {
     collection.starts_with('_')
         || locks::COLLECTIONS.contains(&collection)
+        || hidden_writes::COLLECTIONS.contains(&collection)
         || seats::COLLECTIONS.contains(&collection)
         || large_writes::COLLECTIONS.contains(&collection)
 }
@@ -206,6 +207,7 @@ impl OracleJudge<'_> {
                     }
                     catalog.push(self.model.catalog.change_to(&name, &now, effects.revision)?);
                 }
+                Some(Kind::HiddenStep(_) | Kind::CommitHidden(_)) => system = true,
                 // The first service key is a document of the system's.
                 Some(Kind::PutDoc(put)) if effects.revision == 1 => {
                     self.names.entry(put.collection_id).or_default();

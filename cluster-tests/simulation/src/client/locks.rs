@@ -16,7 +16,7 @@ use super::{SimClient, attempt};
 use crate::call::{SimReply, SimRequest};
 use crate::check::locks::{COLLECTIONS, LockingWork, ObservedLocking, RESERVATIONS};
 use crate::check::observed_history::ObservedWriteEnd;
-use crate::connection::{SimTransaction, SimTransactionEnd};
+use crate::connection::{SimStatement, SimTransaction, SimTransactionEnd};
 use crate::world::now;
 
 /// The concurrent connections of each client.
@@ -50,7 +50,7 @@ const JOIN_TEAM: &str = "create function join_team(who text, slot int) returns v
     end $$";
 
 /// A table with the columns `id` and `n`.
-fn build_table(name: &str) -> proto::ChangeSqlTable {
+pub(super) fn build_table(name: &str) -> proto::ChangeSqlTable {
     let columns = [("id", "text"), ("n", "integer")].map(|(name, sql_type)| proto::SqlColumn {
         name: name.to_owned(),
         sql_type: sql_type.to_owned(),
@@ -179,6 +179,7 @@ impl SimClient {
             ..StatementControl::default()
         };
         let pause = Duration::from_millis(self.rng.random_range(0..20));
+        let statements = statements.into_iter().map(SimStatement::Sql).collect();
         SimTransaction { caller, isolation, statements, pause, control, end }
     }
 
@@ -187,7 +188,10 @@ impl SimClient {
         handles.any(|handle| handle.catalog().get(SQL_OUTBOX.name).is_some())
     }
 
-    async fn send_transaction(&mut self, transaction: SimTransaction) -> ObservedWriteEnd {
+    pub(super) async fn send_transaction(
+        &mut self,
+        transaction: SimTransaction,
+    ) -> ObservedWriteEnd {
         let node = self.draw_node();
         let reply = self.ask(node, SimRequest::Transact(Box::new(transaction))).await;
         let mut checker = self.world.checker.lock();

@@ -1,0 +1,120 @@
+//! Replays the tables of the `hidden` workload from the committed log, independently of the engine.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_proto as proto;
+use proto::effect::Kind;
+use proto::hidden_step::Action;
+
+use super::canon::CommittedHistory;
+use super::hidden_writes::{COLLECTIONS, parse_row};
+
+/// The values of rows, by table and ID.
+pub(super) type TableRows = BTreeMap<(&'static str, String), i64>;
+
+/// What readers may see at each revision, and what is hidden.
+#[derive(Default)]
+pub(crate) struct HiddenLog {
+    tables: BTreeMap<u32, &'static str>,
+    /// The write steps in force, for each marked collection.
+    marks: BTreeMap<u32, Vec<Vec<proto::Effect>>>,
+    /// All visible rows after each revision that wrote any.
+    pub(super) commits: BTreeMap<u64, TableRows>,
+    /// Each table with each revision at which it had hidden rows.
+    pub(super) hidden: BTreeSet<(&'static str, u64)>,
+    pub(super) spills_committed: u64,
+    pub(super) spills_reverted: u64,
+}
+
+impl HiddenLog {
+    /// Fails if the log breaks the rules of marks.
+    pub(crate) fn replay(history: &CommittedHistory) -> Result<Self, String> {
+        let mut log = Self::default();
+        for effects in (1..=history.revision()).filter_map(|revision| history.effects(revision)) {
+            let revision = effects.revision;
+            log.add_revision(effects)
+                .map_err(|problem| format!("revision {revision}: {problem}"))?;
+        }
+        Ok(log)
+    }
+
+    /// Fails if a mark is left.
+    pub(crate) fn check_unmarked(&self) -> Result<(), String> {
+        self.marks
+            .keys()
+            .next()
+            .map_or(Ok(()), |id| Err(format!("collection {id} is still marked")))
+    }
+
+    pub(super) fn read_rows(&self, revision: u64) -> TableRows {
+        let latest = self.commits.range(..=revision).next_back();
+        latest.map(|(_, rows)| rows.clone()).unwrap_or_default()
+    }
+
+    fn add_revision(&mut self, effects: &proto::Effects) -> Result<(), String> {
+        let mut revealed = Vec::new();
+        for effect in &effects.effects {
+            match &effect.kind {
+                Some(Kind::CreateCollection(created)) => {
+                    let table = COLLECTIONS.into_iter().find(|name| *name == created.name);
+                    self.tables.extend(table.map(|table| (created.id, table)));
+                }
+                Some(Kind::HiddenStep(step)) => self.add_step(step)?,
+                Some(Kind::CommitHidden(id)) => {
+                    let steps = self.marks.remove(id).ok_or("a commit has no mark")?;
+                    self.spills_committed += steps.len() as u64;
+                    revealed.extend(steps.into_iter().flatten());
+                }
+                _ => {}
+            }
+        }
+        for effect in revealed.iter().chain(&effects.effects) {
+            self.write_row(effects.revision, effect)?;
+        }
+        for (id, table) in &self.tables {
+            if self.marks.get(id).is_some_and(|steps| !steps.is_empty()) {
+                self.hidden.insert((*table, effects.revision));
+            }
+        }
+        Ok(())
+    }
+
+    fn add_step(&mut self, step: &proto::HiddenStep) -> Result<(), String> {
+        let id = step.collection_id;
+        match (&step.action, self.marks.get_mut(&id)) {
+            (Some(Action::Mark(_)), None) => {
+                self.marks.insert(id, Vec::new());
+            }
+            (Some(Action::Write(writes)), Some(steps)) => steps.push(writes.effects.clone()),
+            (Some(Action::Revert(_)), Some(steps)) => {
+                if steps.pop().is_some() {
+                    self.spills_reverted += 1;
+                } else {
+                    self.marks.remove(&id);
+                }
+            }
+            _ => return Err(format!("{step:?} repeats a mark or has none")),
+        }
+        Ok(())
+    }
+
+    fn write_row(&mut self, revision: u64, effect: &proto::Effect) -> Result<(), String> {
+        let (collection, id, body) = match &effect.kind {
+            Some(Kind::PutDoc(put)) => (put.collection_id, &put.id[..], Some(&put.body[..])),
+            Some(Kind::DeleteDoc(delete)) => (delete.collection_id, &delete.id[..], None),
+            _ => return Ok(()),
+        };
+        let Some(&table) = self.tables.get(&collection) else { return Ok(()) };
+        if self.marks.contains_key(&collection) {
+            return Err(format!("{table} is written while another transaction has marked it"));
+        }
+        let mut rows = self.commits.remove(&revision).unwrap_or_else(|| self.read_rows(revision));
+        let key = (table, String::from_utf8_lossy(id).into_owned());
+        match body {
+            Some(body) => rows.insert(key, parse_row(body)?.n),
+            None => rows.remove(&key),
+        };
+        self.commits.insert(revision, rows);
+        Ok(())
+    }
+}

@@ -176,6 +176,30 @@ fn large_writes_are_serializable() {
     assert!(is_reached, "no seed reached {missing:?}");
 }
 
+/// Runs seeds until spilled rows have been both committed and reverted, amid readers and writers.
+#[test]
+fn hidden_writes_are_atomic() {
+    let mut missing = vec![
+        "spills_committed",
+        "spills_reverted",
+        "reads_in_hidden_ranges",
+        "validated_increments",
+        "transactions_lost",
+    ];
+    let is_reached = [1, 7].into_iter().any(|from| {
+        let summary = run(from, 6, &["--workload=hidden"]);
+        assert!(
+            summary.is_clean(),
+            "{}\n{:#?}",
+            summary.text(),
+            (&summary.failed, &summary.unknown)
+        );
+        missing.retain(|counter| summary.seen[*counter] == 0);
+        missing.is_empty()
+    });
+    assert!(is_reached, "no seed reached {missing:?}");
+}
+
 /// Nodes are replaced for good, in the midst of all other faults.
 #[test]
 fn members_are_replaced_amid_other_faults() {
@@ -208,10 +232,12 @@ fn stale_copy_at_a_new_address_loses_nothing() {
 #[test]
 fn a_seed_replays_in_a_fresh_process() {
     const REPLAYS_MAX: usize = 6;
-    for seed in [2, 3, 5, 8] {
+    let runs: [(u64, &[&str]); 5] =
+        [(2, &[]), (3, &[]), (5, &[]), (8, &[]), (2, &["--workload=hidden"])];
+    for (seed, arguments) in runs {
         let mut traces = BTreeSet::new();
         let again = (0..REPLAYS_MAX).any(|_| {
-            let text = replay(seed, &[]).1;
+            let text = replay(seed, arguments).1;
             let trace =
                 text.lines().find(|line| line.starts_with("seed ") && line.contains("trace"));
             !traces.insert(trace.unwrap_or_else(|| panic!("no trace: {text}")).to_owned())

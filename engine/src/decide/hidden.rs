@@ -54,7 +54,7 @@ pub enum DiskSpace {
 
 /// The marked collections that `effects` would change.
 pub(super) fn list_marked_targets(catalog: &Catalog, effects: &[Effect]) -> Vec<u32> {
-    if !catalog.marks().has_open() {
+    if !catalog.marks().has_open() || crate::planted!("mark-unlocked") {
         return Vec::new();
     }
     let targets = effects.iter().filter_map(|effect| match effect.kind.as_ref()? {
@@ -89,6 +89,9 @@ fn stamp_rows(
 impl Decider {
     /// Schedules the rollback of all marks, because their transactions ended with the last epoch.
     pub(super) fn revert_abandoned_marks(&self) -> Result<(), Error> {
+        if crate::planted!("abandoned-mark-kept") {
+            return Ok(());
+        }
         for collection in self.overlay.catalog().marks().list_open() {
             let stored = self.engine.current().store.snapshot();
             let write_count = state::count_hidden_writes(&*stored, collection)?;

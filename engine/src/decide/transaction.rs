@@ -148,7 +148,11 @@ fn run_operation(
     let (id, preconditions) = (&operation.id, &operation.preconditions[..]);
     // A read during a restore saw the state from before the restore, so validate against that
     // revision. A revision of 0 disables validation. `planted!` injects a bug in tests only.
-    let read_revision = writer.overlay.catalog().settled_revision(target.id, read_revision);
+    let read_revision = if planted!("hidden-write-counts-as-read") {
+        read_revision
+    } else {
+        writer.overlay.catalog().settled_revision(target.id, read_revision)
+    };
     if read_revision != 0 && !planted!("read-revision-ignored") {
         match check_unchanged(writer, target, id, read_revision) {
             // Do not reveal changes to a document that the caller could not see.

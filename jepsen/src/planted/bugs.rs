@@ -29,6 +29,15 @@ const fn locking(name: &'static str, models: &'static str) -> PlantedBug {
     }
 }
 
+const fn hidden(name: &'static str, models: &'static str) -> PlantedBug {
+    PlantedBug {
+        name,
+        models,
+        caught_by: BugTrap::Simulation { from: 1, corruption: false, workload: Some("hidden") },
+        within_s: 300,
+    }
+}
+
 const fn run(
     name: &'static str,
     models: &'static str,
@@ -146,6 +155,12 @@ pub const BUGS: &[PlantedBug] = &[
     locking("release-not-journaled", "a statement keeps a snapshot that is older than its lock"),
     locking("commit-unchecked", "a write passes a lock, and the commit does not notice"),
     locking("outbox-id-shared", "transactions on one snapshot give their jobs the same IDs"),
+    hidden("mark-unlocked", "a command writes a marked table without waiting for the mark"),
+    hidden("hidden-write-counts-as-read", "validation uses a step's revision, not the commit's"),
+    hidden("hidden-rows-visible", "readers see the rows of an open transaction"),
+    hidden("feed-skips-hidden-steps", "a subscriber inside a range misses its earlier steps"),
+    hidden("history-inside-range", "a read of an earlier revision shows a part of a transaction"),
+    hidden("abandoned-mark-kept", "a new leader does not roll back the marks of earlier terms"),
     corrupted(
         "torn-log-votes",
         "a node that dropped the tail of its log votes as if it had lost nothing",

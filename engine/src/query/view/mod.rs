@@ -157,7 +157,11 @@ impl StateView {
             Arc::new(cached.refresh(&*snapshot, &meta)?)
         };
         let marked = MarkedCollections::collect(catalog.marks(), &snapshot);
-        let snapshot = catalog.marks().hide(snapshot);
+        let snapshot = if crate::planted!("hidden-rows-visible") {
+            snapshot
+        } else {
+            catalog.marks().hide(snapshot)
+        };
         let (cached, uses, helpers) =
             (current.document_cache.clone(), current.uses.clone(), current.helpers.clone());
         let touched = current.event_revisions.clone();
@@ -398,7 +402,11 @@ impl StateView {
         if revision > self.meta.revision {
             return Err(QueryError::RevisionAhead { current: self.meta.revision });
         }
-        let revision = self.catalog.settled_revision(collection.id, revision);
+        let revision = if crate::planted!("history-inside-range") {
+            revision
+        } else {
+            self.catalog.settled_revision(collection.id, revision)
+        };
         match self.check_retained(collection, revision) {
             Err(QueryError::Compacted { .. })
                 if self.pins()?.of(collection.id).contains(&revision) =>

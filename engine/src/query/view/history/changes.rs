@@ -197,8 +197,8 @@ impl StateView {
         let from = match &net_changes {
             Some(net) if net.range.commit == since + 1 => net.seek(position)?,
             // The reader got here while the transaction was open, and has seen none of it.
-            Some(net) => net.seek(0)?,
-            None => keys::change(collection.id, since + 1, position),
+            Some(net) if !planted!("feed-skips-hidden-steps") => net.seek(0)?,
+            _ => keys::change(collection.id, since + 1, position),
         };
         let to = keys::change(collection.id, last_visible.saturating_add(1), 0);
         let mut scan = self.snapshot.scan(CHANGE, &from, &to, false);

@@ -76,6 +76,30 @@ struct DrawnValue {
     previous_setval: Option<SetvalState>,
     value: i64,
     kind: DrawKind,
+    /// The values that directly precede `value` and that this entry covers too.
+    earlier: ValueRun,
+}
+
+/// A number of evenly spaced values.
+#[derive(Clone, Copy, Default)]
+struct ValueRun {
+    count: i64,
+    step: i64,
+}
+
+impl DrawnValue {
+    /// Removes and returns the first of several values.
+    fn split_first(&mut self) -> Option<Self> {
+        if self.earlier.count == 0 {
+            return None;
+        }
+        let value = self.value.wrapping_sub(self.earlier.count.wrapping_mul(self.earlier.step));
+        let first =
+            Self { sequence: self.sequence.clone(), value, earlier: ValueRun::default(), ..*self };
+        self.earlier.count -= 1;
+        self.previous = Some(value);
+        Some(first)
+    }
 }
 
 /// What a command or transaction has taken from the allocator.
@@ -115,14 +139,32 @@ impl SequenceDraws {
         sequence: &LockTarget,
         is_same_call: impl FnOnce(&DrawnValue) -> bool,
     ) -> Option<i64> {
-        let drawn = self.reserved.get_mut(sequence)?.pop_front()?;
+        let reserved = self.reserved.get_mut(sequence)?;
+        let drawn = reserved.front_mut()?.split_first().or_else(|| reserved.pop_front())?;
         if !is_same_call(&drawn) {
             self.reserved.remove(sequence);
             return None;
         }
         let value = drawn.value;
-        self.drawn.push(drawn);
+        self.append(drawn);
         Some(value)
+    }
+
+    /// Records a single value. Consecutive ones share an entry, so a load needs no memory for them.
+    fn append(&mut self, drawn: DrawnValue) {
+        if drawn.kind != DrawKind::Setval
+            && let Some(last) = self.drawn.iter_mut().rfind(|it| it.sequence == drawn.sequence)
+            && last.kind == drawn.kind
+            && drawn.previous == Some(last.value)
+            && drawn.previous_setval == last.previous_setval
+            && let step = drawn.value.wrapping_sub(last.value)
+            && (last.earlier.count == 0 || last.earlier.step == step)
+        {
+            last.earlier = ValueRun { count: last.earlier.count + 1, step };
+            last.value = drawn.value;
+        } else {
+            self.drawn.push(drawn);
+        }
     }
 
     /// Whether a later attempt can reuse values of `sequence`.
@@ -194,7 +236,7 @@ impl CommandLocks {
             last.value = drawn.value;
             return;
         }
-        self.sequences.drawn.push(drawn);
+        self.sequences.append(drawn);
     }
 
     fn find_setval_state(&self, key: &DocKey) -> Option<SetvalState> {
@@ -296,7 +338,14 @@ impl CommandLocks {
         let call_count = previous_setval.map_or(0, |it| it.call_count) + 1;
         state.setval_states.insert(sequence.clone(), SetvalState { call_count, restarted_at });
         let kind = DrawKind::Setval;
-        let change = DrawnValue { sequence, previous, previous_setval, value, kind };
+        let change = DrawnValue {
+            sequence,
+            previous,
+            previous_setval,
+            value,
+            kind,
+            earlier: ValueRun::default(),
+        };
         if !self.is_transaction() {
             state.withhold_setval(&change);
         }
@@ -340,7 +389,14 @@ impl CommandLocks {
             setval.restarted_at = None;
         }
         drop(state);
-        self.record_draw(DrawnValue { sequence, previous, previous_setval, value, kind });
+        self.record_draw(DrawnValue {
+            sequence,
+            previous,
+            previous_setval,
+            value,
+            kind,
+            earlier: ValueRun::default(),
+        });
         Ok(Some(value))
     }
 

@@ -48,6 +48,7 @@ impl CommandLocks {
             let first = self.sequences.drawn.iter().find(|it| it.sequence == sequence);
             let last = self.table.state().sequences.get(&sequence).copied().flatten();
             let change = first.zip(last).map(|(first, value)| DrawnValue {
+                earlier: super::ValueRun::default(),
                 sequence,
                 previous: first.previous,
                 previous_setval: first.previous_setval,

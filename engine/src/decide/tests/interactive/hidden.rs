@@ -101,6 +101,20 @@ fn a_write_waits_until_a_rollback_is_complete() {
 }
 
 #[test]
+fn a_load_that_waits_for_its_table_reuses_its_sequence_values() {
+    let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+    clients.play(
+        "b update c set n = 0 where id = '1'
+         a insert into c select 'x' || g, nextval('tickets') from generate_series(1, 9) g => waits
+         b commit
+         a resume
+         a commit
+         b select min(n), max(n), count(distinct n) from c where id like 'x%' => [[1,9,9]]",
+    );
+    clients.finish();
+}
+
+#[test]
 fn a_serializable_reader_conflicts_with_the_commit() {
     let mut clients = TestClients::with_early_spills(IsolationLevel::Serializable);
     clients.play(LOAD);

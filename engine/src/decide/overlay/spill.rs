@@ -2,8 +2,8 @@
 //! [hidden steps](crate::decide::hidden).
 //!
 //! Savepoints, statements and cursors refer to positions in the undo log. The highest of these is
-//! the *protected* position. A spill changes nothing before it, so all of them stay valid. After it,
-//! each row either leaves memory or keeps only one write.
+//! the *protected* position. A spill changes nothing before it, so all of them stay valid. After
+//! it, each row either leaves memory or keeps only one write.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -133,11 +133,12 @@ impl Overlay {
     pub(in crate::decide) fn find_due_spill(&self, nested_start: usize) -> Option<usize> {
         let cursors = self.spill.cursors.borrow();
         let cursors = cursors.iter().filter_map(|cursor| Some(*cursor.upgrade()?));
+        // A savepoint from before DDL has a copy of its log.
         let protected = cursors
             .chain([self.spill.savepoint])
-            // A savepoint from before DDL has a copy of its log.
             .filter(|position| position.generation == self.log.generation)
-            .fold(self.statement_start().max(nested_start), |highest, position| highest.max(position.writes))
+            .map(|position| position.writes)
+            .fold(self.statement_start().max(nested_start), usize::max)
             .min(self.log.writes.len());
         let written = self.log.measure(self.log.writes.len()) - self.log.measure(protected);
         (written >= self.choose_spill_bytes()).then_some(protected)

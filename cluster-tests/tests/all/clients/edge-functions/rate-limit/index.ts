@@ -4,7 +4,8 @@ import { Ratelimit } from "npm:@upstash/ratelimit"
 import { Redis } from "npm:@upstash/redis"
 
 const redis = new Redis({ url: `${Deno.env.get("SERVICES")}/redis`, token: "token" })
-const limits = new Ratelimit({ redis, limiter: Ratelimit.fixedWindow(2, "20 d"), analytics: false })
+// By default, the package admits a request after five seconds, which a busy machine can exceed.
+const limits = new Ratelimit({ redis, limiter: Ratelimit.fixedWindow(2, "20 d"), analytics: false, timeout: 0 })
 
 Deno.serve(async (request) => {
   const address = request.headers.get("x-forwarded-for")?.split(",")[0] ?? "anonymous"

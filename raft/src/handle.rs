@@ -25,7 +25,7 @@ use crate::fence::Fence;
 use crate::members::promotion::{EligibilityCheck, LeaderPromotion, PromoteError, Promotion};
 use crate::members::reports;
 use crate::members::topology::{
-    FileStatus, Lag, LagSample, NodeStatus, Outsider, Quorum, Topology,
+    FileStatus, ForeignProcess, Lag, LagSample, NodeStatus, Quorum, Topology,
 };
 use crate::messages::Messages;
 use crate::node::RaftNode;
@@ -383,14 +383,14 @@ impl Handle {
             };
             let measured_ahead_ms =
                 report.as_ref().and_then(|report| node.upkeep.time.measure_ahead_ms(report.clock));
-            let outsider = node.upkeep.outsiders.lock().get(&id).copied();
+            let foreign = node.upkeep.foreign_processes.lock().get(&id).copied();
             let contact = if is_self {
                 Some(Duration::ZERO)
             } else {
                 report.map(|report| now.saturating_sub(report.at))
             };
             let reachable =
-                outsider.is_none() && contact.is_some_and(|age| age <= reports::SILENCE_MAX);
+                foreign.is_none() && contact.is_some_and(|age| age <= reports::SILENCE_MAX);
             let status = status.unwrap_or_default();
             let lag = self.measure_lag(&status).await;
             let learner = !voters.contains(&id);
@@ -412,7 +412,7 @@ impl Handle {
                     }
                     (true, false) => "healthy",
                 },
-                unreachable_reason: outsider.map(Outsider::describe),
+                unreachable_reason: foreign.map(ForeignProcess::describe),
                 http_addr: if status.http_addr.is_empty() {
                     peer.http_addr
                 } else {

@@ -22,7 +22,7 @@ use crate::maintenance::MaintenancePlans;
 use crate::members::CertificateNames;
 use crate::members::peers::Peers;
 use crate::members::settings::SettingsMonitor;
-use crate::members::topology::{FileStatus, LagSample, MemberReport, Outsider};
+use crate::members::topology::{FileStatus, ForeignProcess, LagSample, MemberReport};
 use crate::messages::Messages;
 use crate::metrics::Metrics;
 use crate::network::{Connector, NodeIdentity, VoteGate};
@@ -173,7 +173,7 @@ pub(crate) struct NodeUpkeep {
     /// changes and the topology.
     pub(crate) member_reports: Mutex<BTreeMap<u64, MemberReport>>,
     /// The members at whose addresses another process responded to the latest poll.
-    pub(crate) outsiders: Mutex<BTreeMap<u64, Outsider>>,
+    pub(crate) foreign_processes: Mutex<BTreeMap<u64, ForeignProcess>>,
     /// Whether this node has the settings that the cluster needs. Upkeep compares them.
     pub(crate) settings: SettingsMonitor,
     /// Commit indexes reported by leaders with a quorum. Upkeep records them, and a follower

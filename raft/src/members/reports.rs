@@ -9,7 +9,7 @@ use std::time::Duration;
 use aerodb_proto as proto;
 use tokio::time::{sleep, timeout};
 
-use super::topology::{MemberReport, Outsider};
+use super::topology::{ForeignProcess, MemberReport};
 use crate::convert;
 use crate::network::Lane;
 use crate::node::{NodeUpkeep, RaftNode};
@@ -83,7 +83,7 @@ pub(crate) async fn poll_status(node: Arc<RaftNode>, id: u64) {
         let status = response.into_inner();
         // Nothing that another cluster says applies to this one.
         if node.network.identity.check_cluster(&status.cluster_id).is_err() {
-            return node.upkeep.record_outsider(id, Outsider::OtherCluster);
+            return node.upkeep.record_foreign_process(id, ForeignProcess::OtherCluster);
         }
         if let Some(problem) = bootstrap::describe_unsupported_level(&status) {
             return node.storage.fence.fence(&problem);
@@ -97,9 +97,9 @@ pub(crate) async fn poll_status(node: Arc<RaftNode>, id: u64) {
         // A recovering node may not know its generation yet, and never counts as healthy.
         let generation = node.network.peers.all().get(&id).map_or(0, |member| member.generation);
         if status.generation < generation && !status.recovering {
-            return node.upkeep.record_outsider(id, Outsider::FormerGeneration);
+            return node.upkeep.record_foreign_process(id, ForeignProcess::FormerGeneration);
         }
-        node.upkeep.outsiders.lock().remove(&id);
+        node.upkeep.foreign_processes.lock().remove(&id);
         // An old copy of a single node has a quorum by itself, but does not lead this cluster.
         let term = status.vote.map_or(0, |vote| vote.term);
         let is_deposed = term < leadership.term
@@ -131,14 +131,14 @@ pub(crate) async fn poll_status(node: Arc<RaftNode>, id: u64) {
         node.upkeep.member_reports.lock().insert(id, MemberReport { status, at, clock });
         super::vault_keys::compare_vault_keys(&node);
     } else {
-        node.upkeep.outsiders.lock().remove(&id);
+        node.upkeep.foreign_processes.lock().remove(&id);
     }
 }
 
 impl NodeUpkeep {
-    fn record_outsider(&self, id: u64, outsider: Outsider) {
-        if self.outsiders.lock().insert(id, outsider) != Some(outsider) {
-            tracing::warn!(peer = id, "node {id} is unreachable: {}", outsider.describe());
+    fn record_foreign_process(&self, id: u64, foreign: ForeignProcess) {
+        if self.foreign_processes.lock().insert(id, foreign) != Some(foreign) {
+            tracing::warn!(peer = id, "node {id} is unreachable: {}", foreign.describe());
         }
     }
 

@@ -151,14 +151,14 @@ pub(crate) struct MemberReport {
 
 /// A process that responds at a member's address but is not that member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outsider {
+pub(crate) enum ForeignProcess {
     /// It has another cluster ID, as after a restore.
     OtherCluster,
     /// It runs on data from before the member's last move.
     FormerGeneration,
 }
 
-impl Outsider {
+impl ForeignProcess {
     /// The cause and its remedy, for an operator.
     pub(crate) fn describe(self) -> &'static str {
         match self {

@@ -550,7 +550,7 @@ impl StartingNode {
                 process,
                 plans: MaintenancePlans::default(),
                 member_reports: Mutex::default(),
-                outsiders: Mutex::default(),
+                foreign_processes: Mutex::default(),
                 settings: SettingsMonitor::default(),
                 commit_reports: Mutex::default(),
                 last_quorum: Mutex::default(),

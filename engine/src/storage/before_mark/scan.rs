@@ -18,14 +18,14 @@ pub(super) struct BeforeMarkScan<'a> {
 /// A scan and its next pair, in the format of the scanned column family.
 struct MergeInput<'a> {
     scan: Box<dyn KvScan + 'a>,
-    head: Head,
+    head: NextPair,
     key: Vec<u8>,
     value: Vec<u8>,
 }
 
 /// The state of an input's next pair.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Head {
+enum NextPair {
     Unread,
     Visible,
     Invisible,
@@ -34,7 +34,7 @@ enum Head {
 
 impl<'a> MergeInput<'a> {
     fn new(scan: Box<dyn KvScan + 'a>) -> Self {
-        Self { scan, head: Head::Unread, key: Vec::new(), value: Vec::new() }
+        Self { scan, head: NextPair::Unread, key: Vec::new(), value: Vec::new() }
     }
 }
 
@@ -70,27 +70,27 @@ impl<'a> BeforeMarkScan<'a> {
         }
     }
 
-    fn read_current(&mut self) -> Result<Head> {
-        let Some((key, value)) = self.current.scan.next()? else { return Ok(Head::End) };
+    fn read_current(&mut self) -> Result<NextPair> {
+        let Some((key, value)) = self.current.scan.next()? else { return Ok(NextPair::End) };
         key.clone_into(&mut self.current.key);
         if read_write_revision(self.cf, key, value)? > self.before {
-            return Ok(Head::Invisible);
+            return Ok(NextPair::Invisible);
         }
         value.clone_into(&mut self.current.value);
-        Ok(Head::Visible)
+        Ok(NextPair::Visible)
     }
 
-    fn read_former(&mut self) -> Result<Head> {
-        let Some((key, value)) = self.former.scan.next()? else { return Ok(Head::End) };
+    fn read_former(&mut self) -> Result<NextPair> {
+        let Some((key, value)) = self.former.scan.next()? else { return Ok(NextPair::End) };
         let FormerPair { key, value } = FormerPair::decode(self.cf, key, value, self.before)?;
         key.clone_into(&mut self.former.key);
         let (from, to) = &self.range;
         match value {
             Some(value) if from.as_slice() <= key && key < to.as_slice() => {
                 self.former.value = value;
-                Ok(Head::Visible)
+                Ok(NextPair::Visible)
             }
-            _ => Ok(Head::Invisible),
+            _ => Ok(NextPair::Invisible),
         }
     }
 }
@@ -98,22 +98,22 @@ impl<'a> BeforeMarkScan<'a> {
 impl KvScan for BeforeMarkScan<'_> {
     fn next(&mut self) -> Result<Option<KeyValue<'_>>> {
         loop {
-            if self.current.head == Head::Unread {
+            if self.current.head == NextPair::Unread {
                 self.current.head = self.read_current()?;
             }
-            if self.former.head == Head::Unread {
+            if self.former.head == NextPair::Unread {
                 self.former.head = self.read_former()?;
             }
             // At most one pair of each key is visible, so the order of equal keys is irrelevant.
             let is_current_next = match (self.current.head, self.former.head) {
-                (Head::End, Head::End) => return Ok(None),
-                (Head::End, _) => false,
-                (_, Head::End) => true,
+                (NextPair::End, NextPair::End) => return Ok(None),
+                (NextPair::End, _) => false,
+                (_, NextPair::End) => true,
                 _ if self.reverse => self.current.key >= self.former.key,
                 _ => self.current.key <= self.former.key,
             };
             let head = if is_current_next { &mut self.current.head } else { &mut self.former.head };
-            if std::mem::replace(head, Head::Unread) == Head::Visible {
+            if std::mem::replace(head, NextPair::Unread) == NextPair::Visible {
                 let input = if is_current_next { &self.current } else { &self.former };
                 return Ok(Some((input.key.as_slice(), input.value.as_slice())));
             }

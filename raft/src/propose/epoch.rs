@@ -20,14 +20,15 @@
 //! Each node numbers its commands within a *session*, so that resends can be recognized. Session 0
 //! marks internal commands, which are not deduplicated.
 
+mod commands;
+mod large_commit;
+mod turns;
+
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aerodb_engine::decide::{
-    CommandDeferral, CommandNumber, CommandVerdict, Decider, DenialReason, DetachedRun, LockWait,
-    PreparedCommit, SharedVerdict, WorkGrant, WriteHold,
-};
+use aerodb_engine::decide::Decider;
 use aerodb_engine::{Error, planted};
 use aerodb_proto::{NumberRange, Outcome};
 use bytes::Bytes;
@@ -39,20 +40,17 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::batch_delay::BatchDelay;
-use super::bulk_queue::{BulkQueue, bulk_weight};
-use super::caller_queue::{CallerQueue, CallerTurn, CommandCost, HeldCommand, OVERDUE_TURNS_TIME};
+use super::bulk_queue::BulkQueue;
+use super::caller_queue::CallerQueue;
 use super::hidden_steps::HiddenStepReceiver;
 use super::lock_waiters::LockWaiters;
 use super::pipeline_depth::PipelineDepth;
-use super::worker::RunOrder;
-use super::{
-    AttemptId, IntakeQueue, PendingCommand, ProposeResult, ProposerContext, ProposerControl,
-    find_commit_ticket, refusals,
-};
+use super::{IntakeQueue, PendingCommand, ProposeResult, ProposerContext, ProposerControl};
 use crate::connections::ConnectionRegistry;
 use crate::leadership::Leadership;
 use crate::read::read_index::LeaderReads;
 use crate::types::{CommittedLeaderId, EntryResult, Proposal, TypeConfig};
+use large_commit::LargeCommit;
 
 /// The pause between two attempts to reach a quorum during a stall.
 const QUORUM_RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -79,17 +77,6 @@ struct InFlightEntry {
     is_free_of_bulk: bool,
     tasks: Vec<(PendingCommand, Outcome)>,
     result: CommitReceiver,
-}
-
-/// A large write that is decided and not applied yet.
-struct LargeCommit {
-    seq: u64,
-    began: Instant,
-    bytes: usize,
-    /// The number of detached runs that it needed.
-    runs: u32,
-    /// How long those runs blocked other writes.
-    held_for: Duration,
 }
 
 /// The highest attempt number seen in this term, by session and command number.
@@ -322,312 +309,6 @@ impl<'a> Epoch<'a> {
             && self.decider.building_bytes() + task.bytes > self.context.entry_bytes_max
     }
 
-    /// Gives the commands in the caller queue a short time slice. Under sustained load, new
-    /// commands would otherwise take every free slot of the pipeline.
-    async fn take_overdue_turns(&mut self) -> Result<(), Error> {
-        let until = Instant::now() + OVERDUE_TURNS_TIME;
-        while self.take_turn().await? && self.accepts_commands() && Instant::now() < until {}
-        Ok(())
-    }
-
-    /// Takes the next step for one held command. False if none is due.
-    async fn take_turn(&mut self) -> Result<bool, Error> {
-        let turn = self.callers.take_turn(self.applied_seq, self.decider.decided_seq())?;
-        let is_taken = turn.is_some();
-        match turn {
-            None => {}
-            Some(CallerTurn::BeginJournal(command, hold)) => {
-                self.decider.begin_journal(&command, hold)
-            }
-            Some(CallerTurn::Run(order)) => self.start_run(order),
-            Some(CallerTurn::Decide(held, grant)) => self.decide_held(*held, grant).await?,
-        }
-        self.callers.end_turn();
-        Ok(is_taken)
-    }
-
-    /// Starts a detached run on its own thread.
-    fn start_run(&self, order: RunOrder) {
-        let RunOrder { command, xmin, is_low_priority, is_cancelled, result } = order;
-        let (engine, now_ms) = (self.context.engine.clone(), self.context.clock.now_ms());
-        // The secret seeds the random values of SQL.
-        let mut secret = [0; 32];
-        (self.context.random)(&mut secret);
-        let locks = self.decider.locks().clone();
-        let run = move || {
-            let run =
-                DetachedRun::run(&engine, &command, (now_ms, secret), &locks, xmin, is_cancelled);
-            // Sending fails if the epoch has ended meanwhile.
-            drop(result.send(run));
-        };
-        self.context.spawner.on_demand("detached", is_low_priority, Box::new(run));
-    }
-
-    /// Decides a command from the caller queue, and unblocks the writes that its run has held. A
-    /// large write gets its own entry. A command that conflicts or exceeds `grant` is requeued.
-    async fn decide_held(&mut self, mut held: HeldCommand, grant: WorkGrant) -> Result<(), Error> {
-        let is_large = is_large(&grant);
-        if is_large || self.is_full_for(&held.task) {
-            self.submit_entry().await;
-        }
-        let last_run = self.callers.end_run(&mut held);
-        let began = Instant::now();
-        held.task.taken = began;
-        let verdict = self.evaluate(&held.task, grant)?;
-        if last_run.is_some() {
-            self.decider.end_journal();
-            for task in self.blocked.drain(..).rev() {
-                self.waiting.push_front(task);
-            }
-        }
-        match verdict {
-            Ok(verdict) => {
-                let is_proposed = matches!(verdict, CommandVerdict::Proposed(_));
-                if let Some(to_retry) = self.handle_verdict(held.task, verdict) {
-                    self.waiting.push_front(to_retry);
-                }
-                if is_large && is_proposed {
-                    self.begin_large_commit(began, held.runs.count, held.runs.held_for);
-                    self.submit_entry().await;
-                }
-            }
-            Err(CommandDeferral::Conflict(hold)) => {
-                self.callers.retry(held, hold, last_run.unwrap_or_default());
-            }
-            Err(CommandDeferral::Reserved { xmin, hold }) => {
-                held.runs.xmin = Some(xmin);
-                // A hold must still widen, so that the last run cannot conflict.
-                if hold == WriteHold::Nothing && !held.runs.is_holding() {
-                    self.callers.defer(held);
-                } else {
-                    self.callers.retry(held, hold, last_run.unwrap_or_default());
-                }
-            }
-            Err(CommandDeferral::Expensive(_, kind)) => {
-                held.runs.kind = kind;
-                self.callers.defer(held);
-            }
-            Err(CommandDeferral::Held) => self.blocked.push(held.task),
-            Err(CommandDeferral::Locked(wait)) => self.wait_for_lock(held.task, wait)?,
-        }
-        Ok(())
-    }
-
-    /// Pauses deciding for the large write in the entry under construction.
-    fn begin_large_commit(&mut self, began: Instant, runs: u32, held_for: Duration) {
-        let seq = self.decider.next_seq();
-        let bytes = self.decider.building_bytes();
-        self.large_commit = Some(LargeCommit { seq, began, bytes, runs, held_for });
-        self.building_bulk += bytes;
-    }
-
-    /// Resumes deciding if the large write is applied.
-    fn end_large_commit(&mut self) {
-        let applied_seq = self.applied_seq;
-        let Some(commit) = self.large_commit.take_if(|it| it.seq <= applied_seq) else { return };
-        self.callers.charge_exclusive(commit.began);
-        tracing::info!(
-            event = "large_write_applied",
-            bytes = commit.bytes,
-            runs = commit.runs,
-            held_ms = commit.held_for.as_millis() as u64,
-            pause_ms = commit.began.elapsed().as_millis() as u64,
-            "a large write was applied"
-        );
-    }
-
-    /// Decides or holds one command. Returns it if the entry under construction must be submitted
-    /// first.
-    fn decide(&mut self, task: PendingCommand) -> Result<Option<PendingCommand>, Error> {
-        let attempt_id = task.attempt_id;
-        if task.term != self.decider.term() {
-            task.reply.send(ProposeResult::NotTaken { overloaded: false });
-            return Ok(None);
-        }
-        if attempt_id.session != 0 {
-            self.decider.acknowledge(attempt_id.session, &task.acknowledged)?;
-            let ack_seq = self.decider.next_seq();
-            self.acknowledged.extend(
-                task.acknowledged.iter().map(|range| (ack_seq, attempt_id.session, *range)),
-            );
-            let seen = self.seen.entry((attempt_id.session, attempt_id.number)).or_insert(0);
-            if attempt_id.attempt < *seen {
-                task.reply.send(ProposeResult::Stale);
-                return Ok(None);
-            }
-            *seen = attempt_id.attempt;
-        }
-        let Some(task) = self.callers.replace_attempt(task) else { return Ok(None) };
-        let Some(task) = self.lock_waiters.replace_attempt(task) else { return Ok(None) };
-        if let Some(ticket) = find_commit_ticket(&task.command) {
-            return self.decide_commit(task, ticket);
-        }
-        // Look up the caller only if some caller is being throttled, because `evaluate` has to
-        // repeat the lookup.
-        let holder = if self.callers.has_debts() {
-            self.decider.find_caller_account(&task.command, self.context.clock.now_ms())?
-        } else {
-            None
-        };
-        let admitted = match holder {
-            Some(caller) => self.callers.admit(task, caller),
-            None => Some((task, self.callers.choose_grant(None))),
-        };
-        let Some((task, grant)) = admitted else { return Ok(None) };
-        // Give internal commands the full budget, so that they never enter the caller queue, which
-        // could not recognize their resends.
-        let grant = if attempt_id.session == 0 { WorkGrant::Whole } else { grant };
-        self.decide_with_grant(task, grant)
-    }
-
-    /// Commits a connection's prepared transaction. A large one gets its own entry.
-    fn decide_commit(
-        &mut self,
-        task: PendingCommand,
-        ticket: u64,
-    ) -> Result<Option<PendingCommand>, Error> {
-        if self.connections.has_commit(ticket, |commit| self.decider.holds_commit(commit)) {
-            self.blocked.push(task);
-            return Ok(None);
-        }
-        let is_large = self.connections.has_commit(ticket, PreparedCommit::is_large);
-        if is_large && self.decider.has_work() {
-            return Ok(Some(task));
-        }
-        let began = Instant::now();
-        // Without a prepared commit, decide finds the outcome of an earlier attempt or refuses.
-        let commit = self.connections.take_commit(ticket);
-        let to_retry =
-            self.decide_with_grant(task, commit.map_or(WorkGrant::Whole, WorkGrant::Commit))?;
-        if is_large && self.decider.has_work() {
-            self.begin_large_commit(began, 1, Duration::ZERO);
-        }
-        Ok(to_retry)
-    }
-
-    /// Queues a command until its lock is free, or refuses it if it cannot wait.
-    fn wait_for_lock(&mut self, mut task: PendingCommand, wait: LockWait) -> Result<(), Error> {
-        task.lock_wait = Some(wait);
-        let caller =
-            self.decider.find_caller_account(&task.command, self.context.clock.now_ms())?;
-        let Some(task) = self.lock_waiters.admit(task, caller) else { return Ok(()) };
-        if task.attempt_id.session == 0 {
-            // Background tasks retry this, whereas they may take a refusal as final.
-            task.reply.send(ProposeResult::NotTaken { overloaded: false });
-            return Ok(());
-        }
-        let to_retry =
-            self.decide_with_grant(task, WorkGrant::Denied(DenialReason::LockTimeout))?;
-        self.waiting.extend(to_retry);
-        Ok(())
-    }
-
-    /// The last part of [`Epoch::decide`], for a command that is admitted.
-    fn decide_with_grant(
-        &mut self,
-        task: PendingCommand,
-        grant: WorkGrant,
-    ) -> Result<Option<PendingCommand>, Error> {
-        Ok(match self.evaluate(&task, grant)? {
-            Ok(verdict) => self.handle_verdict(task, verdict),
-            Err(CommandDeferral::Expensive(caller, kind)) => {
-                self.callers.defer(HeldCommand::new(task, caller, kind));
-                None
-            }
-            Err(CommandDeferral::Locked(wait)) => {
-                self.wait_for_lock(task, wait)?;
-                None
-            }
-            // The command must wait for the detached run in progress. The other two deferrals do
-            // not occur here, because they apply only to the result of a run.
-            Err(
-                CommandDeferral::Held
-                | CommandDeferral::Conflict(_)
-                | CommandDeferral::Reserved { .. },
-            ) => {
-                self.blocked.push(task);
-                None
-            }
-        })
-    }
-
-    /// Decides a command within `grant`, and charges the cost to its caller. The outer error is a
-    /// storage failure. The inner one means that the command must be decided again later.
-    fn evaluate(
-        &mut self,
-        task: &PendingCommand,
-        grant: WorkGrant,
-    ) -> Result<Result<CommandVerdict, CommandDeferral>, Error> {
-        let AttemptId { session, number, attempt } = task.attempt_id;
-        let number = (session != 0).then_some(CommandNumber {
-            session,
-            number,
-            first_attempt: attempt <= 1,
-        });
-        // A large write is charged in `end_large_commit` instead.
-        let is_charged = task.command.caller.is_some() && !is_large(&grant);
-        let (began, bytes_before) = (Instant::now(), self.decider.building_bytes());
-        let now_ms = self.context.clock.now_ms();
-        if let Some(wait) = &task.lock_wait {
-            self.decider.resume_wait(wait.clone());
-        }
-        let SharedVerdict { verdict, holder } =
-            self.decider.decide_within(number, &task.command, now_ms, grant)?;
-        if is_charged {
-            let effect_bytes = self.decider.building_bytes() - bytes_before;
-            self.callers
-                .charge(holder.as_deref(), CommandCost { time: began.elapsed(), effect_bytes });
-        }
-        Ok(verdict)
-    }
-
-    /// Acts on `verdict`. Returns the command if the entry under construction is full.
-    fn handle_verdict(
-        &mut self,
-        task: PendingCommand,
-        verdict: CommandVerdict,
-    ) -> Option<PendingCommand> {
-        match verdict {
-            CommandVerdict::Proposed(outcome) => {
-                refusals::log(&task.command, &outcome);
-                self.building_bulk += bulk_weight(&task);
-                self.building.push((task, outcome));
-            }
-            CommandVerdict::Read { outcome, after_seq } => {
-                refusals::log(&task.command, &outcome);
-                self.read_responses.push_back((after_seq, task, outcome));
-            }
-            CommandVerdict::Stale => task.reply.send(ProposeResult::Stale),
-            CommandVerdict::SessionGone => task.reply.send(ProposeResult::SessionGone),
-            CommandVerdict::EntryFull => return Some(task),
-        }
-        None
-    }
-
-    /// Removes commands from `seen` once the entry that acknowledges them is applied.
-    fn forget_acknowledged(&mut self) {
-        let count = self
-            .acknowledged
-            .iter()
-            .take_while(|(ack_seq, ..)| *ack_seq <= self.applied_seq)
-            .count();
-        let applied: Vec<_> = self.acknowledged.drain(..count).collect();
-        for (_, session, range) in applied {
-            self.forget_commands(session, range.first, range.last);
-        }
-    }
-
-    fn forget_commands(&mut self, session: u64, first: u64, last: u64) {
-        // Iterate over the range or the map, whichever is smaller.
-        if last.saturating_sub(first) < self.seen.len() as u64 {
-            for number in first..=last {
-                self.seen.remove(&(session, number));
-            }
-        } else {
-            self.seen.retain(|&(s, number), _| s != session || number < first || number > last);
-        }
-    }
-
     /// Submits the entry under construction to Raft.
     async fn submit_entry(&mut self) {
         let Some((seq, batch)) = self.decider.close() else { return };
@@ -796,10 +477,6 @@ impl<'a> Epoch<'a> {
             task.reply.send(ProposeResult::NotTaken { overloaded: false });
         }
     }
-}
-
-fn is_large(grant: &WorkGrant) -> bool {
-    matches!(grant, WorkGrant::Detached(run) if run.is_large())
 }
 
 /// Waits until a quorum has confirmed the leader of `term`. It uses heartbeats, because only those

@@ -1,0 +1,103 @@
+//! Gives the commands in the caller queue their turns, and starts and concludes detached runs.
+
+use aerodb_engine::Error;
+use aerodb_engine::decide::{CommandDeferral, CommandVerdict, DetachedRun, WorkGrant, WriteHold};
+use tokio::time::Instant;
+
+use super::Epoch;
+use super::large_commit::is_large;
+use crate::propose::caller_queue::{CallerTurn, HeldCommand, OVERDUE_TURNS_TIME};
+use crate::propose::worker::RunOrder;
+
+impl Epoch<'_> {
+    /// Gives the commands in the caller queue a short time slice. Under sustained load, new
+    /// commands would otherwise take every free slot of the pipeline.
+    pub(super) async fn take_overdue_turns(&mut self) -> Result<(), Error> {
+        let until = Instant::now() + OVERDUE_TURNS_TIME;
+        while self.take_turn().await? && self.accepts_commands() && Instant::now() < until {}
+        Ok(())
+    }
+
+    /// Takes the next step for one held command. False if none is due.
+    pub(super) async fn take_turn(&mut self) -> Result<bool, Error> {
+        let turn = self.callers.take_turn(self.applied_seq, self.decider.decided_seq())?;
+        let is_taken = turn.is_some();
+        match turn {
+            None => {}
+            Some(CallerTurn::BeginJournal(command, hold)) => {
+                self.decider.begin_journal(&command, hold)
+            }
+            Some(CallerTurn::Run(order)) => self.start_run(order),
+            Some(CallerTurn::Decide(held, grant)) => self.decide_held(*held, grant).await?,
+        }
+        self.callers.end_turn();
+        Ok(is_taken)
+    }
+
+    /// Starts a detached run on its own thread.
+    fn start_run(&self, order: RunOrder) {
+        let RunOrder { command, xmin, is_low_priority, is_cancelled, result } = order;
+        let (engine, now_ms) = (self.context.engine.clone(), self.context.clock.now_ms());
+        // The secret seeds the random values of SQL.
+        let mut secret = [0; 32];
+        (self.context.random)(&mut secret);
+        let locks = self.decider.locks().clone();
+        let run = move || {
+            let run =
+                DetachedRun::run(&engine, &command, (now_ms, secret), &locks, xmin, is_cancelled);
+            // Sending fails if the epoch has ended meanwhile.
+            drop(result.send(run));
+        };
+        self.context.spawner.on_demand("detached", is_low_priority, Box::new(run));
+    }
+
+    /// Decides a command from the caller queue, and unblocks the writes that its run has held. A
+    /// large write gets its own entry. A command that conflicts or exceeds `grant` is requeued.
+    async fn decide_held(&mut self, mut held: HeldCommand, grant: WorkGrant) -> Result<(), Error> {
+        let is_large = is_large(&grant);
+        if is_large || self.is_full_for(&held.task) {
+            self.submit_entry().await;
+        }
+        let last_run = self.callers.end_run(&mut held);
+        let began = Instant::now();
+        held.task.taken = began;
+        let verdict = self.evaluate(&held.task, grant)?;
+        if last_run.is_some() {
+            self.decider.end_journal();
+            for task in self.blocked.drain(..).rev() {
+                self.waiting.push_front(task);
+            }
+        }
+        match verdict {
+            Ok(verdict) => {
+                let is_proposed = matches!(verdict, CommandVerdict::Proposed(_));
+                if let Some(to_retry) = self.handle_verdict(held.task, verdict) {
+                    self.waiting.push_front(to_retry);
+                }
+                if is_large && is_proposed {
+                    self.begin_large_commit(began, held.runs.count, held.runs.held_for);
+                    self.submit_entry().await;
+                }
+            }
+            Err(CommandDeferral::Conflict(hold)) => {
+                self.callers.retry(held, hold, last_run.unwrap_or_default());
+            }
+            Err(CommandDeferral::Reserved { xmin, hold }) => {
+                held.runs.xmin = Some(xmin);
+                // A hold must still widen, so that the last run cannot conflict.
+                if hold == WriteHold::Nothing && !held.runs.is_holding() {
+                    self.callers.defer(held);
+                } else {
+                    self.callers.retry(held, hold, last_run.unwrap_or_default());
+                }
+            }
+            Err(CommandDeferral::Expensive(_, kind)) => {
+                held.runs.kind = kind;
+                self.callers.defer(held);
+            }
+            Err(CommandDeferral::Held) => self.blocked.push(held.task),
+            Err(CommandDeferral::Locked(wait)) => self.wait_for_lock(held.task, wait)?,
+        }
+        Ok(())
+    }
+}

@@ -74,7 +74,7 @@ async fn start_digests_everywhere(node: &Arc<RaftNode>) {
         return;
     }
     match timeout(step_timeout, consensus.proposer.drain()).await {
-        // This node is no longer the leader.
+        // Writes have not paused, usually because this node is no longer the leader.
         Ok(false) => return,
         Ok(true) => {
             let index = node.storage.applied.borrow().index.to_be_bytes();

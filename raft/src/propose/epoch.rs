@@ -246,7 +246,11 @@ impl<'a> Epoch<'a> {
     /// Stops accepting commands, and signals `drained` once all accepted ones are applied.
     async fn drain(&mut self, drained: oneshot::Sender<()>) -> Result<(), Error> {
         if self.end.is_none() {
-            self.decider.begin_handover(self.context.clock.now_ms())?;
+            if let Err(refused) = self.decider.begin_handover(self.context.clock.now_ms())? {
+                // The next leader could issue values twice. Dropping `drained` fails the drain.
+                tracing::warn!(reason = %refused.detail, "cannot store the sequences for a drain");
+                return Ok(());
+            }
             self.submit_entry().await;
         }
         (self.paused, self.draining) = (true, Some(drained));

@@ -119,7 +119,7 @@ impl Proposer {
     }
 
     /// Stops deciding and waits until all submitted entries are applied. Returns false if this node
-    /// does not lead.
+    /// does not lead, or cannot store its sequences. It then has not stopped.
     pub(crate) async fn drain(&self) -> bool {
         let (tx, rx) = oneshot::channel();
         self.control.send(ProposerControl::Drain(tx)).await.is_ok() && rx.await.is_ok()

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use aerodb_proto::{Command, SqlResults, outcome};
+use aerodb_proto::{Command, Outcome, Refusal, SqlResults, outcome};
 use aerodb_sql::LockMode;
 
 use super::has_sequence;
@@ -14,16 +14,18 @@ use crate::base::work::WorkMeter;
 use crate::decide::error::DecideError;
 use crate::decide::locks::{FIRST_COMMAND_OWNER, LockTarget};
 use crate::decide::writer::{CommitStamp, OverlayWriter};
-use crate::decide::{Decider, OperationDecision};
+use crate::decide::{CommandVerdict, Decider, OperationDecision, refusal};
 use crate::storage::error::Error;
 
 impl Decider {
     /// Adds the last value of every sequence to the entry under construction. Transactions cannot
     /// draw further values until [`Self::cancel_handover`], and the caller must decide no commands.
     ///
+    /// Returns a refusal, and cancels the handover, if the values cannot be stored now.
+    ///
     /// # Errors
     /// When the storage fails.
-    pub fn begin_handover(&mut self, now_ms: u64) -> Result<(), Error> {
+    pub fn begin_handover(&mut self, now_ms: u64) -> Result<Result<(), Refusal>, Error> {
         self.locks().state().is_handing_over = true;
         let command = Command::default();
         let time_ms = self.times.command_time_ms(now_ms, self.feature_level());
@@ -33,11 +35,21 @@ impl Decider {
             Ok(decision) => self
                 .admit(&command, &decision)
                 .unwrap_or_else(|| Ok(self.accept_decision(None, None, decision, time_ms))),
-            Err(DecideError::Refused(refusal)) => Ok(self.refuse(refusal)),
+            Err(DecideError::Refused(refused)) => Ok(self.refuse(refused)),
             Err(DecideError::Failed(error)) => return Err(error),
         };
         self.end_locking(&command, verdict.as_ref().ok());
-        Ok(())
+        let refused = match verdict {
+            Ok(CommandVerdict::Read {
+                outcome: Outcome { result: Some(outcome::Result::Refusal(refused)), .. },
+                ..
+            }) => refused,
+            Ok(_) => return Ok(Ok(())),
+            // A running statement can lock a sequence after it has been listed.
+            Err(_) => refusal("conflict", "a transaction is changing a sequence"),
+        };
+        self.cancel_handover();
+        Ok(Err(refused))
     }
 
     /// Lets transactions continue, because this node remains the leader.

@@ -86,13 +86,18 @@ impl Overlay {
         let is_settled = |(child, index): &(u32, Arc<CompiledIndex>)| {
             index.serves(self.spill.first_revision) || self.is_new_index(*child, index)
         };
+        // Steps do not check unique values, and statements may have missed some during a build.
+        let needs_check = |index: &Arc<CompiledIndex>| {
+            let is_unique = index.definition.unique && index.is_kept();
+            index.is_incomplete() || (is_unique && !index.serves(self.spill.first_revision))
+        };
         self.spill.is_allowed
             && table.sql_table.is_some()
             && table.restore().is_none()
             && table.audit() == AuditScope::None
             && table.quota_bytes == 0
             && !needs_reindexing_at_commit(catalog, collection)
-            && !self.catalog.indexes(collection).iter().any(|index| index.is_incomplete())
+            && !self.catalog.indexes(collection).iter().any(needs_check)
             && catalog.referrers(collection).iter().all(is_settled)
     }
 

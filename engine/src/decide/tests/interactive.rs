@@ -8,6 +8,7 @@ mod definitions;
 mod hazards;
 mod hermitage;
 mod hidden;
+mod hidden_commits;
 mod locking;
 
 use std::collections::BTreeMap;

@@ -6,7 +6,7 @@ const LOAD: &str =
     "a insert into c (id, n, code) select n::text, n, n from generate_series(3, 12) n";
 
 impl TestClients {
-    fn with_early_spills(isolation: IsolationLevel) -> Self {
+    pub(super) fn with_early_spills(isolation: IsolationLevel) -> Self {
         Self::with_limits(isolation, Limits { transaction_memory_rows_max: 3, ..Limits::default() })
     }
 

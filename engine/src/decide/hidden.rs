@@ -38,9 +38,17 @@ pub(super) enum StepAction {
         effects: Vec<Effect>,
         /// The creation time that the transaction has given to its new rows.
         provisional_ms: u64,
+        size: TransactionSize,
     },
     RevertWrite,
     RevertMark,
+}
+
+/// How much a transaction has written, up to and including a step.
+pub(super) enum TransactionSize {
+    /// One log entry could hold it, so it may use the disk space of ordinary writes.
+    WithinLargeWrite,
+    BeyondLargeWrite,
 }
 
 /// Whether the disk can take more hidden writes.
@@ -117,7 +125,11 @@ impl Decider {
                 self.overlay.marks_mut().mark(step.collection, self.revision);
                 Action::Mark(true)
             }
-            StepAction::Write { mut effects, provisional_ms } => {
+            StepAction::Write { mut effects, provisional_ms, size } => {
+                let space = match size {
+                    TransactionSize::WithinLargeWrite => DiskSpace::Sufficient,
+                    TransactionSize::BeyondLargeWrite => space,
+                };
                 match self.check_hidden_writes(step.collection, &effects, space) {
                     Ok(()) => {}
                     Err(DecideError::Failed(error)) => return Err(error),

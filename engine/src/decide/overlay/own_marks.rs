@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use aerodb_proto::{AuditScope, Effect};
 use aerodb_sql::LockMode;
+use prost::Message;
 
 use super::Overlay;
 use super::transfer::needs_reindexing_at_commit;
 use crate::catalog::marks::RevisionMarks;
 use crate::decide::error::{DecideError, refuse_lost_transaction};
-use crate::decide::hidden::{PlannedStep, StepAction};
+use crate::decide::hidden::{PlannedStep, StepAction, TransactionSize};
 use crate::decide::locks::{LockPurpose, LockTarget};
 use crate::decide::xmin::RunXmin;
 use crate::document::index::CompiledIndex;
@@ -167,7 +168,15 @@ impl Overlay {
     /// Queues a step that writes `effects`. No row may be read until [`Self::read_own_steps`].
     pub(in crate::decide) fn queue_writes(&mut self, effects: Vec<Effect>, summary: StepSummary) {
         let provisional_ms = self.spill.provisional_ms;
-        self.queue_step(StepAction::Write { effects, provisional_ms }, summary);
+        self.spill.effect_bytes += effects.iter().map(Message::encoded_len).sum::<usize>();
+        let size = if self.has_outgrown_memory()
+            || self.spill.effect_bytes > self.limits().large_bytes_max
+        {
+            TransactionSize::BeyondLargeWrite
+        } else {
+            TransactionSize::WithinLargeWrite
+        };
+        self.queue_step(StepAction::Write { effects, provisional_ms, size }, summary);
     }
 
     fn queue_step(&mut self, action: StepAction, summary: StepSummary) {

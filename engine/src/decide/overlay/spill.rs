@@ -50,6 +50,8 @@ pub(in crate::decide) struct SpillState {
     pub(in crate::decide) last_revision: Option<u64>,
     /// The number of rows that have left memory.
     pub(in crate::decide) row_count: usize,
+    /// The size of the effects of all steps so far.
+    pub(super) effect_bytes: usize,
     /// The position of the connection's innermost savepoint.
     pub(in crate::decide) savepoint: LogPosition,
     /// The positions of the open cursors.
@@ -107,9 +109,12 @@ impl Overlay {
             && (!self.hidden.is_empty() || self.exceeds_memory(self.log.writes.len()))
     }
 
+    pub(super) fn has_outgrown_memory(&self) -> bool {
+        self.spill.row_count > self.limits().transaction_memory_rows_max
+    }
+
     fn exceeds_memory(&self, row_count: usize) -> bool {
-        let has_outgrown = self.spill.row_count > self.limits().transaction_memory_rows_max;
-        let divisor = if has_outgrown { LOCKED_MEMORY_DIVISOR } else { 1 };
+        let divisor = if self.has_outgrown_memory() { LOCKED_MEMORY_DIVISOR } else { 1 };
         // `staged_bytes` includes the old versions.
         row_count > self.limits().transaction_memory_rows_max / divisor
             || self.staged_bytes > 2 * self.limits().large_bytes_max / divisor

@@ -102,12 +102,26 @@ impl Overlay {
             && catalog.referrers(collection).iter().all(is_settled)
     }
 
-    /// The unmarked tables that have a considerable share of the rows in memory.
-    pub(super) fn choose_tables_to_mark(&self) -> Vec<u32> {
+    fn measure_tables(&self) -> BTreeMap<u32, usize> {
         let mut sizes = BTreeMap::<u32, usize>::new();
         for ((collection, _), staged) in &self.staged {
             *sizes.entry(*collection).or_default() += staged.measure_memory();
         }
+        sizes
+    }
+
+    /// The tables that a commit marks, so that the rows of the others fit a small entry.
+    fn choose_tables_for_commit(&self) -> Vec<u32> {
+        let mut sizes = self.measure_tables();
+        sizes.retain(|id, _| !self.hidden.has_marked(*id));
+        let bytes_min = self.choose_remainder_bytes() / sizes.len().max(1);
+        sizes.retain(|id, bytes| *bytes >= bytes_min && self.can_mark(*id));
+        sizes.into_keys().collect()
+    }
+
+    /// The unmarked tables that have a considerable share of the rows in memory.
+    pub(super) fn choose_tables_to_mark(&self) -> Vec<u32> {
+        let mut sizes = self.measure_tables();
         let bytes_min = sizes.values().sum::<usize>() / MARKED_SHARE_DIVISOR.max(sizes.len());
         sizes.retain(|id, bytes| {
             *bytes >= bytes_min && !self.hidden.has_marked(*id) && self.can_mark(*id)
@@ -131,7 +145,7 @@ impl Overlay {
     /// away. If the rows are too large for one log entry, marks their tables.
     pub(in crate::decide) fn lock_for_commit(&mut self) -> Result<(), DecideError> {
         let large =
-            if self.exceeds_one_entry() { self.choose_tables_to_mark() } else { Vec::new() };
+            if self.exceeds_one_entry() { self.choose_tables_for_commit() } else { Vec::new() };
         let mut changed = BTreeSet::new();
         changed.extend(self.staged.keys().map(|(collection, _)| *collection));
         if let Some(staged) = &self.staged_catalog {

@@ -99,7 +99,13 @@ impl Overlay {
     }
 
     pub(in crate::decide) fn exceeds_one_entry(&self) -> bool {
-        self.staged_bytes + self.staged.len() * RECORD_BYTES > self.choose_spill_bytes()
+        self.staged.len() > STEP_ROWS_MAX
+            || self.staged_bytes + self.staged.len() * RECORD_BYTES > self.choose_spill_bytes()
+    }
+
+    /// The memory of the rows that a commit with steps may carry itself. It implies a row limit.
+    pub(super) fn choose_remainder_bytes(&self) -> usize {
+        self.choose_spill_bytes().min(STEP_ROWS_MAX * RECORD_BYTES)
     }
 
     /// Whether the transaction has outgrown memory, and may spill.

@@ -361,7 +361,7 @@ impl Decider {
         }
         effects.extend(audit::link_staged_entries(&mut writer)?);
         effects.extend(writer.collect_effects()?);
-        if effects.is_empty() {
+        if effects.is_empty() && self.overlay.hidden.is_empty() {
             return Ok(OperationDecision::Noop { revision: stamp.revision - 1, result });
         }
         check_entry_size(measure_effects(&effects), &result, &self.limits)?;

@@ -190,7 +190,10 @@ impl Decider {
     pub(super) fn record_ranges(&mut self, effects: &[Effect], revision: u64) {
         for effect in effects {
             match &effect.kind {
-                Some(Kind::CommitHidden(id)) => self.overlay.marks_mut().commit(*id, revision),
+                Some(Kind::CommitHidden(id)) => {
+                    self.overlay.marks_mut().commit(*id, revision);
+                    self.overlay.sizes.forget(*id);
+                }
                 Some(Kind::ForgetRange(range)) => {
                     self.overlay.marks_mut().forget(range.collection_id, range.commit_revision);
                 }

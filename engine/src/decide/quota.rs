@@ -32,6 +32,11 @@ impl CollectionSizes {
         Self { has_quotas, bytes: HashMap::default() }
     }
 
+    /// Makes the next check read the size of `collection` again.
+    pub(super) fn forget(&mut self, collection: u32) {
+        self.bytes.remove(&collection);
+    }
+
     /// Adds the writes of an accepted command.
     pub(super) fn commit<'a>(&mut self, writes: impl Iterator<Item = StagedVersions<'a>>) {
         if self.bytes.is_empty() {
@@ -58,18 +63,17 @@ pub(super) fn check_staged_writes(overlay: &mut Overlay, op: &Op) -> Result<(), 
     {
         let found = overlay.catalog().get(name).map(|found| (found.id, found.quota_bytes));
         let Some((id, quota_bytes @ 1..)) = found else { continue };
-        let (mut removed, mut added, mut content_before, mut content_after) =
-            (0_u64, 0_u64, 0_u64, 0_u64);
+        let mut removed = 0_u64;
+        let mut added = 0_u64;
+        let mut growth = overlay.hidden.measure_growth(id);
         for (_, before, after) in
             overlay.staged_versions().filter(|(collection, ..)| *collection == id)
         {
             removed += stored_bytes(before);
             added += stored_bytes(after);
-            content_before += content_bytes(before);
-            content_after += content_bytes(after);
+            growth += measure_growth(before, after);
         }
-        if content_after > content_before
-            && (decided_bytes(overlay, id)? + added).saturating_sub(removed) > quota_bytes
+        if growth > 0 && (decided_bytes(overlay, id)? + added).saturating_sub(removed) > quota_bytes
         {
             let detail = format!(
                 "the write would exceed the quota of collection {name:?} ({quota_bytes} bytes): \
@@ -118,8 +122,11 @@ fn written_by_transaction(transaction: &proto::Transaction) -> Vec<&str> {
     names
 }
 
-/// The size of a collection after all decided commands.
+/// The size of a collection after all decided commands, and the hidden steps that are committing.
 fn decided_bytes(overlay: &mut Overlay, collection: u32) -> Result<u64, Error> {
+    if overlay.hidden.has_marked(collection) {
+        return overlay.read_marked_bytes(collection);
+    }
     if let Some(bytes) = overlay.sizes.bytes.get(&collection) {
         return Ok(*bytes);
     }
@@ -138,6 +145,14 @@ fn decided_bytes(overlay: &mut Overlay, collection: u32) -> Result<u64, Error> {
         overlay.sizes.bytes.insert(collection, bytes);
     }
     Ok(bytes)
+}
+
+/// By how many bytes a write grows a document. Only growth can exceed a quota.
+pub(super) fn measure_growth(
+    before: Option<&DocumentRecord>,
+    after: Option<&DocumentRecord>,
+) -> i64 {
+    content_bytes(after).cast_signed() - content_bytes(before).cast_signed()
 }
 
 /// The bytes that a document adds to the statistics of its collection.

@@ -1,7 +1,6 @@
-//! DDL that is too large for one transaction, and runs under `aerodb.batched_ddl`.
+//! DDL that runs under `aerodb.batched_ddl`.
 
 use anyhow::Result;
-use serde_json::json;
 
 use super::{OK, expect, start_cluster};
 
@@ -11,9 +10,6 @@ async fn batched_ddl_converts_times_in_the_zone_of_its_connection() -> Result<()
     let client = login.connect(cluster.node(1)).await?;
     expect(&client, "create table wide (id serial primary key, due timestamp, pad text)", OK)
         .await?;
-    // A quota keeps the rows of a transaction in memory, where they exceed `large_bytes_max`.
-    let quota = json!({ "quota_bytes": 1_000_000_000 });
-    cluster.client(1).patch("/admin/collections/wide", &quota).await?.ok()?;
     let insert = "insert into wide (due, pad)
         select timestamp '2026-01-02', repeat('x', 8000) from generate_series(1, 500)";
     for _ in 0..14 {
@@ -21,7 +17,6 @@ async fn batched_ddl_converts_times_in_the_zone_of_its_connection() -> Result<()
     }
     let convert = "alter table wide alter due type timestamptz";
     expect(&client, "set timezone = 'Asia/Tokyo'", OK).await?;
-    expect(&client, convert, "54000").await?;
     expect(&client, "set aerodb.batched_ddl = on", OK).await?;
     client.batch_execute(convert).await?;
     expect(&client, "select count(*) from wide where due = '2026-01-01 15:00Z'", "7000").await

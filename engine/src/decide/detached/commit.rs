@@ -158,10 +158,8 @@ impl Decider {
         decision: OperationDecision,
         hidden: &OwnSteps,
     ) -> Result<OperationDecision, DecideError> {
-        let (mut effects, result) = match decision {
-            OperationDecision::Change { effects, result } => (effects, result),
-            unchanged if hidden.is_empty() => return Ok(unchanged),
-            unchanged => (Vec::new(), unchanged.into_result()),
+        let OperationDecision::Change { mut effects, result } = decision else {
+            return Ok(decision);
         };
         // The commit's locks do not cover a system collection that it has only now created.
         let marked = list_marked_targets(self.overlay.decided_catalog(), &effects);

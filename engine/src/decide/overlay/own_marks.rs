@@ -16,7 +16,9 @@ use crate::decide::hidden::{PlannedStep, StepAction, TransactionSize};
 use crate::decide::locks::{LockPurpose, LockTarget};
 use crate::decide::xmin::RunXmin;
 use crate::document::index::CompiledIndex;
+use crate::storage::error::Error;
 use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::{META, collection_counts};
 
 /// A table is marked if it has at least this fraction of the changes in memory.
 const MARKED_SHARE_DIVISOR: usize = 100;
@@ -28,6 +30,8 @@ pub(in crate::decide) struct StepSummary {
     /// The number of existing rows that it has updated or deleted.
     pub(in crate::decide) replaced_count: usize,
     pub(in crate::decide) has_key_changes: bool,
+    /// By how many bytes its rows have grown, as quotas count them.
+    pub(in crate::decide) growth_bytes: i64,
 }
 
 struct OwnMark {
@@ -58,6 +62,11 @@ impl OwnSteps {
         self.marks.keys().copied()
     }
 
+    pub(in crate::decide) fn measure_growth(&self, collection: u32) -> i64 {
+        let steps = self.steps.iter().filter(|step| step.collection == collection);
+        steps.map(|step| step.growth_bytes).sum()
+    }
+
     /// The revision of the `stored` row, if one of these steps has written it.
     pub(in crate::decide) fn find_spill_revision(
         &self,
@@ -79,8 +88,14 @@ impl Overlay {
         Arc::make_mut(&mut self.catalog).marks_mut()
     }
 
+    /// The size of the documents of a marked collection, including its applied steps.
+    pub(in crate::decide) fn read_marked_bytes(&self, collection: u32) -> Result<u64, Error> {
+        let stored = self.engine.current().store.snapshot();
+        Ok(collection_counts(&|key| stored.get(META, key), collection)?.bytes)
+    }
+
     /// Whether the rows of `collection` can leave memory. They cannot if the commit must examine
-    /// them: for an audit entry, a quota, or an index or foreign key that is being built online.
+    /// them: for an audit entry, or an index or foreign key that is being built online.
     pub(in crate::decide) fn can_mark(&self, collection: u32) -> bool {
         let catalog = self.catalog();
         let Some(table) = catalog.by_id(collection) else { return false };
@@ -96,7 +111,6 @@ impl Overlay {
             && table.sql_table.is_some()
             && table.restore().is_none()
             && table.audit() == AuditScope::None
-            && table.quota_bytes == 0
             && !needs_reindexing_at_commit(catalog, collection)
             && !self.catalog.indexes(collection).iter().any(needs_check)
             && catalog.referrers(collection).iter().all(is_settled)

@@ -22,6 +22,7 @@ use crate::base::hash_maps::DocKey;
 use crate::decide::error::DecideError;
 use crate::decide::hidden::{STEP_BYTES, STEP_ROWS_MAX};
 use crate::decide::index_entries::{self, IndexFieldReader};
+use crate::decide::quota::measure_growth;
 use crate::decide::xmin::RunXmin;
 use crate::query::view::StateView;
 use crate::storage::state::record::DocumentRecord;
@@ -257,6 +258,7 @@ impl Overlay {
         step.summary.collection = *collection;
         step.summary.replaced_count += usize::from(staged.base.is_some());
         step.summary.has_key_changes |= staged.is_moved;
+        step.summary.growth_bytes += measure_growth(staged.base.as_ref(), staged.now.as_ref());
         if step.bytes >= STEP_BYTES || step.effects.len() == STEP_ROWS_MAX {
             let full = std::mem::take(step);
             self.queue_writes(full.effects, full.summary);

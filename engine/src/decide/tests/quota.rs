@@ -3,7 +3,7 @@
 use super::*;
 use crate::testing::{command, create_with, delete, insert, patch, transact, upsert};
 
-fn set_quota(collection: &str, quota_bytes: u64) -> Command {
+pub(super) fn set_quota(collection: &str, quota_bytes: u64) -> Command {
     command(Op::ChangeSettings(proto::ChangeSettings {
         collection: collection.to_owned(),
         quota_bytes: Some(quota_bytes),
@@ -11,7 +11,7 @@ fn set_quota(collection: &str, quota_bytes: u64) -> Command {
     }))
 }
 
-fn applied_bytes(leader: &TestLeader) -> u64 {
+pub(super) fn applied_bytes(leader: &TestLeader) -> u64 {
     let view = leader.node.view();
     view.stats(&view.collection("c").unwrap()).unwrap().bytes
 }

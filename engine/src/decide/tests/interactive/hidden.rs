@@ -23,7 +23,7 @@ impl TestClients {
     }
 }
 
-fn apply_hidden_steps(leader: &mut TestLeader, space: DiskSpace) {
+pub(super) fn apply_hidden_steps(leader: &mut TestLeader, space: DiskSpace) {
     while leader.decider.locks().has_hidden_step() {
         leader.append();
         leader.decider.decide_hidden_step(leader.clock_ms, space).unwrap();

@@ -1,6 +1,8 @@
 //! What the commit of a large transaction moves to hidden steps, and what it checks.
 
+use super::hidden::apply_hidden_steps;
 use super::*;
+use crate::decide::tests::quota::{applied_bytes, set_quota};
 use crate::testing::create_index;
 
 impl TestClients {
@@ -37,5 +39,27 @@ fn a_commit_of_many_rows_uses_steps_even_if_disk_space_is_low() {
     );
     assert_eq!(clients.count_hidden_commits("c"), 1);
     assert_eq!(clients.count_hidden_commits("bookings"), 0);
+    clients.finish();
+}
+
+#[test]
+fn hidden_rows_count_toward_a_quota() {
+    let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+    let row_bytes = applied_bytes(&clients.leader) / 2;
+    clients.leader.submit(&set_quota("c", 20 * row_bytes));
+    // The first insert makes the leader cache the size.
+    clients.play(
+        "http insert into c values ('3', 3, 3)
+         a insert into c select g::text, g, g from generate_series(4, 15) g
+         a commit
+         http insert into c select g::text from generate_series(16, 27) g => error quota_exceeded
+         a insert into c select g::text, g, g from generate_series(16, 27) g
+         a commit => error quota_exceeded",
+    );
+    apply_hidden_steps(&mut clients.leader, DiskSpace::Sufficient);
+    // A table above its quota accepts writes that do not grow it.
+    clients.leader.submit(&set_quota("c", 1));
+    clients.play("a update c set n = 0 \n a commit \n b select count(*) from c => [[15]]");
+    assert_eq!(clients.count_hidden_commits("c"), 2);
     clients.finish();
 }

@@ -17,6 +17,7 @@ use proto::{
 use serde::{Deserialize, Serialize};
 
 use super::error::DecideError;
+use super::overlay::Overlay;
 use super::stored::parse_stored;
 use super::target::TargetCollection;
 use super::upkeep::DONE;
@@ -28,6 +29,7 @@ use crate::document::audit_chain::{AUDIT_CHAIN, AUDIT_CHAIN_END, audit_entry_has
 use crate::document::body;
 use crate::prepare::fields_of;
 use crate::storage::error::Error;
+use crate::storage::hidden_events::visit_written_documents;
 
 const AUDIT: &str = "_audit";
 /// The maximum number of document IDs in one entry.
@@ -147,7 +149,7 @@ fn ensure_collection(
 
 /// A command's writes to one collection, as an audit entry records them.
 #[derive(Default, Serialize)]
-struct DocumentWrites {
+pub(super) struct DocumentWrites {
     #[serde(skip)]
     collection: String,
     inserted: u64,
@@ -155,6 +157,43 @@ struct DocumentWrites {
     deleted: u64,
     /// Ids of the first documents.
     ids: Vec<String>,
+}
+
+impl DocumentWrites {
+    fn add(&mut self, id: &str, existed: bool, exists: bool) {
+        match (existed, exists) {
+            (false, true) => self.inserted += 1,
+            (true, true) => self.changed += 1,
+            (true, false) => self.deleted += 1,
+            (false, false) => return,
+        }
+        if self.ids.len() < DOCUMENT_IDS_MAX {
+            self.ids.push(id.to_owned());
+        }
+    }
+}
+
+/// Counts the rows that a transaction's hidden steps have changed in audited tables. It reads all
+/// of them, so it runs on the transaction's thread, after the last step.
+pub(super) fn count_hidden_writes(
+    overlay: &Overlay,
+) -> Result<BTreeMap<u32, DocumentWrites>, Error> {
+    let mut writes = BTreeMap::new();
+    for id in overlay.hidden.list_marked() {
+        if let Some(table) = overlay.catalog().by_id(id)
+            && table.audit() != AuditScope::None
+            && let Some(mark_revision) = overlay.hidden.find_mark_revision(id)
+            && let Some(state) = &overlay.detached
+        {
+            let mut found = DocumentWrites { collection: table.name.clone(), ..Default::default() };
+            let add = |row: &str, existed: bool, exists: bool| found.add(row, existed, exists);
+            state.snapshot.read_unrecorded(|| {
+                visit_written_documents(&*state.snapshot, id, mark_revision - 1, add)
+            })?;
+            writes.insert(id, found);
+        }
+    }
+    Ok(writes)
 }
 
 /// The documents of one collection that a command's SQL has read.
@@ -197,7 +236,7 @@ struct DocumentsEntry<'a> {
 pub(super) fn record_document_writes(
     writer: &mut OverlayWriter<'_>,
 ) -> Result<Vec<Effect>, DecideError> {
-    let mut writes: BTreeMap<u32, DocumentWrites> = BTreeMap::new();
+    let mut writes = std::mem::take(&mut writer.overlay.hidden.audited);
     let audited_users = std::mem::take(&mut writer.overlay.sql.audited_users);
     // Cache the last lookup, because documents of one collection are usually adjacent.
     let mut last: Option<(u32, Option<&Arc<Collection>>)> = None;
@@ -220,15 +259,7 @@ pub(super) fn record_document_writes(
         if found.collection.is_empty() {
             found.collection.clone_from(&audited.name);
         }
-        match (existed, exists) {
-            (false, true) => found.inserted += 1,
-            (true, true) => found.changed += 1,
-            (true, false) => found.deleted += 1,
-            (false, false) => continue,
-        }
-        if found.ids.len() < DOCUMENT_IDS_MAX {
-            found.ids.push(id.to_owned());
-        }
+        found.add(id, existed, exists);
     }
     // Ignore documents that were inserted and then deleted.
     if writes.values().all(|it| it.ids.is_empty()) && writer.overlay.sql.audited_reads.is_empty() {

@@ -4,6 +4,7 @@ pub(crate) mod before_mark;
 pub(crate) mod document_cache;
 pub(crate) mod error;
 pub(crate) mod event_revisions;
+pub(crate) mod hidden_events;
 pub mod kv;
 pub(crate) mod retained_versions;
 pub(crate) mod routed_snapshot;

@@ -4,13 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use aerodb_proto::{AuditScope, Effect};
+use aerodb_proto::Effect;
 use aerodb_sql::LockMode;
 use prost::Message;
 
 use super::Overlay;
 use super::transfer::needs_reindexing_at_commit;
 use crate::catalog::marks::RevisionMarks;
+use crate::decide::audit::DocumentWrites;
 use crate::decide::error::{DecideError, refuse_lost_transaction};
 use crate::decide::hidden::{PlannedStep, StepAction, TransactionSize};
 use crate::decide::locks::{LockPurpose, LockTarget};
@@ -45,6 +46,8 @@ struct OwnMark {
 pub(in crate::decide) struct OwnSteps {
     marks: BTreeMap<u32, OwnMark>,
     pub(in crate::decide) steps: Vec<StepSummary>,
+    /// What they have changed in audited tables. It is empty until the commit.
+    pub(in crate::decide) audited: BTreeMap<u32, DocumentWrites>,
 }
 
 impl OwnSteps {
@@ -95,7 +98,7 @@ impl Overlay {
     }
 
     /// Whether the rows of `collection` can leave memory. They cannot if the commit must examine
-    /// them: for an audit entry, or an index or foreign key that is being built online.
+    /// them for an index or foreign key that is being built online.
     pub(in crate::decide) fn can_mark(&self, collection: u32) -> bool {
         let catalog = self.catalog();
         let Some(table) = catalog.by_id(collection) else { return false };
@@ -110,7 +113,6 @@ impl Overlay {
         self.spill.is_allowed
             && table.sql_table.is_some()
             && table.restore().is_none()
-            && table.audit() == AuditScope::None
             && !needs_reindexing_at_commit(catalog, collection)
             && !self.catalog.indexes(collection).iter().any(needs_check)
             && catalog.referrers(collection).iter().all(is_settled)

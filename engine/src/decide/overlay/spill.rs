@@ -19,6 +19,7 @@ use super::own_marks::StepSummary;
 use super::write_log::{LogPosition, LoggedWrite};
 use super::{Overlay, StagedDocument};
 use crate::base::hash_maps::DocKey;
+use crate::decide::audit;
 use crate::decide::error::DecideError;
 use crate::decide::hidden::{STEP_BYTES, STEP_ROWS_MAX};
 use crate::decide::index_entries::{self, IndexFieldReader};
@@ -169,7 +170,9 @@ impl Overlay {
         }
         self.start_log();
         self.spill_rows(0, SpilledRows::All);
-        self.read_own_steps()
+        self.read_own_steps()?;
+        self.hidden.audited = audit::count_hidden_writes(self)?;
+        Ok(())
     }
 
     fn spill_rows(&mut self, protected: usize, selection: SpilledRows) {

@@ -26,7 +26,7 @@ fn entries(leader: &TestLeader) -> Vec<bytes::Bytes> {
 }
 
 /// The entries, after verifying their whole chain.
-fn checked_entries(leader: &TestLeader) -> Vec<Value> {
+pub(super) fn checked_entries(leader: &TestLeader) -> Vec<Value> {
     let stored = entries(leader);
     let read: Vec<Value> =
         stored.iter().map(|entry| serde_json::from_slice(entry).unwrap()).collect();

@@ -2,6 +2,7 @@
 
 use super::hidden::apply_hidden_steps;
 use super::*;
+use crate::decide::tests::audit::checked_entries;
 use crate::decide::tests::quota::{applied_bytes, set_quota};
 use crate::testing::create_index;
 
@@ -61,5 +62,32 @@ fn hidden_rows_count_toward_a_quota() {
     clients.leader.submit(&set_quota("c", 1));
     clients.play("a update c set n = 0 \n a commit \n b select count(*) from c => [[15]]");
     assert_eq!(clients.count_hidden_commits("c"), 2);
+    clients.finish();
+}
+
+#[test]
+fn an_audit_entry_has_the_net_changes_of_hidden_steps() {
+    let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+    clients.leader.submit(&command(Op::ChangeSettings(proto::ChangeSettings {
+        collection: "c".into(),
+        audit: Some(proto::AuditScope::Writes.into()),
+        ..Default::default()
+    })));
+    clients.play(
+        "a insert into c select g::text, g, g from generate_series(3, 20) g
+         a delete from c
+         a insert into c select g::text, g, g from generate_series(2, 9) g
+         a savepoint
+         a delete from c
+         a undo
+         a commit",
+    );
+    assert_eq!(clients.count_hidden_commits("c"), 1);
+    let entries = checked_entries(&clients.leader);
+    assert_eq!(entries.len(), 1);
+    let detail = &entries[0]["detail"];
+    let counts = ["inserted", "changed", "deleted"].map(|name| detail[name].as_u64().unwrap());
+    assert_eq!(counts, [7, 1, 1]);
+    assert_eq!(detail["ids"].as_array().unwrap().len(), 9);
     clients.finish();
 }

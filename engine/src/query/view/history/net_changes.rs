@@ -9,8 +9,9 @@ use crate::catalog::marks::CommittedRange;
 use crate::document::query_error::QueryError;
 use crate::query::view::{ChangeKind, StateView};
 use crate::storage::error::Error;
-use crate::storage::state::record::{ChangeRecord, HistoryRecord};
-use crate::storage::state::{CHANGE, HISTORY, keys};
+use crate::storage::hidden_events::is_first_write;
+use crate::storage::state::record::ChangeRecord;
+use crate::storage::state::{CHANGE, keys};
 
 /// The first position of a range. It is above those of the commit's own effects.
 pub(super) const FIRST_POSITION: u32 = 1 << 24;
@@ -81,7 +82,8 @@ impl<'v> NetChanges<'v> {
         step_revision: u64,
         event: ChangeRecord,
     ) -> Result<Option<FeedEvent>, QueryError> {
-        if !self.is_first_write(step_revision, &event)? {
+        let snapshot = &*self.view.snapshot;
+        if !is_first_write(snapshot, self.collection, self.range.before, step_revision, &event)? {
             return Ok(None);
         }
         let revision = self.range.commit;
@@ -101,18 +103,6 @@ impl<'v> NetChanges<'v> {
             None
         };
         Ok(Some(FeedEvent { revision, position, kind, id, after, before }))
-    }
-
-    fn is_first_write(&self, step_revision: u64, event: &ChangeRecord) -> Result<bool, QueryError> {
-        if event.previous != 0 {
-            return Ok(event.previous <= self.range.before);
-        }
-        // An insert can follow a deletion by the same transaction.
-        let from = keys::history(self.collection, &event.id, step_revision - 1);
-        let to = keys::history_end(self.collection, &event.id);
-        let mut scan = self.view.snapshot.scan(HISTORY, &from, &to, false);
-        let Some((_, deleted)) = scan.next()? else { return Ok(true) };
-        Ok(HistoryRecord::decode_to(deleted)? <= self.range.before)
     }
 
     /// The first event between two packed keys, and its packed key.

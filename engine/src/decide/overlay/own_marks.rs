@@ -97,9 +97,16 @@ impl Overlay {
         Ok(collection_counts(&|key| stored.get(META, key), collection)?.bytes)
     }
 
-    /// Whether the rows of `collection` can leave memory. They cannot if the commit must examine
-    /// them for an index or foreign key that is being built online.
+    /// Whether the rows of `collection` can leave memory while statements run. Schemaless ones
+    /// cannot, because later statements would read the revisions and times of the steps.
     pub(in crate::decide) fn can_mark(&self, collection: u32) -> bool {
+        self.catalog().by_id(collection).is_some_and(|table| table.sql_table.is_some())
+            && self.can_mark_for_commit(collection)
+    }
+
+    /// Whether hidden steps can store the rows of `collection`. They cannot if the decide task must
+    /// examine them for an index or foreign key that is being built online.
+    fn can_mark_for_commit(&self, collection: u32) -> bool {
         let catalog = self.catalog();
         let Some(table) = catalog.by_id(collection) else { return false };
         let is_settled = |(child, index): &(u32, Arc<CompiledIndex>)| {
@@ -111,7 +118,6 @@ impl Overlay {
             index.is_incomplete() || (is_unique && !index.serves(self.spill.first_revision))
         };
         self.spill.is_allowed
-            && table.sql_table.is_some()
             && table.restore().is_none()
             && !needs_reindexing_at_commit(catalog, collection)
             && !self.catalog.indexes(collection).iter().any(needs_check)
@@ -131,7 +137,7 @@ impl Overlay {
         let mut sizes = self.measure_tables();
         sizes.retain(|id, _| !self.hidden.has_marked(*id));
         let bytes_min = self.choose_remainder_bytes() / sizes.len().max(1);
-        sizes.retain(|id, bytes| *bytes >= bytes_min && self.can_mark(*id));
+        sizes.retain(|id, bytes| *bytes >= bytes_min && self.can_mark_for_commit(*id));
         sizes.into_keys().collect()
     }
 

@@ -91,3 +91,13 @@ fn an_audit_entry_has_the_net_changes_of_hidden_steps() {
     assert_eq!(detail["ids"].as_array().unwrap().len(), 9);
     clients.finish();
 }
+
+#[test]
+fn schemaless_documents_leave_memory_only_during_the_commit() {
+    let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+    clients.play("a insert into loose (id, n) select g::text, g from generate_series(1, 12) g");
+    assert!(!clients.leader.node.engine().has_hidden_writes());
+    clients.play("a commit \n http select count(*) from loose => [[12]]");
+    assert_eq!(clients.count_hidden_commits("loose"), 1);
+    clients.finish();
+}

@@ -356,8 +356,11 @@ pub trait SqlHost {
         crate::TriggerMode::Origin
     }
 
-    /// Changes [`Self::trigger_mode`], for `TRUNCATE`.
-    fn set_trigger_mode(&mut self, _mode: crate::TriggerMode) {}
+    /// Deletes all rows of `table`, without triggers or foreign key checks. The caller must also
+    /// truncate the tables of [`Self::list_truncated_with`].
+    fn truncate(&mut self, _table: &SqlTable, _meter: &mut SqlMeter) -> SqlResult<()> {
+        Err(read_only())
+    }
 
     /// The tables whose foreign keys reference `table`, or `None` if it cannot be truncated.
     fn list_truncated_with(&self, _table: &SqlTable) -> Option<Vec<Arc<SqlTable>>> {

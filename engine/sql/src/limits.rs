@@ -238,7 +238,8 @@ pub struct SqlMeter {
 }
 
 impl SqlMeter {
-    pub(crate) fn new(limits: SqlLimits) -> Self {
+    /// A meter on which nothing has been spent.
+    pub fn new(limits: SqlLimits) -> Self {
         Self {
             limits,
             zone: SessionZone::default(),
@@ -358,7 +359,8 @@ impl SqlMeter {
         self.spend(4 + bytes / BYTES_PER_STEP)
     }
 
-    pub(crate) fn count_write(&mut self, bytes: usize) -> SqlResult<()> {
+    /// Counts a written row, for which the session holds `bytes`.
+    pub fn count_write(&mut self, bytes: usize) -> SqlResult<()> {
         self.written_rows += 1;
         if self.written_rows > self.limits.written_rows_max {
             return Err(SqlError::limit(

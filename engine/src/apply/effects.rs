@@ -332,6 +332,25 @@ impl<'a> EffectWriter<'a> {
         self.record_event(collection, position, event, None, replaced)
     }
 
+    /// Deletes a document that a scan has found. Its event takes over `former_entries`.
+    pub(super) fn delete_scanned(
+        &mut self,
+        key: &[u8],
+        stored: &[u8],
+        former_entries: Vec<Vec<u8>>,
+        position: u32,
+    ) -> Result<(), Error> {
+        let collection = keys::doc_collection(key);
+        let id = Bytes::copy_from_slice(keys::doc_id(key));
+        let document = DocumentRecord::decode(stored.to_vec())?;
+        let previous = document.revision;
+        let replaced = self.push_history(collection, &id, document);
+        self.documents.insert(key.to_vec(), None);
+        let event =
+            ChangeRecord { kind: ChangeKind::Delete, previous, written: 0, id, former_entries };
+        self.record_event(collection, position, event, None, Some(replaced))
+    }
+
     fn rewrite_doc(&mut self, rewrite: proto::RewriteDoc) -> Result<(), Error> {
         let key = keys::doc(rewrite.collection_id, &rewrite.id);
         let stored = self.read_document(&key)?.map(DocumentRecord::decode).transpose()?;
@@ -417,12 +436,22 @@ impl<'a> EffectWriter<'a> {
             return Err(Error::Inconsistent(problem));
         }
         let Some(document) = old else { return Ok(None) };
+        Ok(Some(self.push_history(collection, id, document)))
+    }
+
+    #[inline]
+    fn push_history(
+        &mut self,
+        collection: u32,
+        id: &[u8],
+        document: DocumentRecord,
+    ) -> HistoryRecordSize {
         let body = document.body.len();
-        let past = HistoryRecord { to: self.meta.revision, document };
-        let (key, past) = (keys::history(collection, id, previous), past.encode());
+        let key = keys::history(collection, id, document.revision);
+        let past = HistoryRecord { to: self.meta.revision, document }.encode();
         let history = key.len() + past.len();
         self.history.push((key, past));
-        Ok(Some(HistoryRecordSize { body, history }))
+        HistoryRecordSize { body, history }
     }
 
     fn create_collection(&mut self, collection: &proto::Collection) -> Result<(), Error> {

@@ -6,7 +6,8 @@
 use aerodb_proto::effect::Kind;
 use aerodb_proto::hidden_step::Action;
 use aerodb_proto::{
-    Batch, CollectionMarks, CommittedRange, Effect, ForgetRange, HiddenStep, HiddenUndo, OpenMark,
+    Batch, CollectionMarks, CommittedRange, Effect, ForgetRange, HiddenClear, HiddenStep,
+    HiddenUndo, OpenMark,
 };
 use bytes::Bytes;
 use prost::Message;
@@ -15,9 +16,9 @@ use super::effects::EffectWriter;
 use super::indexes::split_entry;
 use crate::storage::before_mark::FormerPair;
 use crate::storage::error::Error;
-use crate::storage::kv::{Cf, KvSnapshot};
+use crate::storage::kv::{Cf, EmptyScan, KvScan, KvSnapshot};
 use crate::storage::state::marks::{decode_marks, read_counters};
-use crate::storage::state::record::ChangeRecord;
+use crate::storage::state::record::{ChangeRecord, IndexEntry};
 use crate::storage::state::{CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys};
 
 /// The hidden step that starts a log entry.
@@ -46,6 +47,7 @@ impl EffectWriter<'_> {
         match step.action {
             Some(Action::Mark(_)) => self.mark(&*raw, collection),
             Some(Action::Write(writes)) => self.write_hidden(&*raw, collection, writes.effects),
+            Some(Action::Clear(clear)) => self.clear(&*raw, collection, &clear),
             Some(Action::Revert(_)) => self.revert(&*raw, collection),
             None => Err(Error::UnknownOperation("unknown hidden step".into())),
         }
@@ -65,22 +67,75 @@ impl EffectWriter<'_> {
         Ok(())
     }
 
+    /// Stores the undo record of a write step.
+    fn record_undo(
+        &mut self,
+        raw: &dyn KvSnapshot,
+        collection: u32,
+        added_index_keys: Vec<Bytes>,
+    ) -> Result<(), Error> {
+        let mut marks = self.get_marks(collection)?;
+        let mark = marks.open.as_mut().ok_or_else(|| unmarked_error(collection))?;
+        let undo = HiddenUndo {
+            revision: self.meta.revision,
+            added_index_keys,
+            counters: read_counters(raw, collection)?,
+        };
+        self.batch.put(META, keys::hidden_undo(collection, mark.writes), undo.encode_to_vec());
+        mark.writes += 1;
+        self.put_marks(collection, &marks);
+        Ok(())
+    }
+
+    /// Rollbacks and garbage collection find former index entries through the events of their
+    /// revision, whichever row those are about. So each event gets an equal share.
+    fn clear(
+        &mut self,
+        raw: &dyn KvSnapshot,
+        collection: u32,
+        clear: &HiddenClear,
+    ) -> Result<(), Error> {
+        self.record_undo(raw, collection, Vec::new())?;
+        let revision = self.meta.revision;
+        let missing = || mark_error(collection, "lacks a row or an index entry to truncate");
+        let end = keys::collection_end(collection);
+        let mut first_entry = keys::collection_prefix(collection);
+        first_entry.extend_from_slice(&clear.first_entry);
+        // Without a first entry, the scan would seek past the tombstones of all earlier steps.
+        let mut entries: Box<dyn KvScan + '_> = if clear.entry_count == 0 {
+            Box::new(EmptyScan)
+        } else {
+            raw.scan(INDEX, &first_entry, &end, false)
+        };
+        let mut rows = raw.scan(DOC, &keys::doc(collection, &clear.first_id), &end, false);
+        let mut entries_left = clear.entry_count;
+        for position in 0..clear.row_count {
+            let share = entries_left.div_ceil(clear.row_count - position);
+            entries_left -= share;
+            let mut former_entries = Vec::new();
+            for _ in 0..share {
+                let (key, stored) = entries.next()?.ok_or_else(missing)?;
+                let index = keys::entry_index(key).ok_or_else(missing)?;
+                let entry = IndexEntry::decode(stored)?;
+                let past = self.indexes.remove((collection, index), key.to_vec(), entry, revision);
+                former_entries.push(past);
+            }
+            let (key, stored) = rows.next()?.ok_or_else(missing)?;
+            self.delete_scanned(key, stored, former_entries, position)?;
+            if crate::planted!("truncate-without-events") {
+                self.batch.delete(CHANGE, keys::change(collection, revision, position));
+            }
+        }
+        Ok(())
+    }
+
     fn write_hidden(
         &mut self,
         raw: &dyn KvSnapshot,
         collection: u32,
         effects: Vec<Effect>,
     ) -> Result<(), Error> {
-        let mut marks = self.get_marks(collection)?;
-        let mark = marks.open.as_mut().ok_or_else(|| unmarked_error(collection))?;
-        let undo = HiddenUndo {
-            revision: self.meta.revision,
-            added_index_keys: list_added_index_keys(collection, &effects)?,
-            counters: read_counters(raw, collection)?,
-        };
-        self.batch.put(META, keys::hidden_undo(collection, mark.writes), undo.encode_to_vec());
-        mark.writes += 1;
-        self.put_marks(collection, &marks);
+        self.record_undo(raw, collection, list_added_index_keys(collection, &effects)?)?;
         self.indexes.prefetch(self.store, &effects)?;
         for (position, effect) in effects.into_iter().enumerate() {
             match effect.kind {

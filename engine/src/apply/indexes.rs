@@ -203,17 +203,7 @@ impl IndexWrites {
                         "index {index} of collection {collection} is missing an entry"
                     )));
                 };
-                // The history key holds the revision that added the entry, and the value holds the
-                // revision that removed it.
-                let past = keys::index_history_key(&key, entry.revision);
-                self.historical.push((past.clone(), IndexEntry { revision, role: entry.role }));
-                historical.push(past);
-                self.entries.insert(key, None);
-                self.counts.entry((collection, index)).or_default().remove(
-                    entry.role,
-                    revision,
-                    self.counts_roles,
-                );
+                historical.push(self.remove((collection, index), key, entry, revision));
             }
             for entry in &change.added {
                 let (role, values) = split_entry(entry)?;
@@ -235,6 +225,25 @@ impl IndexWrites {
             }
         }
         Ok(historical)
+    }
+
+    /// Moves the current `entry` at `key` to history, and returns its key there.
+    #[inline]
+    pub(super) fn remove(
+        &mut self,
+        (collection, index): (u32, u32),
+        key: Vec<u8>,
+        entry: IndexEntry,
+        revision: u64,
+    ) -> Vec<u8> {
+        // The history key holds the revision that added the entry, and the value holds the revision
+        // that removed it.
+        let past = keys::index_history_key(&key, entry.revision);
+        self.historical.push((past.clone(), IndexEntry { revision, role: entry.role }));
+        self.entries.insert(key, None);
+        let delta = self.counts.entry((collection, index)).or_default();
+        delta.remove(entry.role, revision, self.counts_roles);
+        past
     }
 
     /// Takes the IDs of the indexes that the last change found to be inconsistent.

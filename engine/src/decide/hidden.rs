@@ -9,7 +9,7 @@
 
 use aerodb_proto::effect::Kind;
 use aerodb_proto::hidden_step::Action;
-use aerodb_proto::{Effect, HiddenStep, HiddenWrites, SqlResults, outcome};
+use aerodb_proto::{Effect, HiddenClear, HiddenStep, HiddenWrites, SqlResults, outcome};
 use aerodb_sql::sqlstate;
 
 use super::error::{DecideError, refuse_concurrent, refuse_with_sqlstate};
@@ -40,6 +40,7 @@ pub(super) enum StepAction {
         provisional_ms: u64,
         size: TransactionSize,
     },
+    Clear(HiddenClear, TransactionSize),
     RevertWrite,
     RevertMark,
 }
@@ -125,12 +126,18 @@ impl Decider {
                 self.overlay.marks_mut().mark(step.collection, self.revision);
                 Action::Mark(true)
             }
-            StepAction::Write { mut effects, provisional_ms, size } => {
-                let space = match size {
-                    TransactionSize::WithinLargeWrite => DiskSpace::Sufficient,
-                    TransactionSize::BeyondLargeWrite => space,
-                };
-                match self.check_hidden_writes(step.collection, &effects, space) {
+            StepAction::Write { size: TransactionSize::BeyondLargeWrite, .. }
+            | StepAction::Clear(_, TransactionSize::BeyondLargeWrite)
+                if space == DiskSpace::Low =>
+            {
+                let message = "the leader's disk has no space for this transaction: free or add \
+                               disk space, and retry";
+                self.locks().refuse_hidden_step(refuse_with_sqlstate(sqlstate::DISK_FULL, message));
+                return Ok(());
+            }
+            StepAction::Clear(clear, _) => Action::Clear(clear),
+            StepAction::Write { mut effects, provisional_ms, .. } => {
+                match self.check_hidden_writes(step.collection, &effects) {
                     Ok(()) => {}
                     Err(DecideError::Failed(error)) => return Err(error),
                     Err(DecideError::Refused(refused)) => {
@@ -158,17 +165,7 @@ impl Decider {
 
     /// Refuses a step unless each row replaces the stored version. Locks should ensure that, but a
     /// mistake would stop every node. All earlier writes of the collection are applied.
-    fn check_hidden_writes(
-        &self,
-        collection: u32,
-        effects: &[Effect],
-        space: DiskSpace,
-    ) -> Result<(), DecideError> {
-        if space == DiskSpace::Low {
-            let message = "the leader's disk has no space for this transaction: free or add disk \
-                           space, and retry";
-            return Err(refuse_with_sqlstate(sqlstate::DISK_FULL, message).into());
-        }
+    fn check_hidden_writes(&self, collection: u32, effects: &[Effect]) -> Result<(), DecideError> {
         let replaced = effects.iter().filter_map(|effect| match effect.kind.as_ref()? {
             Kind::PutDoc(it) => Some((keys::doc(collection, &it.id), it.previous_revision)),
             Kind::DeleteDoc(it) => Some((keys::doc(collection, &it.id), it.previous_revision)),

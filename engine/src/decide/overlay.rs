@@ -18,6 +18,7 @@ mod own_marks;
 mod pending_columns;
 mod spill;
 mod transfer;
+mod truncation;
 mod write_log;
 
 use std::cell::RefCell;

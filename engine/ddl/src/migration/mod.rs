@@ -29,7 +29,7 @@ mod truncation;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use aerodb_proto::SqlNotice;
+use aerodb_proto::{SqlNotice, SqlTruncation};
 use aerodb_sql::{SourcePosition, SqlResult, TriggerMode};
 use serde::{Deserialize, Serialize};
 
@@ -81,6 +81,9 @@ pub struct MigrationStep {
     /// Which statements of this `Run` or `Load` stand for `COPY ... FROM`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub copy_positions: Vec<u32>,
+    /// What a transaction runs instead of this deletion, if it is part of a `TRUNCATE`.
+    #[serde(skip)]
+    pub truncation: Option<SqlTruncation>,
 }
 
 impl MigrationStep {
@@ -92,6 +95,7 @@ impl MigrationStep {
             is_replica: false,
             has_disabled_triggers: false,
             copy_positions: Vec::new(),
+            truncation: None,
         }
     }
 

@@ -1,11 +1,14 @@
 //! Plans `TRUNCATE`, and the `RESTART` of sequences and identity columns.
 //!
-//! The storage engine cannot truncate, so rows are deleted in batches, without firing triggers.
-//! If `books` references `authors`, then `TRUNCATE authors RESTART IDENTITY CASCADE` deletes all
-//! books, then all authors, and calls `setval` on the sequences that these tables own.
+//! If `books` references `authors`, then `TRUNCATE authors RESTART IDENTITY CASCADE` empties
+//! `books`, then `authors`, and calls `setval` on the sequences that these tables own.
+//!
+//! Each step also has the form of a `DELETE` without triggers. A migration that runs online needs
+//! it for its batches, and so do leaders below feature level 11.
 
 use std::collections::BTreeSet;
 
+use aerodb_proto::SqlTruncation;
 use aerodb_sql::{SourcePosition, SqlError, SqlResult, sqlstate};
 
 use super::rewrite::has_text_key;
@@ -199,11 +202,25 @@ impl MigrationPlanner<'_, '_> {
                 self.inputs.uncertain.insert(collection);
             }
             self.push(statement.position, delete_all_rows(model, &key, table));
+            self.attach_truncation(model, std::slice::from_ref(&key));
             if restarts_identity {
                 self.restart_sequences(model, &key, statement.position)?;
             }
         }
         Ok(())
+    }
+
+    /// Lets a transaction truncate `tables`, instead of running the deletion in the last step.
+    fn attach_truncation(&mut self, model: &DefinitionModel, tables: &[ObjectKey]) {
+        if !self.catalog.is_below_level_11
+            && let Some(step) = self.planned.steps.last_mut()
+        {
+            let referrers = tables.iter().flat_map(|key| list_referencing(model, key));
+            step.truncation = Some(SqlTruncation {
+                collections: tables.iter().map(|key| model.name_collection(key)).collect(),
+                emptied_referrers: referrers.map(|key| model.name_collection(key)).collect(),
+            });
+        }
     }
 
     /// Removes the table to empty next from `pending`: one that no other pending table references.
@@ -226,6 +243,7 @@ impl MigrationPlanner<'_, '_> {
             || (!self.catalog.is_below_level_9 && is_deletion_blocked(model, &pending[0], pending))
         {
             self.push_internal(position, delete_together(pending));
+            self.attach_truncation(model, pending);
         }
         pending.remove(0)
     }

@@ -214,8 +214,7 @@ impl SqlSession<'_> {
         rows.into_iter().try_for_each(|row| self.insert_temporary(&extended, row))
     }
 
-    /// Empties temporary tables directly, and permanent ones by a generated `DELETE` that fires no
-    /// triggers. Returns false if the host cannot truncate one of the tables.
+    /// Empties tables without firing triggers. Returns false if the host cannot truncate one.
     fn truncate(&mut self, context: &QueryContext<'_>, syntax: &TruncateSyntax) -> SqlResult<bool> {
         if context.is_stable {
             bail!(
@@ -241,8 +240,9 @@ impl SqlSession<'_> {
         if !self.add_referencing_tables(&mut tables, syntax)? {
             return Ok(false);
         }
-        if !tables.is_empty() {
-            self.delete_without_triggers(&tables)?;
+        for table in &tables {
+            self.write_count += 1;
+            self.host.truncate(table, &mut self.meter)?;
         }
         Ok(true)
     }
@@ -276,20 +276,7 @@ impl SqlSession<'_> {
         Ok(true)
     }
 
-    /// Empties all `tables` in one statement, because foreign keys are checked when it ends.
-    fn delete_without_triggers(&mut self, tables: &[Arc<SqlTable>]) -> SqlResult<()> {
-        let mut deletions = Vec::new();
-        for (number, table) in tables.iter().enumerate() {
-            deletions.push(format!("d{number} as (delete from {})", quote_table(table)));
-        }
-        let mode = self.host.trigger_mode();
-        self.host.set_trigger_mode(crate::TriggerMode::Off);
-        let result = self.run_generated(&format!("with {} select 1", deletions.join(", ")));
-        self.host.set_trigger_mode(mode);
-        result
-    }
-
-    /// Refuses the cases in which a `DELETE` without triggers would not behave like `TRUNCATE`.
+    /// Refuses a caller without the owner's rights, and what the host's truncation would skip.
     fn check_truncation(&mut self, table: &SqlTable, syntax: &TruncateSyntax) -> SqlResult<()> {
         let name = &table.definition.name;
         if !self.has_owner_rights() {
@@ -299,7 +286,7 @@ impl SqlSession<'_> {
             );
         }
         for trigger in self.catalog.triggers(table) {
-            // These triggers block writes, and the generated `DELETE` would bypass them.
+            // These triggers block writes, and the host would bypass them.
             let is_guard =
                 matches!(trigger.action, TriggerAction::Materialized | TriggerAction::RefuseWrite);
             if is_guard || trigger.syntax.firing.has_truncate {
@@ -312,7 +299,7 @@ impl SqlSession<'_> {
         if !syntax.restarts {
             return Ok(());
         }
-        // `DELETE` cannot restart a sequence, so `RESTART IDENTITY` needs a table without one.
+        // The host restarts no sequence, so `RESTART IDENTITY` needs a table without one.
         for column in &table.definition.columns {
             self.meter.spend(PARSE_STEPS)?;
             if self

@@ -10,6 +10,7 @@ use prost::Message;
 
 use super::Overlay;
 use super::transfer::needs_reindexing_at_commit;
+use super::truncation::ClearedBase;
 use crate::catalog::marks::RevisionMarks;
 use crate::decide::audit::DocumentWrites;
 use crate::decide::error::{DecideError, refuse_lost_transaction};
@@ -48,6 +49,8 @@ pub(in crate::decide) struct OwnSteps {
     pub(in crate::decide) steps: Vec<StepSummary>,
     /// What they have changed in audited tables. It is empty until the commit.
     pub(in crate::decide) audited: BTreeMap<u32, DocumentWrites>,
+    /// In the order of their steps.
+    pub(super) cleared_bases: Vec<ClearedBase>,
 }
 
 impl OwnSteps {
@@ -204,18 +207,21 @@ impl Overlay {
     /// Queues a step that writes `effects`. No row may be read until [`Self::read_own_steps`].
     pub(in crate::decide) fn queue_writes(&mut self, effects: Vec<Effect>, summary: StepSummary) {
         let provisional_ms = self.spill.provisional_ms;
-        self.spill.effect_bytes += effects.iter().map(Message::encoded_len).sum::<usize>();
-        let size = if self.has_outgrown_memory()
-            || self.spill.effect_bytes > self.limits().large_bytes_max
-        {
-            TransactionSize::BeyondLargeWrite
-        } else {
-            TransactionSize::WithinLargeWrite
-        };
+        let size = self.count_step_bytes(effects.iter().map(Message::encoded_len).sum());
         self.queue_step(StepAction::Write { effects, provisional_ms, size }, summary);
     }
 
-    fn queue_step(&mut self, action: StepAction, summary: StepSummary) {
+    /// Adds a step of `bytes` to the transaction's size.
+    pub(super) fn count_step_bytes(&mut self, bytes: usize) -> TransactionSize {
+        self.spill.effect_bytes += bytes;
+        if self.has_outgrown_memory() || self.spill.effect_bytes > self.limits().large_bytes_max {
+            TransactionSize::BeyondLargeWrite
+        } else {
+            TransactionSize::WithinLargeWrite
+        }
+    }
+
+    pub(super) fn queue_step(&mut self, action: StepAction, summary: StepSummary) {
         self.locks.queue_hidden_step(PlannedStep { collection: summary.collection, action });
         self.hidden.steps.push(summary);
         self.spill.is_view_outdated = true;
@@ -227,6 +233,7 @@ impl Overlay {
         if kept_count < self.hidden.steps.len() {
             self.hidden.steps.truncate(kept_count);
             self.hidden.marks.retain(|_, mark| mark.step < kept_count);
+            self.restore_cleared_bases(kept_count);
             self.locks.roll_back_hidden_steps(kept_count);
             self.spill.is_view_outdated = true;
         }

@@ -5,6 +5,7 @@
 mod callbacks;
 mod failures;
 mod spilling;
+mod truncation;
 
 use std::collections::BTreeMap;
 

@@ -27,8 +27,8 @@ use crate::document::{body, input};
 use crate::storage::state::record::DocumentRecord;
 
 /// SQL steps for converting and staging a row, and for each index that it has entries in.
-const WRITE_STEPS: usize = 48;
-const INDEX_STEPS: usize = 16;
+pub(super) const WRITE_STEPS: usize = 48;
+pub(super) const INDEX_STEPS: usize = 16;
 /// Bytes of a written document that count as one SQL step.
 const WRITTEN_BYTES_PER_STEP: usize = 16;
 

@@ -1,10 +1,15 @@
 //! Runs the data statements of a transaction that has several steps, and collects their results.
 
-use aerodb_proto::{RunSql, SqlResultSet, SqlResults, SqlStatementStep, SystemWrite, outcome};
-use aerodb_sql::{SessionState, SqlError, SqlState, TriggerMode};
+use std::sync::Arc;
+
+use aerodb_proto::{
+    RunSql, SqlResultSet, SqlResults, SqlStatementStep, SqlTruncation, SystemWrite, outcome,
+};
+use aerodb_sql::{SessionState, SqlError, SqlHost, SqlMeter, SqlState, SqlTable, TriggerMode};
 use prost::Message;
 
-use super::{run_request, stage_system_write};
+use super::{run_request, stage_system_write, with_host};
+use crate::catalog::Catalog;
 use crate::catalog::sql::to_refusal;
 use crate::decide::error::DecideError;
 use crate::decide::refusal;
@@ -48,6 +53,18 @@ impl StatementSteps {
             copy_positions: step.copy_positions.clone(),
             ..RunSql::default()
         };
+        if let Some(truncation) = &step.truncation
+            && let Some(tables) = resolve_truncation(writer.overlay.catalog(), truncation)
+        {
+            let truncated = with_host(writer, Some(&request), |_, host, limits| {
+                let mut meter = SqlMeter::new(limits);
+                let result = tables.iter().try_for_each(|table| host.truncate(table, &mut meter));
+                (result, meter.steps())
+            });
+            truncated.map_err(|error| error.with_index(position))?;
+            self.push_empty_result();
+            return Ok(());
+        }
         if step.is_replica {
             request.settings = TriggerMode::Replica.list_settings();
         } else if step.skips_triggers && !step.is_internal {
@@ -94,6 +111,23 @@ impl StatementSteps {
         let results = writer.overlay.seal_results(self.into_results())?;
         Ok(writer.finish(outcome::Result::Sql(results))?.into_result())
     }
+}
+
+/// The tables of `truncation`, unless a collection that keeps its documents references one.
+fn resolve_truncation(catalog: &Catalog, truncation: &SqlTruncation) -> Option<Vec<Arc<SqlTable>>> {
+    let is_emptied = |id: u32| {
+        let mut emptied = truncation.collections.iter().chain(&truncation.emptied_referrers);
+        catalog.by_id(id).is_some_and(|referrer| emptied.any(|name| *name == referrer.name))
+    };
+    let mut tables = Vec::new();
+    for name in &truncation.collections {
+        let id = catalog.get(name)?.id;
+        if !catalog.referrers(id).iter().all(|(referrer, _)| is_emptied(*referrer)) {
+            return None;
+        }
+        tables.push(catalog.sql().table(id)?.table.clone());
+    }
+    Some(tables)
 }
 
 /// Runs a statement of an interactive transaction. Its results are not stored in the log, so they

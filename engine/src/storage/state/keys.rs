@@ -146,6 +146,11 @@ pub(crate) fn index_entry(collection: u32, index: u32, values: &[u8], id: &[u8])
     key(&[&collection.to_be_bytes(), &index.to_be_bytes(), values, id])
 }
 
+/// The index in an `index` key.
+pub(crate) fn entry_index(key: &[u8]) -> Option<u32> {
+    key.get(4..)?.first_chunk().copied().map(u32::from_be_bytes)
+}
+
 /// Values and id in an `index` key.
 pub(crate) fn index_parts(key: &[u8]) -> &[u8] {
     key.get(8..).unwrap_or_default()

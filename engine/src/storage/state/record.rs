@@ -159,7 +159,7 @@ pub(crate) struct ChangeRecord {
     /// including this event, or 0 if the event predates this counter.
     pub(crate) written: u64,
     /// The `index_history` keys of the entries that this change removed. They are garbage-collected
-    /// with the event.
+    /// with the event. After `TRUNCATE`, they can be those of other documents.
     pub(crate) former_entries: Vec<Vec<u8>>,
 }
 

@@ -95,9 +95,12 @@ impl SqlHost for OverlayHost<'_, '_> {
         }
     }
 
-    fn set_trigger_mode(&mut self, mode: TriggerMode) {
-        self.writer.overlay.sql.skips_triggers = mode != TriggerMode::Origin;
-        self.skipping_mode = if mode.is_load() { mode } else { TriggerMode::Off };
+    fn truncate(&mut self, table: &SqlTable, meter: &mut SqlMeter) -> SqlResult<()> {
+        let table = self.schema.mapped(table)?;
+        self.begin_statement();
+        let result = self.attempt(|host| host.empty_table(table, meter));
+        self.end_statement();
+        result
     }
 
     fn list_truncated_with(&self, table: &SqlTable) -> Option<Vec<std::sync::Arc<SqlTable>>> {

@@ -6,13 +6,17 @@ use super::{HostError, OverlayHost};
 use crate::decide::error::DecideError;
 
 impl OverlayHost<'_, '_> {
-    /// Whether rows can leave memory now. A row that is being written holds on to its old version,
-    /// and the cached lookups of policies follow the undo log.
+    /// Whether the transaction has outgrown memory, and rows can leave it now.
     #[inline]
     pub(super) fn may_spill(&self) -> bool {
+        self.writer.overlay.is_spilling() && self.can_queue_steps()
+    }
+
+    /// Whether the stored rows can change now. A row that is being written holds on to its old
+    /// version, and the cached lookups of policies follow the undo log.
+    pub(super) fn can_queue_steps(&self) -> bool {
         let statement = &self.statement;
-        self.writer.overlay.is_spilling()
-            && self.request.is_some()
+        self.request.is_some()
             && self.failure.is_none()
             && statement.proposed.is_none()
             && statement.service_row.is_none()
@@ -61,7 +65,7 @@ impl OverlayHost<'_, '_> {
     }
 
     /// Keeps the running statements on the current snapshot, which lacks the rows to be spilled.
-    fn pin_statement_views(&mut self) {
+    pub(super) fn pin_statement_views(&mut self) {
         let overlay = &mut *self.writer.overlay;
         let Some(view) = overlay.detached.as_ref().map(|state| state.view.clone()) else { return };
         if self.outer_statements.is_empty() {

@@ -1,0 +1,165 @@
+//! *Clears* a table for `TRUNCATE`: deletes its stored rows by
+//! [hidden steps](crate::decide::hidden) that name only a first key and a count.
+
+use aerodb_proto::{HiddenClear, IndexCounts};
+use aerodb_sql::LockMode;
+use bytes::Bytes;
+use prost::Message;
+
+use super::{Overlay, StepSummary};
+use crate::base::hash_maps::DocKey;
+use crate::decide::error::DecideError;
+use crate::decide::hidden::{STEP_BYTES, STEP_ROWS_MAX, StepAction};
+use crate::decide::locks::LockTarget;
+use crate::decide::refusal;
+use crate::storage::error::Error;
+use crate::storage::kv::KvSnapshot;
+use crate::storage::state::marks::read_counters;
+use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::{self, DOC, INDEX, META, keys};
+
+/// A table is cleared if it has more than this fraction of the rows that fit into memory.
+const CLEARED_ROWS_DIVISOR: usize = 200;
+
+/// The stored version that a row in memory replaced, until its table was cleared.
+pub(super) struct ClearedBase {
+    /// The position of the first step that cleared the table.
+    step: usize,
+    key: DocKey,
+    base: DocumentRecord,
+}
+
+fn count_entries(stored: &dyn KvSnapshot, table: u32) -> Result<u64, Error> {
+    let mut count = 0;
+    for counter in read_counters(stored, table)? {
+        if keys::index_counts_parts(&counter.key).is_some() {
+            let counts = IndexCounts::decode(counter.value);
+            count += counts.map_err(|e| Error::malformed("index statistics", e))?.entries;
+        }
+    }
+    Ok(count)
+}
+
+/// Divides the rows and index entries of `table` into steps. Every step needs a row, so both are
+/// used up at the same rate.
+fn plan_steps(
+    stored: &dyn KvSnapshot,
+    table: u32,
+    mut queue: impl FnMut(HiddenClear),
+) -> Result<(), Error> {
+    let row_count = state::collection_counts(&|key| stored.get(META, key), table)?.documents;
+    // A scan of an empty table would only skip tombstones.
+    if row_count == 0 {
+        return Ok(());
+    }
+    let entries_per_row = count_entries(stored, table)?.div_ceil(row_count);
+    let prefix = keys::collection_prefix(table);
+    let end = keys::collection_end(table);
+    let mut rows = stored.scan(DOC, &prefix, &end, false);
+    let mut entries = Some(stored.scan(INDEX, &prefix, &end, false));
+    // Returns the size of the entries that it has added.
+    let mut add_entries = |step: &mut HiddenClear, count_max: u64| -> Result<usize, Error> {
+        let Some(mut scan) = entries.take() else { return Ok(0) };
+        let mut bytes = 0;
+        for _ in 0..count_max {
+            let Some((key, value)) = scan.next()? else { return Ok(bytes) };
+            if step.entry_count == 0 {
+                step.first_entry = Bytes::copy_from_slice(&key[prefix.len()..]);
+            }
+            step.entry_count += 1;
+            bytes += key.len() + value.len();
+        }
+        entries = Some(scan);
+        Ok(bytes)
+    };
+
+    let mut step = HiddenClear::default();
+    let mut bytes = 0;
+    while let Some((key, value)) = rows.next()? {
+        if bytes >= STEP_BYTES || step.row_count as usize == STEP_ROWS_MAX {
+            queue(std::mem::take(&mut step));
+            bytes = 0;
+        }
+        if step.row_count == 0 {
+            step.first_id = Bytes::copy_from_slice(keys::doc_id(key));
+        }
+        step.row_count += 1;
+        bytes += key.len() + value.len() + add_entries(&mut step, entries_per_row)?;
+    }
+    if step.row_count > 0 {
+        // The counter of an inconsistent index can be too low.
+        add_entries(&mut step, u64::MAX)?;
+        queue(step);
+    }
+    Ok(())
+}
+
+impl Overlay {
+    /// Whether `table` can be cleared, and is large enough to be worth a mark. Rows that DDL has
+    /// loaded into memory would stay visible.
+    pub(in crate::decide) fn should_clear(&self, table: u32) -> Result<bool, Error> {
+        let Some(run) = &self.detached else { return Ok(false) };
+        if !self.can_mark(table) || self.pending_since(table, 0).next().is_some() {
+            return Ok(false);
+        }
+        let (_, _, stored) = run.view.share_state();
+        let counts = state::collection_counts(&|key| stored.get(META, key), table)?;
+        let rows_max = self.limits().transaction_memory_rows_max / CLEARED_ROWS_DIVISOR;
+        Ok(self.hidden.has_marked(table)
+            || counts.documents > rows_max as u64
+            || counts.bytes > STEP_BYTES as u64)
+    }
+
+    /// Marks `table`, and queues the deletion of its stored rows. Its rows in memory remain, as if
+    /// they were new. No row may be read until [`Self::read_own_steps`].
+    pub(in crate::decide) fn clear_stored_rows(&mut self, table: u32) -> Result<(), DecideError> {
+        // These are the locks of any deletion from a marked table.
+        self.request_lock(LockTarget::Table(table), LockMode::RowExclusive);
+        self.request_lock(LockTarget::AllKeys(table), LockMode::RowExclusive);
+        self.request_lock(LockTarget::Table(table), LockMode::Exclusive);
+        if !self.hidden.has_marked(table) {
+            self.lock_and_mark(table)?;
+        }
+        self.locks.acquire_requested();
+        if self.locks.conflict.is_some() {
+            return Err(self.locks.stop().into());
+        }
+        // Apply stops if a step names rows that are not stored.
+        self.read_own_steps()?;
+        let Some(stored) = self.detached.as_ref().map(|run| run.snapshot.clone()) else {
+            return Err(refusal("internal", "only a transaction can clear a table").into());
+        };
+
+        self.log.earlier_keys.get_mut().clear();
+        let step = self.hidden.steps.len();
+        let queue = |clear: HiddenClear| {
+            let replaced_count = clear.row_count as usize;
+            let summary =
+                StepSummary { collection: table, replaced_count, ..StepSummary::default() };
+            let size = self.count_step_bytes(STEP_BYTES);
+            self.queue_step(StepAction::Clear(clear, size), summary);
+        };
+        // The table is locked, so the reads need no validation.
+        stored.read_unrecorded(|| plan_steps(&*stored, table, queue))?;
+        for (key, staged) in self.staged.iter_mut().filter(|(key, _)| key.0 == table) {
+            if let Some(base) = staged.base.take() {
+                self.hidden.cleared_bases.push(ClearedBase { step, key: key.clone(), base });
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives the rows in memory the stored versions that return when all steps except the first
+    /// `kept_count` are reverted.
+    pub(super) fn restore_cleared_bases(&mut self, kept_count: usize) {
+        let kept = self.hidden.cleared_bases.partition_point(|it| it.step < kept_count);
+        for cleared in self.hidden.cleared_bases.drain(kept..) {
+            // A checkpoint may have restored the version from before a change of columns.
+            if let Some(staged) = self.staged.get_mut(&cleared.key)
+                && staged.base.is_none()
+            {
+                staged.base = Some(cleared.base);
+            }
+        }
+    }
+}

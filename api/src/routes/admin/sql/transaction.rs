@@ -112,6 +112,7 @@ impl<'a> TransactionBuilder<'a> {
                 is_internal: step.is_internal,
                 is_replica: step.is_replica,
                 copy_positions: step.copy_positions.clone(),
+                truncation: step.truncation.clone(),
                 ..Default::default()
             },
             // `head` is a write without its `WHERE` clause. It runs here without batches.
@@ -119,6 +120,7 @@ impl<'a> TransactionBuilder<'a> {
                 statements: vec![format!("{head} where ({})", rows.filter)],
                 skips_triggers: !fires_triggers,
                 is_internal: !fires_triggers,
+                truncation: step.truncation.clone(),
                 ..Default::default()
             },
             // The leader fails with this error if the query finds a violating row.
@@ -135,6 +137,7 @@ impl<'a> TransactionBuilder<'a> {
                     is_internal: true,
                     violation_sqlstate: sqlstate.clone(),
                     violation_message: message.clone(),
+                    truncation: None,
                 }
             }
         };

@@ -10,6 +10,7 @@ mod hermitage;
 mod hidden;
 mod hidden_commits;
 mod locking;
+mod truncation;
 
 use std::collections::BTreeMap;
 

@@ -5,6 +5,7 @@ mod definitions;
 mod differential;
 mod readers;
 mod rollbacks;
+mod truncation;
 mod writers;
 
 use anyhow::{Context, Result, ensure};

@@ -133,3 +133,11 @@ select * from copied order by id;
 drop table copied
 
 truncate journal
+
+update children set amount = amount + 1 where id = :any;
+truncate children;
+insert into children select id, id, amount from parents
+
+truncate parents restart identity cascade;
+insert into parents select n, n, n % 5, 'reloaded' from generate_series(1, 16) n;
+insert into children select n, 1 + n % 16, n from generate_series(1, 20) n

@@ -46,10 +46,14 @@ fn a_truncation_waits_for_the_rows_that_it_cannot_see_yet() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     clients.play("a insert into loose (id) values ('x')");
 
-    // The planner turns `TRUNCATE` into an internal `DELETE` like this one.
+    // The planner turns `TRUNCATE` into a step like this one.
     let action = proto::sql_transaction_step::Action::Run(proto::SqlStatementStep {
         statements: vec!["delete from loose".to_owned()],
         is_internal: true,
+        truncation: Some(proto::SqlTruncation {
+            collections: vec!["loose".to_owned()],
+            emptied_referrers: Vec::new(),
+        }),
         ..Default::default()
     });
     let truncation = proto::SqlTransaction {

@@ -33,7 +33,7 @@ pub(super) fn apply_hidden_steps(leader: &mut TestLeader, space: DiskSpace) {
 }
 
 /// A new leader whose log ends after `length` entries of `former`.
-fn take_over(former: &TestLeader, length: usize) -> TestLeader {
+pub(super) fn take_over(former: &TestLeader, length: usize) -> TestLeader {
     let node = TestEngine::new();
     let mut leader = TestLeader {
         decider: Decider::begin(node.engine().clone(), 0).unwrap(),

@@ -1,0 +1,109 @@
+//! `TRUNCATE`, by hidden steps and in memory.
+
+use super::hidden::{apply_hidden_steps, take_over};
+use super::*;
+use crate::query::view::ChangeKind;
+use crate::storage::state::{CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, keys};
+
+const TRUNCATE: &str = "a do $$ begin execute 'truncate c cascade'; end $$";
+/// More than one step can clear.
+const ROW_COUNT: usize = 2_100;
+
+fn start_with_rows() -> TestClients {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    clients.play(&format!(
+        "a insert into c (id, n, code) select n::text, n, n from generate_series(3, {ROW_COUNT}) n
+         a commit"
+    ));
+    clients
+}
+
+#[test]
+fn a_truncation_logs_no_rows_and_survives_a_failover_after_any_entry() {
+    let mut clients = start_with_rows();
+    let digest = clients.leader.node.view().collections_digest().unwrap();
+    let start = clients.leader.log.len();
+    clients.play(TRUNCATE);
+    clients.play("a commit");
+    // The mark, two steps and the commit.
+    assert!(clients.leader.log.len() >= start + 4);
+    for entry in &clients.leader.log[start..] {
+        let crate::apply::ApplyPayload::Batch(bytes) = &entry.payload else { panic!() };
+        assert!(bytes.len() < 1_000, "{}", bytes.len());
+    }
+    for length in start + 1..clients.leader.log.len() {
+        let mut leader = take_over(&clients.leader, length);
+        assert_eq!(leader.node.view().collections_digest().unwrap(), digest, "{length}");
+        apply_hidden_steps(&mut leader, DiskSpace::Low);
+        assert!(!leader.node.engine().has_hidden_writes(), "{length}");
+        assert_eq!(leader.node.view().collections_digest().unwrap(), digest, "{length}");
+    }
+    clients.finish();
+}
+
+#[test]
+fn truncated_rows_stay_in_the_feed_and_in_history_until_they_expire() {
+    let mut clients = start_with_rows();
+    let before = clients.leader.node.view().revision();
+    clients.play(TRUNCATE);
+    clients.play("a commit");
+    let view = clients.leader.node.view();
+    let table = view.collection("c").unwrap();
+    let commit = view.revision();
+    let events = view.changes(&table, before, usize::MAX, usize::MAX).unwrap().items;
+    assert_eq!(events.len(), ROW_COUNT);
+    for event in &events {
+        assert_eq!((event.kind, event.revision), (ChangeKind::Delete, commit));
+        let former = view.get_at(&table, &event.id, commit - 1).unwrap().unwrap();
+        assert_eq!(event.before, Some(former.body));
+    }
+
+    let watermarks = view.watermarks_due(2 * crate::testing::START_MS).unwrap();
+    clients.leader.submit(&command(Op::AdvanceWatermarks(proto::AdvanceWatermarks { watermarks })));
+    while clients.leader.node.engine().collect_step().unwrap() {}
+    let stored = clients.leader.node.engine().current().store.snapshot();
+    let from = keys::collection_prefix(table.id);
+    for cf in [DOC, INDEX, CHANGE, HISTORY, INDEX_HISTORY] {
+        let mut scan = stored.scan(cf, &from, &keys::collection_end(table.id), false);
+        assert_eq!(scan.next().unwrap(), None, "{cf:?}");
+    }
+}
+
+#[test]
+fn a_truncation_covers_earlier_writes_and_can_be_undone() {
+    let caught = "a do $$ begin execute 'truncate c cascade'; raise 'undone'; \
+                  exception when raise_exception then null; end $$";
+    let reload = format!("{TRUNCATE} \n a insert into c (id, n, code) values ('1', 0, 2)");
+    for (lines, expected) in [
+        (TRUNCATE.to_owned(), "[[0,null]]"),
+        (format!("{reload} \n {reload}"), "[[1,2]]"),
+        (format!("a savepoint \n {reload} \n a undo"), "[[2,8]]"),
+        (caught.to_owned(), "[[2,8]]"),
+    ] {
+        for start in [TestClients::new, TestClients::with_early_spills] {
+            let mut clients = start(IsolationLevel::ReadCommitted);
+            clients.play(&format!(
+                "a update c set code = 5 where id = '1'
+                 a delete from c where id = '2'
+                 a insert into c (id, n, code) values ('3', 0, 3)
+                 {lines}
+                 a select count(*), sum(code) from c => {expected}
+                 http select count(*), sum(code) from c => [[2,3]]
+                 a commit
+                 b select count(*), sum(code) from c => {expected}"
+            ));
+            clients.finish();
+        }
+    }
+}
+
+#[test]
+fn a_command_truncates_rows_that_are_not_applied_yet() {
+    play(
+        "log lags
+         http insert into c (id, n, code) values ('3', 0, 3)
+         http do $$ begin execute 'truncate c cascade'; end $$
+         log continues
+         b select count(*) from c => [[0]]",
+    );
+}

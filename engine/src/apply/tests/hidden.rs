@@ -21,18 +21,18 @@ const BUILT_INDEX: u32 = 2;
 type Pairs = Vec<(Cf, Vec<u8>, Vec<u8>)>;
 
 #[derive(Clone)]
-struct Row {
+struct IndexedRowVersion {
     revision: u64,
     entry: Bytes,
 }
 
 /// Writes a log by hand, and applies each entry as its own run.
-struct Scenario {
+struct HiddenLogWriter {
     node: TestEngine,
     log: Vec<ApplyEntry>,
     dice: SeededRandom,
     collection_id: u32,
-    rows: BTreeMap<&'static str, Row>,
+    rows: BTreeMap<&'static str, IndexedRowVersion>,
 }
 
 fn to_effects(kinds: Vec<Kind>) -> Vec<Effect> {
@@ -48,7 +48,7 @@ fn scan(snapshot: &dyn KvSnapshot, cf: Cf, from: &[u8], to: &[u8], reverse: bool
     pairs
 }
 
-impl Scenario {
+impl HiddenLogWriter {
     fn new(seed: u64, collection_id: u32) -> Self {
         let log = TestLeader::new().log.clone();
         let node = TestEngine::new();
@@ -107,7 +107,7 @@ impl Scenario {
             let role = *self.dice.one_of(&[EntryRole::WHOLE, EntryRole::Member]);
             let entry = role.entry(&[self.dice.below(3) as u8]);
             indexes[0].added.push(entry.clone());
-            self.rows.insert(name, Row { revision, entry });
+            self.rows.insert(name, IndexedRowVersion { revision, entry });
             kinds.push(Kind::PutDoc(proto::PutDoc {
                 collection_id,
                 id,
@@ -225,7 +225,8 @@ impl Scenario {
 #[test]
 fn hidden_steps_are_invisible_and_reversible_in_any_runs() {
     for seed in seeds(20) {
-        let mut scenario = Scenario::new(seed, [EXISTING, NOT_IN_CATALOG][seed as usize % 2]);
+        let mut scenario =
+            HiddenLogWriter::new(seed, [EXISTING, NOT_IN_CATALOG][seed as usize % 2]);
         for commits in [false, true, false, true] {
             scenario.run_transaction(commits);
             let writes = scenario.draw_row_writes();
@@ -247,7 +248,7 @@ fn misplaced_hidden_steps_are_refused() {
     let step = |action: Action| {
         Kind::HiddenStep(proto::HiddenStep { collection_id: EXISTING, action: Some(action) })
     };
-    let mut scenario = Scenario::new(0, EXISTING);
+    let mut scenario = HiddenLogWriter::new(0, EXISTING);
     for kinds in [
         vec![step(Action::Revert(true))],
         vec![step(Action::Write(proto::HiddenWrites::default()))],

@@ -201,7 +201,19 @@ async fn poll_members(node: Arc<RaftNode>, round: u64) {
     export_peer_silence(&node);
     export_feature_levels(&node);
     compare_clocks(&node);
+    record_voter_disks(&node);
     members::settings::monitor_settings(&node).await;
+}
+
+/// Records whether another voter is low on disk space. An unreachable one does not count, because
+/// its last report would stop large transactions for as long as it is down.
+fn record_voter_disks(node: &RaftNode) {
+    let reachable = node.upkeep.reachable_members();
+    let is_low = node.network.peers.other_voters().into_iter().any(|id| {
+        reachable.contains(&id)
+            && node.upkeep.member_report(id).is_some_and(|report| report.status.is_disk_low)
+    });
+    node.upkeep.process.set_voter_disk_low(is_low);
 }
 
 /// Exports replication lag. The leader exports that of its followers, and a follower its own.
@@ -314,7 +326,13 @@ async fn sample_lag_and_disk(node: Arc<RaftNode>) {
 async fn maintain_storage(node: Arc<RaftNode>) {
     update_raft_metrics(&node);
     let (engine, metrics) = (node.storage.engine.clone(), node.upkeep.metrics.clone());
-    let work = move || maintain_state(&engine, &metrics);
+    let process = node.upkeep.process.clone();
+    let data_dir = node.options.data_dir.clone();
+    let work = move || {
+        // A large transaction could use up the reserve within `SAMPLE_EVERY`.
+        process.measure_free_space(&data_dir);
+        maintain_state(&engine, &metrics)
+    };
     let maintained = run_blocking(node.storage.spawner.as_ref(), work).await;
     if let Err(error) = maintained {
         node.storage.fence.fence(&error.to_string());

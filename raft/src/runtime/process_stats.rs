@@ -3,7 +3,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use aerodb_engine::decide::DiskSpace;
 
@@ -82,6 +82,8 @@ pub(crate) struct ProcessStats {
     disk_size_bytes: AtomicU64,
     disk_free_bytes: AtomicU64,
     disk_used_bytes: AtomicU64,
+    /// Whether another reachable voter reports [`Self::is_disk_low`].
+    is_voter_disk_low: AtomicBool,
 }
 
 impl ProcessStats {
@@ -91,6 +93,7 @@ impl ProcessStats {
             disk_size_bytes: 0.into(),
             disk_free_bytes: 0.into(),
             disk_used_bytes: 0.into(),
+            is_voter_disk_low: false.into(),
         }
     }
 
@@ -122,10 +125,23 @@ impl ProcessStats {
     }
 
     /// Large transactions stop before the disk is full, so that the node can still roll them back.
-    pub(crate) fn classify_disk_space(&self) -> DiskSpace {
+    pub(crate) fn is_disk_low(&self) -> bool {
         let reserve_bytes =
             TRANSACTION_RESERVE_FACTOR * required_free_bytes(self.disk_size_bytes());
-        if self.disk_free_bytes() < reserve_bytes { DiskSpace::Low } else { DiskSpace::Sufficient }
+        self.disk_free_bytes() < reserve_bytes
+    }
+
+    pub(crate) fn set_voter_disk_low(&self, is_low: bool) {
+        self.is_voter_disk_low.store(is_low, Ordering::Relaxed);
+    }
+
+    /// Every voter stores the rows of a large transaction, so the fullest disk limits it.
+    pub(crate) fn classify_disk_space(&self) -> DiskSpace {
+        if self.is_disk_low() || self.is_voter_disk_low.load(Ordering::Relaxed) {
+            DiskSpace::Low
+        } else {
+            DiskSpace::Sufficient
+        }
     }
 
     /// Disk space of the data at the last measurement.
@@ -133,10 +149,15 @@ impl ProcessStats {
         self.disk_used_bytes.load(Ordering::Relaxed)
     }
 
+    /// Measures the free space on the disk that holds `dir`. Blocks.
+    pub(crate) fn measure_free_space(&self, dir: &Path) {
+        self.disk_free_bytes.store(self.machine.disk_free_bytes(dir), Ordering::Relaxed);
+    }
+
     /// Measures the files under `dir` and their disk. Blocks.
     pub(crate) fn measure(&self, dir: &Path) {
         // Free space first, so that the disk does not look full during the first measurement.
-        self.disk_free_bytes.store(self.machine.disk_free_bytes(dir), Ordering::Relaxed);
+        self.measure_free_space(dir);
         self.disk_size_bytes.store(self.machine.disk_size_bytes(dir), Ordering::Relaxed);
         self.disk_used_bytes.store(self.machine.disk_used_bytes(dir), Ordering::Relaxed);
     }

@@ -130,8 +130,8 @@ impl Decider {
             | StepAction::Clear(_, TransactionSize::BeyondLargeWrite)
                 if space == DiskSpace::Low =>
             {
-                let message = "the leader's disk has no space for this transaction: free or add \
-                               disk space, and retry";
+                let message = "a node has too little disk space for this transaction: find it with \
+                               `aerodb cluster status`, free or add space, and retry";
                 self.locks().refuse_hidden_step(refuse_with_sqlstate(sqlstate::DISK_FULL, message));
                 return Ok(());
             }

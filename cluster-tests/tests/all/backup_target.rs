@@ -22,7 +22,7 @@ const SOON: Duration = Duration::from_secs(60);
 /// How long the log archive may take to have what was written.
 const ARCHIVED: Duration = Duration::from_secs(15);
 /// Never again while a test runs.
-const NEW_YEAR: &str = "0 0 1 1 *";
+pub(crate) const NEW_YEAR: &str = "0 0 1 1 *";
 const SCHEDULE: &str = "/admin/backups/schedule";
 
 async fn backups(client: &TestClient) -> Result<Value> {
@@ -179,11 +179,16 @@ async fn archives_what_is_written(cluster: &Cluster, folder: &Path) {
     let applied = client.get("/admin/digest").await.unwrap().ok().unwrap();
     let applied = applied.body["applied_index"].as_u64().unwrap();
     client.put("/api/ballast/late", &json!({})).await.unwrap().ok().unwrap();
+    wait_for_archive(cluster, folder, applied + 1).await;
+}
+
+/// Waits until the log archive in `folder` has the entry at `index`.
+pub(crate) async fn wait_for_archive(cluster: &Cluster, folder: &Path, index: u64) {
     let target = BackupTarget::open(&TargetSettings::Folder(folder.to_owned())).unwrap();
     let place = target.place(cluster.status(1).await.unwrap()["cluster_id"].as_str().unwrap());
     let archived = || async {
         let log = aerodb_backup_target::segments(&place, "open").await?;
-        ensure!(log.iter().any(|segment| segment.last > applied), "{applied} is not in {log:?}");
+        ensure!(log.iter().any(|segment| segment.last >= index), "{index} is not in {log:?}");
         Ok(())
     };
     cluster.wait_until(ARCHIVED, "the log archive", archived).await.unwrap();

@@ -38,7 +38,14 @@ impl TmpfsDisk {
         assert_eq!(full.unwrap_err().kind(), std::io::ErrorKind::StorageFull);
     }
 
-    fn empty(&self) {
+    /// Takes all space except `free_bytes`.
+    pub(crate) fn fill_except(&self, free_bytes: u64) {
+        let stats = rustix::fs::statvfs(&self.0).unwrap();
+        let bytes = (stats.f_bavail * stats.f_frsize).checked_sub(free_bytes).unwrap();
+        std::fs::write(self.0.join("ballast"), vec![0; bytes as usize]).unwrap();
+    }
+
+    pub(crate) fn empty(&self) {
         std::fs::remove_file(self.0.join("ballast")).unwrap();
     }
 }

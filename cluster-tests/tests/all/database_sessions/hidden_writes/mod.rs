@@ -4,6 +4,7 @@
 mod definitions;
 mod differential;
 mod readers;
+mod recovery;
 mod rollbacks;
 mod truncation;
 mod writers;

@@ -11,6 +11,7 @@ use cluster_tests::workload::{BackgroundLoad, Options as Work};
 use cluster_tests::{Cluster, NodeId, Options, SQL_FEATURE_LEVEL, binary, skip_test};
 use serde_json::json;
 use tokio::process::Command;
+use tokio_postgres::error::SqlState;
 
 use crate::backup_target::restore;
 use crate::backups::client_command;
@@ -197,12 +198,7 @@ async fn sql_definitions_are_upgraded_although_the_leader_is_killed() {
         node.start().unwrap();
         cluster.wait_ready(SOON).await.unwrap();
     }
-    let has_risen = || async {
-        let status = cluster.status(1).await?;
-        ensure!(status["feature_level"].as_u64() > Some(release.feature_level), "{status}");
-        Ok(())
-    };
-    cluster.wait_until(SOON, "the feature level to rise", has_risen).await.unwrap();
+    wait_for_level_above(&cluster, release.feature_level).await;
     let leader = cluster.node(cluster.wait_leader(SOON).await.unwrap().id);
     leader.kill().unwrap();
     leader.start().unwrap();
@@ -210,6 +206,65 @@ async fn sql_definitions_are_upgraded_although_the_leader_is_killed() {
     wait_for_upgraded_definitions(&cluster).await;
     check_sql_owns_its_policy(&cluster).await;
     cluster.wait_converged(SOON).await.unwrap();
+}
+
+/// Each node is replaced during a transaction that is larger than a log entry.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rolling_upgrade_from_0_3_0_keeps_large_transactions_atomic() -> anyhow::Result<()> {
+    const ROWS: i64 = 80;
+    const BODY: &str = "repeat(md5(n::text), 2048)";
+    let Some(release) = find_release(FEATURE_LEVEL_OF_0_3_0).await else { return Ok(()) };
+    let options = Options { postgres: true, ..Options::unproxied() };
+    let cluster = Cluster::start_binary(&release.path, 3, options).await?;
+    let login = cluster.create_login("app", "service").await?;
+    cluster.define_sql("create table pages (batch int, n int, body text)").await?;
+    let mut outcomes = Vec::new();
+    // The first transaction loses its leader, the second has an older relay and a newer leader,
+    // and the third commits at a higher feature level than it began with.
+    for (replaced, relay) in [(1, 2), (2, 3), (3, 2)] {
+        cluster.promote(1, SOON).await?;
+        let leader = cluster.wait_leader(SOON).await?;
+        let owner = login.connect(cluster.node(relay)).await?;
+        let load = format!(
+            "begin; insert into pages
+             select {replaced}, n, {BODY} from generate_series(1, {ROWS}) n"
+        );
+        owner.batch_execute(&load).await?;
+        let node = cluster.node(replaced);
+        node.terminate(SOON).await?;
+        node.set_binary(&binary()?);
+        node.start()?;
+        cluster.wait_ready(SOON).await?;
+        if replaced == 3 {
+            wait_for_level_above(&cluster, release.feature_level).await;
+        }
+        let outcome = owner.batch_execute("commit").await;
+        let has_same_leader = cluster.wait_leader(SOON).await? == leader;
+        ensure!(outcome.is_ok() || !has_same_leader, "batch {replaced}: {outcome:?}");
+        outcomes.push((replaced, outcome));
+    }
+    cluster.wait_converged(SOON).await?;
+    let reader = login.connect(cluster.node(3)).await?;
+    for (batch, outcome) in outcomes {
+        let query = format!("select count(*) from pages where batch = {batch} and body = {BODY}");
+        let count: i64 = reader.query_one(&query, &[]).await?.get(0);
+        let allowed: &[i64] = match &outcome {
+            Ok(()) => &[ROWS],
+            Err(error) if error.code() == Some(&SqlState::T_R_SERIALIZATION_FAILURE) => &[0],
+            Err(_) => &[0, ROWS],
+        };
+        ensure!(allowed.contains(&count), "batch {batch} has {count} rows after {outcome:?}");
+    }
+    Ok(())
+}
+
+async fn wait_for_level_above(cluster: &Cluster, level: u64) {
+    let has_risen = || async {
+        let status = cluster.status(1).await?;
+        ensure!(status["feature_level"].as_u64() > Some(level), "{status}");
+        Ok(())
+    };
+    cluster.wait_until(SOON, "the feature level to rise", has_risen).await.unwrap();
 }
 
 /// Has the released program make a backup, and starts today's node on it.

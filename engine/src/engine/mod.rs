@@ -275,6 +275,12 @@ impl Engine {
         let next = self.state_dir.next()?;
         state_dir::copy_store(dir, &next)?;
         let mut new = open_store(&*self.env, next, &self.limits)?;
+        if planted!("snapshot-without-marks") {
+            let (from, to) = keys::all_marks();
+            let mut batch = crate::storage::kv::WriteBatch::default();
+            batch.delete_range(META, from, to);
+            new.store.write(batch, false)?;
+        }
         new.uses = self.uses.clone();
         self.state_dir.activate(new.generation.path(), new.meta.level_in_force())?;
         let former = self.current.swap(Arc::new(new));

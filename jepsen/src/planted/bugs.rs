@@ -159,6 +159,7 @@ pub const BUGS: &[PlantedBug] = &[
     hidden("hidden-write-counts-as-read", "validation uses a step's revision, not the commit's"),
     hidden("hidden-rows-visible", "readers see the rows of an open transaction"),
     hidden("feed-skips-hidden-steps", "a subscriber inside a range misses its earlier steps"),
+    hidden("truncate-without-events", "the feed misses the rows that TRUNCATE deletes"),
     hidden("history-inside-range", "a read of an earlier revision shows a part of a transaction"),
     hidden("snapshot-without-marks", "a snapshot has the rows of a range, but not its mark"),
     hidden("abandoned-mark-kept", "a new leader does not roll back the marks of earlier terms"),

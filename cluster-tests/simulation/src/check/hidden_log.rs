@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto as proto;
+use bytes::Bytes;
 use proto::effect::Kind;
 use proto::hidden_step::Action;
 
@@ -24,6 +25,7 @@ pub(crate) struct HiddenLog {
     pub(super) hidden: BTreeSet<(&'static str, u64)>,
     pub(super) spills_committed: u64,
     pub(super) spills_reverted: u64,
+    pub(super) truncation_steps: u64,
 }
 
 impl HiddenLog {
@@ -81,11 +83,19 @@ impl HiddenLog {
 
     fn add_step(&mut self, step: &proto::HiddenStep) -> Result<(), String> {
         let id = step.collection_id;
+        let cleared = match &step.action {
+            Some(Action::Clear(clear)) => self.list_deletions(id, clear),
+            _ => Vec::new(),
+        };
         match (&step.action, self.marks.get_mut(&id)) {
             (Some(Action::Mark(_)), None) => {
                 self.marks.insert(id, Vec::new());
             }
             (Some(Action::Write(writes)), Some(steps)) => steps.push(writes.effects.clone()),
+            (Some(Action::Clear(_)), Some(steps)) => {
+                self.truncation_steps += 1;
+                steps.push(cleared);
+            }
             (Some(Action::Revert(_)), Some(steps)) => {
                 if steps.pop().is_some() {
                     self.spills_reverted += 1;
@@ -96,6 +106,26 @@ impl HiddenLog {
             _ => return Err(format!("{step:?} repeats a mark or has none")),
         }
         Ok(())
+    }
+
+    /// The deletions for which a step of `TRUNCATE` stands. They include hidden rows.
+    fn list_deletions(&self, collection_id: u32, clear: &proto::HiddenClear) -> Vec<proto::Effect> {
+        let visible = self.read_rows(u64::MAX).into_keys();
+        let mut stored: BTreeSet<Bytes> = visible
+            .filter(|(table, _)| self.tables.get(&collection_id) == Some(table))
+            .map(|(_, id)| Bytes::from(id))
+            .collect();
+        for effect in self.marks.get(&collection_id).into_iter().flatten().flatten() {
+            match &effect.kind {
+                Some(Kind::PutDoc(put)) => stored.insert(put.id.clone()),
+                Some(Kind::DeleteDoc(delete)) => stored.remove(&delete.id),
+                _ => continue,
+            };
+        }
+        let ids = stored.split_off(&clear.first_id).into_iter().take(clear.row_count as usize);
+        ids.map(|id| proto::DeleteDoc { collection_id, id, ..Default::default() })
+            .map(|delete| proto::Effect { kind: Some(Kind::DeleteDoc(delete)) })
+            .collect()
     }
 
     fn write_row(&mut self, revision: u64, effect: &proto::Effect) -> Result<(), String> {

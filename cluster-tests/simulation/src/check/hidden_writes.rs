@@ -44,6 +44,8 @@ pub enum CounterAction {
     Add(i64),
     /// Deletes it.
     Delete,
+    /// Deletes all rows of the table, whatever their IDs.
+    Truncate,
 }
 
 /// One statement.
@@ -59,13 +61,16 @@ pub struct CounterChange {
 
 impl CounterChange {
     fn apply(&self, rows: &mut TableRows) {
-        for key in self.ids.iter().map(|id| (self.table, id.clone())) {
-            match self.action {
-                CounterAction::Add(amount) => *rows.entry(key).or_default() += amount,
-                CounterAction::Delete => {
-                    rows.remove(&key);
+        match self.action {
+            CounterAction::Add(amount) => {
+                for id in &self.ids {
+                    *rows.entry((self.table, id.clone())).or_default() += amount;
                 }
             }
+            CounterAction::Delete => {
+                rows.retain(|(table, id), _| *table != self.table || !self.ids.contains(id));
+            }
+            CounterAction::Truncate => rows.retain(|(table, _), _| *table != self.table),
         }
     }
 }
@@ -236,6 +241,7 @@ pub(crate) fn check(
     let log = HiddenLog::replay(committed)?;
     coverage.spills_committed = log.spills_committed;
     coverage.spills_reverted = log.spills_reverted;
+    coverage.truncation_steps = log.truncation_steps;
     check_writes(&log, &observed.table_writes)?;
     for read in &observed.table_reads {
         let ObservedTableRead { table, revision, .. } = *read;

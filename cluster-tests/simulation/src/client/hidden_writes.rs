@@ -67,6 +67,7 @@ fn build_statement(change: &CounterChange) -> SimStatement {
         CounterAction::Delete => {
             format!("delete from {table} where id in ('{}')", ids.join("', '"))
         }
+        CounterAction::Truncate => format!("do $$ begin execute 'truncate {table}'; end $$"),
     })
 }
 
@@ -124,7 +125,7 @@ impl SimClient {
 
     /// Only rows that were just written, and so are locked, are deleted. The order of the commits
     /// therefore determines the result at every isolation level.
-    fn draw_counter_changes(&mut self) -> Vec<CounterChange> {
+    fn draw_counter_changes(&mut self, isolation: IsolationLevel) -> Vec<CounterChange> {
         let table = self.draw_table();
         let first = self.rng.random_range(0..ROWS - 1);
         let ids: Vec<_> = (first..ROWS).map(|row| format!("r{row}")).collect();
@@ -134,16 +135,27 @@ impl SimClient {
         if self.rng.random_bool(0.3) {
             changes.push(CounterChange { table, ids: deleted, action: CounterAction::Delete });
         }
+        // At other levels, `TRUNCATE` of a small table deletes only the rows of the snapshot.
+        if isolation == IsolationLevel::ReadCommitted && self.rng.random_bool(0.15) {
+            let action = CounterAction::Truncate;
+            let position = self.rng.random_range(0..=changes.len());
+            changes.insert(position, CounterChange { table, ids: Vec::new(), action });
+        }
         changes
     }
 
     async fn run_spilling_transaction(&mut self) {
         let token = self.allocate_token();
-        let mut changes = self.draw_counter_changes();
+        let isolation = match self.rng.random_range(0..10) {
+            0 => IsolationLevel::RepeatableRead,
+            1 => IsolationLevel::Serializable,
+            _ => IsolationLevel::ReadCommitted,
+        };
+        let mut changes = self.draw_counter_changes(isolation);
         let mut statements: Vec<_> = changes.iter().map(build_statement).collect();
         if self.rng.random_bool(0.4) {
             statements.push(SimStatement::Savepoint(SavepointChange::Create(true)));
-            let nested = self.draw_counter_changes();
+            let nested = self.draw_counter_changes(isolation);
             statements.extend(nested.iter().map(build_statement));
             if self.rng.random_bool(0.6) {
                 statements.push(SimStatement::Savepoint(SavepointChange::RollBackTo(0)));
@@ -153,18 +165,14 @@ impl SimClient {
             }
         }
         if self.rng.random_bool(0.3) {
-            let last = self.draw_counter_changes();
+            let last = self.draw_counter_changes(isolation);
             statements.extend(last.iter().map(build_statement));
             changes.extend(last);
         }
         statements.push(SimStatement::Sql(format!("insert into {TOKENS} values ('{token}', 0)")));
         let transaction = SimTransaction {
             caller: wrap_operation(Op::RunSql(proto::RunSql::default()), None).caller,
-            isolation: match self.rng.random_range(0..10) {
-                0 => IsolationLevel::RepeatableRead,
-                1 => IsolationLevel::Serializable,
-                _ => IsolationLevel::ReadCommitted,
-            },
+            isolation,
             statements,
             pause: Duration::from_millis(self.rng.random_range(0..20)),
             control: StatementControl {

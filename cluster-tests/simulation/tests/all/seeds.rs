@@ -182,6 +182,7 @@ fn hidden_writes_are_atomic() {
     let mut missing = vec![
         "spills_committed",
         "spills_reverted",
+        "truncation_steps",
         "reads_in_hidden_ranges",
         "validated_increments",
         "transactions_lost",

@@ -540,6 +540,11 @@ pub trait SqlHost {
         false
     }
 
+    /// Where the queued triggers of a streaming call overflow. Otherwise they count as memory.
+    fn find_spool(&self) -> Option<crate::SpoolTarget<'_>> {
+        None
+    }
+
     /// Names the constraint whose trigger is about to search its table for a conflicting row.
     /// `None` follows the search.
     fn set_searched_constraint(&mut self, _name: Option<&str>) {}

@@ -190,7 +190,7 @@ pub(crate) struct BoundCte {
 /// A function call in `FROM`, or a set-returning one in the select list.
 #[derive(Clone, Debug)]
 pub(crate) struct SetCall {
-    /// If it returns a set, its value is an array of the rows.
+    /// If it returns a set, its value is an array of the rows, or the index of a transition table.
     pub(crate) call: BoundExpr,
     pub(crate) returns_set: bool,
     pub(crate) slots: Range<usize>,

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use crate::limits::{INTERRUPT_INTERVAL_STEPS, with_stack};
 use crate::run::QueryContext;
-use crate::run::write::RowChange;
+use crate::run::write::{PendingTrigger, TransitionTable};
 use crate::syntax::definitions::TopLevelSyntax;
 use crate::{
-    ErrorKind, JsonText, JsonValue, RowType, SessionZone, SqlCatalog, SqlFunction, SqlHost,
-    SqlLimits, SqlMeter, SqlResult, SqlStatement, SqlType, SqlValue, sqlstate,
+    ErrorKind, JsonText, JsonValue, RowType, SessionZone, SpooledList, SqlCatalog, SqlFunction,
+    SqlHost, SqlLimits, SqlMeter, SqlResult, SqlStatement, SqlType, SqlValue, sqlstate,
 };
 
 /// The rows that a statement returned.
@@ -78,11 +78,12 @@ pub struct SqlSession<'a> {
     pub(crate) connection: Option<crate::ConnectionContext>,
     /// What the statement has read after a `pg_sleep`.
     pub(crate) late_reads: crate::connection::LateReadLog,
-    /// The triggers to fire when the call ends: a row change, and an index into its table's
-    /// triggers.
-    pub(crate) deferred_triggers: Vec<(RowChange, usize)>,
+    /// The triggers to fire when the call ends.
+    pub(crate) deferred_triggers: SpooledList<PendingTrigger>,
     /// That list before each `SET CONSTRAINTS ... IMMEDIATE` of the last call, for rollbacks.
-    pub(crate) replaced_triggers: Vec<Vec<(RowChange, usize)>>,
+    pub(crate) replaced_triggers: Vec<SpooledList<PendingTrigger>>,
+    /// Those of the running statement triggers, which refer to them by index.
+    pub(crate) transition_tables: Vec<TransitionTable>,
     /// The host's clock when the session began.
     pub(crate) started: Option<std::time::Instant>,
     /// The running time at the last reading of the clock.
@@ -162,8 +163,9 @@ impl<'a> SqlSession<'a> {
             portal_fetch: None,
             connection: None,
             late_reads: Default::default(),
-            deferred_triggers: Vec::new(),
+            deferred_triggers: SpooledList::default(),
             replaced_triggers: Vec::new(),
+            transition_tables: Vec::new(),
             has_next_statement: false,
             has_several_statements: false,
             is_copy: false,
@@ -348,7 +350,7 @@ impl<'a> SqlSession<'a> {
         // The program of the next statement can reuse the memory address of this one.
         self.temporary.plans.clear();
         if result.is_err() {
-            self.deferred_triggers.clear();
+            self.deferred_triggers.truncate(0);
         }
         (self.call_depth, self.trigger_depth) = (0, 0);
         self.is_in_stored_expression = false;

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::builtins::{SeededGenerator, SequenceValues, SessionSettings};
-use crate::run::write::RowChange;
+use crate::run::write::{PendingTrigger, RowChange};
 use crate::{
-    SessionZone, SqlCatalog, SqlResult, SqlSession, SqlTable, SqlType, SqlValue,
-    is_identity_setting, sqlstate,
+    SessionZone, SpoolTarget, SpooledList, SqlCatalog, SqlResult, SqlSession, SqlTable, SqlType,
+    SqlValue, is_identity_setting, sqlstate,
 };
 
 const PENDING_TRIGGERS_HINT: &str = "Run SET CONSTRAINTS ALL IMMEDIATE first.";
@@ -22,11 +22,8 @@ pub struct SessionState {
     sequence_values: SequenceValues,
     request_locks: crate::builtins::locks::RequestLocks,
     /// The triggers that earlier statements have deferred until the commit.
-    /// They are kept in shared batches. Each entry is a changed row and the position of a trigger
-    /// among those of its table.
-    deferred_triggers: Vec<Arc<[(RowChange, usize)]>>,
-    /// Their memory, under streaming limits. It is stale while there are none.
-    deferred_bytes: usize,
+    /// They are kept in lists that clones share.
+    deferred_triggers: Vec<Arc<SpooledList<PendingTrigger>>>,
     /// The chunks of the next statement's parameters that have arrived so far. Large parameters
     /// are sent in several requests.
     pub parameter_parts: crate::ParameterSpool,
@@ -48,16 +45,23 @@ impl SessionState {
     /// Replaces the deferred triggers by those of `source`, which is left without any.
     pub fn take_triggers_from(&mut self, source: &mut Self) {
         self.deferred_triggers = std::mem::take(&mut source.deferred_triggers);
-        self.deferred_bytes = source.deferred_bytes;
     }
 
     /// Keeps the deferred triggers pending after DDL has changed the catalog from `former` to
     /// `current`. Fails if one of them could no longer fire.
-    pub fn rebind_triggers(&mut self, former: &SqlCatalog, current: &SqlCatalog) -> SqlResult<()> {
+    pub fn rebind_triggers(
+        &mut self,
+        former: &SqlCatalog,
+        current: &SqlCatalog,
+        spool: Option<SpoolTarget<'_>>,
+    ) -> SqlResult<()> {
         let tables: BTreeMap<_, _> =
             current.all_tables().map(|it| (it.definition.id, it)).collect();
-        for batch in &mut self.deferred_triggers {
-            for (change, at) in Arc::make_mut(batch) {
+        for list in &mut self.deferred_triggers {
+            let mut source = SpooledList::clone(list);
+            let mut converted = SpooledList::default();
+            for index in 0..source.len() {
+                let PendingTrigger { change, trigger: at } = source.read(index)?;
                 let name = former.triggers(&change.table).get(*at).map_or("", |it| it.name());
                 let table = tables.get(&change.table.definition.id);
                 let Some(rebound) = table.and_then(|table| convert_change(change, table)) else {
@@ -76,9 +80,10 @@ impl SessionState {
                         PENDING_TRIGGERS_HINT
                     );
                 };
-                *change = rebound;
-                *at = position;
+                converted.push(PendingTrigger { change: rebound, trigger: position });
+                converted.overflow(spool)?;
             }
+            *list = Arc::new(converted);
         }
         Ok(())
     }
@@ -145,7 +150,6 @@ impl SqlSession<'_> {
             sequence_values: self.sequence_values.clone(),
             request_locks: self.request_locks.clone(),
             deferred_triggers: Vec::new(),
-            deferred_bytes: 0,
             parameter_parts: crate::ParameterSpool::default(),
             portals: crate::SuspendedPortals::default(),
         }
@@ -157,45 +161,52 @@ impl SqlSession<'_> {
         // Each `SET CONSTRAINTS ... IMMEDIATE` leaves an entry in `replaced_triggers`.
         let made_constraints_immediate = !self.replaced_triggers.is_empty();
         if made_constraints_immediate && state.has_deferred_triggers() {
-            self.deferred_triggers.splice(0..0, state.deferred_triggers.concat());
+            self.prepend_triggers(&state.deferred_triggers)?;
             // As in an ordinary statement, the service key has the owner's rights in the triggers.
             self.is_in_script = true;
             self.enter(Self::fire_immediate_triggers)?;
             state.deferred_triggers.clear();
         }
-        let mut batch = std::mem::take(&mut self.deferred_triggers);
-        if batch.is_empty() {
+        let mut count = self.deferred_triggers.len();
+        if count == 0 {
             return Ok(());
         }
-        // No limit on written rows bounds the triggers of a streaming transaction.
-        if self.meter.limits.is_streaming() {
-            let earlier_bytes =
-                if state.has_deferred_triggers() { state.deferred_bytes } else { 0 };
-            let writes = batch.chunk_by(|(a, _), (b, _)| a.shares_rows(b));
-            let row_bytes: usize = writes.map(|events| events[0].0.count_bytes()).sum();
-            let bytes = earlier_bytes + size_of_val(&batch[..]) + row_bytes;
-            if bytes > self.meter.limits.memory_bytes_max {
-                return Err(self.meter.build_memory_error());
+        // The state is cloned for each statement, so keep the number of lists logarithmic.
+        // Merge until each list is at least twice as long as the next.
+        let lists = &mut state.deferred_triggers;
+        let mut kept_count = lists.len();
+        while kept_count > 0 && lists[kept_count - 1].len() < 2 * count {
+            kept_count -= 1;
+            count += lists[kept_count].len();
+        }
+        self.prepend_triggers(&lists[kept_count..])?;
+        lists.truncate(kept_count);
+        lists.push(Arc::new(std::mem::take(&mut self.deferred_triggers)));
+        Ok(())
+    }
+
+    /// Inserts the triggers of `lists` before those that the session has deferred.
+    fn prepend_triggers(&mut self, lists: &[Arc<SpooledList<PendingTrigger>>]) -> SqlResult<()> {
+        let mut lists = lists.iter().map(Arc::as_ref).cloned();
+        let Some(mut merged) = lists.next() else { return Ok(()) };
+        let own = std::mem::take(&mut self.deferred_triggers);
+        for mut list in lists.chain([own]) {
+            for at in 0..list.len() {
+                self.push_event(&mut merged, list.read(at)?.clone())?;
             }
-            state.deferred_bytes = bytes;
         }
-        // The state is cloned for each statement, so keep the number of batches logarithmic.
-        // Merge until each batch is at least twice as long as the next.
-        while let Some(earlier) = state.deferred_triggers.pop_if(|it| it.len() < 2 * batch.len()) {
-            batch.splice(0..0, earlier.iter().cloned());
-        }
-        state.deferred_triggers.push(batch.into());
+        self.deferred_triggers = merged;
         Ok(())
     }
 
     /// Takes the deferred triggers out of `state`, for [`Self::postpone_triggers`] to put back.
-    pub fn resume_triggers(&mut self, state: &mut SessionState) {
-        self.deferred_triggers = std::mem::take(&mut state.deferred_triggers).concat();
+    pub fn resume_triggers(&mut self, state: &mut SessionState) -> SqlResult<()> {
+        self.prepend_triggers(&std::mem::take(&mut state.deferred_triggers))
     }
 
     /// Fires the deferred triggers in `state`.
     pub fn fire_postponed_triggers(&mut self, state: &mut SessionState) -> SqlResult<()> {
-        self.resume_triggers(state);
+        self.resume_triggers(state)?;
         self.is_in_script = true;
         self.enter(Self::fire_deferred)
     }

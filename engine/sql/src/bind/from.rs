@@ -397,7 +397,7 @@ impl QueryBinder<'_> {
     }
 
     /// Binds `name` if it is a trigger's transition table (`REFERENCING ... TABLE AS name`),
-    /// which is an array of rows in a variable, which the plan unnests.
+    /// which the plan unnests like an array of rows.
     fn bind_transition_table(
         &mut self,
         name: &QualifiedName,
@@ -414,7 +414,7 @@ impl QueryBinder<'_> {
         self.name_relation(plan, row_type, base, &name.name, alias).map(Some)
     }
 
-    /// The expression for the array that holds the rows of `name`, if that is a transition table.
+    /// The expression for the rows of `name`, if that is a transition table.
     pub(super) fn find_row_array(&mut self, name: &QualifiedName) -> Option<BoundExpr> {
         if name.schema.is_some() {
             return None;

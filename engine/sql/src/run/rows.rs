@@ -48,21 +48,28 @@ pub(super) fn count_lookup_steps(key: &[SqlValue]) -> usize {
 enum CallRows {
     Array(SqlValue),
     Series(Peekable<SeriesValues>),
+    /// The index of a transition table in the session, and its loaded row.
+    Transition(usize, Option<SqlValue>),
 }
 
 impl CallRows {
     /// Computes the row at `ordinal` if necessary, and returns whether it exists.
-    fn load_row(&mut self, ordinal: usize) -> bool {
-        match self {
+    fn load_row(&mut self, ordinal: usize, session: &mut SqlSession<'_>) -> SqlResult<bool> {
+        Ok(match self {
             Self::Array(rows) => ordinal < rows.items().len(),
             Self::Series(values) => values.peek().is_some(),
-        }
+            Self::Transition(index, row) => {
+                *row = session.transition_tables[*index].read_row(ordinal)?;
+                row.is_some()
+            }
+        })
     }
 
     fn take_row(&mut self, ordinal: usize) -> Option<SqlValue> {
         match self {
             Self::Array(rows) => rows.items().get(ordinal).cloned(),
             Self::Series(values) => values.next(),
+            Self::Transition(_, row) => row.take(),
         }
     }
 }
@@ -263,8 +270,11 @@ impl<'a> SqlSession<'a> {
             };
             return Ok(CallRows::Series(open_series(&context, &arguments)?.peekable()));
         }
-        let value = self.eval(frame, call)?;
-        Ok(CallRows::Array(if set.returns_set { value } else { SqlValue::array(vec![value]) }))
+        Ok(match self.eval(frame, call)? {
+            value if !set.returns_set => CallRows::Array(SqlValue::array(vec![value])),
+            SqlValue::Int(index) => CallRows::Transition(index as usize, None),
+            rows => CallRows::Array(rows),
+        })
     }
 
     /// Emits the results of set-returning calls side by side. Shorter results are padded with
@@ -282,7 +292,14 @@ impl<'a> SqlSession<'a> {
         }
         let outer_bytes = self.meter.computed_bytes;
         let mut ordinal = 0;
-        while results.iter_mut().any(|rows| rows.load_row(ordinal)) {
+        loop {
+            let mut has_row = false;
+            for rows in &mut results {
+                has_row |= rows.load_row(ordinal, self)?;
+            }
+            if !has_row {
+                return Ok(true);
+            }
             let bytes_before = self.meter.computed_bytes;
             for (call, rows) in calls.iter().zip(&mut results) {
                 self.meter.spend(1 + call.slots.len() / 4)?;
@@ -306,7 +323,6 @@ impl<'a> SqlSession<'a> {
             self.recount_computed_bytes(frame, outer_bytes, bytes_before);
             ordinal += 1;
         }
-        Ok(true)
     }
 
     pub(super) fn eval_offset_and_limit(

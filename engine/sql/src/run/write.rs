@@ -15,6 +15,7 @@ mod generated;
 mod inputs;
 mod merge;
 mod partitions;
+mod row_events;
 mod row_set;
 mod statements;
 mod truncation;
@@ -22,6 +23,7 @@ pub(crate) mod typed_rows;
 
 use std::sync::Arc;
 
+pub(crate) use row_events::{PendingTrigger, TransitionTable};
 pub(super) use statements::StatementEvents;
 
 use super::QueryFrame;
@@ -47,21 +49,6 @@ pub(crate) struct RowChange {
     pub(crate) operation: RowOperation,
     pub(crate) old: SqlValue,
     pub(crate) new: SqlValue,
-}
-
-impl RowChange {
-    /// The memory of the old and the new row.
-    pub(crate) fn count_bytes(&self) -> usize {
-        SqlValue::count_bytes(self.old.items()) + SqlValue::count_bytes(self.new.items())
-    }
-
-    /// Whether `other` is a clone, which shares the memory of the rows.
-    pub(crate) fn shares_rows(&self, other: &Self) -> bool {
-        let locate = |it: &Self| {
-            if it.new.is_null() { it.old.items().as_ptr() } else { it.new.items().as_ptr() }
-        };
-        std::ptr::eq(locate(self), locate(other))
-    }
 }
 
 /// A row change that is not stored yet. An insert has no `old` row, and a delete has no `new` one.

@@ -24,8 +24,8 @@ pub(crate) const TRIGGER_VARIABLES: [&str; 12] = [
     TRANSITION_TABLES,
 ];
 
-/// The name of a hidden record variable that holds an array of rows for each transition table in
-/// the trigger's `REFERENCING` clause.
+/// The name of a hidden record variable that has a field for each transition table of the trigger.
+/// Its type is an array of the rows, but its value is the table's index in the session.
 pub(crate) const TRANSITION_TABLES: &str = "transition tables";
 
 /// An index into [`ProgramSyntax::queries`]. An expression is a query with one column.

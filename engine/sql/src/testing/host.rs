@@ -47,6 +47,8 @@ pub struct MemoryHost {
     pub examined_rows: usize,
     /// The tables that have statistics, by name, with a factor that exaggerates their size.
     pub size_factors: BTreeMap<String, usize>,
+    /// Where the queued triggers of a streaming call overflow.
+    pub spool: Option<crate::SpoolTarget<'static>>,
     pub(super) tables: Vec<Arc<SqlTable>>,
     pub(super) foreign_keys: Vec<ForeignKey>,
     rows: BTreeMap<(u32, Arc<str>), Vec<SqlValue>>,
@@ -70,6 +72,7 @@ impl Default for MemoryHost {
             policies: BTreeMap::new(),
             requests: Vec::new(),
             examined_rows: 0,
+            spool: None,
             size_factors: BTreeMap::new(),
             tables: Vec::new(),
             foreign_keys: Vec::new(),
@@ -212,6 +215,10 @@ impl MemoryHost {
 impl SqlHost for MemoryHost {
     fn now_micros(&self) -> i64 {
         self.now_micros
+    }
+
+    fn find_spool(&self) -> Option<crate::SpoolTarget<'_>> {
+        self.spool
     }
 
     fn fill_random(&mut self, bytes: &mut [u8]) {

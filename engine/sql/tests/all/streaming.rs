@@ -1,7 +1,9 @@
 //! Under streaming limits, the memory of a write does not depend on the number of its rows.
 
-use aerodb_sql::SqlLimits;
+use std::sync::{Arc, Mutex};
+
 use aerodb_sql::testing::MemoryDatabase;
+use aerodb_sql::{SpoolDisk, SpoolFile, SpoolTarget, SpooledList, SqlLimits, SqlResult};
 
 use crate::{check, set_up};
 
@@ -74,7 +76,7 @@ fn an_upsert_finds_a_repeated_row_in_an_earlier_slice() {
 }
 
 #[test]
-fn rows_that_triggers_need_count_as_memory() {
+fn rows_that_triggers_need_count_as_memory_without_a_disk() {
     for trigger in [
         "trigger a after delete on t for each row",
         "trigger a after delete on t referencing old table as gone for each statement",
@@ -84,5 +86,82 @@ fn rows_that_triggers_need_count_as_memory() {
         db.run(&format!("create {trigger} execute function ignore_row()")).unwrap();
         check(db, "delete from t", OUT_OF_MEMORY);
         check(db, "delete from t where n <= 50; select count(*) from t", "(550)");
+    }
+}
+
+struct MemoryDisk;
+
+struct MemoryFile(Mutex<Vec<u8>>);
+
+impl SpoolDisk for MemoryDisk {
+    fn create_file(&self) -> SqlResult<Arc<dyn SpoolFile>> {
+        Ok(Arc::new(MemoryFile(Mutex::default())))
+    }
+}
+
+impl SpoolFile for MemoryFile {
+    fn write(&self, offset: u64, bytes: &[u8]) -> SqlResult<()> {
+        let mut content = self.0.lock().expect("no thread panics");
+        assert_eq!(offset, content.len() as u64, "a list only appends");
+        content.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn read(&self, offset: u64, buffer: &mut [u8]) -> SqlResult<()> {
+        let content = self.0.lock().expect("no thread panics");
+        buffer.copy_from_slice(&content[offset as usize..][..buffer.len()]);
+        Ok(())
+    }
+}
+
+#[test]
+fn rows_that_triggers_need_overflow_to_a_disk() {
+    let by_row = "values (old.n, old.body = repeat('x', 10000) || old.n)";
+    let by_table = "select n, body = repeat('x', 10000) || n from gone";
+    for (trigger, rows) in [
+        ("trigger a after delete on t for each row", by_row),
+        ("trigger a after delete on t referencing old table as gone for each statement", by_table),
+        (
+            "constraint trigger a after delete on t deferrable initially deferred for each row",
+            by_row,
+        ),
+    ] {
+        let db = &mut set_up_wide_table();
+        db.host.spool = Some(SpoolTarget { disk: &MemoryDisk, batch_bytes: 64 << 10 });
+        let script = format!(
+            "create table seen (n int, is_intact boolean);
+             create function record_rows() returns trigger language plpgsql
+               as $$ begin insert into seen {rows}; return null; end $$;
+             create {trigger} execute function record_rows();
+             delete from t; select count(*), sum(n) from seen where is_intact"
+        );
+        check(db, &script, "(600,180300)");
+    }
+}
+
+#[test]
+fn a_clone_of_a_spooled_list_survives_truncation_and_appends() {
+    let target = Some(SpoolTarget { disk: &MemoryDisk, batch_bytes: 100 });
+    let append = |list: &mut SpooledList<String>, letters: &str| {
+        for letter in letters.chars() {
+            list.push(letter.to_string());
+            list.overflow(target).unwrap();
+            assert!(list.recent().len() < 4);
+        }
+    };
+    let join = |list: &mut SpooledList<String>| -> String {
+        (0..list.len()).map(|at| list.read(at).unwrap().clone()).collect()
+    };
+    let letters = "abcdefghij";
+    for length in 0..=letters.len() {
+        let mut list = SpooledList::default();
+        append(&mut list, letters);
+        let mut saved = list.clone();
+        assert_eq!(list.read(0).unwrap(), "a");
+        list.truncate(length);
+        append(&mut list, "UVWXYZ");
+        append(&mut saved, "klmn");
+        assert_eq!(join(&mut list), format!("{}UVWXYZ", &letters[..length]));
+        assert_eq!(join(&mut saved), "abcdefghijklmn");
     }
 }

@@ -1,6 +1,6 @@
 //! Records the rows that a statement writes, so that unique and foreign keys can be checked later.
 
-use aerodb_sql::RowOperation;
+use aerodb_sql::{ItemDecoder, ItemEncoder, RowOperation, SpooledItem, SqlResult};
 
 use crate::storage::state::record::DocumentRecord;
 
@@ -28,6 +28,16 @@ pub(super) enum ChangeOrigin {
     RequestAction,
 }
 
+impl ChangeOrigin {
+    pub(super) fn classify(is_native: bool, is_action: bool) -> Self {
+        match (is_native, is_action) {
+            (false, _) => Self::Sql,
+            (true, false) => Self::Request,
+            (true, true) => Self::RequestAction,
+        }
+    }
+}
+
 /// One write. The two versions have different IDs if the primary key has changed.
 pub(super) struct DocumentChange {
     pub(super) collection: u32,
@@ -43,11 +53,6 @@ pub(super) struct DocumentChange {
 }
 
 impl DocumentChange {
-    pub(super) fn measure_memory(&self) -> usize {
-        let versions = self.old.iter().chain(&self.new);
-        size_of::<Self>() + versions.map(|it| it.id.len() + it.record.body.len()).sum::<usize>()
-    }
-
     pub(super) fn operation(&self) -> RowOperation {
         RowOperation::classify(self.old.as_ref(), self.new.as_ref())
     }
@@ -55,5 +60,49 @@ impl DocumentChange {
     /// Whether the write frees the old ID, by deleting the row or changing its primary key.
     pub(super) fn vacates_id(&self) -> bool {
         self.old.as_ref().is_some_and(|old| self.new.as_ref().is_none_or(|new| new.id != old.id))
+    }
+}
+
+fn decode_version(decoder: &mut ItemDecoder<'_>) -> SqlResult<Option<DocumentVersion>> {
+    if !decoder.read_bool()? {
+        return Ok(None);
+    }
+    let id = String::decode(decoder)?;
+    Ok(Some(DocumentVersion { id, record: decoder.read_bytes(DocumentRecord::decode)? }))
+}
+
+impl SpooledItem for DocumentChange {
+    fn measure_memory(&self) -> usize {
+        let versions = self.old.iter().chain(&self.new);
+        size_of::<Self>() + versions.map(|it| it.id.len() + it.record.body.len()).sum::<usize>()
+    }
+
+    fn encode(&self, encoder: &mut ItemEncoder) {
+        encoder.write_bool(self.origin != ChangeOrigin::Sql);
+        encoder.write_bool(self.is_action);
+        encoder.write_number(self.collection as usize);
+        for version in [&self.old, &self.new] {
+            encoder.write_bool(version.is_some());
+            if let Some(DocumentVersion { id, record }) = version {
+                id.encode(encoder);
+                encoder.write_bytes(&record.encode());
+            }
+        }
+        encoder.write_bool(self.is_replica);
+        encoder.write_number(self.position);
+    }
+
+    fn decode(decoder: &mut ItemDecoder<'_>) -> SqlResult<Self> {
+        let is_native = decoder.read_bool()?;
+        let is_action = decoder.read_bool()?;
+        Ok(Self {
+            collection: decoder.read_number()? as u32,
+            old: decode_version(decoder)?,
+            new: decode_version(decoder)?,
+            origin: ChangeOrigin::classify(is_native, is_action),
+            is_action,
+            is_replica: decoder.read_bool()?,
+            position: decoder.read_number()?,
+        })
     }
 }

@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use aerodb_proto::SqlKeyAction;
-use aerodb_sql::{CascadeAction, RowOperation, SqlMeter};
+use aerodb_sql::{CascadeAction, RowOperation, SpooledList, SqlMeter, SqlResult};
 
 use super::changes::{ChangeOrigin, DocumentChange, DocumentVersion};
 use super::foreign_keys::{ActionState, ForeignKey, KeyDirection, KeyTask, find_table};
@@ -73,16 +73,14 @@ pub(super) struct ConstraintQueue {
     pub(super) scope: ConstraintScope,
     pub(super) write_count: usize,
     pub(super) actions: ActionState,
-    /// The writes that can affect a key.
-    changes: Vec<Arc<DocumentChange>>,
+    /// The writes that can affect a key. Those of a native request never overflow.
+    changes: SpooledList<Arc<DocumentChange>>,
     /// How many of `changes` belong to earlier operations of a native transaction.
     finished: usize,
     /// The position of the last of those, once they are visited again.
     reopened_position: usize,
     /// How many of `changes` have had their unique keys checked before the statement ended.
     checked_early: usize,
-    /// The memory of the changes that a spilling transaction has had to keep.
-    kept_bytes: usize,
     level: Range<usize>,
     pass: ConstraintPass,
     /// The part of `level` that `pass` has yet to visit.
@@ -118,11 +116,7 @@ impl ConstraintQueue {
         new: Option<DocumentVersion>,
     ) {
         let is_action = self.is_cascading;
-        let origin = match (self.is_native, is_action) {
-            (false, _) => ChangeOrigin::Sql,
-            (true, false) => ChangeOrigin::Request,
-            (true, true) => ChangeOrigin::RequestAction,
-        };
+        let origin = ChangeOrigin::classify(self.is_native, is_action);
         let position = self.write_count;
         let is_replica = self.is_replica;
         let change =
@@ -141,7 +135,8 @@ impl ConstraintQueue {
 
     /// Prepares for the end of a native request, at which its earlier operations are visited again.
     pub(super) fn reopen_operations(&mut self) {
-        self.reopened_position = self.changes[..self.finished].last().map_or(0, |it| it.position);
+        self.reopened_position =
+            self.changes.recent()[..self.finished].last().map_or(0, |it| it.position);
         let has_earlier = std::mem::take(&mut self.finished) > 0;
         self.scope =
             if has_earlier { ConstraintScope::Transaction } else { ConstraintScope::Statement };
@@ -150,13 +145,14 @@ impl ConstraintQueue {
 
     /// Whether the statement has inserted the document `id` after `change`.
     pub(super) fn is_inserted_after(&self, change: &DocumentChange, id: &str) -> bool {
-        let later = self.changes.iter().filter(|it| it.position > change.position);
+        let later = self.changes.recent().iter().filter(|it| it.position > change.position);
         let mut inserts = later.filter(|it| it.collection == change.collection && it.old.is_none());
         inserts.any(|it| it.new.as_ref().is_some_and(|new| new.id == id))
     }
 
     /// The next change to visit, unless the AFTER trigger at `position` precedes it.
-    fn advance(&mut self, position: usize) -> Option<Arc<DocumentChange>> {
+    #[inline]
+    fn advance(&mut self, position: usize) -> SqlResult<Option<Arc<DocumentChange>>> {
         if self.unvisited.is_empty() {
             if let Some(next) = self.pass.next() {
                 self.pass = next;
@@ -164,16 +160,16 @@ impl ConstraintQueue {
                 self.level = self.level.end..self.changes.len();
                 self.pass = ConstraintPass::Unique;
             } else {
-                return None;
+                return Ok(None);
             }
             self.unvisited = self.level.clone();
         }
-        let change = &self.changes[self.unvisited.start];
+        let change = self.changes.read(self.unvisited.start)?;
         if self.pass == ConstraintPass::InOrder && change.position > position {
-            return None;
+            return Ok(None);
         }
         self.unvisited.start += 1;
-        Some(change.clone())
+        Ok(Some(change.clone()))
     }
 
     fn is_reopened(&self, change: &DocumentChange) -> bool {
@@ -237,7 +233,7 @@ impl OverlayHost<'_, '_> {
                 self.run_key_task(task, meter)?;
                 continue;
             }
-            let Some(change) = queue.advance(position) else { return Ok(None) };
+            let Some(change) = queue.advance(position)? else { return Ok(None) };
             let pass = queue.pass;
             if pass == ConstraintPass::Unique {
                 self.begin_change(&change, meter)?;
@@ -252,7 +248,7 @@ impl OverlayHost<'_, '_> {
     /// so far. A duplicate is then reported before any error of the next row.
     pub(super) fn check_inserted_row(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
         let queue = &mut self.statement.constraints;
-        let next = queue.changes.get(queue.checked_early).filter(|it| it.old.is_none());
+        let next = queue.changes.get(queue.checked_early)?.filter(|it| it.old.is_none());
         let Some(change) = next.cloned() else { return Ok(()) };
         queue.checked_early += 1;
         self.check_unique_keys(&change, meter)
@@ -262,8 +258,11 @@ impl OverlayHost<'_, '_> {
     /// statement does not keep its rows. A later write that breaks a key is checked itself.
     pub(super) fn drop_satisfied_change(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
         let queue = &self.statement.constraints;
-        let unvisited = queue.changes.get(queue.level.end..).and_then(<[_]>::last);
-        let Some(change) = unvisited.filter(|it| it.position == queue.write_count).cloned() else {
+        if queue.changes.len() <= queue.level.end {
+            return Ok(());
+        }
+        let last = queue.changes.recent().last();
+        let Some(change) = last.filter(|it| it.position == queue.write_count).cloned() else {
             return Ok(());
         };
         let mut is_satisfied =
@@ -273,11 +272,11 @@ impl OverlayHost<'_, '_> {
         }
         let queue = &mut self.statement.constraints;
         if is_satisfied {
-            queue.changes.pop();
+            queue.changes.truncate(queue.changes.len() - 1);
             queue.checked_early = queue.checked_early.min(queue.changes.len());
         } else {
-            queue.kept_bytes += change.measure_memory();
-            meter.check_memory(queue.kept_bytes)?;
+            queue.changes.overflow(self.writer.overlay.find_spool())?;
+            meter.check_memory(queue.changes.measure_memory())?;
         }
         Ok(())
     }
@@ -311,7 +310,7 @@ impl OverlayHost<'_, '_> {
         let first = std::mem::replace(&mut queue.finished, queue.changes.len());
         queue.is_cascading = false;
         for at in first..queue.finished {
-            let change = self.statement.constraints.changes[at].clone();
+            let change = self.statement.constraints.changes.read(at)?.clone();
             for task in self.list_pass_tasks(&change, ConstraintPass::Last, meter)? {
                 self.check_key(&task, meter)?;
             }

@@ -6,10 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use aerodb_sql::{RowOperation, SqlError, SqlHost, SqlMeter, sqlstate};
+use aerodb_sql::{
+    RowOperation, SpoolTarget, SpooledList, SqlError, SqlHost, SqlMeter, SqlResult, sqlstate,
+};
 
 use super::changes::DocumentChange;
 use super::host::{HostError, OverlayHost};
+use super::native::refuse_sql;
 use super::with_session;
 use crate::decide::DecideError;
 use crate::decide::writer::OverlayWriter;
@@ -32,16 +35,13 @@ impl ConstraintModes {
 #[derive(Clone, Default)]
 pub(in crate::decide) struct DeferredChecks {
     pub(super) modes: ConstraintModes,
-    changes: Vec<Arc<DocumentChange>>,
-    /// An upper bound of the memory of `changes`.
-    pub(in crate::decide) bytes: usize,
+    changes: SpooledList<Arc<DocumentChange>>,
 }
 
 /// The modes and the number of deferred checks at a savepoint of an interactive transaction.
 pub(in crate::decide) struct DeferredSavepoint {
     modes: ConstraintModes,
     count: usize,
-    bytes: usize,
 }
 
 impl DeferredChecks {
@@ -50,28 +50,56 @@ impl DeferredChecks {
     }
 
     pub(in crate::decide) fn create_savepoint(&self) -> DeferredSavepoint {
-        DeferredSavepoint {
-            modes: self.modes.clone(),
-            count: self.changes.len(),
-            bytes: self.bytes,
-        }
+        DeferredSavepoint { modes: self.modes.clone(), count: self.changes.len() }
     }
 
     pub(in crate::decide) fn roll_back_to(&mut self, savepoint: &DeferredSavepoint) {
         self.modes.clone_from(&savepoint.modes);
         self.changes.truncate(savepoint.count);
-        self.bytes = savepoint.bytes;
     }
 
-    pub(super) fn add(&mut self, change: &Arc<DocumentChange>) {
-        if self.changes.last().is_none_or(|last| !Arc::ptr_eq(last, change)) {
-            self.changes.push(change.clone());
-            self.bytes += change.measure_memory();
+    /// The memory of the checks, in a transaction that may spill.
+    pub(in crate::decide) fn measure_memory(&self) -> usize {
+        self.changes.measure_memory()
+    }
+
+    /// Returns the checks of the writes to `tables`, and the others.
+    fn partition(
+        &self,
+        tables: &BTreeSet<u32>,
+        spool: Option<SpoolTarget<'_>>,
+    ) -> SqlResult<(Self, Self)> {
+        let mut selected = Self { modes: self.modes.clone(), changes: SpooledList::default() };
+        let mut others = selected.clone();
+        let mut changes = self.changes.clone();
+        for at in 0..changes.len() {
+            let change = changes.read(at)?;
+            let part =
+                if tables.contains(&change.collection) { &mut selected } else { &mut others };
+            part.changes.push(change.clone());
+            part.changes.overflow(spool)?;
         }
+        Ok((selected, others))
     }
 }
 
 impl OverlayHost<'_, '_> {
+    /// Sets `change` aside until the command ends.
+    pub(super) fn defer_check(&mut self, change: &Arc<DocumentChange>) -> SqlResult<()> {
+        let overlay = &mut *self.writer.overlay;
+        let changes = &mut overlay.sql.deferred.changes;
+        if changes.recent().last().is_none_or(|last| !Arc::ptr_eq(last, change)) {
+            changes.push(change.clone());
+        }
+        if !overlay.spill.is_allowed {
+            return Ok(());
+        }
+        let mut changes = std::mem::take(changes);
+        let result = changes.overflow(overlay.find_spool());
+        overlay.sql.deferred.changes = changes;
+        result
+    }
+
     /// Whether the constraint `name` of `table` is deferred. `removal` is the write that has
     /// removed a referenced key, if that is the reason for the check.
     pub(super) fn is_deferred(
@@ -123,13 +151,12 @@ impl OverlayHost<'_, '_> {
     /// Checks the postponed writes against the constraints that are now immediate. The writes stay
     /// queued, because a rollback to a savepoint can make them invalid again.
     fn check_pending(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
-        let changes = std::mem::take(&mut self.writer.overlay.sql.deferred.changes);
-        let bytes = self.writer.overlay.sql.deferred.bytes;
+        let mut changes = std::mem::take(&mut self.writer.overlay.sql.deferred.changes);
         self.begin_statement();
-        let result = changes.iter().try_for_each(|change| self.check_again(change, meter));
+        let result =
+            (0..changes.len()).try_for_each(|at| self.check_again(changes.read(at)?, meter));
         self.end_statement();
         self.writer.overlay.sql.deferred.changes = changes;
-        self.writer.overlay.sql.deferred.bytes = bytes;
         result
     }
 
@@ -151,12 +178,12 @@ impl OverlayWriter<'_> {
         &mut self,
         tables: &BTreeSet<u32>,
     ) -> Result<(), DecideError> {
-        let all = &mut self.overlay.sql.deferred;
-        let others = DeferredChecks {
-            modes: all.modes.clone(),
-            bytes: all.bytes,
-            changes: all.changes.extract_if(.., |it| !tables.contains(&it.collection)).collect(),
-        };
+        if tables.is_empty() {
+            return Ok(());
+        }
+        let parts = self.overlay.sql.deferred.partition(tables, self.overlay.find_spool());
+        let (selected, others) = parts.map_err(refuse_sql)?;
+        self.overlay.sql.deferred = selected;
         let result = self.check_deferred_constraints();
         self.overlay.sql.deferred = others;
         result

@@ -127,11 +127,11 @@ impl OverlayHost<'_, '_> {
     ) -> Result<(), HostError> {
         let KeyTask { change, key, value, .. } = task;
         if self.is_deferred(key.referencing.collection(), &key.name, task.removal()) {
-            self.writer.overlay.sql.deferred.add(change);
+            self.defer_check(change)?;
             return Ok(());
         }
-        if let Some(parent) = self.find_rows(&key.referenced, value, 1, meter)?.first() {
-            self.writer.overlay.request_key_share(key.referenced.collection(), parent);
+        if let Some(parent) = self.find_key_holder(&key.referenced, value, meter)? {
+            self.writer.overlay.request_key_share(key.referenced.collection(), &parent);
             return Ok(());
         }
         let referrer = if let (KeyDirection::Outgoing, Some(new)) = (task.direction, &change.new)
@@ -139,11 +139,11 @@ impl OverlayHost<'_, '_> {
         {
             Some(new.id.clone())
         } else {
-            self.find_rows(&key.referencing, value, 1, meter)?.pop()
+            self.find_key_holder(&key.referencing, value, meter)?
         };
         let Some(referrer) = referrer else { return Ok(()) };
         if self.skipping_mode == aerodb_sql::TriggerMode::Replica && task.is_suspended() {
-            self.writer.overlay.sql.deferred.add(change);
+            self.defer_check(change)?;
             return Ok(());
         }
         self.writer.overlay.await_row(key.referencing.collection(), &referrer, LockMode::RowShare);
@@ -167,7 +167,7 @@ impl OverlayHost<'_, '_> {
                 && child.is_some_and(|it| !self.schema.catalog().triggers(&it.table).is_empty());
             return Ok(!may_fire && !self.has_row(&key.referencing, value, meter)?);
         }
-        let Some(parent) = self.find_rows(&key.referenced, value, 1, meter)?.pop() else {
+        let Some(parent) = self.find_key_holder(&key.referenced, value, meter)? else {
             return Ok(false);
         };
         self.writer.overlay.request_key_share(key.referenced.collection(), &parent);

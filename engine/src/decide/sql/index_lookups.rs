@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use aerodb_sql::SqlMeter;
+use aerodb_sql::{SqlMeter, SqlResult};
 
 use super::host::{HostError, OverlayHost};
 use crate::decide::references::check_not_restoring;
@@ -103,21 +103,43 @@ impl OverlayHost<'_, '_> {
         limit: usize,
         meter: &mut SqlMeter,
     ) -> Result<Vec<String>, HostError> {
+        let mut ids = Vec::new();
+        self.visit_indexed_ids((collection, index), key, limit, meter, |id| {
+            ids.push(id);
+            Ok(())
+        })?;
+        Ok(ids)
+    }
+
+    /// Passes the IDs of [`Self::list_indexed_ids`] to `visit`, in ascending order.
+    pub(super) fn visit_indexed_ids(
+        &self,
+        (collection, index): (u32, &Arc<CompiledIndex>),
+        key: &[u8],
+        limit: usize,
+        meter: &mut SqlMeter,
+        mut visit: impl FnMut(String) -> SqlResult<()>,
+    ) -> Result<(), HostError> {
         let overlay = &*self.writer.overlay;
-        let mut ids = self.list_unapplied_ids((collection, index), key, limit)?;
-        meter.spend(LOOKUP_STEPS + ids.len() * ENTRY_STEPS)?;
+        let unapplied = self.list_unapplied_ids((collection, index), key, limit)?;
+        let mut count = unapplied.len();
+        let mut unapplied = unapplied.into_iter().peekable();
+        meter.spend(LOOKUP_STEPS + count * ENTRY_STEPS)?;
         let (_, snapshot) = self.source().applied();
         let mut others = overlay.referrers(&*snapshot, key);
-        while ids.len() < limit
+        while count < limit
             && let Some(id) = others.next()?
         {
             meter.spend(ENTRY_STEPS)?;
             if !overlay.is_changed(collection, &id) {
-                ids.push(id);
+                // The order must not depend on how far the log is applied.
+                while let Some(earlier) = unapplied.next_if(|it| *it < id) {
+                    visit(earlier)?;
+                }
+                visit(id)?;
+                count += 1;
             }
         }
-        // The order must not depend on how far the log is applied.
-        ids.sort_unstable();
-        Ok(ids)
+        Ok(unapplied.try_for_each(visit)?)
     }
 }

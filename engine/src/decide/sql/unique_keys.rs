@@ -220,7 +220,7 @@ impl OverlayHost<'_, '_> {
             }
         }
         if has_deferred_key {
-            self.writer.overlay.sql.deferred.add(change);
+            self.defer_check(change)?;
         }
         Ok(())
     }

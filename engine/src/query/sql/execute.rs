@@ -411,7 +411,7 @@ impl RequestExecution<'_> {
         if sources.is_empty() {
             return self.session.fire_postponed_triggers(state).map(|()| Vec::new());
         }
-        self.session.resume_triggers(state);
+        self.session.resume_triggers(state)?;
         let results = self.run_statements(sources)?;
         *state = self.session.save_state();
         self.session.postpone_triggers(state).map(|()| results)

@@ -3,6 +3,7 @@
 
 mod definitions;
 mod differential;
+mod queues;
 mod readers;
 mod recovery;
 mod rollbacks;

@@ -6,14 +6,15 @@
 //! keeps the keys, so each trigger has a *position*: the host's `mark_writes`, up to which the keys
 //! are enforced first. A trigger is identified by its index in its table's trigger list.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::row_events::{PendingTrigger, RowEvent, TransitionTable};
 use super::row_set::RowSet;
 use super::{PendingWrite, RowChange, WriteCause, matches_trigger_event};
 use crate::{
-    CascadeAction, RowOperation, RowType, SqlError, SqlResult, SqlSession, SqlTable, SqlTrigger,
-    SqlType, SqlValue, TableField, sqlstate,
+    CascadeAction, RowOperation, RowType, SpooledList, SqlError, SqlResult, SqlSession, SqlTable,
+    SqlTrigger, SqlType, SqlValue, TableField, sqlstate,
 };
 
 /// PostgreSQL enforces foreign keys by triggers with this prefix, and fires triggers in name order.
@@ -21,16 +22,6 @@ const KEY_TRIGGER_PREFIX: &str = "RI_ConstraintTrigger";
 
 /// A table, and what a statement does to it.
 type WriteTarget<'t> = (&'t Arc<SqlTable>, RowOperation);
-
-/// An AFTER row trigger that waits to fire.
-struct RowEvent {
-    /// The position after the row's write.
-    written: usize,
-    /// The same, or one less if the trigger precedes the row's keys.
-    position: usize,
-    change: RowChange,
-    trigger: usize,
-}
 
 /// The statement triggers of one table and operation.
 struct TargetEvent {
@@ -42,13 +33,13 @@ struct TargetEvent {
     after: BTreeSet<usize>,
     position: usize,
     /// The written rows, if a trigger has transition tables.
-    transitions: Option<Vec<RowChange>>,
+    transitions: Option<SpooledList<RowChange>>,
 }
 
 /// The AFTER triggers that a statement has queued, and the rows that it has written.
 #[derive(Default)]
 pub(crate) struct StatementEvents {
-    rows: VecDeque<RowEvent>,
+    rows: SpooledList<RowEvent>,
     targets: Vec<TargetEvent>,
     /// Keyed by the table's memory address, because temporary tables share one ID.
     written: BTreeMap<usize, RowSet>,
@@ -82,11 +73,12 @@ impl StatementEvents {
         changes.position(|it| it.operation == operation && Arc::ptr_eq(&it.table, table))
     }
 
-    /// The index of the target whose triggers are next, unless a row trigger precedes them.
-    fn find_due_target(&self) -> Option<usize> {
+    /// The index of the target whose triggers are next, unless the row trigger of the write at
+    /// `written` precedes them.
+    fn find_due_target(&self, written: Option<usize>) -> Option<usize> {
         let waiting = self.targets.iter().enumerate().filter(|(_, it)| !it.after.is_empty());
         let (at, target) = waiting.min_by_key(|(_, it)| it.position)?;
-        self.rows.front().is_none_or(|row| target.position < row.written).then_some(at)
+        written.is_none_or(|it| target.position < it).then_some(at)
     }
 }
 
@@ -121,7 +113,7 @@ impl SqlSession<'_> {
                 before: BTreeSet::new(),
                 after: BTreeSet::new(),
                 position: usize::MAX,
-                transitions: has_transitions.then(Vec::new),
+                transitions: has_transitions.then(SpooledList::default),
             });
             events.targets.len() - 1
         });
@@ -158,11 +150,7 @@ impl SqlSession<'_> {
         if let Some(at) = events.find_target((write.table, write.operation()))
             && let Some(rows) = &mut events.targets[at].transitions
         {
-            let change = write.describe();
-            if self.meter.limits.is_streaming() {
-                self.meter.retain(size_of::<RowChange>() + change.count_bytes())?;
-            }
-            rows.push(change);
+            self.push_event(rows, write.describe())?;
         }
         if write.is_move {
             write.split_move().iter().try_for_each(|half| self.queue_row_events(half, events))
@@ -177,62 +165,22 @@ impl SqlSession<'_> {
         events: &mut StatementEvents,
     ) -> SqlResult<()> {
         let mut described = None;
-        let earlier_count = events.rows.len();
         for (at, trigger) in self.catalog.triggers(write.table).iter().enumerate() {
             if write.matches_row_trigger(trigger, false)
                 && let change = described.get_or_insert_with(|| write.describe())
                 && self.meets_condition(trigger, change)?
-                && !self.try_early_check(trigger, change)?
             {
-                self.meter.retain(size_of::<RowEvent>())?;
+                if !self.meter.limits.is_streaming() {
+                    self.meter.retain(size_of::<RowEvent>())?;
+                }
                 let precedes_keys = trigger.name() < KEY_TRIGGER_PREFIX;
                 let written = self.host.mark_writes();
                 let position = written.saturating_sub(usize::from(precedes_keys));
-                events.rows.push_back(RowEvent {
-                    written,
-                    position,
-                    change: change.clone(),
-                    trigger: at,
-                });
-            }
-        }
-        // Other limits have already charged for every written row.
-        if self.meter.limits.is_streaming()
-            && events.rows.len() > earlier_count
-            && let Some(change) = &described
-        {
-            let triggers = self.catalog.triggers(write.table);
-            let mut queued = events.rows.range(earlier_count..);
-            if queued.any(|event| self.is_trigger_deferred(&triggers[event.trigger])) {
-                self.meter.hold_for_session(size_of::<RowChange>() + change.count_bytes())?;
-            } else {
-                self.meter.retain(change.count_bytes())?;
+                let pending = PendingTrigger { change: change.clone(), trigger: at };
+                self.push_event(&mut events.rows, RowEvent { written, position, pending })?;
             }
         }
         Ok(())
-    }
-
-    /// Runs the trigger of a unique or exclusion constraint now if memory is short, and returns
-    /// whether it has passed. It then need not be queued: of two conflicting rows, the later one
-    /// finds the conflict, and is checked again when the statement ends.
-    fn try_early_check(&mut self, trigger: &SqlTrigger, change: &RowChange) -> SqlResult<bool> {
-        if !self.meter.limits.is_streaming()
-            || self.can_cache_rows()
-            || trigger.enforced_constraint().is_none()
-        {
-            return Ok(false);
-        }
-        match self.run_after_trigger(trigger, change) {
-            Err(error) if is_conflict(&error) => Ok(false),
-            result => result.map(|()| true),
-        }
-    }
-
-    fn run_after_trigger(&mut self, trigger: &SqlTrigger, change: &RowChange) -> SqlResult<()> {
-        self.host.set_searched_constraint(trigger.enforced_constraint());
-        let fired = self.fire_trigger(trigger, change, SqlValue::Null);
-        self.host.set_searched_constraint(None);
-        fired.map(drop)
     }
 
     fn is_trigger_deferred(&self, trigger: &SqlTrigger) -> bool {
@@ -248,14 +196,15 @@ impl SqlSession<'_> {
         mut events: StatementEvents,
     ) -> SqlResult<()> {
         let computed_bytes = self.meter.computed_bytes;
+        let mut fired_count = 0;
         loop {
             // The values that the previous action or trigger computed are freed.
             self.meter.computed_bytes = computed_bytes;
-            let due_target = events.find_due_target();
-            let position = match due_target {
-                Some(at) => events.targets[at].position,
-                None => events.rows.front().map_or(usize::MAX, |row| row.position),
-            };
+            let next_row = events.rows.get(fired_count)?;
+            let written = next_row.map(|row| row.written);
+            let row_position = next_row.map_or(usize::MAX, |row| row.position);
+            let due_target = events.find_due_target(written);
+            let position = due_target.map_or(row_position, |at| events.targets[at].position);
             if let Some(action) = self.host.next_cascade(mark..position, &mut self.meter)? {
                 self.run_cascade(action, &mut events)?;
                 if self.meter.limits.is_streaming() {
@@ -269,8 +218,9 @@ impl SqlSession<'_> {
                 if events.targets[at].transitions.is_some() {
                     events.targets.remove(at);
                 }
-            } else if let Some(row) = events.rows.pop_front() {
-                self.fire_after_row(&row.change, row.trigger)?;
+            } else if written.is_some() {
+                self.fire_after_row(&events.rows.read(fired_count)?.pending)?;
+                fired_count += 1;
             } else {
                 return self.host.check_constraints(mark, &mut self.meter);
             }
@@ -308,17 +258,21 @@ impl SqlSession<'_> {
             return Ok(());
         }
         let rows_type = SqlType::Row(statement.table.row_type.clone()).to_array();
-        let changes = target.transitions.as_deref().unwrap_or_default();
-        let mut fields = Vec::new();
-        let mut tables = Vec::new();
-        for (name, is_new) in &trigger.syntax.firing.transitions {
-            self.meter.spend(changes.len())?;
-            let rows = changes.iter().map(|it| if *is_new { &it.new } else { &it.old });
-            tables.push(SqlValue::array(rows.filter(|row| !row.is_null()).cloned().collect()));
-            fields.push((name.clone(), rows_type.clone()));
+        let declared = &trigger.syntax.firing.transitions;
+        let fields = declared.iter().map(|(name, _)| (name.clone(), rows_type.clone())).collect();
+        let row_type = RowType::new(fields)?;
+        let count = target.transitions.as_ref().map_or(0, SpooledList::len);
+        self.meter.spend(declared.len() * count)?;
+        let outer_count = self.transition_tables.len();
+        let mut indexes = Vec::new();
+        for (_, is_new) in declared {
+            indexes.push(SqlValue::Int(self.transition_tables.len() as i64));
+            let changes = target.transitions.clone().unwrap_or_default();
+            self.transition_tables.push(TransitionTable { changes, is_new: *is_new });
         }
-        let transitions = SqlValue::row(&RowType::new(fields)?, tables);
-        self.fire_trigger(trigger, statement, transitions).map(drop)
+        let fired = self.fire_trigger(trigger, statement, SqlValue::row(&row_type, indexes));
+        self.transition_tables.truncate(outer_count);
+        fired.map(drop)
     }
 
     /// Runs `SET CONSTRAINTS` for `names`, or for all constraints if there are none.
@@ -329,32 +283,37 @@ impl SqlSession<'_> {
 
     /// Fires the queued triggers that are no longer deferred.
     pub(crate) fn fire_immediate_triggers(&mut self) -> SqlResult<()> {
-        let queued = std::mem::take(&mut self.deferred_triggers);
+        let mut queued = std::mem::take(&mut self.deferred_triggers);
         self.replaced_triggers.push(queued.clone());
         self.meter.spend(queued.len())?;
-        self.meter.hold_for_session(size_of_val(&queued[..]))?;
-        queued.iter().try_for_each(|(change, at)| self.fire_after_row(change, *at))
+        self.meter.hold_for_session(size_of_val(queued.recent()))?;
+        let computed_bytes = self.meter.computed_bytes;
+        for at in 0..queued.len() {
+            self.fire_after_row(queued.read(at)?)?;
+            self.meter.computed_bytes = computed_bytes;
+        }
+        // Only `replaced_triggers` still holds the rows of those that have fired.
+        let deferred_bytes = self.deferred_triggers.measure_memory();
+        self.meter.hold_for_session(queued.measure_memory().saturating_sub(deferred_bytes))
     }
 
-    /// Fires the AFTER row trigger at position `at`, or queues it if it is deferred.
-    fn fire_after_row(&mut self, change: &RowChange, at: usize) -> SqlResult<()> {
-        let trigger = &self.catalog.triggers(&change.table)[at];
+    /// Fires an AFTER row trigger, or queues it if it is deferred.
+    fn fire_after_row(&mut self, pending: &PendingTrigger) -> SqlResult<()> {
+        let change = &pending.change;
+        let trigger = &self.catalog.triggers(&change.table)[pending.trigger];
         if self.is_trigger_deferred(trigger) {
-            self.deferred_triggers.push((change.clone(), at));
-            return Ok(());
+            return self.defer_trigger(pending);
         }
         let constraint = trigger.enforced_constraint();
-        let fired = self.run_after_trigger(trigger, change);
+        self.host.set_searched_constraint(constraint);
+        let fired = self.fire_trigger(trigger, change, SqlValue::Null).map(drop);
+        self.host.set_searched_constraint(None);
         // As in PostgreSQL, a deferred constraint queues a second check only after a conflict.
         if let Err(error) = &fired
             && is_conflict(error)
             && constraint.is_some_and(|name| self.host.is_constraint_deferred(&change.table, name))
         {
-            if self.meter.limits.is_streaming() {
-                self.meter.hold_for_session(size_of::<RowChange>() + change.count_bytes())?;
-            }
-            self.deferred_triggers.push((change.clone(), at));
-            return Ok(());
+            return self.defer_trigger(pending);
         }
         fired
     }
@@ -362,9 +321,13 @@ impl SqlSession<'_> {
     /// Fires the deferred triggers, including those that they queue.
     pub(crate) fn fire_deferred(&mut self) -> SqlResult<()> {
         while !self.deferred_triggers.is_empty() {
-            for (change, at) in std::mem::take(&mut self.deferred_triggers) {
-                let trigger = &self.catalog.triggers(&change.table)[at];
-                self.fire_trigger(trigger, &change, SqlValue::Null)?;
+            let mut queued = std::mem::take(&mut self.deferred_triggers);
+            let computed_bytes = self.meter.computed_bytes;
+            for at in 0..queued.len() {
+                let pending = queued.read(at)?;
+                let trigger = &self.catalog.triggers(&pending.change.table)[pending.trigger];
+                self.fire_trigger(trigger, &pending.change, SqlValue::Null)?;
+                self.meter.computed_bytes = computed_bytes;
             }
         }
         Ok(())

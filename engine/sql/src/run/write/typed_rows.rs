@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::mem::{swap, take};
 use std::sync::Arc;
 
-use super::{PendingWrite, RowChange, StatementEvents, WriteCause};
+use super::{PendingTrigger, PendingWrite, StatementEvents, WriteCause};
 use crate::plan::{BoundExpr, ConflictPlan};
 use crate::regex::ActiveRegex;
 use crate::run::QueryFrame;
 use crate::{
-    IndexKind, RowOperation, SessionState, SqlResult, SqlSession, SqlTable, SqlValue, StoredRow,
-    TableField,
+    IndexKind, RowOperation, SessionState, SpooledList, SqlResult, SqlSession, SqlTable, SqlValue,
+    StoredRow, TableField,
 };
 
 /// The position in the host's list of writes from which a statement looks for foreign key actions.
@@ -72,8 +72,7 @@ impl RowConflict {
 #[derive(Default)]
 pub struct OpenStatement {
     events: StatementEvents,
-    /// Each changed row, with the position of its deferred trigger among those of its table.
-    deferred_triggers: Vec<(RowChange, usize)>,
+    deferred_triggers: SpooledList<PendingTrigger>,
     /// A transaction is charged only once for compiling each regular expression.
     regexes: BTreeMap<String, ActiveRegex>,
     state: Option<SessionState>,

@@ -5,22 +5,27 @@
 //! returns the write for one of them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use aerodb_proto::SqlKeyAction;
 use aerodb_sql::{
-    CascadeAction, RowOperation, SqlError, SqlMeter, SqlType, SqlValue, TableField, sqlstate,
+    CascadeAction, ItemDecoder, ItemEncoder, RowOperation, SpooledItem, SpooledList, SqlError,
+    SqlMeter, SqlResult, SqlType, SqlValue, TableField, sqlstate,
 };
 
-use super::KeyTask;
 use super::sides::{KeySide, KeyValue};
+use super::{KeyDirection, KeyTask};
 use crate::catalog::sql::MappedTable;
 use crate::catalog::sql::tables::ID_FIELD;
-use crate::decide::sql::changes::DocumentVersion;
+use crate::decide::sql::changes::{DocumentChange, DocumentVersion};
 use crate::decide::sql::host::{HostError, OverlayHost};
 use crate::decide::stored::parse_members;
 use crate::document::index::CompiledIndex;
 use crate::document::json::Value;
+
+/// The approximate memory of an entry of [`ActionState::captured`].
+const CAPTURED_TASK_BYTES: usize = 128;
 
 /// New values by field, where `None` is the default.
 type FieldValues = Vec<(TableField, Option<SqlValue>)>;
@@ -28,11 +33,45 @@ type FieldValues = Vec<(TableField, Option<SqlValue>)>;
 /// The actions of one statement.
 #[derive(Default)]
 pub(in crate::decide::sql) struct ActionState {
-    running: Option<RunningAction>,
+    running: Option<Box<RunningAction>>,
+    /// The IDs of referencing rows. Each action has a range of them.
+    ids: SpooledList<String>,
     /// The referencing rows that were found in advance, by [`KeyTask::identify`].
-    captured: BTreeMap<TaskId, Vec<String>>,
-    /// The actions that have written rows. A trigger or a default may have kept the reference.
-    completed: Vec<KeyTask>,
+    captured: BTreeMap<TaskId, Range<usize>>,
+    completed: SpooledList<CompletedAction>,
+}
+
+/// An action that has written rows. A trigger or a default may have kept the reference.
+struct CompletedAction(KeyTask);
+
+impl SpooledItem for CompletedAction {
+    fn measure_memory(&self) -> usize {
+        size_of::<Self>() + self.0.change.measure_memory()
+    }
+
+    fn encode(&self, encoder: &mut ItemEncoder) {
+        let KeyTask { change, key, value, .. } = &self.0;
+        change.encode(encoder);
+        encoder.write_shared(key);
+        encoder.write_bool(matches!(value, KeyValue::Id(_)));
+        match value {
+            KeyValue::Id(id) => id.encode(encoder),
+            KeyValue::Columns(values) => encoder.write_values(values),
+            // It matches no row, so its action never writes one.
+            KeyValue::Invalid(_) => encoder.write_values(&[]),
+        }
+    }
+
+    fn decode(decoder: &mut ItemDecoder<'_>) -> SqlResult<Self> {
+        let change = Arc::new(DocumentChange::decode(decoder)?);
+        let key = decoder.read_shared()?;
+        let value = if decoder.read_bool()? {
+            KeyValue::Id(String::decode(decoder)?)
+        } else {
+            KeyValue::Columns(decoder.read_values()?)
+        };
+        Ok(Self(KeyTask { change, key, direction: KeyDirection::Incoming, value }))
+    }
 }
 
 /// Identifies a [`KeyTask`] within its statement.
@@ -47,7 +86,7 @@ struct TaskId {
 struct RunningAction {
     task: KeyTask,
     /// The referencing rows that remain.
-    ids: std::vec::IntoIter<String>,
+    ids: Range<usize>,
     /// Whether the interpreter has received at least one write.
     has_written: bool,
 }
@@ -167,10 +206,32 @@ impl<'h> OverlayHost<'h, '_> {
         meter: &mut SqlMeter,
     ) -> Result<(), HostError> {
         if self.has_row(&task.key.referenced, &task.value, meter)? {
-            let ids = self.find_rows(&task.key.referencing, &task.value, usize::MAX, meter)?;
-            self.statement.constraints.actions.captured.insert(task.identify(), ids);
+            let ids = self.queue_referrers(task, meter)?;
+            let captured = &mut self.statement.constraints.actions.captured;
+            captured.insert(task.identify(), ids);
+            if self.writer.overlay.spill.is_allowed {
+                meter.check_memory(captured.len() * CAPTURED_TASK_BYTES)?;
+            }
         }
         Ok(())
+    }
+
+    /// Adds the referencing rows of `task` to the list of IDs, and returns their range.
+    fn queue_referrers(
+        &mut self,
+        task: &KeyTask,
+        meter: &mut SqlMeter,
+    ) -> Result<Range<usize>, HostError> {
+        let mut ids = std::mem::take(&mut self.statement.constraints.actions.ids);
+        let start = ids.len();
+        let spool = self.writer.overlay.find_spool();
+        let result = self.visit_rows(&task.key.referencing, &task.value, usize::MAX, meter, |id| {
+            ids.push(id);
+            if spool.is_some() { ids.overflow(spool) } else { Ok(()) }
+        });
+        let end = ids.len();
+        self.statement.constraints.actions.ids = ids;
+        result.map(|()| start..end)
     }
 
     /// Finds the referencing rows of `task`, and makes it the running action.
@@ -181,9 +242,9 @@ impl<'h> OverlayHost<'h, '_> {
     ) -> Result<(), HostError> {
         let ids = match self.statement.constraints.actions.captured.remove(&task.identify()) {
             Some(ids) => ids,
-            None => self.find_rows(&task.key.referencing, &task.value, usize::MAX, meter)?,
+            None => self.queue_referrers(&task, meter)?,
         };
-        let running = RunningAction { task, ids: ids.into_iter(), has_written: false };
+        let running = Box::new(RunningAction { task, ids, has_written: false });
         self.statement.constraints.actions.running = Some(running);
         Ok(())
     }
@@ -196,12 +257,17 @@ impl<'h> OverlayHost<'h, '_> {
         let Some(mut running) = self.statement.constraints.actions.running.take() else {
             return Ok(None);
         };
-        while let Some(id) = running.ids.next() {
+        while let Some(at) = running.ids.next() {
+            let id = self.statement.constraints.actions.ids.read(at)?.clone();
             if let Some(action) = self.describe_action(&running.task, &id, meter)? {
                 running.has_written = true;
                 self.statement.constraints.actions.running = Some(running);
                 return Ok(Some(action));
             }
+        }
+        let actions = &mut self.statement.constraints.actions;
+        if actions.captured.is_empty() {
+            actions.ids.truncate(0);
         }
         let task = running.task;
         if running.has_written {
@@ -214,7 +280,11 @@ impl<'h> OverlayHost<'h, '_> {
             {
                 return Err(self.report_violation(&task)?.into());
             }
-            self.statement.constraints.actions.completed.push(task);
+            let completed = &mut self.statement.constraints.actions.completed;
+            completed.push(CompletedAction(task));
+            if self.writer.overlay.spill.is_allowed {
+                completed.overflow(self.writer.overlay.find_spool())?;
+            }
             return Ok(None);
         }
         // Statement triggers fire even if no row has the value.
@@ -274,7 +344,11 @@ impl<'h> OverlayHost<'h, '_> {
         &mut self,
         meter: &mut SqlMeter,
     ) -> Result<(), HostError> {
-        let completed = std::mem::take(&mut self.statement.constraints.actions).completed;
-        completed.iter().try_for_each(|task| self.check_key(task, meter))
+        let actions = &mut self.statement.constraints.actions;
+        if actions.completed.is_empty() && actions.captured.is_empty() {
+            return Ok(());
+        }
+        let mut completed = std::mem::take(actions).completed;
+        (0..completed.len()).try_for_each(|at| self.check_key(&completed.read(at)?.0, meter))
     }
 }

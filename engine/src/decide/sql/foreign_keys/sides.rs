@@ -7,7 +7,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use aerodb_sql::{ScanCondition, ScanRequest, SqlMeter, SqlType, SqlValue, StoredRow, TableField};
+use aerodb_sql::{
+    ScanCondition, ScanRequest, SqlMeter, SqlResult, SqlType, SqlValue, StoredRow, TableField,
+};
 
 use crate::catalog::policy::DocumentAccess;
 use crate::catalog::sql::rows::parse_document;
@@ -119,30 +121,51 @@ impl KeySide {
 }
 
 impl OverlayHost<'_, '_> {
-    /// The IDs of the rows that have `value`. The search ends once it has found `rows_max`.
-    pub(super) fn find_rows(
+    /// Passes the IDs of the rows that have `value` to `visit`. The search ends once it has found
+    /// `rows_max`.
+    pub(super) fn visit_rows(
         &self,
         side: &KeySide,
         value: &KeyValue,
         rows_max: usize,
         meter: &mut SqlMeter,
-    ) -> Result<Vec<String>, HostError> {
+        mut visit: impl FnMut(String) -> SqlResult<()>,
+    ) -> Result<(), HostError> {
         match (side, value) {
             (KeySide::DocumentId { collection }, KeyValue::Id(id)) => {
                 meter.spend(LOOKUP_STEPS)?;
                 check_not_restoring(self.writer.overlay, *collection)?;
-                let is_found = exists(self.writer.overlay, *collection, id)?;
-                Ok(if is_found { vec![id.clone()] } else { Vec::new() })
+                if exists(self.writer.overlay, *collection, id)? {
+                    visit(id.clone())?;
+                }
+                Ok(())
             }
             (KeySide::Reference { collection, index }, KeyValue::Id(id)) => {
-                self.list_referrers((*collection, index), id, rows_max, meter)
+                check_not_restoring(self.writer.overlay, *collection)?;
+                let key = index.referrers_key(*collection, id);
+                self.visit_indexed_ids((*collection, index), &key, rows_max, meter, visit)
             }
             (KeySide::Columns { table, columns, .. }, KeyValue::Columns(values)) => {
-                self.scan_columns(table, columns, values, rows_max, meter)
+                self.scan_columns(table, columns, values, rows_max, meter, visit)
             }
             // A value of another form, such as `Invalid`, matches no row.
-            _ => Ok(Vec::new()),
+            _ => Ok(()),
         }
+    }
+
+    /// The ID of a row that has `value`.
+    pub(super) fn find_key_holder(
+        &self,
+        side: &KeySide,
+        value: &KeyValue,
+        meter: &mut SqlMeter,
+    ) -> Result<Option<String>, HostError> {
+        let mut found = None;
+        self.visit_rows(side, value, 1, meter, |id| {
+            found = Some(id);
+            Ok(())
+        })?;
+        Ok(found)
     }
 
     pub(super) fn has_row(
@@ -151,7 +174,7 @@ impl OverlayHost<'_, '_> {
         value: &KeyValue,
         meter: &mut SqlMeter,
     ) -> Result<bool, HostError> {
-        Ok(!self.find_rows(side, value, 1, meter)?.is_empty())
+        Ok(self.find_key_holder(side, value, meter)?.is_some())
     }
 
     /// The document `id`, if it still has `value`.
@@ -167,7 +190,7 @@ impl OverlayHost<'_, '_> {
         Ok(if side.read_values(version.as_ref(), meter)?.contains(value) { version } else { None })
     }
 
-    /// Returns the IDs of the rows whose `columns` equal `values`, bypassing row-level security.
+    /// Visits the IDs of the rows whose `columns` equal `values`, bypassing row-level security.
     fn scan_columns(
         &self,
         table: &MappedTable,
@@ -175,13 +198,14 @@ impl OverlayHost<'_, '_> {
         values: &[SqlValue],
         rows_max: usize,
         meter: &mut SqlMeter,
-    ) -> Result<Vec<String>, HostError> {
+        mut visit: impl FnMut(String) -> SqlResult<()>,
+    ) -> Result<(), HostError> {
         let fields: Vec<_> = columns.iter().copied().map(TableField::Column).collect();
         let pairs = fields.iter().zip(values);
         let conditions: Vec<_> =
             pairs.map(|(field, value)| ScanCondition::equal(field, value.clone())).collect();
         let has_values = |row: &&StoredRow| columns.iter().map(|at| &row.values[*at]).eq(values);
-        let mut ids = Vec::new();
+        let mut count = 0;
         let mut cursor = None;
         loop {
             let request = ScanRequest {
@@ -192,10 +216,12 @@ impl OverlayHost<'_, '_> {
             };
             let page =
                 sql::scan_page(&self.source(), table, &request, &DocumentAccess::Open, meter)?;
-            let matching = page.rows.iter().filter(has_values);
-            ids.extend(matching.map(|row| row.key.to_string()));
-            if page.next.is_none() || ids.len() >= rows_max {
-                return Ok(ids);
+            for row in page.rows.iter().filter(has_values) {
+                visit(row.key.to_string())?;
+                count += 1;
+            }
+            if page.next.is_none() || count >= rows_max {
+                return Ok(());
             }
             cursor = page.next;
         }

@@ -508,6 +508,10 @@ impl SqlHost for OverlayHost<'_, '_> {
         }
     }
 
+    fn find_spool(&self) -> Option<aerodb_sql::SpoolTarget<'_>> {
+        self.writer.overlay.find_spool()
+    }
+
     fn open_savepoint(&mut self) {
         self.spill_before_nesting();
         let modes = self.writer.overlay.sql.deferred.modes.clone();

@@ -1,0 +1,59 @@
+//! Triggers, foreign key actions and deferred checks whose queues overflow to files.
+
+use anyhow::Result;
+
+use super::{OK, SpillFixture, expect};
+
+const FOREIGN_KEY_VIOLATION: &str = "23503";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queued_triggers_keep_their_order_across_savepoints_and_definitions() -> Result<()> {
+    let fixture = SpillFixture::start(1).await?;
+    let client = fixture.connect().await?;
+    let schema = "
+        create table fired (turn serial primary key, id int);
+        create function record_row() returns trigger language plpgsql
+          as $$ begin insert into fired (id) values (new.id); return null; end $$;
+        create constraint trigger record_row after insert on notes deferrable initially deferred
+          for each row execute function record_row()";
+    for script in [
+        schema,
+        "begin; insert into notes select generate_series(1, 50); savepoint s",
+        "insert into notes select generate_series(501, 600); rollback to s",
+        "insert into notes select generate_series(51, 100); create table other (id int)",
+        "set constraints all immediate; insert into notes select generate_series(101, 150)",
+        "set constraints all deferred; insert into notes select generate_series(151, 200)",
+        "commit",
+    ] {
+        expect(&client, script, OK).await?;
+    }
+    expect(&client, "select count(*), count(*) filter (where id = turn) from fired", "200,200")
+        .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queued_keys_are_checked_and_cascade() -> Result<()> {
+    let fixture = SpillFixture::start(1).await?;
+    let client = fixture.connect().await?;
+    let schema = "create table tree (id int primary key,
+        parent int references tree on delete cascade deferrable initially deferred,
+        code int references items (code) on delete set null)";
+    expect(&client, schema, OK).await?;
+    // Each child precedes its parent, and the root 0 has 99 children.
+    let load = "insert into tree select n, case when n < 100 then 0 else n - 99 end, 1
+        from generate_series(198, 1, -1) n";
+    let incomplete = fixture.begin_with(&[load]).await?;
+    expect(&incomplete, "insert into tree values (0); delete from tree where id = 7", OK).await?;
+    let orphan_first = "insert into tree select n, n - 1 from generate_series(300, 340) n";
+    expect(&incomplete, orphan_first, OK).await?;
+    expect(&incomplete, "commit", FOREIGN_KEY_VIOLATION).await?;
+
+    let client = fixture.begin_with(&[load]).await?;
+    expect(&client, "insert into tree values (0); commit", OK).await?;
+    let counts = "select count(*), count(code) from tree";
+    expect(&client, counts, "199,198").await?;
+    expect(&client, "begin; delete from items", OK).await?;
+    expect(&client, counts, "199,0").await?;
+    expect(&client, "delete from tree where id = 0; commit", OK).await?;
+    expect(&client, counts, "0,0").await
+}

@@ -1,0 +1,133 @@
+//! The row changes that wait for a trigger. Under streaming limits, they overflow to a file.
+
+use super::RowChange;
+use crate::{
+    ItemDecoder, ItemEncoder, RowOperation, SpooledItem, SpooledList, SqlResult, SqlSession,
+    SqlTable, SqlValue,
+};
+
+/// An AFTER row trigger that waits to fire.
+#[derive(Clone)]
+pub(crate) struct PendingTrigger {
+    pub(crate) change: RowChange,
+    /// Its index in its table's trigger list.
+    pub(crate) trigger: usize,
+}
+
+/// A trigger in the queue of its statement.
+pub(super) struct RowEvent {
+    /// The position after the row's write.
+    pub(super) written: usize,
+    /// The same, or one less if the trigger precedes the row's keys.
+    pub(super) position: usize,
+    pub(super) pending: PendingTrigger,
+}
+
+/// The old or the new rows of a statement, for the trigger that is running.
+pub(crate) struct TransitionTable {
+    pub(super) changes: SpooledList<RowChange>,
+    pub(super) is_new: bool,
+}
+
+impl TransitionTable {
+    /// Returns the row at `ordinal`. All changes have one operation, so all or none have a row.
+    pub(crate) fn read_row(&mut self, ordinal: usize) -> SqlResult<Option<SqlValue>> {
+        let Some(change) = self.changes.get(ordinal)? else { return Ok(None) };
+        let row = if self.is_new { &change.new } else { &change.old };
+        Ok((!row.is_null()).then(|| row.clone()))
+    }
+}
+
+fn decode_row(decoder: &mut ItemDecoder<'_>, table: &SqlTable) -> SqlResult<Option<SqlValue>> {
+    if !decoder.read_bool()? {
+        return Ok(None);
+    }
+    Ok(Some(SqlValue::row(&table.row_type, decoder.read_values()?)))
+}
+
+impl SpooledItem for RowChange {
+    fn measure_memory(&self) -> usize {
+        size_of::<Self>()
+            + SqlValue::count_bytes(self.old.items())
+            + SqlValue::count_bytes(self.new.items())
+    }
+
+    fn encode(&self, encoder: &mut ItemEncoder) {
+        encoder.write_shared(&self.table);
+        for row in [&self.old, &self.new] {
+            encoder.write_bool(!row.is_null());
+            if !row.is_null() {
+                encoder.write_values(row.items());
+            }
+        }
+    }
+
+    fn decode(decoder: &mut ItemDecoder<'_>) -> SqlResult<Self> {
+        let table = decoder.read_shared::<SqlTable>()?;
+        let old = decode_row(decoder, &table)?;
+        let new = decode_row(decoder, &table)?;
+        let operation = RowOperation::classify(old.as_ref(), new.as_ref());
+        Ok(Self { table, operation, old: old.unwrap_or_default(), new: new.unwrap_or_default() })
+    }
+}
+
+impl SpooledItem for PendingTrigger {
+    fn measure_memory(&self) -> usize {
+        self.change.measure_memory()
+    }
+
+    fn encode(&self, encoder: &mut ItemEncoder) {
+        self.change.encode(encoder);
+        encoder.write_number(self.trigger);
+    }
+
+    fn decode(decoder: &mut ItemDecoder<'_>) -> SqlResult<Self> {
+        Ok(Self { change: RowChange::decode(decoder)?, trigger: decoder.read_number()? })
+    }
+}
+
+impl SpooledItem for RowEvent {
+    fn measure_memory(&self) -> usize {
+        self.pending.measure_memory()
+    }
+
+    fn encode(&self, encoder: &mut ItemEncoder) {
+        encoder.write_number(self.written);
+        encoder.write_number(self.position);
+        self.pending.encode(encoder);
+    }
+
+    fn decode(decoder: &mut ItemDecoder<'_>) -> SqlResult<Self> {
+        Ok(Self {
+            written: decoder.read_number()?,
+            position: decoder.read_number()?,
+            pending: PendingTrigger::decode(decoder)?,
+        })
+    }
+}
+
+impl SqlSession<'_> {
+    /// Adds `event` to `list`. Limits other than streaming ones have already charged for its rows.
+    pub(crate) fn push_event<T: SpooledItem>(
+        &mut self,
+        list: &mut SpooledList<T>,
+        event: T,
+    ) -> SqlResult<()> {
+        list.push(event);
+        if !self.meter.limits.is_streaming() {
+            return Ok(());
+        }
+        list.overflow(self.host.find_spool())?;
+        self.meter.check_memory(list.measure_memory())?;
+        self.meter.spend(1)?;
+        self.poll_interrupt()
+    }
+
+    /// Queues `pending` for the end of the transaction.
+    pub(super) fn defer_trigger(&mut self, pending: &PendingTrigger) -> SqlResult<()> {
+        let mut list = std::mem::take(&mut self.deferred_triggers);
+        let result = self.push_event(&mut list, pending.clone());
+        self.deferred_triggers = list;
+        result
+    }
+}

@@ -177,10 +177,11 @@ impl OpenTransaction {
         }))
     }
 
-    /// Lets large parameters, such as the rows of `COPY`, overflow to `disk`. Call it before the
-    /// first step.
+    /// Lets the rows of `COPY`, and queued triggers and checks, overflow to `disk`. Call it before
+    /// the first step.
     pub fn set_spool_disk(&mut self, disk: Arc<dyn aerodb_sql::SpoolDisk>) {
         if let Some(active) = &mut self.0 {
+            active.run.overlay().spill.disk = Some(disk.clone());
             active.run.connection.parameter_parts = aerodb_sql::ParameterSpool::new(disk);
         }
     }

@@ -244,7 +244,8 @@ impl OpenRun {
         if let Some(former) = former {
             let current = self.context.decider.overlay.catalog().sql();
             let session = &mut self.statements.session;
-            let rebound = session.rebind_triggers(former.catalog(), current.catalog());
+            let spool = self.context.decider.overlay.find_spool();
+            let rebound = session.rebind_triggers(former.catalog(), current.catalog(), spool);
             rebound.map_err(|error| to_refusal(&error))?;
         }
         Ok(())

@@ -43,7 +43,8 @@ impl Overlay {
         let records = self.staged.len() + self.documents.len() + self.log.writes.len();
         let loaded_bytes = self.detached.as_ref().map_or(0, |state| state.loaded_bytes);
         // Until rows are spilled, deferred checks share them with the overlay.
-        let deferred_bytes = if self.hidden.is_empty() { 0 } else { self.sql.deferred.bytes };
+        let deferred_bytes =
+            if self.hidden.is_empty() { 0 } else { self.sql.deferred.measure_memory() };
         self.staged_bytes + loaded_bytes + records * RECORD_BYTES + deferred_bytes
     }
 

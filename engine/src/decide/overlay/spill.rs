@@ -11,6 +11,7 @@ use std::sync::{Arc, Weak};
 
 use aerodb_proto::effect::Kind;
 use aerodb_proto::{Effect, StateMeta};
+use aerodb_sql::{SpoolDisk, SpoolTarget};
 use prost::Message;
 
 use super::checkpoint::RECORD_BYTES;
@@ -40,6 +41,8 @@ pub(in crate::decide) const LOCKED_MEMORY_DIVISOR: usize = 10;
 pub(in crate::decide) struct SpillState {
     /// Whether the caller's rights and the feature level allow hidden writes.
     pub(in crate::decide) is_allowed: bool,
+    /// Provides the files for queued triggers and checks.
+    pub(in crate::decide) disk: Option<Arc<dyn SpoolDisk>>,
     /// The term, revision and time at which the transaction began.
     pub(super) term: u64,
     pub(super) first_revision: u64,
@@ -98,6 +101,12 @@ impl StagedDocument {
 impl Overlay {
     fn choose_spill_bytes(&self) -> usize {
         SPILL_BYTES.min(self.limits().transaction_memory_rows_max.saturating_mul(TYPICAL_ROW_BYTES))
+    }
+
+    /// Where queued triggers and checks overflow, if they may.
+    pub(in crate::decide) fn find_spool(&self) -> Option<SpoolTarget<'_>> {
+        let disk = self.spill.disk.as_deref()?;
+        self.spill.is_allowed.then(|| SpoolTarget { disk, batch_bytes: self.choose_spill_bytes() })
     }
 
     pub(in crate::decide) fn exceeds_one_entry(&self) -> bool {

@@ -1,4 +1,5 @@
-//! Holds the packed parameters of a statement, which for `COPY ... FROM` can exceed memory.
+//! Holds the packed parameters of a statement, which for `COPY ... FROM` can exceed memory. On
+//! the leader, it also holds the result of `COPY ... TO`.
 //!
 //! The rows of `COPY` are a sequence of *batches*. Each is its length, and then its packed rows.
 

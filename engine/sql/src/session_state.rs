@@ -25,7 +25,7 @@ pub struct SessionState {
     /// They are kept in lists that clones share.
     deferred_triggers: Vec<Arc<SpooledList<PendingTrigger>>>,
     /// The chunks of the next statement's parameters that have arrived so far. Large parameters
-    /// are sent in several requests.
+    /// are sent in several requests. So is the result of `COPY ... TO`, which also waits here.
     pub parameter_parts: crate::ParameterSpool,
     /// The queries that compute their rows when the connection fetches them.
     pub portals: crate::SuspendedPortals,

@@ -21,6 +21,7 @@ mod parameter_parts;
 mod point_lookups;
 mod queries;
 mod reads;
+mod result_parts;
 mod settings;
 mod sleep;
 mod statement;

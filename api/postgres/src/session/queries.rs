@@ -296,6 +296,11 @@ impl DatabaseSession {
         }
 
         drop(view);
+        if sink.is_copy() && !self.commits_alone() {
+            self.transaction.effects.has_written |= effect == QueryEffect::Write;
+            let row_count = Box::pin(self.copy_from_leader(query, &mut sink)).await?;
+            return Ok(query.complete(sink, row_count));
+        }
         let result = Box::pin(self.run_on_leader(query, effect)).await?;
         if returns_rows(query.verb) {
             send_result(&mut sink, &result)?;

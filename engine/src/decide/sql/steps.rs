@@ -14,7 +14,7 @@ use crate::catalog::sql::to_refusal;
 use crate::decide::error::DecideError;
 use crate::decide::refusal;
 use crate::decide::writer::OverlayWriter;
-use crate::query::sql::{NoticeLog, SqlOrigin};
+use crate::query::sql::{NoticeLog, SqlOrigin, read_result_part};
 
 /// The session state, notices and results that the steps of one transaction accumulate.
 #[derive(Default)]
@@ -145,6 +145,10 @@ pub(in crate::decide) fn run_step(
     if let Some(call) = request.connection.as_ref().filter(|call| call.is_partial) {
         session.parameter_parts.append(&call.parameters).map_err(|error| to_refusal(&error))?;
         return Ok(SqlResults::default());
+    }
+    if let Some(part) = request.connection.as_ref().and_then(|call| call.result_part.as_ref()) {
+        let results = read_result_part(&mut session.parameter_parts, part);
+        return results.map_err(|error| to_refusal(&error).into());
     }
 
     writer.overlay.sql.request_settings = Some(request.settings.clone());

@@ -21,6 +21,7 @@ use aerodb_sql::{
 };
 
 use super::execute::{PARSE_STEPS_PER_BYTE, SqlOutput};
+use super::result_parts::PartWriter;
 use crate::catalog::credential::Principal;
 use crate::catalog::policy::SettingScope;
 use crate::catalog::sql::SqlSchema;
@@ -359,7 +360,24 @@ impl ConnectionStatement<'_> {
             });
         }
         session.set_is_copy(self.run.copy_positions.contains(&0));
-        let returned = session.execute_prepared(&prepared, &values)?;
+        let returned = if let StatementMode::Step(transaction) = mode
+            && self.call.accepts_result_parts
+            && self.who.is_developer()
+        {
+            let mut writer = PartWriter {
+                spool: &mut transaction.parameter_parts,
+                parts: &mut result.leading_parts,
+                result_bytes_max: self.result_bytes_max,
+                rows: Vec::new(),
+                row_bytes: 0,
+            };
+            let mut returned =
+                session.execute_prepared_into(&prepared, &values, Some(&mut writer))?;
+            returned.rows.append(&mut writer.rows);
+            returned
+        } else {
+            session.execute_prepared(&prepared, &values)?
+        };
         if let Some(columns) = &columns {
             let mut rows = Vec::new();
             pack_rows(&returned.rows, &mut rows);

@@ -14,6 +14,7 @@ mod notifications;
 pub(crate) mod population;
 mod random;
 mod render;
+mod result_parts;
 mod row_forms;
 mod scan;
 pub(crate) mod sequences;
@@ -45,6 +46,7 @@ pub use narrowing::is_indexable;
 pub(crate) use narrowing::narrow_conditions;
 pub(crate) use notifications::PendingNotifications;
 pub use random::SqlRandom;
+pub(crate) use result_parts::read_result_part;
 pub use row_forms::{ParsedRow, RowCodec, RowForm, RowInput, parse_cell, render_json_value};
 pub(crate) use scan::{
     ScanError, ScanSource, count_applied_rows, decode_row, describe_access, estimate_rows,

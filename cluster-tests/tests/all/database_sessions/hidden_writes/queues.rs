@@ -1,12 +1,13 @@
-//! Triggers, foreign key actions and deferred checks whose queues overflow to files.
+//! Triggers, foreign key actions, deferred checks and results that overflow to files.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use futures::TryStreamExt;
 
 use super::{OK, SpillFixture, expect};
 
 const FOREIGN_KEY_VIOLATION: &str = "23503";
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn queued_triggers_keep_their_order_across_savepoints_and_definitions() -> Result<()> {
     let fixture = SpillFixture::start(1).await?;
     let client = fixture.connect().await?;
@@ -27,11 +28,12 @@ async fn queued_triggers_keep_their_order_across_savepoints_and_definitions() ->
     ] {
         expect(&client, script, OK).await?;
     }
-    expect(&client, "select count(*), count(*) filter (where id = turn) from fired", "200,200")
-        .await
+    let in_order = "select count(*), count(*) filter (where id = nth)
+        from (select id, row_number() over (order by turn) as nth from fired) numbered";
+    expect(&client, in_order, "200,200").await
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn queued_keys_are_checked_and_cascade() -> Result<()> {
     let fixture = SpillFixture::start(1).await?;
     let client = fixture.connect().await?;
@@ -56,4 +58,20 @@ async fn queued_keys_are_checked_and_cascade() -> Result<()> {
     expect(&client, counts, "199,0").await?;
     expect(&client, "delete from tree where id = 0; commit", OK).await?;
     expect(&client, counts, "0,0").await
+}
+
+#[tokio::test]
+async fn copy_to_after_a_write_exceeds_one_response() -> Result<()> {
+    let fixture = SpillFixture::start(1).await?;
+    let client = fixture.begin_with(&["insert into notes select generate_series(1, 200)"]).await?;
+    let copy = "copy (select id, repeat('x', 100000) from notes order by id) to stdout";
+    let lines: Vec<_> = client.copy_out(copy).await?.try_collect().await?;
+    ensure!(lines.len() == 200, "{} lines", lines.len());
+    for (id, line) in (1..).zip(&lines) {
+        let expected = format!("{id}\t{}\n", "x".repeat(100_000));
+        ensure!(line == expected.as_bytes(), "line {id} differs");
+    }
+    // The spool of the result is free for parameters again.
+    ensure!(client.execute("delete from notes where id > $1", &[&50_i32]).await? == 150);
+    expect(&client, "commit; select count(*) from notes", "50").await
 }

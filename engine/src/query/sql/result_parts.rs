@@ -1,0 +1,63 @@
+//! Splits a result that can exceed one response into parts. They wait in the transaction's spool
+//! until the connection requests them.
+
+use std::sync::Arc;
+
+use aerodb_proto::{SqlConnectionResult, SqlResultPart, SqlResultSet, SqlResults};
+use aerodb_sql::wire::pack_rows;
+use aerodb_sql::{
+    ParameterSpool, ResultSink, RowType, SqlError, SqlMeter, SqlResult, SqlValue, sqlstate,
+};
+
+/// The memory of the rows in one part, unless it has only one.
+const PART_BYTES_MAX: usize = 2 << 20;
+
+/// Writes all but the last rows of a result to `spool`.
+pub(super) struct PartWriter<'a> {
+    pub(super) spool: &'a mut ParameterSpool,
+    pub(super) parts: &'a mut Vec<SqlResultPart>,
+    pub(super) result_bytes_max: usize,
+    /// The rows after the last part, and their memory.
+    pub(super) rows: Vec<Vec<SqlValue>>,
+    pub(super) row_bytes: usize,
+}
+
+impl ResultSink for PartWriter<'_> {
+    fn begin_result(&mut self, _: &Arc<RowType>) -> SqlResult<()> {
+        Ok(())
+    }
+
+    fn push_row(&mut self, row: &[SqlValue], _: &mut SqlMeter) -> SqlResult<bool> {
+        let bytes = size_of::<Vec<SqlValue>>() + SqlValue::count_bytes(row);
+        if self.row_bytes + bytes > PART_BYTES_MAX && !self.rows.is_empty() {
+            let mut packed = Vec::new();
+            pack_rows(&self.rows, &mut packed);
+            if packed.len() > self.result_bytes_max {
+                let message = format!("a row exceeds result_bytes_max ({})", self.result_bytes_max);
+                return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message));
+            }
+            let start = self.spool.len();
+            self.spool.append(&packed)?;
+            self.parts.push(SqlResultPart { start, end: self.spool.len() });
+            self.rows.clear();
+            self.row_bytes = 0;
+        }
+        self.rows.push(row.to_vec());
+        self.row_bytes += bytes;
+        Ok(true)
+    }
+}
+
+/// Returns the rows of `part`, and empties `spool` after the last one.
+pub(crate) fn read_result_part(
+    spool: &mut ParameterSpool,
+    part: &SqlResultPart,
+) -> SqlResult<SqlResults> {
+    let rows = spool.read(part.start..part.end)?.into();
+    if part.end == spool.len() {
+        drop(spool.take());
+    }
+    let connection = Some(Box::new(SqlConnectionResult { rows, ..Default::default() }));
+    let results = vec![SqlResultSet { connection, ..Default::default() }];
+    Ok(SqlResults { results, ..Default::default() })
+}

@@ -12,12 +12,14 @@ use aerodb_proto::command::Op;
 use aerodb_proto::sql_transaction_step::Action as SubstepAction;
 use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{
-    Command, SqlConnectionResult, SqlResultSet, SqlResults, SqlTransaction, TransactionStep,
+    Command, SqlConnectionResult, SqlResultSet, SqlResults, SqlTransaction, SqlTransactionMode,
+    TransactionStep,
 };
 
 use super::open_run::OpenRun;
 use super::read_set::RecordingSnapshot;
 use super::staged_catalog::restamp_staged;
+use crate::catalog::policy::SettingScope;
 use crate::decide::error::{DecideError, refuse_concurrent};
 use crate::decide::sql;
 use crate::query::view::StateView;
@@ -105,6 +107,11 @@ impl OpenRun {
         if definitions.catalog_revision != self.context.view.catalog_revision() {
             return Err(refuse_concurrent("change of definitions").into());
         }
+        let mode = definitions.mode();
+        let is_script = mode != SqlTransactionMode::Statement;
+        let locks_reads = mode == SqlTransactionMode::LockingScript;
+        self.overlay().sql.transaction_mode = mode;
+        let _settings = is_script.then(SettingScope::begin);
         for substep in &definitions.steps {
             if matches!(substep.action, Some(SubstepAction::Define(_))) {
                 self.overlay().request_catalog_lock();
@@ -112,8 +119,8 @@ impl OpenRun {
             }
             // SQL that DDL generates, such as the delete of `TRUNCATE`, must not miss any row.
             self.overlay().locks.locks_scanned_tables = match &substep.action {
-                Some(SubstepAction::Run(run)) => run.is_internal,
-                _ => false,
+                Some(SubstepAction::Run(run)) => run.is_internal || locks_reads,
+                _ => locks_reads,
             };
             self.step(substep)?;
             let overlay = self.overlay();
@@ -121,8 +128,12 @@ impl OpenRun {
             overlay.locks.acquire_requested();
             if overlay.locks.conflict.is_some() {
                 // The attempt will be discarded.
-                break;
+                return Ok(());
             }
+        }
+        if is_script {
+            self.overlay().locks.locks_scanned_tables = locks_reads;
+            self.fire_deferred_triggers()?;
         }
         Ok(())
     }

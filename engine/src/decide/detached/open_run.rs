@@ -211,11 +211,17 @@ impl OpenRun {
         overlay.sql.begin_command(command);
         let _settings = SettingScope::begin();
         transaction.steps.iter().try_for_each(|step| self.step(step))?;
-        if self.statements.session.has_deferred_triggers() {
-            let firing = SqlStatementStep::default();
-            self.context.write(|writer| self.statements.run(writer, &firing))?;
-        }
+        self.fire_deferred_triggers()?;
         self.end_steps(command.audit.as_ref())
+    }
+
+    /// Fires the triggers that the steps have deferred, with the settings that they have left.
+    pub(super) fn fire_deferred_triggers(&mut self) -> Result<(), DecideError> {
+        if !self.statements.session.has_deferred_triggers() {
+            return Ok(());
+        }
+        let firing = SqlStatementStep::default();
+        self.context.write(|writer| self.statements.run(writer, &firing))
     }
 
     /// Runs the next step of a SQL transaction.

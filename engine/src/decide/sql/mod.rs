@@ -88,6 +88,8 @@ pub(super) struct OverlaySql {
     trace: Option<Box<SqlTrace>>,
     /// The command migrates or restores data, so no trigger fires.
     pub(super) skips_triggers: bool,
+    /// Whether an interactive transaction belongs to a connection or to a script.
+    pub(super) transaction_mode: proto::SqlTransactionMode,
     /// The command has updated or deleted a row that contains a NUL character.
     has_changed_row_with_nul: bool,
     /// The settings that describe the HTTP request of the command, if its route has them.

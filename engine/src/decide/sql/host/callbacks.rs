@@ -499,7 +499,7 @@ impl SqlHost for OverlayHost<'_, '_> {
     }
 
     fn is_interactive(&self) -> bool {
-        self.writer.overlay.locks.is_transaction()
+        self.is_connection_transaction()
     }
 
     fn set_searched_constraint(&mut self, name: Option<&str>) {

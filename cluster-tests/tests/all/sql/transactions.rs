@@ -291,3 +291,27 @@ async fn a_violated_new_constraint_keeps_its_error_code_in_an_atomic_migration()
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_block_commits_although_the_table_that_it_reads_keeps_changing() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    let client = cluster.client(1);
+    let schema = "create table hits (id int primary key, n int); insert into hits values (1, 0)";
+    client.query_rows(schema).await?;
+    let block = "begin; create table copies (id int primary key, n int);
+        insert into copies select g, n from hits, generate_series(1, 2000) g; commit";
+    let is_done = std::cell::Cell::new(false);
+    let copy = async {
+        let result = client.query_rows(block).await;
+        is_done.set(true);
+        result
+    };
+    let disturb = async {
+        while !is_done.get() {
+            client.query_rows("update hits set n = n + 1 where id = 1").await?;
+        }
+        anyhow::Ok(())
+    };
+    tokio::try_join!(copy, disturb)?;
+    expect_rows(&client, "select count(*), count(distinct n) from copies", json!([[2000, 1]])).await
+}

@@ -6,6 +6,7 @@
 
 pub(super) mod adopt;
 pub(super) mod assumed_calls;
+mod below_level_11;
 mod block;
 mod builds;
 pub(super) mod changes;
@@ -15,6 +16,7 @@ pub(super) mod dump;
 mod errors;
 pub(super) mod guard;
 mod inspection;
+mod interactive;
 pub(super) mod listing;
 pub(super) mod migrations;
 pub(super) mod ownership;

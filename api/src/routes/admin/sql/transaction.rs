@@ -1,4 +1,4 @@
-//! Commits the steps of a `BEGIN` block or a migration file as one command.
+//! Commits the steps of a `BEGIN` block or a migration file as one transaction.
 //!
 //! This node plans each definition on the catalog that the earlier ones will leave. The leader runs
 //! all steps on a snapshot, validates the constraints, and commits them at one revision.
@@ -13,6 +13,7 @@ use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::{SessionZone, SqlState, sqlstate};
 use aerodb_engine::view::QueryError;
 use aerodb_proto as proto;
+use futures::FutureExt;
 use proto::SqlStatementStep;
 use proto::catalog_change::Change;
 use proto::sql_transaction_step::Action;
@@ -20,7 +21,7 @@ use serde_json::Value;
 
 use super::builds::StartedBuilds;
 use super::errors::{STATEMENT, STEP_LINE, sql_problem};
-use super::{changes, migrations};
+use super::{below_level_11, changes, interactive, migrations};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::convert::refusal_problem;
@@ -252,20 +253,17 @@ impl PlannedTransaction {
             // The caller's own writes are refused early if the node is overloaded.
             state.acquire_write()?;
         }
-        let command = proto::Command {
-            op: Some(proto::command::Op::SqlTransaction(operation)),
-            audit: Some(record.message()),
-            ..Default::default()
+        let record = record.message();
+        let committed = if state.feature_level() >= proto::FEATURE_LEVEL_11 {
+            interactive::commit_steps(state, caller, operation, record).boxed().await
+        } else {
+            below_level_11::commit_steps(state, caller, operation, record).await
         };
-        let outcome =
-            state.submit(caller, command).await.map_err(|it| attribute_to_step(it, &origins))?;
-        let Some(proto::outcome::Result::Sql(sql)) = outcome.result else {
-            return Err(Problem::internal("a transaction has returned no SQL results"));
-        };
-        let build_warnings = wait_for_indexes(state, &plain_indexes, outcome.revision).await;
+        let (revision, sql) = committed.map_err(|it| attribute_to_step(it, &origins))?;
+        let build_warnings = wait_for_indexes(state, &plain_indexes, revision).await;
         let results = origins.iter().zip(sql.results).filter(|(origin, _)| !origin.is_internal);
         Ok(CommittedTransaction {
-            revision: outcome.revision,
+            revision,
             results: results.map(|(origin, result)| (origin.line, result)).collect(),
             notices: sql.notices,
             build_warnings,

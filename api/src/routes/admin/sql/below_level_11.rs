@@ -1,0 +1,25 @@
+//! Transactions in a cluster below feature level 11, where each must fit into one command.
+
+use aerodb_proto as proto;
+
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::sql::read_sql_outcome;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
+
+/// Commits `operation` together with `record`, and returns the revision and the results.
+pub(super) async fn commit_steps(
+    state: &ApiState,
+    caller: &Caller,
+    operation: proto::SqlTransaction,
+    record: proto::SystemWrite,
+) -> Result<(u64, proto::SqlResults), Problem> {
+    let command = proto::Command {
+        op: Some(proto::command::Op::SqlTransaction(operation)),
+        audit: Some(record),
+        ..Default::default()
+    };
+    let outcome = state.submit(caller, command).await?;
+    let revision = outcome.revision;
+    Ok((revision, read_sql_outcome(state, caller, outcome)?))
+}

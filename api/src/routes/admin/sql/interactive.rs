@@ -1,0 +1,132 @@
+//! Runs the planned steps of an HTTP request as an interactive transaction, which has no limit on
+//! its duration or on the rows that it writes. It is rolled back if the request is dropped.
+//!
+//! No client sees a result before the commit, so a failover, a deadlock or a serialization failure
+//! only causes another attempt.
+
+use aerodb_engine::sql::interpreter::{SqlState, sqlstate};
+use aerodb_proto as proto;
+use aerodb_raft::{LeaderConnection, ReadConsistency, StatementControl, TransactionError};
+use proto::transaction_step::Action;
+use proto::{IsolationLevel, SqlTransactionMode};
+
+use super::changes::RETRY_STEP;
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::sql::read_sql_outcome;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::{budget, panics};
+
+const ATTEMPTS_MAX: u32 = 8;
+/// Stands for an HTTP request in `pg_locks`.
+const NO_PROCESS_ID: u32 = 0;
+
+/// Why an attempt has not succeeded.
+enum AttemptFailure {
+    Refused(Problem),
+    Interrupted(TransactionError),
+}
+
+/// Commits `operation` together with `record`, and returns the revision and the results. Fails with
+/// `conflict` if the steps have to be planned again.
+pub(super) async fn commit_steps(
+    state: &ApiState,
+    caller: &Caller,
+    mut operation: proto::SqlTransaction,
+    record: proto::SystemWrite,
+) -> Result<(u64, proto::SqlResults), Problem> {
+    budget::note_write();
+    operation.set_mode(SqlTransactionMode::Script);
+    let mut attempts = 0;
+    loop {
+        attempts += 1;
+        let mut leader = state.handle().open_connection(NO_PROCESS_ID);
+        leader.lift_time_limits();
+        let result = run_attempt(state, caller, &mut leader, &operation, &record).await;
+        // This also rolls back, so that the caller's next request finds all locks free.
+        panics::of_cluster(leader.release_session_locks()).await;
+        let problem = match result {
+            Ok(committed) => return Ok(committed),
+            Err(AttemptFailure::Refused(problem)) if is_contention(&problem) => {
+                let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
+                if view.catalog_revision() != operation.catalog_revision {
+                    let detail =
+                        "the catalog changed while the transaction was planned: retry the request";
+                    return Err(Problem::new(Code::Conflict, detail));
+                }
+                operation.set_mode(SqlTransactionMode::LockingScript);
+                problem
+            }
+            Err(AttemptFailure::Refused(problem)) => return Err(problem),
+            Err(AttemptFailure::Interrupted(
+                error @ (TransactionError::Lost | TransactionError::LocksLost),
+            )) => convert_interruption(error),
+            Err(AttemptFailure::Interrupted(error)) => return Err(convert_interruption(error)),
+        };
+        if attempts == ATTEMPTS_MAX {
+            return Err(problem);
+        }
+        tokio::time::sleep(RETRY_STEP * (attempts - 1)).await;
+    }
+}
+
+async fn run_attempt(
+    state: &ApiState,
+    caller: &Caller,
+    leader: &mut LeaderConnection,
+    operation: &proto::SqlTransaction,
+    record: &proto::SystemWrite,
+) -> Result<(u64, proto::SqlResults), AttemptFailure> {
+    // One step reads one snapshot. Table locks keep that current, so it needs no validation.
+    let isolation = if operation.mode() == SqlTransactionMode::LockingScript {
+        IsolationLevel::ReadCommitted
+    } else {
+        IsolationLevel::Serializable
+    };
+    // Other writers queue behind a waiting definition, so each wait is limited.
+    let lock_timeout = Some(state.live_limits().request_time_max());
+    let control = StatementControl { lock_timeout, ..StatementControl::default() };
+    let step = proto::TransactionStep {
+        caller: Some(caller.identity()),
+        action: Some(Action::Define(operation.clone())),
+        ..Default::default()
+    };
+    let outcome = panics::of_cluster(leader.step(step, isolation, &control)).await;
+    let outcome = outcome.map_err(AttemptFailure::Interrupted)?;
+    let results = read_sql_outcome(state, caller, outcome).map_err(AttemptFailure::Refused)?;
+
+    let command = proto::Command {
+        caller: Some(caller.identity()),
+        audit: Some(record.clone()),
+        snapshot_first: true,
+        request_id: panics::request_id().unwrap_or_default(),
+        ..Default::default()
+    };
+    let outcome = panics::of_cluster(leader.commit(command, &control)).await;
+    let outcome = outcome.map_err(AttemptFailure::Interrupted)?;
+    let revision = outcome.revision;
+    read_sql_outcome(state, caller, outcome).map_err(AttemptFailure::Refused)?;
+    Ok((revision, results))
+}
+
+fn is_contention(problem: &Problem) -> bool {
+    let states = [sqlstate::SERIALIZATION_FAILURE, sqlstate::DEADLOCK_DETECTED];
+    problem.sql().is_some_and(|failure| states.contains(&SqlState::decode(&failure.sqlstate)))
+}
+
+/// Gives `error` the status by which HTTP clients decide whether to retry.
+fn convert_interruption(error: TransactionError) -> Problem {
+    let message = error.to_string();
+    let sqlstate = error.sqlstate().to_string();
+    match error {
+        TransactionError::Unavailable(cause) => Problem::from(cause),
+        TransactionError::OutcomeUnknown => Problem::from(aerodb_raft::Error::OutcomeUnknown),
+        TransactionError::Lost | TransactionError::LocksLost => {
+            Problem::from(aerodb_raft::Error::NoLeader)
+        }
+        TransactionError::TooManyTransactions => Problem::new(Code::Overloaded, message),
+        TransactionError::LockTimeout => Problem::new(Code::RateLimited, message.clone())
+            .with_sql(proto::SqlFailure { sqlstate, message, ..Default::default() }),
+        _ => Problem::from(proto::SqlFailure { sqlstate, message, ..Default::default() }),
+    }
+}

@@ -10,15 +10,13 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::super::transaction::PlannedTransaction;
-use super::super::{builds, run_planner, stored};
+use super::super::{below_level_11, builds, run_planner, stored};
 use super::records::{MigrationLedger, MigrationPlan, MigrationProgress, RunState};
 use super::runner::{MigrationRunner, describe_for_audit, exceeds_limit, is_too_slow};
 use super::simple_files::SimpleFile;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_http::error::Problem;
 
-/// The size of the data statements of an atomic file.
-const STATEMENTS_BYTES_MAX: usize = 1 << 20;
 /// A file with this line runs in steps, without an attempt as one transaction.
 pub(super) const NO_TRANSACTION: &str = "-- aerodb:no-transaction";
 
@@ -44,19 +42,15 @@ pub(super) enum AtomicOutcome {
 }
 
 /// Fails with the reason why the file needs steps, whatever rows there are.
-fn check_contents(plan: &MigrationPlan) -> Result<(), String> {
+fn check_contents(view: &StateView, plan: &MigrationPlan) -> Result<(), String> {
     if plan.requests_steps {
         return Err(format!("it has the line `{NO_TRANSACTION}`"));
     }
     if !plan.script.buckets.is_empty() {
         return Err("it changes buckets".to_owned());
     }
-    let statements = plan.script.steps.iter().flat_map(|step| match &step.action {
-        StepAction::Run(statements) | StepAction::Load(statements) => statements.as_slice(),
-        _ => &[],
-    });
-    if statements.map(String::len).sum::<usize>() > STATEMENTS_BYTES_MAX {
-        return Err(format!("its data statements exceed {STATEMENTS_BYTES_MAX} bytes"));
+    if view.feature_level() < proto::FEATURE_LEVEL_11 {
+        below_level_11::check_file_size(&plan.script.steps)?;
     }
     Ok(())
 }
@@ -88,7 +82,7 @@ pub(super) fn describe_atomicity(
     plan: &MigrationPlan,
     view: &StateView,
 ) -> MigrationAtomicity {
-    let contents = check_contents(plan);
+    let contents = check_contents(view, plan);
     let (is_atomic, remark) = match check_settled(view, plan).and(contents) {
         Ok(()) if may_touch_rows(plan) && view.feature_level() < proto::FEATURE_LEVEL_10 => {
             let remark = "if it writes few rows, and indexes or validates no existing table";
@@ -114,7 +108,7 @@ impl MigrationRunner<'_> {
         plan: &Arc<MigrationPlan>,
         progress: &MigrationProgress,
     ) -> Result<AtomicOutcome, Problem> {
-        if check_contents(plan).is_err() {
+        if check_contents(view, plan).is_err() {
             return Ok(AtomicOutcome::NeedsSteps);
         }
         if let Err(reason) = check_settled(view, plan) {
@@ -134,7 +128,9 @@ impl MigrationRunner<'_> {
         match result {
             // An attempt that timed out cannot commit once the steps have started, because that
             // changes the ledger.
-            Err(problem) if is_too_slow(&problem) => {
+            Err(problem)
+                if view.feature_level() < proto::FEATURE_LEVEL_11 && is_too_slow(&problem) =>
+            {
                 Ok(AtomicOutcome::Prevented("one transaction did not finish in time".to_owned()))
             }
             Err(problem) if exceeds_limit(&problem) => {

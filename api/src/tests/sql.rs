@@ -433,3 +433,16 @@ async fn development_node_saves_only_applied_migrations_with_plain_names() {
     assert_eq!(std::fs::read(directory.path().join("1_notes.sql")).unwrap(), b"select 1");
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_writes_more_rows_than_one_command_can() {
+    let limits = Limits { bulk_documents_max: 20, large_documents_max: 100, ..Limits::default() };
+    let api = TestApi::with(ApiOptions::default(), limits, Router::new()).await;
+    api.run_sql("create table numbers (id int primary key)").await;
+    let insert = "insert into numbers select g from generate_series(1, 500) g";
+    let error = api.fail_sql(&format!("{insert}; insert into numbers values (1)"), 409).await;
+    assert_eq!(error["sqlstate"], "23505", "{error}");
+    assert_eq!(error["statement"], 2, "{error}");
+    let count = api.run_sql(&format!("{insert}; select count(*) from numbers")).await;
+    assert_eq!(count, json!([[500]]));
+}

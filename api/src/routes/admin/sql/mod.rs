@@ -314,9 +314,19 @@ impl ScriptRunner<'_> {
             inspection: self.inspection.clone(),
             ..SqlRequest::new(sql)
         };
-        let outcome = run_sql(self.state, self.caller, request)
-            .await
-            .map_err(|problem| ScriptFailure::of_data(problem, transaction))?;
+        let outcome = match run_sql(self.state, self.caller, request).await {
+            Ok(outcome) => outcome,
+            Err(problem) => {
+                // As on a connection, one command is tried first, because it is much cheaper.
+                let fail = |problem| ScriptFailure::of_data(problem, transaction);
+                if self.can_lift_limit(&problem)
+                    && self.can_write(transaction).await.map_err(fail)?
+                {
+                    return self.run_steps(transaction, sets, response).await;
+                }
+                return Err(fail(problem));
+            }
+        };
         for (set, result) in sets[range].iter_mut().zip(outcome.results.results) {
             *set = result;
         }
@@ -332,6 +342,32 @@ impl ScriptRunner<'_> {
             ));
         }
         Ok(())
+    }
+
+    /// Whether writes that one command has refused can run again without its limits. Steps have no
+    /// parameters, always fire triggers, and store no results for an idempotency key.
+    fn can_lift_limit(&self, problem: &Problem) -> bool {
+        migrations::exceeds_limit(problem)
+            && problem.code() != Code::QuotaExceeded
+            && self.state.feature_level() >= proto::FEATURE_LEVEL_11
+            && self.mode == SqlMode::Inferred
+            && !self.inspection.is_active()
+            && self.parameters.is_empty()
+            && self.key.is_none()
+            && !self.caller.skips_triggers()
+    }
+
+    /// Uses the current catalog, because the script may have defined the functions that it calls.
+    async fn can_write(&self, transaction: &ScriptTransaction) -> Result<bool, Problem> {
+        let view = self.state.local()?;
+        let script = self.script.clone();
+        let range = transaction.statements.clone();
+        run_planner(self.state, self.caller, move || {
+            let schema = view.sql_schema();
+            let mut statements = script.statements[range].iter();
+            Ok(statements.any(|it| matches!(schema.catalog().can_source_write(&it.text), Ok(true))))
+        })
+        .await
     }
 
     async fn run_steps(

@@ -4,6 +4,7 @@ use aerodb_sql::{
     CodeFeature, SourcePosition, SqlError, SqlResult, StatementOutline, split_script,
 };
 
+use super::table_copies::{creates_temporary_object, expand_table};
 use crate::syntax::cursor::{START, StatementCursor, advance_position, refuse};
 use crate::syntax::restarts::SequenceRestart;
 use crate::syntax::tokens::{TokenCursor, tokenize};
@@ -78,6 +79,14 @@ impl ScriptStatement<'_> {
     pub fn is_planned_write(&self) -> bool {
         self.kind == StatementKind::Data
             && matches!(&*self.command, "TRUNCATE" | "ALTER SEQUENCE" | "ALTER TABLE")
+    }
+
+    /// Whether it is `CREATE TABLE AS` for a permanent table, and inserts the rows of its query.
+    pub fn copies_rows(&self) -> bool {
+        self.command == "CREATE TABLE"
+            && !creates_temporary_object(self.text)
+            && expand_table(self.text, &mut Default::default()).is_some()
+            && !StatementCursor::new(self.text, &tokenize(self.text)).ends_with("with no data")
     }
 
     /// Refuses a `BEGIN` with an option that would not be enforced, such as `READ ONLY`.

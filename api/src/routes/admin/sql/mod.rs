@@ -393,7 +393,7 @@ impl ScriptRunner<'_> {
             let is_too_large = migrations::exceeds_limit(&problem);
             // Without data statements, the rows can be validated in the background instead.
             if (is_too_large || problem.code() == Code::RateLimited)
-                && statements.iter().all(OwnedStatement::is_definition)
+                && !statements.iter().any(OwnedStatement::has_data)
             {
                 return self.apply_definitions(transaction, response).await;
             }

@@ -48,7 +48,8 @@ pub(super) enum TransactionKind {
     Data,
     /// One change of the catalog, whose constraints are validated in the background.
     Definitions,
-    /// A `BEGIN` block with definitions, or statements with `TRUNCATE` or `LOCK`.
+    /// A `BEGIN` block with definitions, or statements with `TRUNCATE`, `LOCK` or a definition that
+    /// writes rows.
     Steps,
     /// `VACUUM FULL`, which runs by itself.
     Vacuum(FullVacuum),
@@ -97,6 +98,11 @@ impl OwnedStatement {
     /// Whether the planner replaces it by steps, whose results are not its own.
     pub(super) fn is_planned(&self) -> bool {
         self.is_definition() || self.as_borrowed().is_planned_write()
+    }
+
+    /// Whether it is a data statement, or a definition that includes one.
+    pub(super) fn has_data(&self) -> bool {
+        !self.is_definition() || self.as_borrowed().copies_rows()
     }
 
     fn locks_tables(&self) -> bool {
@@ -446,7 +452,7 @@ fn group_statements(
         let start = transaction.statements.start;
         let has_locks = statements.iter().any(OwnedStatement::locks_tables);
         let is_planned = statements.iter().any(OwnedStatement::is_planned);
-        let has_data = !statements.iter().all(OwnedStatement::is_definition);
+        let has_data = statements.iter().any(OwnedStatement::has_data);
         if feature_level >= proto::FEATURE_LEVEL_10 {
             if is_planned && (transaction.is_block() || has_data || has_locks) {
                 transaction.kind = TransactionKind::Steps;

@@ -315,6 +315,17 @@ impl DefinitionReader {
             (last, None) => last.unwrap_or(0.0) + 1.0,
         };
         orders.insert(position, order);
+        self.record_label_orders(key, &orders);
+    }
+
+    /// Forgets the sort order of the label at `position`, which is about to be removed.
+    pub(super) fn remove_label_order(&mut self, key: &ObjectKey, position: usize) {
+        let mut orders = self.model.list_label_orders(key);
+        orders.remove(position);
+        self.record_label_orders(key, &orders);
+    }
+
+    fn record_label_orders(&mut self, key: &ObjectKey, orders: &[f32]) {
         let orders = Some(orders.iter().map(ToString::to_string).collect());
         self.annotate_object(
             &ObjectName::Type(key.clone()),

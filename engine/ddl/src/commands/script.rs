@@ -71,6 +71,11 @@ impl ScriptStatement<'_> {
                 .any(|pair| pair[1].is("lock") && separators.iter().any(|it| pair[0].is(it)))
     }
 
+    /// Whether it renames the label of an enum, which rewrites the rows that contain it.
+    pub fn renames_label(&self) -> bool {
+        self.command == "ALTER TYPE" && super::type_changes::LabelRename::read(self.text).is_some()
+    }
+
     pub(crate) fn sets_constraints(&self) -> bool {
         self.command == "SET" && TokenCursor(&tokenize(self.text)).eat("set constraints")
     }

@@ -8,6 +8,31 @@ use super::types::report_duplicate_label;
 use crate::model::{DefinitionModel, ElementType, ModelColumn};
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;
+use crate::syntax::tokens::tokenize;
+
+/// The internal action of `ALTER TYPE` that removes a renamed label once no row has it.
+pub(crate) const RETIRE_LABEL: &str = "aerodb retire value";
+
+/// An `ALTER TYPE ... RENAME VALUE` statement.
+pub(crate) struct LabelRename {
+    pub(crate) enum_type: ObjectKey,
+    pub(crate) from: String,
+    pub(crate) to: String,
+}
+
+impl LabelRename {
+    pub(crate) fn read(text: &str) -> Option<Self> {
+        let tokens = tokenize(text);
+        let mut cursor = StatementCursor::new(text, &tokens);
+        cursor.expect("alter type").ok()?;
+        let enum_type = cursor.read_key().ok()?;
+        cursor.expect("rename value").ok()?;
+        let from = cursor.read_string().ok()?;
+        cursor.expect("to").ok()?;
+        let to = cursor.read_string().ok()?;
+        Some(Self { enum_type, from, to })
+    }
+}
 
 /// Reads `RENAME TO` or `SET SCHEMA`, if one is next, and returns the new name of `key`.
 pub(crate) fn read_new_key(
@@ -30,6 +55,9 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         if let Some(to) = read_new_key(cursor, key)? {
             return self.rename_type(key, &to);
+        }
+        if !self.is_below_level_11 && cursor.eat(RETIRE_LABEL) {
+            return self.retire_label(key, &cursor.read_string()?);
         }
         if !self.model.enums.contains_key(key) || !cursor.eat("rename value") {
             return read_owner(cursor);
@@ -58,18 +86,36 @@ impl DefinitionReader {
         })
     }
 
-    fn rename_label(&mut self, key: &ObjectKey, from: &str, to: &str) -> SqlResult<()> {
+    fn retire_label(&mut self, key: &ObjectKey, label: &str) -> SqlResult<()> {
+        let at = self.find_renamable_label(key, label)?;
+        self.remove_label_order(key, at);
+        if let Some(labels) = self.model.enums.get_mut(key) {
+            labels.remove(at);
+        }
+        self.model.mark_rewritten_columns(key);
+        self.is_stale = true;
+        self.revalidates_all = true;
+        Ok(())
+    }
+
+    /// Returns the position of the label `from`.
+    fn find_renamable_label(&self, key: &ObjectKey, from: &str) -> SqlResult<usize> {
         let labels = self.model.enums.get(key).map_or(&[][..], Vec::as_slice);
         let Some(at) = labels.iter().position(|label| label == from) else {
             let message = format!("\"{from}\" is not an existing enum label");
             return Err(SqlError::new(sqlstate::INVALID_PARAMETER_VALUE, message));
         };
-        if labels.iter().any(|label| label == to) {
-            return Err(report_duplicate_label(to));
-        }
         if self.model.is_stored_in_composite(key) {
             let what = "renaming a label that a column of a composite type can contain";
             return Err(refuse(what, "Add the new label, and update the rows."));
+        }
+        Ok(at)
+    }
+
+    fn rename_label(&mut self, key: &ObjectKey, from: &str, to: &str) -> SqlResult<()> {
+        let at = self.find_renamable_label(key, from)?;
+        if self.model.enums.get(key).is_some_and(|labels| labels.iter().any(|label| label == to)) {
+            return Err(report_duplicate_label(to));
         }
         let identify =
             |label: &str| CatalogObject::Label { enum_type: key.clone(), label: label.to_owned() };

@@ -11,6 +11,7 @@ mod actions;
 mod check;
 mod data;
 mod dumps;
+mod enum_labels;
 mod expansion;
 mod identity;
 mod integer_keys;

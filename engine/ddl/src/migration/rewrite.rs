@@ -12,10 +12,12 @@ use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlTableSchema};
 use aerodb_sql::names::{apply_edits, list_row_references};
 use aerodb_sql::{SourcePosition, SqlError, SqlResult, SqlState, sqlstate};
 
+use super::enum_labels::list_label_actions;
 use super::key_changes::KeyChange;
 use super::{
     MigrationPlanner, PlacedStatement, RowSelection, StepAction, TemporaryColumn, eat_table_head,
 };
+use crate::commands::type_changes::LabelRename;
 use crate::derivation::foreign_keys::render_violation;
 use crate::derivation::records::describe_table;
 use crate::derivation::row_constraints::list_conflicts;
@@ -74,7 +76,7 @@ impl TableState {
         RowSelection { table, alias, key, is_key_text: has_text_key(&self.record), filter }
     }
 
-    fn update(&self, assignments: &str, filter: String) -> StepAction {
+    pub(super) fn update(&self, assignments: &str, filter: String) -> StepAction {
         let head = format!("update {} set {assignments}", quote_key(&self.key));
         StepAction::Write { rows: self.select(filter), head, fires_triggers: false }
     }
@@ -91,7 +93,7 @@ impl TableState {
     }
 
     /// A step that fails with the given error if a row matches `filter`.
-    fn verify(&self, filter: String, sqlstate: SqlState, message: String) -> StepAction {
+    pub(super) fn verify(&self, filter: String, sqlstate: SqlState, message: String) -> StepAction {
         let message = format!("table \"{}\": {message}", self.key.1);
         StepAction::Verify { rows: self.select(filter), sqlstate: sqlstate.to_string(), message }
     }
@@ -340,6 +342,19 @@ impl MigrationPlanner<'_, '_> {
                 self.push(position, action);
             }
             return self.commit(&plan);
+        }
+        if !self.catalog.is_below_level_11
+            && let Some(rename) = LabelRename::read(&text)
+        {
+            let changes = plan.collections.iter().filter(|it| it.requires_empty.is_some());
+            let tables: Option<Vec<_>> =
+                changes.map(|it| TableState::find(&reader.model, &it.name)).collect();
+            if let Some(actions) = tables.and_then(|it| list_label_actions(&text, &rename, &it)) {
+                for action in actions {
+                    self.push(position, action);
+                }
+                return self.commit(&plan);
+            }
         }
         let states =
             TableState::find(model, &collection).zip(TableState::find(&reader.model, &collection));

@@ -454,7 +454,9 @@ fn group_statements(
         let is_planned = statements.iter().any(OwnedStatement::is_planned);
         let has_data = statements.iter().any(OwnedStatement::has_data);
         if feature_level >= proto::FEATURE_LEVEL_10 {
-            if is_planned && (transaction.is_block() || has_data || has_locks) {
+            let rewrites_rows = feature_level >= proto::FEATURE_LEVEL_11
+                && statements.iter().any(|it| it.as_borrowed().renames_label());
+            if is_planned && (transaction.is_block() || has_data || has_locks || rewrites_rows) {
                 transaction.kind = TransactionKind::Steps;
             }
         } else if is_planned && has_data {

@@ -102,7 +102,12 @@ impl ConnectArgs {
         let options = self.options(&|name| std::env::var(name).ok())?;
         let timeout =
             self.request_timeout.unwrap_or(time.unwrap_or(QUERY_TIME).saturating_add(QUERY_WAIT));
-        ClusterClient::new(Options { timeout, attempt_timeout: timeout, ..options })
+        let mut client =
+            ClusterClient::new(Options { timeout, attempt_timeout: timeout, ..options })?;
+        if let Some(timeout) = self.request_timeout {
+            client.script_timeout = timeout;
+        }
+        Ok(client)
     }
 
     /// The options that result from flags and environment.

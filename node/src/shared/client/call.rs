@@ -16,6 +16,7 @@ pub(crate) struct ApiRequest {
     pub(super) body: Option<Bytes>,
     pub(super) repeatable: bool,
     pub(super) timeout: Option<Duration>,
+    pub(super) runs_script: bool,
 }
 
 impl ApiRequest {
@@ -60,6 +61,7 @@ impl ApiRequest {
             body: None,
             repeatable,
             timeout: None,
+            runs_script: false,
         }
     }
 
@@ -109,6 +111,12 @@ impl ApiRequest {
     /// Reports an unknown outcome to the caller instead of repeating the request.
     pub(crate) fn without_repeats(mut self) -> Self {
         self.repeatable = false;
+        self
+    }
+
+    /// Lets an attempt take as long as the SQL that it runs. Retries keep their time limit.
+    pub(crate) fn with_script_timeout(mut self) -> Self {
+        self.runs_script = true;
         self
     }
 

@@ -96,12 +96,17 @@ impl Options {
     }
 }
 
+/// A script or migration is rolled back if its client gives up, so this is only a last resort.
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
+
 /// A client of one cluster.
 #[derive(Debug)]
 pub(crate) struct ClusterClient {
     http: reqwest::Client,
     options: Options,
     nodes: NodeSelector,
+    /// How long a node that is alive may work on a script or a migration.
+    script_timeout: Duration,
 }
 
 /// A successful answer.
@@ -134,7 +139,12 @@ impl ClusterClient {
                 .why("the token must contain only printable ASCII characters and no spaces"));
         }
         let nodes = NodeSelector::new(options.build_http_client()?, options.urls.clone());
-        Ok(Self { http: options.build_http_client()?, options, nodes })
+        Ok(Self {
+            http: options.build_http_client()?,
+            options,
+            nodes,
+            script_timeout: SCRIPT_TIMEOUT,
+        })
     }
 
     /// The nodes that this client was told about.
@@ -162,7 +172,12 @@ impl ClusterClient {
             let left = timeout.saturating_sub(begun.elapsed());
             let index = self.nodes.choose().await;
             let url = &self.options.urls[index];
-            let request = self.request(url, call).timeout(left.min(self.options.attempt_timeout));
+            let attempt_timeout = if call.runs_script {
+                self.script_timeout
+            } else {
+                left.min(self.options.attempt_timeout)
+            };
+            let request = self.request(url, call).timeout(attempt_timeout);
             let (why, retry_after, stay) = match self.attempt(index, request).await {
                 AttemptOutcome::Done(answer) => return Ok(answer),
                 AttemptOutcome::Refused(problem) => return Err(Error::Problem(problem)),

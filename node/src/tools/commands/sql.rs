@@ -131,7 +131,7 @@ impl ScriptRunner<'_> {
         let request = if *dry_run || !can_migrate {
             ApiRequest::read_with_body("/admin/sql")
         } else {
-            ApiRequest::post("/admin/sql")
+            ApiRequest::post("/admin/sql").with_script_timeout()
         };
         let body = self.build_body(script);
         let response = self.client.send(&request.json(&body)?).await;

@@ -60,7 +60,7 @@ impl MigrationSession<'_> {
     pub(super) async fn post(&self, body: &Value) -> Result<MigrationStatus, Error> {
         // Every action can be repeated.
         let request = ApiRequest::read_with_body(MIGRATIONS).raw_json(body.to_string());
-        self.client.send(&request).await?.json()
+        self.client.send(&request.with_script_timeout()).await?.json()
     }
 
     async fn act(&self, action: &str, version: &str) -> Result<MigrationStatus, Error> {

@@ -446,3 +446,22 @@ async fn a_script_writes_more_rows_than_one_command_can() {
     let count = api.run_sql(&format!("{insert}; select count(*) from numbers")).await;
     assert_eq!(count, json!([[500]]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_final_error_of_a_block_leaves_a_sequence_gap() {
+    let api = TestApi::start().await;
+    let schema = "create table tickets (id serial primary key);
+        create function fail(code text) returns int language plpgsql
+        as $$ begin raise exception 'failed' using errcode = code; end $$";
+    api.run_sql(schema).await;
+    let insert = "insert into tickets default values returning id";
+    for (sqlstate, next_id) in [("54000", 1), ("40001", 2), ("22012", 4)] {
+        let sql = format!(
+            "begin; create table unused (id int primary key);
+             {insert}; select fail('{sqlstate}'); commit"
+        );
+        let response = api.send_sql(json!({ "sql": sql })).await;
+        assert_eq!(response.json()["sql"]["sqlstate"], sqlstate, "{response:?}");
+        assert_eq!(api.run_sql(insert).await, json!([[next_id]]), "{sqlstate}");
+    }
+}

@@ -16,7 +16,7 @@ use crate::decide::error::{
     DecideError, refuse_concurrent, refuse_lost_transaction, refuse_with_sqlstate,
 };
 use crate::decide::hidden::list_marked_targets;
-use crate::decide::locks::TransactionLocks;
+use crate::decide::locks::{ScriptDraws, TransactionLocks};
 use crate::decide::numbers::SEQUENCES;
 use crate::decide::overlay::{Overlay, OwnSteps};
 use crate::decide::stored::parse_members;
@@ -32,6 +32,8 @@ pub struct PreparedCommit {
     /// The revisions of its first and last snapshots.
     first_revision: u64,
     last_revision: u64,
+    /// Present if the transaction is a script.
+    pub(super) script_draws: Option<ScriptDraws>,
 }
 
 impl PreparedCommit {
@@ -54,7 +56,7 @@ impl PreparedCommit {
             }
             RunResult::Read(_) => None,
         };
-        Ok(Self { staged, locks, isolation, first_revision, last_revision })
+        Ok(Self { staged, locks, isolation, first_revision, last_revision, script_draws: None })
     }
 
     /// Whether there is anything to commit.
@@ -190,7 +192,12 @@ impl Decider {
             let result = outcome::Result::Sql(SqlResults::default());
             return Ok(OperationDecision::Noop { revision: self.revision, result });
         };
-        commit.validate(&mut run, &self.overlay)?;
+        if let Err(error) = commit.validate(&mut run, &self.overlay) {
+            if let Some(draws) = commit.script_draws {
+                draws.return_if_retried(&error);
+            }
+            return Err(error);
+        }
         run.locks.use_unstored_sequences(Some(&commit.locks));
         self.overlay.hidden = std::mem::take(&mut run.hidden);
         let staged = self.stage_run((command, principal), *run, time_ms);

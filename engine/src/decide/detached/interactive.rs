@@ -21,8 +21,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use aerodb_proto::savepoint_change::Change;
 use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{
-    FEATURE_LEVEL_10, IsolationLevel, Outcome, Refusal, SavepointChange, SqlResults, SystemWrite,
-    TransactionStep, outcome,
+    FEATURE_LEVEL_10, IsolationLevel, Outcome, Refusal, SavepointChange, SqlResults,
+    SqlTransactionMode, SystemWrite, TransactionStep, outcome,
 };
 use aerodb_sql::sqlstate;
 
@@ -31,7 +31,8 @@ use super::open_run::OpenRun;
 use super::savepoints::SavepointStack;
 use crate::decide::error::{DecideError, refuse_concurrent, refuse_with_sqlstate};
 use crate::decide::locks::{
-    CommandLocks, LockConflict, LockTable, LockWait, StatementSnapshot, TransactionLocks,
+    CommandLocks, LockConflict, LockTable, LockWait, ScriptDraws, StatementSnapshot,
+    TransactionLocks,
 };
 use crate::decide::xmin::RunXmin;
 use crate::decide::{refusal, sql};
@@ -76,6 +77,8 @@ struct ActiveTransaction {
     current_step: Option<CurrentStep>,
     /// The counters of temporary tables that the blocked attempt at that step has advanced.
     drawn_serials: BTreeMap<i64, i64>,
+    /// Present if the transaction is a script.
+    script_draws: Option<ScriptDraws>,
 }
 
 #[derive(Clone, Copy)]
@@ -147,6 +150,7 @@ impl OpenTransaction {
                 is_snapshot_fixed: false,
                 current_step: None,
                 drawn_serials: BTreeMap::new(),
+                script_draws: None,
             })))
         }))
     }
@@ -165,6 +169,12 @@ impl OpenTransaction {
             Ok(StepProgress::Blocked(wait)) => return Ok(StepProgress::Blocked(wait)),
             Ok(StepProgress::Done(results)) => outcome::Result::Sql(results),
             Err(error) => {
+                if let Some(active) = &mut self.0 {
+                    active.end_step();
+                    if let Some(draws) = active.script_draws.take() {
+                        draws.return_if_retried(&error);
+                    }
+                }
                 self.cancel_step();
                 outcome::Result::Refusal(to_refusal(error, &is_cancelled)?)
             }
@@ -238,14 +248,23 @@ impl OpenTransaction {
         if let Ok(StepProgress::Blocked(wait)) = checked {
             return Ok(StepProgress::Blocked(wait));
         }
-        let active = self.0.take();
+        let mut active = self.0.take();
+        let script_draws = active.as_mut().and_then(|active| active.script_draws.take());
         let prepared = checked.and_then(|_| {
             let active = *active.ok_or_else(refuse_aborted)?;
             PreparedCommit::new(active.run, active.locks, active.isolation, active.first_revision)
         });
         Ok(StepProgress::Done(match prepared {
-            Ok(prepared) => Ok(prepared),
-            Err(error) => Err(to_refusal(error, &is_cancelled)?),
+            Ok(mut prepared) => {
+                prepared.script_draws = script_draws;
+                Ok(prepared)
+            }
+            Err(error) => {
+                if let Some(draws) = script_draws {
+                    draws.return_if_retried(&error);
+                }
+                Err(to_refusal(error, &is_cancelled)?)
+            }
         }))
     }
 
@@ -280,6 +299,11 @@ impl ActiveTransaction {
     fn begin_step(&mut self, work: StepWork<'_>) -> Result<(), Refusal> {
         if let StepWork::Client(step) = work {
             step.savepoints.iter().try_for_each(|change| self.change_savepoints(change))?;
+            if let Some(Action::Define(steps)) = &step.action
+                && steps.mode() != SqlTransactionMode::Statement
+            {
+                self.script_draws = Some(ScriptDraws::new(&self.run.overlay().locks));
+            }
         }
         self.savepoints.create(&mut self.run, self.locks.count_held());
         self.run.overlay().locks.earlier_count = self.savepoints.count_locks();
@@ -427,6 +451,9 @@ impl ActiveTransaction {
         let locks = &mut self.run.overlay().locks;
         if locks.has_only_locked_tables() {
             self.is_snapshot_fixed = step.was_snapshot_fixed;
+        }
+        if let Some(draws) = &mut self.script_draws {
+            draws.take_from(locks);
         }
         locks.end_statement();
         self.savepoints.record_sequences(std::mem::take(&mut locks.sequences.private));

@@ -53,9 +53,8 @@ pub(in crate::decide) fn is_migration_step(command: &Command) -> bool {
     }
 }
 
-/// Whether `refused` is the final error of SQL or of a `/rest/v1` request, which uses up its
-/// sequence values as in PostgreSQL. After a conflict or an exceeded limit, the node may retry.
-pub(in crate::decide) fn is_failed_statement(command: &Command, refused: &Refusal) -> bool {
+/// Whether `refused` reports a conflict or an exceeded limit, after which the node may retry.
+pub(super) fn may_be_retried(refused: &Refusal) -> bool {
     const RETRIED_CODES: [&str; 4] =
         ["conflict", "rate_limited", "too_large", "query_too_expensive"];
     const RETRIED_STATES: [SqlState; 3] = [
@@ -64,16 +63,21 @@ pub(in crate::decide) fn is_failed_statement(command: &Command, refused: &Refusa
         sqlstate::OUT_OF_MEMORY,
     ];
     let state = refused.sql.as_ref().map(|it| SqlState::decode(&it.sqlstate));
+    RETRIED_CODES.contains(&refused.code.as_str())
+        || state.is_some_and(|state| RETRIED_STATES.contains(&state))
+}
+
+/// Whether `refused` is the final error of SQL or of a `/rest/v1` request, which uses up its
+/// sequence values as in PostgreSQL.
+pub(in crate::decide) fn is_failed_statement(command: &Command, refused: &Refusal) -> bool {
     let is_sql = match &command.op {
         Some(Op::RunSql(_) | Op::SqlTransaction(_) | Op::Bulk(_)) => true,
         Some(Op::Transaction(transaction)) => transaction.is_one_statement,
         // A trigger has failed, such as one on `auth.users`.
-        Some(Op::System(_)) => state.is_some(),
+        Some(Op::System(_)) => refused.sql.is_some(),
         _ => false,
     };
-    is_sql
-        && !RETRIED_CODES.contains(&refused.code.as_str())
-        && state.is_none_or(|state| !RETRIED_STATES.contains(&state))
+    is_sql && !may_be_retried(refused)
 }
 
 impl LockState {

@@ -12,6 +12,7 @@
 mod detached;
 mod handover;
 mod private;
+mod script;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -33,6 +34,7 @@ use crate::decide::writer::OverlayWriter;
 use crate::query::sql::sequences::StoredSequence;
 pub(in crate::decide) use detached::RunSequence;
 pub(in crate::decide) use private::PrivateChanges;
+pub(in crate::decide) use script::ScriptDraws;
 
 /// What `setval` has left in the allocator besides the value.
 #[derive(Clone, Copy, PartialEq)]

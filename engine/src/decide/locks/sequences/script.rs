@@ -1,0 +1,41 @@
+//! The sequence values of a script that runs as an interactive transaction.
+//!
+//! Its node runs it again after a conflict, and in steps after an exceeded limit. The discarded
+//! attempt must leave no gap, because seed files rely on the IDs that their rows get.
+
+use aerodb_sql::{SqlState, sqlstate};
+
+use super::DrawnValue;
+use crate::decide::error::DecideError;
+use crate::decide::locks::admission::may_be_retried;
+use crate::decide::locks::{CommandLocks, LockTable};
+
+/// The values that the finished steps of a script have drawn, which no client has seen yet.
+pub(in crate::decide) struct ScriptDraws {
+    table: LockTable,
+    drawn: Vec<DrawnValue>,
+}
+
+impl ScriptDraws {
+    pub(in crate::decide) fn new(locks: &CommandLocks) -> Self {
+        Self { table: locks.table.clone(), drawn: Vec::new() }
+    }
+
+    /// Takes the values of all attempts at the step that is ending.
+    pub(in crate::decide) fn take_from(&mut self, locks: &mut CommandLocks) {
+        self.drawn.append(&mut locks.sequences.drawn);
+        self.drawn.extend(std::mem::take(&mut locks.sequences.reserved).into_values().flatten());
+    }
+
+    /// Gives the values back to the allocator if the script may run again after `error`.
+    pub(in crate::decide) fn return_if_retried(self, error: &DecideError) {
+        let DecideError::Refused(refused) = error else { return };
+        let conflicts = [sqlstate::SERIALIZATION_FAILURE, sqlstate::DEADLOCK_DETECTED];
+        let state = refused.sql.as_ref().map(|it| SqlState::decode(&it.sqlstate));
+        if may_be_retried(refused) || state.is_some_and(|state| conflicts.contains(&state)) {
+            let mut locks = CommandLocks::new(self.table);
+            locks.sequences.drawn = self.drawn;
+            locks.return_values();
+        }
+    }
+}

@@ -410,9 +410,7 @@ pub fn read_sql_outcome(
             Ok(results)
         }
         Some(proto::outcome::Result::Refusal(refusal)) => {
-            let problem = refusal_problem(refusal, outcome.revision);
-            AuditedReader::note_failed_sql(state, Some(caller), &problem);
-            Err(problem)
+            Err(state.report_refusal(Some(caller), refusal, outcome.revision))
         }
         None => Ok(proto::SqlResults::default()),
         Some(_) => Err(Problem::internal("the leader has returned no SQL results")),

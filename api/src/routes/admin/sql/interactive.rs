@@ -7,6 +7,7 @@
 use aerodb_engine::sql::interpreter::{SqlState, sqlstate};
 use aerodb_proto as proto;
 use aerodb_raft::{LeaderConnection, ReadConsistency, StatementControl, TransactionError};
+use aerodb_telemetry::stages::RequestStage;
 use proto::transaction_step::Action;
 use proto::{IsolationLevel, SqlTransactionMode};
 
@@ -15,6 +16,7 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::read_sql_outcome;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::route::begin_stage;
 use aerodb_api_http::{budget, panics};
 
 const ATTEMPTS_MAX: u32 = 8;
@@ -77,6 +79,7 @@ async fn run_attempt(
     operation: &proto::SqlTransaction,
     record: &proto::SystemWrite,
 ) -> Result<(u64, proto::SqlResults), AttemptFailure> {
+    let stage = begin_stage(RequestStage::Write);
     // One step reads one snapshot. Table locks keep that current, so it needs no validation.
     let isolation = if operation.mode() == SqlTransactionMode::LockingScript {
         IsolationLevel::ReadCommitted
@@ -100,6 +103,7 @@ async fn run_attempt(
         audit: Some(record.clone()),
         snapshot_first: true,
         request_id: panics::request_id().unwrap_or_default(),
+        traceparent: stage.traceparent(),
         ..Default::default()
     };
     let outcome = panics::of_cluster(leader.commit(command, &control)).await;

@@ -743,15 +743,25 @@ impl ApiState {
         drop(stage);
         match outcome.result.take() {
             Some(proto::outcome::Result::Refusal(refusal)) => {
-                if refusal.code == Code::QuotaExceeded.name() {
-                    self.front().quota_rejections().inc();
-                }
-                let problem = refusal_problem(refusal, outcome.revision);
-                AuditedReader::note_failed_sql(self, caller, &problem);
-                Err(problem)
+                Err(self.report_refusal(caller, refusal, outcome.revision))
             }
             result => Ok(proto::Outcome { result, ..outcome }),
         }
+    }
+
+    /// Records the leader's refusal in the metrics and the audit of reads, and converts it.
+    pub(crate) fn report_refusal(
+        &self,
+        caller: Option<&Caller>,
+        refusal: proto::Refusal,
+        revision: u64,
+    ) -> Problem {
+        if refusal.code == Code::QuotaExceeded.name() {
+            self.front().quota_rejections().inc();
+        }
+        let problem = refusal_problem(refusal, revision);
+        AuditedReader::note_failed_sql(self, caller, &problem);
+        problem
     }
 }
 

@@ -36,9 +36,10 @@ struct ScriptResponse {
 }
 
 impl Node {
-    pub(crate) async fn start(users: &BTreeSet<User>) -> Result<Self> {
+    pub(crate) async fn start(users: &BTreeSet<User>, flags: &[&str]) -> Result<Self> {
         let env = vec![("AERODB_VAULT_KEY".to_owned(), "0".repeat(32))];
-        let cluster = Cluster::start(1, Options { env, ..Options::unproxied() }).await?;
+        let args = flags.iter().map(|flag| (*flag).to_owned()).collect();
+        let cluster = Cluster::start(1, Options { args, env, ..Options::unproxied() }).await?;
         cluster.define_sql("select 1").await?;
         let mut tokens = BTreeMap::new();
         for user in users {

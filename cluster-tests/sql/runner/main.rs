@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
+use cluster_tests::SPILL_EARLY_FLAG;
 use sqllogictest::harness::{self, Arguments, Failed, Trial};
 
 use crate::script::Script;
@@ -64,5 +65,16 @@ async fn run_case(path: &Path) -> Result<()> {
         std::fs::write(path, &text)?;
     }
     let script = Script::parse(&name, &text)?;
-    aerodb::Node::start(&script.list_users()).await?.replay(&script).await
+    let users = script.list_users();
+    aerodb::Node::start(&users, &[]).await?.replay(&script).await?;
+    if has_transaction_block(&text) {
+        let node = aerodb::Node::start(&users, &[SPILL_EARLY_FLAG]).await?;
+        node.replay(&script).await.with_context(|| format!("with {SPILL_EARLY_FLAG}"))?;
+    }
+    Ok(())
+}
+
+fn has_transaction_block(file: &str) -> bool {
+    let file = file.to_lowercase();
+    ["begin;", "begin isolation", "start transaction"].iter().any(|start| file.contains(*start))
 }

@@ -32,7 +32,7 @@ const FAILING_SCRIPTS: [(&str, &str); 20] = [
 ];
 
 pub(crate) async fn run() -> Result<()> {
-    let node = Node::start(&BTreeSet::new()).await?;
+    let node = Node::start(&BTreeSet::new(), &[]).await?;
     let replay = async |text: &str| node.replay(&Script::parse("script", text)?).await;
     replay("statement ok\ncreate function one() returns int language sql as 'select 1'").await?;
     replay("query T\nGET /rest/v1/rpc/one\n----\n200\n1").await?;

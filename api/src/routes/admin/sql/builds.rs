@@ -105,6 +105,22 @@ impl StartedBuilds {
     }
 }
 
+/// Whether `change` indexes or validates an existing table, which happens after the command.
+pub(super) fn starts_build(all: &[Change], change: &Change) -> bool {
+    let is_created = |name: &str| {
+        all.iter().any(|it| matches!(it, Change::CreateCollection(new) if new.name == name))
+    };
+    match change {
+        Change::CreateIndex(change) => !is_created(&change.collection),
+        // New foreign keys and a new JSON Schema are validated afterwards, except for a JSON Schema
+        // that comes with a change of columns: that one takes effect at once.
+        Change::ChangeSettings(change) => {
+            change.references.is_some() || (change.schema.is_some() && change.columns.is_none())
+        }
+        _ => false,
+    }
+}
+
 /// A warning for each SQL table with a constraint that its rows violate. One remains if the node
 /// that would have undone it stopped during the validation.
 pub(super) fn list_unenforced(view: &StateView) -> Vec<proto::SqlNotice> {

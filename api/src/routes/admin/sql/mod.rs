@@ -6,7 +6,6 @@
 
 pub(super) mod adopt;
 pub(super) mod assumed_calls;
-mod below_level_11;
 mod block;
 mod builds;
 pub(super) mod changes;

@@ -21,7 +21,8 @@ use serde_json::Value;
 
 use super::builds::StartedBuilds;
 use super::errors::{STATEMENT, STEP_LINE, sql_problem};
-use super::{below_level_11, changes, interactive, migrations};
+use super::migrations::{self, below_level_11};
+use super::{changes, interactive};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::convert::refusal_problem;

@@ -10,10 +10,10 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::super::transaction::PlannedTransaction;
-use super::super::{below_level_11, builds, run_planner, stored};
+use super::super::{builds, run_planner, stored};
+use super::below_level_11::{self, SimpleFile};
 use super::records::{MigrationLedger, MigrationPlan, MigrationProgress, RunState};
 use super::runner::{MigrationRunner, describe_for_audit, exceeds_limit, is_too_slow};
-use super::simple_files::SimpleFile;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_http::error::Problem;
 

@@ -9,6 +9,7 @@
 
 mod abandonment;
 mod atomic;
+pub(super) mod below_level_11;
 mod definitions;
 mod diff;
 mod history;
@@ -18,7 +19,6 @@ mod policy_bodies;
 mod records;
 mod runner;
 mod samples;
-mod simple_files;
 mod statements;
 mod vault_use;
 

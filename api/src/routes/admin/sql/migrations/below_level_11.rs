@@ -1,24 +1,60 @@
-//! Applies a migration file atomically on a cluster below feature level 10. There, one command
-//! (`ApplyMigration`) can hold only one catalog change followed by data statements.
+//! Runs blocks and migration files below feature level 11, where a transaction must fit into one
+//! command. Below level 10, that command (`ApplyMigration`) can hold only one catalog change
+//! followed by data statements.
 
 use std::sync::Arc;
 
-use aerodb_ddl::StepAction;
+use aerodb_ddl::{MigrationStep, StepAction};
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_proto as proto;
-use proto::catalog_change::Change;
 use serde_json::Value;
 
+use super::super::builds::starts_build;
 use super::super::errors::{STATEMENT, STEP_LINE};
 use super::super::{changes, run_planner};
 use super::DefinitionStep;
 use super::atomic::AtomicOutcome;
 use super::records::{MigrationPlan, MigrationProgress};
 use super::runner::MigrationRunner;
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::sql::read_sql_outcome;
+use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
-/// A file that fits into such a command.
+/// The size of the data statements of an atomic file.
+const STATEMENTS_BYTES_MAX: usize = 1 << 20;
+
+/// Fails with the reason why a file is too long to be atomic.
+pub(super) fn check_file_size(steps: &[MigrationStep]) -> Result<(), String> {
+    let statements = steps.iter().flat_map(|step| match &step.action {
+        StepAction::Run(statements) | StepAction::Load(statements) => statements.as_slice(),
+        _ => &[],
+    });
+    if statements.map(String::len).sum::<usize>() > STATEMENTS_BYTES_MAX {
+        return Err(format!("its data statements exceed {STATEMENTS_BYTES_MAX} bytes"));
+    }
+    Ok(())
+}
+
+/// Commits `operation` together with `record`, and returns the revision and the results.
+pub(in crate::routes::admin::sql) async fn commit_steps(
+    state: &ApiState,
+    caller: &Caller,
+    operation: proto::SqlTransaction,
+    record: proto::SystemWrite,
+) -> Result<(u64, proto::SqlResults), Problem> {
+    let command = proto::Command {
+        op: Some(proto::command::Op::SqlTransaction(operation)),
+        audit: Some(record),
+        ..Default::default()
+    };
+    let outcome = state.submit(caller, command).await?;
+    let revision = outcome.revision;
+    Ok((revision, read_sql_outcome(state, caller, outcome)?))
+}
+
+/// A file that fits into `ApplyMigration`.
 #[derive(Default)]
 pub(super) struct SimpleFile {
     definitions: Vec<String>,
@@ -60,22 +96,6 @@ impl SimpleFile {
             file.lines.resize(file.statements.len(), step.line);
         }
         Ok(file)
-    }
-}
-
-/// Whether `change` indexes or validates an existing table, which happens after the command.
-fn starts_build(all: &[Change], change: &Change) -> bool {
-    let is_created = |name: &str| {
-        all.iter().any(|it| matches!(it, Change::CreateCollection(new) if new.name == name))
-    };
-    match change {
-        Change::CreateIndex(change) => !is_created(&change.collection),
-        // New foreign keys and a new JSON Schema are validated afterwards, except for a JSON Schema
-        // that comes with a change of columns: that one takes effect at once.
-        Change::ChangeSettings(change) => {
-            change.references.is_some() || (change.schema.is_some() && change.columns.is_none())
-        }
-        _ => false,
     }
 }
 

@@ -445,6 +445,13 @@ async fn a_script_writes_more_rows_than_one_command_can() {
     assert_eq!(error["statement"], 2, "{error}");
     let count = api.run_sql(&format!("{insert}; select count(*) from numbers")).await;
     assert_eq!(count, json!([[500]]));
+
+    let delete = json!({ "sql": "delete from numbers where id > $1", "params": [100] });
+    for _ in 0..2 {
+        let headers = [JSON, ("idempotency-key", "one")];
+        let response = api.send(Method::POST, "/admin/sql", &headers, delete.to_string()).await;
+        assert_eq!(response.json()["results"][0]["row_count"], 400, "{response:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -464,4 +471,23 @@ async fn only_the_final_error_of_a_block_leaves_a_sequence_gap() {
         assert_eq!(response.json()["sql"]["sqlstate"], sqlstate, "{response:?}");
         assert_eq!(api.run_sql(insert).await, json!([[next_id]]), "{sqlstate}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retried_block_returns_the_results_of_its_only_commit() {
+    let api = TestApi::start().await;
+    let send = async |sql: &str| {
+        let headers = [JSON, ("idempotency-key", "one")];
+        api.send(Method::POST, "/admin/sql", &headers, json!({ "sql": sql }).to_string()).await
+    };
+    let block = "begin; create table notes (id uuid primary key default gen_random_uuid());
+                 insert into notes default values returning id; commit";
+    let (first, concurrent) = tokio::join!(send(block), send(block));
+    let rows = api.run_sql("select id from notes").await;
+    for response in [first, concurrent, send(block).await] {
+        assert_eq!(response.json()["results"][2]["rows"], rows, "{response:?}");
+    }
+    let other = send("begin; drop table notes; commit").await;
+    assert_eq!(other.json()["code"], "idempotency_key_reused", "{other:?}");
+    api.end().await;
 }

@@ -39,7 +39,7 @@ use std::sync::Arc;
 use aerodb_sql::{AdvisoryKey, LockMode};
 
 pub(super) use admission::{
-    is_autocommit, is_failed_statement, is_migration_step, require_transaction,
+    can_use_transaction, is_autocommit, is_failed_statement, is_migration_step, require_transaction,
 };
 pub use hidden_steps::set_hidden_step_pause;
 pub(super) use requests::{CommandLocks, LockConflict, LockPurpose, LockRole, StatementSnapshot};

@@ -1651,7 +1651,7 @@ export interface paths {
          *     Consecutive definitions are applied atomically, and consecutive data statements run as one
          *     transaction. If a statement fails, earlier transactions stay committed, and the error's
          *     `sql.committed_statements` counts their statements. `Idempotency-Key` is accepted only for a
-         *     script that is one transaction of data statements.
+         *     script that is one `BEGIN` block, or one transaction of data statements.
          */
         post: operations["runSql"];
         delete?: never;

@@ -227,6 +227,10 @@ impl OpenTransaction {
     pub fn cancel_step(&mut self) {
         let Some(active) = &mut self.0 else { return };
         active.end_step();
+        // A script whose wait for a lock has timed out may run again.
+        if let Some(draws) = active.script_draws.take() {
+            draws.return_all();
+        }
         if active.savepoints.depth() == 0 {
             self.0 = None;
         } else {

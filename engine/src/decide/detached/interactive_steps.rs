@@ -83,6 +83,10 @@ impl OpenRun {
                 let defined = self.run_definitions(definitions);
                 self.connection.take_triggers_from(&mut self.statements.session);
                 let mut results = std::mem::take(&mut self.statements).into_results();
+                if let Some(layout) = &definitions.stored_results {
+                    self.statements.stored_results = Some(layout.arrange(results));
+                    return defined.map(|()| SqlResults::default());
+                }
                 // The writes of a `DO` block can have deferred the transaction's first triggers.
                 if self.connection.has_deferred_triggers() {
                     let pending =
@@ -112,6 +116,15 @@ impl OpenRun {
         let locks_reads = mode == SqlTransactionMode::LockingScript;
         self.overlay().sql.transaction_mode = mode;
         let _settings = is_script.then(SettingScope::begin);
+        if locks_reads {
+            // Such scripts take turns, because their table locks would often deadlock.
+            let overlay = self.overlay();
+            overlay.request_catalog_lock();
+            overlay.locks.acquire_requested();
+            if overlay.locks.conflict.is_some() {
+                return Ok(());
+            }
+        }
         for substep in &definitions.steps {
             if matches!(substep.action, Some(SubstepAction::Define(_))) {
                 self.overlay().request_catalog_lock();

@@ -35,7 +35,12 @@ pub(in crate::decide) fn is_autocommit(command: &Command) -> bool {
     matches!(&command.op, Some(Op::RunSql(run)) if run.connection.is_some())
 }
 
-/// Tells a connection to run its statement in a transaction, which can wait and be cancelled.
+/// Whether `command` is part of a script that prefers a transaction to a detached run.
+pub(in crate::decide) fn can_use_transaction(command: &Command) -> bool {
+    matches!(&command.op, Some(Op::RunSql(run)) if run.can_use_transaction)
+}
+
+/// Tells the sender to run its statement in a transaction, which can wait and be cancelled.
 pub(in crate::decide) fn require_transaction() -> Refusal {
     refuse_with_sqlstate(sqlstate::NO_ACTIVE_SQL_TRANSACTION, "the statement needs a transaction")
 }

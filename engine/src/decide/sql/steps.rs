@@ -23,6 +23,8 @@ pub(in crate::decide) struct StatementSteps {
     notices: NoticeLog,
     results: Vec<SqlResultSet>,
     result_bytes: usize,
+    /// The results of an earlier step, which the commit stores for an idempotency key.
+    pub(in crate::decide) stored_results: Option<SqlResults>,
 }
 
 impl StatementSteps {
@@ -51,6 +53,7 @@ impl StatementSteps {
         let mut request = RunSql {
             statements: step.statements.clone(),
             copy_positions: step.copy_positions.clone(),
+            parameters: step.parameters.clone(),
             ..RunSql::default()
         };
         if let Some(truncation) = &step.truncation
@@ -101,14 +104,15 @@ impl StatementSteps {
 
     /// Stages `audit`, checks the deferred constraints, and returns the results of all steps.
     pub(in crate::decide) fn finish(
-        self,
+        mut self,
         writer: &mut OverlayWriter<'_>,
         audit: Option<&SystemWrite>,
     ) -> Result<outcome::Result, DecideError> {
         if let Some(write) = audit {
             stage_system_write(writer, write).map_err(|error| error.with_index(self.position()))?;
         }
-        let results = writer.overlay.seal_results(self.into_results())?;
+        let results = self.stored_results.take().unwrap_or_else(|| self.into_results());
+        let results = writer.overlay.seal_results(results)?;
         Ok(writer.finish(outcome::Result::Sql(results))?.into_result())
     }
 }

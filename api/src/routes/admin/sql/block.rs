@@ -49,6 +49,11 @@ impl BlockScript {
         self.starts[..count].last().copied().unwrap_or((1, 0))
     }
 
+    /// The first line of each statement.
+    pub(super) fn list_lines(&self) -> Vec<u64> {
+        self.starts.iter().map(|(line, _)| *line).collect()
+    }
+
     /// Sets [`STATEMENT`] for the error of a step.
     pub(super) fn attribute(&self, problem: Problem) -> Problem {
         let line = problem.member(STEP_LINE).and_then(Value::as_u64);

@@ -33,6 +33,10 @@ pub(super) fn sql_problem(sqlstate: SqlState, message: impl Into<String>) -> Pro
     convert_error(&SqlError::new(sqlstate, message))
 }
 
+pub(super) fn has_sqlstate(problem: &Problem, sqlstate: SqlState) -> bool {
+    problem.sql().is_some_and(|failure| SqlState::decode(&failure.sqlstate) == sqlstate)
+}
+
 /// The problem for an error of the interpreter or the planner.
 pub(super) fn convert_error(error: &SqlError) -> Problem {
     Problem::from(to_failure(error))

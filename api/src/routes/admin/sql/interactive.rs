@@ -4,7 +4,7 @@
 //! No client sees a result before the commit, so a failover, a deadlock or a serialization failure
 //! only causes another attempt.
 
-use aerodb_engine::sql::interpreter::{SqlState, sqlstate};
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_proto as proto;
 use aerodb_raft::{LeaderConnection, ReadConsistency, StatementControl, TransactionError};
 use aerodb_telemetry::stages::RequestStage;
@@ -12,6 +12,7 @@ use proto::transaction_step::Action;
 use proto::{IsolationLevel, SqlTransactionMode};
 
 use super::changes::RETRY_STEP;
+use super::errors::has_sqlstate;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::read_sql_outcome;
 use aerodb_api_core::state::ApiState;
@@ -36,6 +37,7 @@ pub(super) async fn commit_steps(
     caller: &Caller,
     mut operation: proto::SqlTransaction,
     record: proto::SystemWrite,
+    key: Option<&proto::IdempotencyKey>,
 ) -> Result<(u64, proto::SqlResults), Problem> {
     budget::note_write();
     operation.set_mode(SqlTransactionMode::Script);
@@ -44,7 +46,7 @@ pub(super) async fn commit_steps(
         attempts += 1;
         let mut leader = state.handle().open_connection(NO_PROCESS_ID);
         leader.lift_time_limits();
-        let result = run_attempt(state, caller, &mut leader, &operation, &record).await;
+        let result = run_attempt(state, caller, &mut leader, &operation, &record, key).await;
         // This also rolls back, so that the caller's next request finds all locks free.
         panics::of_cluster(leader.release_session_locks()).await;
         let problem = match result {
@@ -78,6 +80,7 @@ async fn run_attempt(
     leader: &mut LeaderConnection,
     operation: &proto::SqlTransaction,
     record: &proto::SystemWrite,
+    key: Option<&proto::IdempotencyKey>,
 ) -> Result<(u64, proto::SqlResults), AttemptFailure> {
     let stage = begin_stage(RequestStage::Write);
     // One step reads one snapshot. Table locks keep that current, so it needs no validation.
@@ -101,6 +104,7 @@ async fn run_attempt(
     let command = proto::Command {
         caller: Some(caller.identity()),
         audit: Some(record.clone()),
+        idempotency: key.cloned(),
         snapshot_first: true,
         request_id: panics::request_id().unwrap_or_default(),
         traceparent: stage.traceparent(),
@@ -109,13 +113,14 @@ async fn run_attempt(
     let outcome = panics::of_cluster(leader.commit(command, &control)).await;
     let outcome = outcome.map_err(AttemptFailure::Interrupted)?;
     let revision = outcome.revision;
-    read_sql_outcome(state, caller, outcome).map_err(AttemptFailure::Refused)?;
-    Ok((revision, results))
+    let stored = read_sql_outcome(state, caller, outcome).map_err(AttemptFailure::Refused)?;
+    // If another request with the key has committed first, these are its results.
+    Ok((revision, if key.is_some() { stored } else { results }))
 }
 
 fn is_contention(problem: &Problem) -> bool {
-    let states = [sqlstate::SERIALIZATION_FAILURE, sqlstate::DEADLOCK_DETECTED];
-    problem.sql().is_some_and(|failure| states.contains(&SqlState::decode(&failure.sqlstate)))
+    has_sqlstate(problem, sqlstate::SERIALIZATION_FAILURE)
+        || has_sqlstate(problem, sqlstate::DEADLOCK_DETECTED)
 }
 
 /// Gives `error` the status by which HTTP clients decide whether to retry.

@@ -20,6 +20,7 @@ pub(super) mod listing;
 pub(super) mod migrations;
 pub(super) mod ownership;
 mod parameters;
+mod replay;
 pub(super) mod restore;
 mod script;
 pub(super) mod secrets;
@@ -32,6 +33,7 @@ mod vacuum;
 
 use std::sync::Arc;
 
+use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::SqlInspection;
 use aerodb_engine::sql::interpreter::{FREE_QUERY_BYTES, estimate_parsing_bytes, sqlstate};
@@ -39,6 +41,7 @@ use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
 use axum::extract::{Request, State};
 use axum::response::Response;
+use futures::FutureExt;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -58,7 +61,8 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
 use block::BlockScript;
-use errors::ScriptFailure;
+use errors::{ScriptFailure, has_sqlstate};
+use replay::KeyedScript;
 use script::{CheckedScript, OwnedStatement, ScriptTransaction, TransactionKind};
 use transaction::{CommittedTransaction, PlannedTransaction};
 
@@ -131,6 +135,31 @@ struct SqlScriptNotice {
 }
 
 impl SqlScriptResults {
+    /// Records a transaction, and moves the results of its statements to `sets`.
+    fn add_transaction(
+        &mut self,
+        revision: u64,
+        sql: proto::SqlResults,
+        sets: &mut [proto::SqlResultSet],
+    ) {
+        for (set, result) in sets.iter_mut().zip(sql.results) {
+            *set = result;
+        }
+        self.add_notices(sql.notices);
+        self.revision = self.revision.max(revision);
+    }
+
+    fn with_results(
+        mut self,
+        statements: &[OwnedStatement],
+        sets: Vec<proto::SqlResultSet>,
+    ) -> Result<Self, Problem> {
+        for (statement, set) in statements.iter().zip(sets) {
+            self.results.push(SqlStatementResult::new(&statement.command, set)?);
+        }
+        Ok(self)
+    }
+
     fn add_notices(&mut self, notices: Vec<proto::SqlNotice>) {
         let convert = |proto::SqlNotice { level, message }| SqlScriptNotice { level, message };
         self.notices.extend(notices.into_iter().map(convert));
@@ -156,7 +185,7 @@ impl SqlStatementResult {
 /// Consecutive definitions are applied atomically, and consecutive data statements run as one
 /// transaction. If a statement fails, earlier transactions stay committed, and the error's
 /// `sql.committed_statements` counts their statements. `Idempotency-Key` is accepted only for a
-/// script that is one transaction of data statements.
+/// script that is one `BEGIN` block, or one transaction of data statements.
 #[utoipa::path(
     post, path = "/admin/sql", tag = "admin", operation_id = "runSql", request_body = SqlScript,
     params(IdempotencyParam),
@@ -171,12 +200,11 @@ pub(super) async fn run(
     let (parts, body) = request.into_parts();
     require_json(&parts.headers)?;
     let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;
-    let SqlScript { mut sql, params, dry_run, read_only, as_user } =
-        serde_json::from_slice(&body.bytes).map_err(|error| {
-            Problem::new(Code::InvalidParameter, format!("invalid SQL request: {error}"))
-        })?;
-    let read_only = read_only || caller.is_read_only_key();
-    if as_user.is_some() && caller.is_read_only_key() {
+    let mut request: SqlScript = serde_json::from_slice(&body.bytes).map_err(|error| {
+        Problem::new(Code::InvalidParameter, format!("invalid SQL request: {error}"))
+    })?;
+    request.read_only |= caller.is_read_only_key();
+    if request.as_user.is_some() && caller.is_read_only_key() {
         // The user could call `security definer` functions, which can read secrets.
         let detail = "a read-only API key cannot use `as_user`: test policies with POST \
                       /admin/policies/test instead";
@@ -186,6 +214,31 @@ pub(super) async fn run(
     let key = idempotency::build_scoped_key(&parts.headers, &parts.method, path, &body.bytes)?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     stored::check_feature_level(&view)?;
+    let may_commit = !request.dry_run && !request.read_only && request.as_user.is_none();
+    let keyed = match &key {
+        Some(key) if may_commit && view.feature_level() >= proto::FEATURE_LEVEL_11 => {
+            KeyedScript::parse(&state, &caller, request.sql.clone(), key.clone()).await?
+        }
+        _ => None,
+    };
+    let running = run_script(state.clone(), caller.clone(), view, request, key).boxed();
+    let response = match keyed {
+        Some(keyed) => keyed.run_once(&state, &caller, running).await?,
+        None => running.await?,
+    };
+    Ok(ReadRevision::revision(response.revision).add_to(serialized(StatusCode::OK, &response)?))
+}
+
+/// Checks the script against `view`, and runs its transactions.
+async fn run_script(
+    state: ApiState,
+    caller: Caller,
+    view: Arc<StateView>,
+    request: SqlScript,
+    key: Option<proto::IdempotencyKey>,
+) -> Result<SqlScriptResults, Problem> {
+    let SqlScript { mut sql, params, dry_run, read_only, as_user } = request;
+    let feature_level = view.feature_level();
     let mut response = SqlScriptResults { revision: view.revision(), ..Default::default() };
     let planning = state.clone();
     let author = caller.clone();
@@ -204,11 +257,11 @@ pub(super) async fn run(
         Ok((script, notices, inspection))
     };
     let (script, notices, inspection) = run_planner(&state, &caller, check).await?;
-    if key.is_some() && !script.is_one_data_transaction() {
+    if key.is_some() && !script.accepts_key(feature_level) {
         return Err(Problem::header(
             "Idempotency-Key",
-            "supported only for a script that is one transaction of data statements; omit it, \
-             and make definitions repeatable with IF NOT EXISTS or OR REPLACE",
+            "supported only for a script that is one transaction of data statements or, from \
+             feature level 11, one BEGIN block; omit it, or enclose the script in BEGIN and COMMIT",
         ));
     }
     let parameters = parameters::convert_parameters(&params, &script)?;
@@ -236,10 +289,7 @@ pub(super) async fn run(
             ran.map_err(|failure| failure.into_problem(&script.statements))?;
         }
     }
-    for (statement, set) in script.statements.iter().zip(sets) {
-        response.results.push(SqlStatementResult::new(&statement.command, set)?);
-    }
-    Ok(ReadRevision::revision(response.revision).add_to(serialized(StatusCode::OK, &response)?))
+    response.with_results(&script.statements, sets)
 }
 
 /// Blocks a thread of [`run_planner`] until the node has the memory to parse `sql`.
@@ -288,7 +338,6 @@ impl ScriptRunner<'_> {
         sets: &mut [proto::SqlResultSet],
         response: &mut SqlScriptResults,
     ) -> Result<(), ScriptFailure> {
-        let range = transaction.statements.clone();
         match &transaction.kind {
             TransactionKind::Definitions => {
                 return self.apply_definitions(transaction, response).await;
@@ -297,40 +346,11 @@ impl ScriptRunner<'_> {
                 let ran = vacuum::run_vacuum(self.state, self.caller, statement, response).await;
                 return ran.map_err(|problem| ScriptFailure::of_data(problem, transaction));
             }
-            TransactionKind::Steps => return self.run_steps(transaction, sets, response).await,
+            TransactionKind::Steps => return self.run_block(transaction, sets, response).await,
             TransactionKind::Data => {}
         }
-        let statements = &self.script.statements[range.clone()];
-        let sql = proto::RunSql {
-            statements: statements.iter().map(|statement| statement.text.clone()).collect(),
-            parameters: self.parameters.clone(),
-            ..Default::default()
-        };
-        let request = SqlRequest {
-            mode: self.mode,
-            idempotency: self.key.clone(),
-            audit: Some(("sql_executed", "sql".to_owned(), transaction.audit_detail.clone())),
-            inspection: self.inspection.clone(),
-            ..SqlRequest::new(sql)
-        };
-        let outcome = match run_sql(self.state, self.caller, request).await {
-            Ok(outcome) => outcome,
-            Err(problem) => {
-                // As on a connection, one command is tried first, because it is much cheaper.
-                let fail = |problem| ScriptFailure::of_data(problem, transaction);
-                if self.can_lift_limit(&problem)
-                    && self.can_write(transaction).await.map_err(fail)?
-                {
-                    return self.run_steps(transaction, sets, response).await;
-                }
-                return Err(fail(problem));
-            }
-        };
-        for (set, result) in sets[range].iter_mut().zip(outcome.results.results) {
-            *set = result;
-        }
-        response.add_notices(outcome.results.notices);
-        response.revision = response.revision.max(outcome.at.revision);
+        let ran = self.run_data(transaction, sets, response).await;
+        ran.map_err(|problem| ScriptFailure::of_data(problem, transaction))?;
         if sets.iter().map(|set| set.json.len()).sum::<usize>() > RESULT_BYTES_MAX {
             let message = format!(
                 "the results of the script exceed {RESULT_BYTES_MAX} bytes; split the script"
@@ -343,104 +363,141 @@ impl ScriptRunner<'_> {
         Ok(())
     }
 
-    /// Whether writes that one command has refused can run again without its limits. Steps have no
-    /// parameters, always fire triggers, and store no results for an idempotency key.
-    fn can_lift_limit(&self, problem: &Problem) -> bool {
-        migrations::exceeds_limit(problem)
-            && problem.code() != Code::QuotaExceeded
-            && self.state.feature_level() >= proto::FEATURE_LEVEL_11
+    /// As on a connection, one command is tried first, because it is much cheaper.
+    async fn run_data(
+        &self,
+        transaction: &ScriptTransaction,
+        sets: &mut [proto::SqlResultSet],
+        response: &mut SqlScriptResults,
+    ) -> Result<(), Problem> {
+        let range = transaction.statements.clone();
+        let statements = &self.script.statements[range.clone()];
+        // The steps of a transaction ignore the header that skips triggers.
+        let can_use_transaction = self.state.feature_level() >= proto::FEATURE_LEVEL_11
             && self.mode == SqlMode::Inferred
             && !self.inspection.is_active()
-            && self.parameters.is_empty()
-            && self.key.is_none()
-            && !self.caller.skips_triggers()
+            && !self.caller.skips_triggers();
+        let sql = proto::RunSql {
+            statements: statements.iter().map(|statement| statement.text.clone()).collect(),
+            parameters: self.parameters.clone(),
+            can_use_transaction,
+            ..Default::default()
+        };
+        let request = SqlRequest {
+            mode: self.mode,
+            idempotency: self.key.clone(),
+            audit: Some(("sql_executed", "sql".to_owned(), transaction.audit_detail.clone())),
+            inspection: self.inspection.clone(),
+            ..SqlRequest::new(sql)
+        };
+        let needs_transaction = sqlstate::NO_ACTIVE_SQL_TRANSACTION;
+        let outcome = match run_sql(self.state, self.caller, request).await {
+            Err(problem) if can_use_transaction && has_sqlstate(&problem, needs_transaction) => {
+                return self.run_steps(transaction, sets, response).await;
+            }
+            result => result?,
+        };
+        response.add_transaction(outcome.at.revision, outcome.results, &mut sets[range]);
+        Ok(())
     }
 
-    /// Uses the current catalog, because the script may have defined the functions that it calls.
-    async fn can_write(&self, transaction: &ScriptTransaction) -> Result<bool, Problem> {
-        let view = self.state.local()?;
-        let script = self.script.clone();
-        let range = transaction.statements.clone();
-        run_planner(self.state, self.caller, move || {
-            let schema = view.sql_schema();
-            let mut statements = script.statements[range].iter();
-            Ok(statements.any(|it| matches!(schema.catalog().can_source_write(&it.text), Ok(true))))
-        })
-        .await
-    }
-
-    async fn run_steps(
+    async fn run_block(
         &self,
         transaction: &ScriptTransaction,
         sets: &mut [proto::SqlResultSet],
         response: &mut SqlScriptResults,
     ) -> Result<(), ScriptFailure> {
+        let Err(mut problem) = self.run_steps(transaction, sets, response).await else {
+            return Ok(());
+        };
+        let statements = &self.script.statements[transaction.statements.clone()];
+        let is_prevented = problem.code() == Code::RateLimited
+            || migrations::below_level_11::exceeds_command(self.state, &problem);
+        // Without data statements, the rows can be validated in the background instead.
+        if is_prevented && self.key.is_none() && !statements.iter().any(OwnedStatement::has_data) {
+            return self.apply_definitions(transaction, response).await;
+        }
+        if migrations::exceeds_limit(&problem) {
+            problem = problem.advising("`aerodb sql --batched` runs larger changes in steps");
+        }
+        Err(ScriptFailure::of_data(problem, transaction))
+    }
+
+    /// Commits `transaction` atomically, and plans it again if the catalog changes meanwhile.
+    async fn run_steps(
+        &self,
+        transaction: &ScriptTransaction,
+        sets: &mut [proto::SqlResultSet],
+        response: &mut SqlScriptResults,
+    ) -> Result<(), Problem> {
         let range = transaction.statements.clone();
-        let statements = &self.script.statements[range.clone()];
         let block = Arc::new(self.script.render_block(range.clone()));
         let mut attempts = 0;
         let committed = loop {
             attempts += 1;
-            let mut problem = match self.commit_block(&block, transaction).await {
-                Ok(committed) => break committed,
-                Err(problem) => problem,
-            };
-            if problem.code() == Code::Conflict && attempts < changes::ATTEMPTS_MAX {
-                tokio::time::sleep(changes::RETRY_STEP * (attempts - 1)).await;
-                continue;
+            match self.commit_block(&block, transaction).await {
+                Err(problem)
+                    if problem.code() == Code::Conflict && attempts < changes::ATTEMPTS_MAX =>
+                {
+                    tokio::time::sleep(changes::RETRY_STEP * (attempts - 1)).await;
+                }
+                result => break result?,
             }
-            let is_too_large = migrations::exceeds_limit(&problem);
-            // Without data statements, the rows can be validated in the background instead.
-            if (is_too_large || problem.code() == Code::RateLimited)
-                && !statements.iter().any(OwnedStatement::has_data)
-            {
-                return self.apply_definitions(transaction, response).await;
-            }
-            if is_too_large {
-                problem = problem.advising("`aerodb sql --batched` runs larger changes in steps");
-            }
-            return Err(ScriptFailure::of_data(problem, transaction));
         };
-        for (line, result) in committed.results {
-            let (_, position) = block.find_statement(line);
-            if !statements[position].is_planned() {
-                sets[range.start + position] = result;
-            }
-        }
-        response.add_notices(committed.notices);
+        response.add_transaction(committed.revision, committed.sql, &mut sets[range]);
         response.add_notices(committed.build_warnings);
-        response.revision = response.revision.max(committed.revision);
         Ok(())
     }
 
-    /// Plans `block` on the current catalog, and commits it with its audit entry.
-    async fn commit_block(
+    /// Plans `block` on the current catalog. Also returns the notices of its definitions.
+    async fn plan_block(
         &self,
         block: &Arc<BlockScript>,
         transaction: &ScriptTransaction,
-    ) -> Result<CommittedTransaction, Problem> {
+    ) -> Result<(PlannedTransaction, Vec<proto::SqlNotice>), Problem> {
         let (view, _) = self.state.read(self.caller, ReadConsistency::Linearizable).await?;
+        if transaction.kind == TransactionKind::Data {
+            let statements = &self.script.statements[transaction.statements.clone()];
+            let step = proto::SqlStatementStep {
+                statements: statements.iter().map(|statement| statement.text.clone()).collect(),
+                parameters: self.parameters.clone(),
+                ..Default::default()
+            };
+            return Ok((PlannedTransaction::of_data(&view, step, &block.list_lines()), Vec::new()));
+        }
         migrations::check_idle(&view)?;
         let state = self.state.clone();
         let caller = self.caller.clone();
         let script = block.clone();
-        let (planned, mut notices) = run_planner(self.state, self.caller, move || {
+        run_planner(self.state, self.caller, move || {
             let inputs = migrations::read_inputs(&state, &caller, &view)?;
             let plan = script.plan(&state, &view, &mut stored::read_catalog(&view), inputs)?;
             let planned = PlannedTransaction::build(&state, &view, &plan.steps)
                 .map_err(|problem| script.attribute(problem))?;
             Ok((planned, [plan.summary.notices, builds::list_unenforced(&view)].concat()))
         })
-        .await?;
+        .await
+    }
+
+    /// Plans `block`, and commits it with its audit entry.
+    async fn commit_block(
+        &self,
+        block: &Arc<BlockScript>,
+        transaction: &ScriptTransaction,
+    ) -> Result<CommittedTransaction, Problem> {
+        let (mut planned, notices) = self.plan_block(block, transaction).await?;
         let statements = &self.script.statements[transaction.statements.clone()];
+        planned.key.clone_from(&self.key);
+        planned.select_results(notices, |line| {
+            let (_, position) = block.find_statement(line);
+            (!statements[position].is_planned()).then_some(position)
+        });
         let defines = statements.iter().any(OwnedStatement::is_definition);
         let action = if defines { "sql_defined" } else { "sql_executed" };
         let detail = transaction.audit_detail.clone();
         let entry = with_audit_entry(SystemWrite::new(), self.caller, action, "sql", detail)?;
         let committed = planned.commit(self.state, self.caller, entry).await;
-        let mut committed = committed.map_err(|problem| block.attribute(problem))?;
-        notices.append(&mut committed.notices);
-        Ok(CommittedTransaction { notices, ..committed })
+        committed.map_err(|problem| block.attribute(problem))
     }
 
     async fn apply_definitions(

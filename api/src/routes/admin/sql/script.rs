@@ -169,6 +169,12 @@ impl CheckedScript {
     }
 
     /// Whether one idempotency key can cover the script.
+    pub(super) fn accepts_key(&self, feature_level: u32) -> bool {
+        let is_one_block =
+            matches!(&self.transactions[..], [only] if only.kind == TransactionKind::Steps);
+        self.is_one_data_transaction() || (is_one_block && feature_level >= proto::FEATURE_LEVEL_11)
+    }
+
     pub(super) fn is_one_data_transaction(&self) -> bool {
         matches!(
             &self.transactions[..],
@@ -369,7 +375,7 @@ fn find_locked_statement(rest: &[OwnedStatement], feature_level: u32) -> Option<
 }
 
 /// Groups consecutive statements of one kind, and all statements of a `BEGIN` block.
-fn group_statements(
+pub(super) fn group_statements(
     statements: &[OwnedStatement],
     feature_level: u32,
 ) -> Result<Vec<ScriptTransaction>, ScriptFailure> {

@@ -36,6 +36,10 @@ pub(super) struct PlannedTransaction {
     origins: Vec<ResultOrigin>,
     /// The indexes that enforce nothing. On a large table, they are built after the commit.
     pub(super) plain_indexes: Vec<Change>,
+    /// Which results the caller gets. By default, none.
+    layout: proto::SqlResultLayout,
+    /// Stores those results with the commit. It needs feature level 11.
+    pub(super) key: Option<proto::IdempotencyKey>,
 }
 
 /// The step that a result or an error belongs to.
@@ -52,9 +56,8 @@ struct ResultOrigin {
 /// A transaction that has committed.
 pub(super) struct CommittedTransaction {
     pub(super) revision: u64,
-    /// The results of the caller's data statements, each with the line of its step.
-    pub(super) results: Vec<(u64, proto::SqlResultSet)>,
-    pub(super) notices: Vec<proto::SqlNotice>,
+    /// The results that [`PlannedTransaction::select_results`] has asked for.
+    pub(super) sql: proto::SqlResults,
     /// The warnings about indexes whose builds are unfinished or have failed.
     pub(super) build_warnings: Vec<proto::SqlNotice>,
 }
@@ -133,13 +136,10 @@ impl<'a> TransactionBuilder<'a> {
                     format!("select {key}::text from {table} {alias} where ({filter}) limit 1");
                 SqlStatementStep {
                     statements: vec![query],
-                    skips_triggers: false,
-                    is_replica: false,
-                    copy_positions: Vec::new(),
                     is_internal: true,
                     violation_sqlstate: sqlstate.clone(),
                     violation_message: message.clone(),
-                    truncation: None,
+                    ..Default::default()
                 }
             }
         };
@@ -224,6 +224,39 @@ impl PlannedTransaction {
         Ok(TransactionBuilder::build(state, preview, steps, SessionZone::default(), None)?.planned)
     }
 
+    /// A transaction of data statements, which need no planning. They start at `lines`.
+    pub(super) fn of_data(view: &StateView, step: SqlStatementStep, lines: &[u64]) -> Self {
+        let origins = lines.iter().map(|&line| ResultOrigin {
+            line,
+            is_internal: false,
+            is_definition: false,
+            requires_empty: None,
+        });
+        let operation = proto::SqlTransaction {
+            catalog_revision: view.catalog_revision(),
+            steps: vec![proto::SqlTransactionStep { action: Some(Action::Run(step)) }],
+            ..Default::default()
+        };
+        Self { operation, origins: origins.collect(), ..Self::default() }
+    }
+
+    /// Makes the commit return `notices`, and each result at the position that `locate` returns for
+    /// the line of its step.
+    pub(super) fn select_results(
+        &mut self,
+        notices: Vec<proto::SqlNotice>,
+        locate: impl Fn(u64) -> Option<usize>,
+    ) {
+        self.layout.notices = notices;
+        for (result, origin) in (0_u32..).zip(&self.origins) {
+            if !origin.is_internal
+                && let Some(statement) = locate(origin.line)
+            {
+                self.layout.statements.insert(result, statement as u32);
+            }
+        }
+    }
+
     /// Builds steps that follow the changes of `preview`, and adds their own changes to it.
     pub(super) fn build_after(
         state: &ApiState,
@@ -249,26 +282,24 @@ impl PlannedTransaction {
         caller: &Caller,
         record: SystemWrite,
     ) -> Result<CommittedTransaction, Problem> {
-        let Self { operation, origins, plain_indexes } = self;
+        let Self { mut operation, origins, plain_indexes, layout, key } = self;
+        if key.is_some() {
+            operation.stored_results = Some(layout.clone());
+        }
         if origins.iter().any(|origin| !origin.is_internal) {
             // The caller's own writes are refused early if the node is overloaded.
             state.acquire_write()?;
         }
         let record = record.message();
         let committed = if state.feature_level() >= proto::FEATURE_LEVEL_11 {
-            interactive::commit_steps(state, caller, operation, record).boxed().await
+            interactive::commit_steps(state, caller, operation, record, key.as_ref()).boxed().await
         } else {
             below_level_11::commit_steps(state, caller, operation, record).await
         };
         let (revision, sql) = committed.map_err(|it| attribute_to_step(it, &origins))?;
         let build_warnings = wait_for_indexes(state, &plain_indexes, revision).await;
-        let results = origins.iter().zip(sql.results).filter(|(origin, _)| !origin.is_internal);
-        Ok(CommittedTransaction {
-            revision,
-            results: results.map(|(origin, result)| (origin.line, result)).collect(),
-            notices: sql.notices,
-            build_warnings,
-        })
+        let sql = if key.is_some() { sql } else { layout.arrange(sql) };
+        Ok(CommittedTransaction { revision, sql, build_warnings })
     }
 }
 

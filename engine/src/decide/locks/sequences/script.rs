@@ -1,6 +1,6 @@
 //! The sequence values of a script that runs as an interactive transaction.
 //!
-//! Its node runs it again after a conflict, and in steps after an exceeded limit. The discarded
+//! Its node runs it again after a conflict, and in steps after a lock timeout. The discarded
 //! attempt must leave no gap, because seed files rely on the IDs that their rows get.
 
 use aerodb_sql::{SqlState, sqlstate};
@@ -33,9 +33,14 @@ impl ScriptDraws {
         let conflicts = [sqlstate::SERIALIZATION_FAILURE, sqlstate::DEADLOCK_DETECTED];
         let state = refused.sql.as_ref().map(|it| SqlState::decode(&it.sqlstate));
         if may_be_retried(refused) || state.is_some_and(|state| conflicts.contains(&state)) {
-            let mut locks = CommandLocks::new(self.table);
-            locks.sequences.drawn = self.drawn;
-            locks.return_values();
+            self.return_all();
         }
+    }
+
+    /// Gives back the values after which no other transaction has drawn one.
+    pub(in crate::decide) fn return_all(self) {
+        let mut locks = CommandLocks::new(self.table);
+        locks.sequences.drawn = self.drawn;
+        locks.return_values();
     }
 }

@@ -59,6 +59,7 @@ fn a_truncation_waits_for_the_rows_that_it_cannot_see_yet() {
     let truncation = proto::SqlTransaction {
         time_zone: String::new(),
         mode: proto::SqlTransactionMode::Statement.into(),
+        stored_results: None,
         catalog_revision: clients.leader.node.view().catalog_revision(),
         steps: vec![proto::SqlTransactionStep { action: Some(action) }],
     };

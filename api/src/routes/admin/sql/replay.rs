@@ -1,0 +1,106 @@
+//! Returns the stored results of a script that has committed under the same `Idempotency-Key`.
+//!
+//! The commit checks the key, but a retry may not get that far: it cannot create the same table or
+//! insert the same row again.
+
+use std::ops::Range;
+
+use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_proto as proto;
+use proto::command::Op;
+
+use super::errors::has_sqlstate;
+use super::script::{OwnedStatement, TransactionKind, group_statements, split_statements};
+use super::{SqlScriptResults, reserve_parsing, run_planner};
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::sql::read_sql_outcome;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
+
+/// No transaction has this ticket, so its commit only looks up the idempotency key.
+const UNUSED_TICKET: u64 = 0;
+
+/// A script of one transaction, with its key.
+pub(super) struct KeyedScript {
+    key: proto::IdempotencyKey,
+    statements: Vec<OwnedStatement>,
+    /// The statements without `BEGIN` and `COMMIT`.
+    range: Range<usize>,
+    kind: TransactionKind,
+}
+
+impl KeyedScript {
+    /// Returns `None` if `sql` cannot have committed with a key. Running it reports why.
+    pub(super) async fn parse(
+        state: &ApiState,
+        caller: &Caller,
+        sql: String,
+        key: proto::IdempotencyKey,
+    ) -> Result<Option<Self>, Problem> {
+        let planning = state.clone();
+        let author = caller.clone();
+        run_planner(state, caller, move || {
+            let _memory = reserve_parsing(&planning, &author, &sql)
+                .map_err(|problem| problem.with_sql_member("committed_statements", 0))?;
+            Ok(Self::split(&sql, key))
+        })
+        .await
+    }
+
+    fn split(sql: &str, key: proto::IdempotencyKey) -> Option<Self> {
+        let statements = split_statements(sql.strip_prefix('\u{feff}').unwrap_or(sql)).ok()?;
+        let mut transactions = group_statements(&statements, proto::FEATURE_LEVEL_11).ok()?;
+        let last = transactions.pop()?;
+        if !transactions.is_empty()
+            || !matches!(last.kind, TransactionKind::Data | TransactionKind::Steps)
+        {
+            return None;
+        }
+        Some(Self { key, statements, range: last.statements, kind: last.kind })
+    }
+
+    /// Awaits `run`, unless another request with the key has committed.
+    pub(super) async fn run_once(
+        &self,
+        state: &ApiState,
+        caller: &Caller,
+        run: impl Future<Output = Result<SqlScriptResults, Problem>>,
+    ) -> Result<SqlScriptResults, Problem> {
+        // Data statements start as an ordinary command, which looks up the key itself.
+        if self.kind == TransactionKind::Steps
+            && let Some(stored) = self.look_up(state, caller).await?
+        {
+            return Ok(stored);
+        }
+        let problem = match run.await {
+            Err(problem) if problem.sql().is_some() => problem,
+            result => return result,
+        };
+        // The first request may have committed in the meantime, and caused this error.
+        match self.look_up(state, caller).await {
+            Ok(Some(stored)) => Ok(stored),
+            Err(failure) if failure.status().is_server_error() => Err(failure),
+            Ok(None) | Err(_) => Err(problem),
+        }
+    }
+
+    async fn look_up(
+        &self,
+        state: &ApiState,
+        caller: &Caller,
+    ) -> Result<Option<SqlScriptResults>, Problem> {
+        let commit = Op::CommitTransaction(UNUSED_TICKET);
+        let outcome = match state.write(caller, Some(self.key.clone()), commit).await {
+            Err(problem) if has_sqlstate(&problem, sqlstate::SERIALIZATION_FAILURE) => {
+                return Ok(None);
+            }
+            result => result?,
+        };
+        let revision = outcome.revision;
+        let stored = read_sql_outcome(state, caller, outcome)?;
+        let mut response = SqlScriptResults::default();
+        let mut sets = vec![proto::SqlResultSet::default(); self.statements.len()];
+        response.add_transaction(revision, stored, &mut sets[self.range.clone()]);
+        response.with_results(&self.statements, sets).map(Some)
+    }
+}

@@ -258,9 +258,7 @@ impl Decider {
             && run.has_large_result()
             && !self.overlay.has_capacity_for_large_result()
         {
-            let detail = "the idempotency key store has no capacity for a result of this size: \
-                          return less, retry later, or send the request without a key";
-            return Ok(Ok(self.refuse(refusal("idempotency_full", detail))));
+            return Ok(Ok(self.refuse(idempotency::refuse_large_result())));
         }
         let find_hold = |reads: &ReadSet, first_revision: u64| match &journal {
             Some(journal) => journal.find_conflicts(reads, first_revision),

@@ -93,6 +93,12 @@ pub(super) fn look_up(overlay: &Overlay, command: &Command) -> Result<Idempotenc
     }
 }
 
+pub(super) fn refuse_large_result() -> Refusal {
+    let detail = "the idempotency key store has no capacity for a result of this size: return \
+                  less, retry later, or send the request without a key";
+    refusal("idempotency_full", detail)
+}
+
 /// SHA-256 of the length-prefixed parts, so that different lists never have the same input.
 fn digest(parts: &[&str]) -> Vec<u8> {
     let mut hash = Sha256::new();

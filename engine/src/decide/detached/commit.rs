@@ -20,7 +20,7 @@ use crate::decide::locks::{ScriptDraws, TransactionLocks};
 use crate::decide::numbers::SEQUENCES;
 use crate::decide::overlay::{Overlay, OwnSteps};
 use crate::decide::stored::parse_members;
-use crate::decide::{Decider, OperationDecision};
+use crate::decide::{Decider, OperationDecision, idempotency};
 use crate::planted;
 
 /// A transaction that only needs its commit. It still holds its locks; dropping it is a rollback.
@@ -192,6 +192,12 @@ impl Decider {
             let result = outcome::Result::Sql(SqlResults::default());
             return Ok(OperationDecision::Noop { revision: self.revision, result });
         };
+        if command.idempotency.is_some()
+            && super::is_large_result(&run.result)
+            && !self.overlay.has_capacity_for_large_result()
+        {
+            return Err(idempotency::refuse_large_result().into());
+        }
         if let Err(error) = commit.validate(&mut run, &self.overlay) {
             if let Some(draws) = commit.script_draws {
                 draws.return_if_retried(&error);

@@ -491,3 +491,23 @@ async fn a_retried_block_returns_the_results_of_its_only_commit() {
     assert_eq!(other.json()["code"], "idempotency_key_reused", "{other:?}");
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_runs_in_steps_on_request_and_not_because_of_a_limit() {
+    let api = TestApi::start().await;
+    let start = async |sql: &str| {
+        let file = json!({ "version": "1", "name": "notes", "sql": sql });
+        let request = json!({ "action": "start", "file": file, "snapshot": "none" });
+        api.send(Method::POST, "/admin/sql/migrations", &[JSON], request.to_string()).await.json()
+    };
+    api.run_sql("create table notes (id int primary key, n int)").await;
+    let failed = start(
+        "do $$ begin insert into notes values (1, 1);
+         raise exception 'too large' using errcode = '54000'; end $$",
+    )
+    .await;
+    assert_eq!(failed["sql"]["sqlstate"], "54000", "{failed}");
+    let started = start("create unique index concurrently on notes (n)").await;
+    assert_eq!(started["current"]["version"], "1", "{started}");
+    api.end().await;
+}

@@ -189,7 +189,8 @@ async fn a_backfill_writes_each_row_once_when_the_leader_is_killed() {
     project.write(
         "20_backfill.sql",
         "alter table items add column size int not null default 1;
-         update items set size = size + 1;",
+         update items set size = size + 1;
+         -- aerodb:no-transaction",
     );
     let leader = cluster.wait_leader(SOON).await.unwrap().id;
     let survivor = cluster.client(leader % 3 + 1);

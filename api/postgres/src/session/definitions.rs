@@ -12,7 +12,7 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_engine::snapshots::SNAPSHOTS;
 use aerodb_engine::{StateView, prepare};
 use aerodb_proto::transaction_step::Action;
-use aerodb_proto::{SqlNotice, SqlTransaction, SystemWrite};
+use aerodb_proto::{FEATURE_LEVEL_11, SqlNotice, SqlTransaction, SystemWrite};
 use aerodb_sql::{SessionZone, SqlResult, sqlstate};
 use futures::future::BoxFuture;
 
@@ -20,7 +20,7 @@ use super::DatabaseSession;
 use super::errors::{build_hinted_error, is_transient, report_unknown_outcome};
 use super::interrupt::FailoverRetries;
 
-/// What a statement outside a transaction may do if it has to rewrite more rows than fit into one.
+/// What a statement outside a transaction may do if it has to rewrite rows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum RewriteMode {
     /// It fails, and changes nothing.
@@ -39,7 +39,7 @@ pub trait DefinitionService: Send + Sync {
         view: Arc<StateView>,
     ) -> Arc<dyn StagedDefinitions>;
 
-    /// Runs a statement that does not fit into a transaction, or `VACUUM FULL`.
+    /// Runs a statement online, so that it blocks no writers, or runs `VACUUM FULL`.
     fn run_without_transaction<'a>(
         &self,
         state: &'a ApiState,
@@ -82,6 +82,8 @@ pub struct PlannedDefinition {
     pub operation: SqlTransaction,
     /// The planner's messages.
     pub notices: Vec<SqlNotice>,
+    /// Whether it is a `CREATE INDEX` that should run online if it is outside a transaction.
+    pub prefers_online: bool,
     /// The definitions once the leader has run the steps.
     pub staged: Arc<dyn StagedDefinitions>,
 }
@@ -105,16 +107,27 @@ impl DatabaseSession {
     }
 
     /// Runs DDL in the transaction. An autocommit statement is retried after a failover, and runs
-    /// without a transaction if it exceeds the limits of one.
+    /// online if it builds an index or `aerodb.batched_ddl` asks for that.
     pub(super) async fn run_definition(&mut self, text: &str, tag: &str) -> SqlResult<()> {
         self.authorize_definition(tag)?;
         if !self.transaction.is_autocommit {
-            return self.stage_definition(text).await;
+            let planned = self.plan_definition(text).await?;
+            return self.stage_definition(planned).await;
         }
+        let has_level_11 = self.state.feature_level() >= FEATURE_LEVEL_11;
+        let is_batched = self.read_rewrite_mode() == RewriteMode::Batched;
+        let can_rewrite = matches!(tag, "ALTER TABLE" | "ALTER TYPE" | "ALTER DOMAIN");
+        let requests_online = is_batched && can_rewrite;
+        // A `DO` block must stay atomic.
+        let may_fall_back = (is_batched || !has_level_11) && tag != "DO";
         let mut retries = FailoverRetries::default();
         let notice_count = self.notices.len();
         loop {
-            let mut result = self.stage_definition(text).await;
+            let mut result = match self.plan_definition(text).await {
+                Ok(planned) if has_level_11 && (requests_online || planned.prefers_online) => break,
+                Ok(planned) => self.stage_definition(planned).await,
+                Err(error) => Err(error),
+            };
             if result.is_ok() {
                 result = self.commit_on_leader().await;
             }
@@ -122,23 +135,27 @@ impl DatabaseSession {
             // Drop the notices of the failed attempt, which a retry would repeat.
             self.notices.truncate(notice_count);
             let limits = [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY];
-            // A `DO` block must stay atomic.
-            if limits.contains(&error.code) && tag != "DO" && !self.is_closed {
-                self.roll_back_on_leader().await;
-                self.transaction.effects = Default::default();
-                return self.run_without_transaction(text).await;
+            if limits.contains(&error.code) && may_fall_back && !self.is_closed {
+                break;
             }
             self.prepare_retry(error, &mut retries).await?;
         }
+        self.roll_back_on_leader().await;
+        self.transaction.effects = Default::default();
+        self.run_without_transaction(text).await
+    }
+
+    fn read_rewrite_mode(&self) -> RewriteMode {
+        let is_on = self.variables.settings.get("aerodb.batched_ddl") == Some("on");
+        if is_on { RewriteMode::Batched } else { RewriteMode::Atomic }
     }
 
     /// Runs a statement as a series of separate commands. A server error closes the connection,
     /// because the outcome is then unknown.
     pub(super) async fn run_without_transaction(&mut self, text: &str) -> SqlResult<()> {
         let path = self.search_path().unwrap_or_else(|| vec!["public".to_owned()]);
-        let is_batched = self.variables.settings.get("aerodb.batched_ddl") == Some("on");
         let time_zone = self.variables.settings.show("timezone").unwrap_or_default();
-        let mode = if is_batched { RewriteMode::Batched } else { RewriteMode::Atomic };
+        let mode = self.read_rewrite_mode();
         let running = self.definitions.run_without_transaction(
             &self.state,
             &self.caller,
@@ -176,9 +193,8 @@ impl DatabaseSession {
         self.state.write_as_service(write, None).await.map(drop)
     }
 
-    /// Plans one DDL statement and stages it on the leader. The first one in a transaction takes
-    /// the catalog lock.
-    async fn stage_definition(&mut self, text: &str) -> SqlResult<()> {
+    /// Plans one DDL statement. The first one in a transaction takes the catalog lock.
+    async fn plan_definition(&mut self, text: &str) -> SqlResult<PlannedDefinition> {
         let earlier = match self.transaction.effects.definitions.clone() {
             Some(earlier) => earlier,
             None => {
@@ -199,8 +215,12 @@ impl DatabaseSession {
         let path = self.search_path().unwrap_or_else(|| vec!["public".to_owned()]);
         let planning = earlier.plan(text, path, self.zone(), self.transaction.effects.has_written);
         let planned = self.interrupt.guard(planning).await?;
-        let PlannedDefinition { mut operation, notices, staged } =
-            planned.map_err(|problem| self.report_problem(&problem))?;
+        planned.map_err(|problem| self.report_problem(&problem))
+    }
+
+    /// Runs the steps of `planned` in the transaction on the leader.
+    async fn stage_definition(&mut self, planned: PlannedDefinition) -> SqlResult<()> {
+        let PlannedDefinition { mut operation, notices, staged, .. } = planned;
         operation.time_zone = self.variables.settings.show("timezone").unwrap_or_default();
         let results = self.attempt_step(Action::Define(operation)).await?;
         let results = results.map_err(|it| self.report_problem(&staged.explain_refusal(it)))?;

@@ -1,4 +1,4 @@
-//! DDL that runs under `aerodb.batched_ddl`.
+//! DDL that runs online, as under `aerodb.batched_ddl`.
 
 use anyhow::Result;
 
@@ -10,14 +10,13 @@ async fn batched_ddl_converts_times_in_the_zone_of_its_connection() -> Result<()
     let client = login.connect(cluster.node(1)).await?;
     expect(&client, "create table wide (id serial primary key, due timestamp, pad text)", OK)
         .await?;
-    let insert = "insert into wide (due, pad)
-        select timestamp '2026-01-02', repeat('x', 8000) from generate_series(1, 500)";
-    for _ in 0..14 {
-        expect(&client, insert, OK).await?;
-    }
+    let insert = "insert into wide (due) select timestamp '2026-01-02' from generate_series(1, 5)";
+    expect(&client, insert, OK).await?;
     let convert = "alter table wide alter due type timestamptz";
     expect(&client, "set timezone = 'Asia/Tokyo'", OK).await?;
     expect(&client, "set aerodb.batched_ddl = on", OK).await?;
     client.batch_execute(convert).await?;
-    expect(&client, "select count(*) from wide where due = '2026-01-01 15:00Z'", "7000").await
+    let audit = cluster.client(1).get("/admin/audit").await?.ok()?.body.to_string();
+    anyhow::ensure!(audit.contains("sql_migration_applied"), "no migration has run: {audit}");
+    expect(&client, "select count(*) from wide where due = '2026-01-01 15:00Z'", "5").await
 }

@@ -76,6 +76,12 @@ impl ScriptStatement<'_> {
         self.command == "ALTER TYPE" && super::type_changes::LabelRename::read(self.text).is_some()
     }
 
+    /// Whether it is `CREATE INDEX CONCURRENTLY`.
+    pub fn builds_concurrently(&self) -> bool {
+        let heads = ["create index concurrently", "create unique index concurrently"];
+        self.command == "CREATE INDEX" && TokenCursor(&tokenize(self.text)).eat_any(&heads)
+    }
+
     pub(crate) fn sets_constraints(&self) -> bool {
         self.command == "SET" && TokenCursor(&tokenize(self.text)).eat("set constraints")
     }

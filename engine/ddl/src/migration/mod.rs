@@ -202,6 +202,9 @@ pub struct MigrationSteps {
     /// Whether the script has a `LOCK`, which cannot last from one step to the next.
     #[serde(skip)]
     pub locks_tables: bool,
+    /// Whether the script has `CREATE INDEX CONCURRENTLY`.
+    #[serde(skip)]
+    pub builds_concurrently: bool,
 }
 
 /// What the planner knows besides the definitions. Planning a script updates it.
@@ -274,6 +277,8 @@ impl MigrationPlanner<'_, '_> {
         }
         statements.iter().try_for_each(ScriptStatement::check_transaction_options)?;
         self.planned.locks_tables = statements.iter().any(ScriptStatement::locks_tables);
+        self.planned.builds_concurrently =
+            statements.iter().any(ScriptStatement::builds_concurrently);
         let sets_replica_role = dumps::sets_replica_role(&statements);
         let mut loads = Vec::new();
         if self.inputs.is_transaction {

@@ -56,7 +56,7 @@ pub(crate) struct SqlCommand {
     /// Run queries with the rights of this user: an ID, an email address, or anon
     #[arg(long, value_name = "USER", conflicts_with = "batched")]
     as_user: Option<String>,
-    /// Run the script as a migration, which uses batches if one transaction is not enough
+    /// Run the script as an online migration, in steps that commit separately
     #[arg(long, conflicts_with = "read_only")]
     batched: bool,
     #[command(flatten)]
@@ -84,6 +84,11 @@ pub(crate) async fn run(command: SqlCommand, output: CommandOutput) -> anyhow::R
     }
 }
 
+/// Adds the line that makes a migration run in steps. It comes last, so errors keep their lines.
+fn request_steps(script: &str) -> String {
+    format!("{script}\n-- aerodb:no-transaction\n")
+}
+
 struct ScriptRunner<'a> {
     command: &'a SqlCommand,
     client: ClusterClient,
@@ -101,7 +106,7 @@ impl ScriptRunner<'_> {
     }
 
     /// Runs a script that exceeds one request, as a migration.
-    async fn run_large(&self, content: ScriptContent) -> anyhow::Result<()> {
+    async fn run_large(&self, mut content: ScriptContent) -> anyhow::Result<()> {
         let command = self.command;
         if command.read_only || command.as_user.is_some() {
             let what = "with --read-only or --as-user, a script can have at most 1 MiB";
@@ -113,6 +118,8 @@ impl ScriptRunner<'_> {
                 return Err(error.remedy("use --batched to commit it in parts").into());
             }
             self.output.note("the script exceeds 1 MiB, so it runs as a migration without results");
+        } else if let ScriptContent::Whole(script) = &mut content {
+            *script = request_steps(script);
         }
         sql_migration::run_content(&self.client, content, command.dry_run, self.output).await
     }
@@ -122,9 +129,11 @@ impl ScriptRunner<'_> {
         // A migration would run with the operator's rights.
         let can_migrate = !read_only && self.command.as_user.is_none();
         let has_buckets = can_migrate && aerodb_ddl::uses_buckets(&CodeFacts::of_script(script));
-        if self.command.batched
-            || (has_buckets && sql_migration::needs_migration(&self.client, script, output).await)
-        {
+        if self.command.batched {
+            let script = request_steps(script);
+            return sql_migration::run_script(&self.client, &script, *dry_run, output).await;
+        }
+        if has_buckets && sql_migration::needs_migration(&self.client, script, output).await {
             return sql_migration::run_script(&self.client, script, *dry_run, output).await;
         }
         // A script can have several transactions, so only one that changes nothing is repeatable.

@@ -1,7 +1,7 @@
 //! Plans the DDL statements (*definitions*) that arrive on PostgreSQL connections.
 //!
 //! In a transaction, each statement is planned against a *preview*: the catalog as the earlier
-//! statements will leave it. A statement that is too large for a transaction runs without one.
+//! statements will leave it. A statement that must not block writers runs online instead.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use proto::SqlNotice;
 use proto::sql_transaction_step::Action;
 
-use super::block::BlockScript;
+use super::block::{BlockPlan, BlockScript};
 use super::errors::{convert_error, ensure_sqlstate, sql_problem};
 use super::script::{self, CheckedScript, OwnedStatement, STATEMENTS_MAX, TransactionKind};
 use super::transaction::{PlannedTransaction, wait_for_indexes};
@@ -38,6 +38,8 @@ use aerodb_api_http::error::convert::refusal_problem;
 
 /// The total size of the plans that one transaction keeps.
 const PLAN_BYTES_MAX: usize = 256 << 20;
+/// The largest table whose writers wait for a `CREATE INDEX` outside a transaction.
+const BLOCKING_BUILD_ROWS_MAX: u64 = 2_000;
 
 /// The planner of `/admin/sql`, for PostgreSQL connections.
 pub struct ConnectionDefinitions;
@@ -87,6 +89,25 @@ impl TransactionDefinitions {
         Err(sql_problem(sqlstate::PROGRAM_LIMIT_EXCEEDED, message))
     }
 
+    /// Whether the only statement so far is an index build that should not block writers.
+    fn prefers_online(&self, plan: &BlockPlan) -> Result<bool, Problem> {
+        let [statement] = &self.statements[..] else { return Ok(false) };
+        if statement.command != "CREATE INDEX" {
+            return Ok(false);
+        }
+        let rows_max = if statement.builds_concurrently() { 0 } else { BLOCKING_BUILD_ROWS_MAX };
+        // A transaction already leaves a large index that enforces nothing to the background.
+        for change in plan.summary.collections.iter().filter(|it| it.adds_constraint()) {
+            if change.requires_empty.is_none()
+                && let Some(table) = self.base.collection(change.stored_name())
+                && self.base.stats(&table)?.documents > rows_max
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Plans the DDL `text`, and returns its operation with the transaction's new state.
     fn add_statement(
         mut self,
@@ -133,13 +154,19 @@ impl TransactionDefinitions {
             self.caller.login(),
         )?;
 
+        let prefers_online = self.prefers_online(&plan)?;
         let operation = planned.operation.clone();
         self.has_written |= plan.steps.iter().any(|it| matches!(it.action, StepAction::Run(_)));
         self.plan_bytes += prost::Message::encoded_len(&operation);
         self.plans.push(Arc::new(planned));
         self.view = Arc::new(preview.view());
         self.preview = Arc::new(Mutex::new(Some(preview)));
-        Ok(PlannedDefinition { operation, notices: plan.summary.notices, staged: Arc::new(self) })
+        Ok(PlannedDefinition {
+            operation,
+            notices: plan.summary.notices,
+            prefers_online,
+            staged: Arc::new(self),
+        })
     }
 }
 
@@ -279,7 +306,7 @@ async fn run_alone(
         // The script planner refuses DDL that rewrites rows, which a migration supports.
         Err(_) => return rewrite_rows(&state, &caller, &text, &time_zone, mode).await,
     };
-    // `Steps` is the atomic kind of transaction, for which the statement is too large.
+    // `Steps` is the atomic kind of transaction, which blocks writers.
     let transaction = match &script.transactions[..] {
         [only] if only.kind != TransactionKind::Steps => only,
         _ => return rewrite_rows(&state, &caller, &text, &time_zone, mode).await,

@@ -105,6 +105,10 @@ impl OwnedStatement {
         !self.is_definition() || self.as_borrowed().copies_rows()
     }
 
+    pub(super) fn builds_concurrently(&self) -> bool {
+        self.as_borrowed().builds_concurrently()
+    }
+
     fn locks_tables(&self) -> bool {
         self.as_borrowed().locks_tables()
     }

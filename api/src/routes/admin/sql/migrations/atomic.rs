@@ -1,14 +1,16 @@
-//! Applies a file and its record as one transaction, if it fits into one.
+//! Applies a file and its record as one transaction, unless it has to run in steps.
 
 use std::sync::Arc;
 
 use aerodb_ddl::StepAction;
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_proto as proto;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::super::errors::has_sqlstate;
 use super::super::transaction::PlannedTransaction;
 use super::super::{builds, run_planner, stored};
 use super::below_level_11::{self, SimpleFile};
@@ -16,6 +18,9 @@ use super::records::{MigrationLedger, MigrationPlan, MigrationProgress, RunState
 use super::runner::{MigrationRunner, describe_for_audit, exceeds_limit, is_too_slow};
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_http::error::Problem;
+
+/// The steps travel to the leader in one message of at most 8 MiB, which also names the caller.
+const PLAN_BYTES_MAX: usize = (8 << 20) - (16 << 10);
 
 /// A file with this line runs in steps, without an attempt as one transaction.
 pub(super) const NO_TRANSACTION: &str = "-- aerodb:no-transaction";
@@ -51,6 +56,8 @@ fn check_contents(view: &StateView, plan: &MigrationPlan) -> Result<(), String> 
     }
     if view.feature_level() < proto::FEATURE_LEVEL_11 {
         below_level_11::check_file_size(&plan.script.steps)?;
+    } else if plan.script.builds_concurrently {
+        return Err("it has CREATE INDEX CONCURRENTLY".to_owned());
     }
     Ok(())
 }
@@ -88,7 +95,7 @@ pub(super) fn describe_atomicity(
             let remark = "if it writes few rows, and indexes or validates no existing table";
             (true, Some(remark.to_owned()))
         }
-        Ok(()) if may_touch_rows(plan) => {
+        Ok(()) if may_touch_rows(plan) && view.feature_level() < proto::FEATURE_LEVEL_11 => {
             (true, Some("if its rows fit into one transaction".to_owned()))
         }
         Ok(()) => (true, None),
@@ -129,13 +136,17 @@ impl MigrationRunner<'_> {
             // An attempt that timed out cannot commit once the steps have started, because that
             // changes the ledger.
             Err(problem)
-                if view.feature_level() < proto::FEATURE_LEVEL_11 && is_too_slow(&problem) =>
+                if is_too_slow(&problem) || has_sqlstate(&problem, sqlstate::DEADLOCK_DETECTED) =>
             {
                 Ok(AtomicOutcome::Prevented("one transaction did not finish in time".to_owned()))
             }
-            Err(problem) if exceeds_limit(&problem) => {
+            Err(problem) if below_level_11::exceeds_command(self.state, &problem) => {
                 let reason = format!("it does not fit into one transaction ({})", problem.detail());
                 Ok(AtomicOutcome::Prevented(reason))
+            }
+            Err(problem) if exceeds_limit(&problem) => {
+                let advice = format!("the line `{NO_TRANSACTION}` runs a file in steps");
+                Err(problem.advising(&advice))
             }
             other => other,
         }
@@ -155,6 +166,10 @@ impl MigrationRunner<'_> {
         let plan = plan.clone();
         let build = move || PlannedTransaction::build(&state, &view, &plan.script.steps);
         let transaction = run_planner(self.state, self.caller, build).await?;
+        if prost::Message::encoded_len(&transaction.operation) > PLAN_BYTES_MAX {
+            let reason = format!("its statements expand to more than {PLAN_BYTES_MAX} bytes");
+            return Ok(AtomicOutcome::Prevented(reason));
+        }
         let committed = transaction.commit(self.state, self.caller, record).await?;
         let warnings = committed.build_warnings.into_iter().map(|notice| notice.message);
         Ok(AtomicOutcome::Applied(warnings.collect()))

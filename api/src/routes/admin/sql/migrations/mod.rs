@@ -1,6 +1,6 @@
 //! `/admin/sql/migrations`: applies SQL migrations, and records them.
 //!
-//! A migration is planned once ([`planning`]). If it fits into one command, that also records it
+//! A migration is planned once ([`planning`]). Normally one transaction applies and records it
 //! ([`atomic`]). Otherwise its plan is stored ([`records`]). Each step then commits together with
 //! the migration's progress, on the condition that the progress has not changed, so a step takes
 //! effect once however many clients drive it ([`runner`]). Access that the migration changes stays

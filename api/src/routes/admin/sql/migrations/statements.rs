@@ -1,4 +1,4 @@
-//! Runs a DDL statement that is too large for one transaction as a batched migration. The CLI
+//! Runs a DDL statement under `aerodb.batched_ddl` as a batched migration. The CLI
 //! normally advances a migration step by step; for a PostgreSQL connection, this node does.
 
 use aerodb_engine::prepare::SystemWrite;
@@ -46,7 +46,7 @@ pub(in crate::routes::admin::sql) async fn run_in_steps(
         }
     }
     state.write_as_service(SystemWrite::new().delete(&SNAPSHOTS, &snapshot)?, None).await?;
-    let message = "the statement exceeded one transaction, so it ran in batches".to_owned();
+    let message = "the statement ran in batches, because aerodb.batched_ddl is on".to_owned();
     result.map(|()| vec![proto::SqlNotice { level: "notice".to_owned(), message }])
 }
 

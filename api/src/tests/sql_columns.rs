@@ -108,6 +108,20 @@ async fn a_violated_constraint_undoes_the_column_changes_of_its_transaction() {
     assert_eq!(api.fail_sql(sql, 409).await["sqlstate"], "23505");
     assert_eq!(api.get("/api/tasks").await.json()["items"], before);
     let sql = "alter table tasks drop secret, add unique (list)";
-    assert_eq!(api.fail_sql(sql, 400).await["sqlstate"], "55000");
+    assert_eq!(api.fail_sql(sql, 409).await["sqlstate"], "23505");
+    assert_eq!(api.get("/api/tasks").await.json()["items"], before);
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_rewrites_and_verifies_rows_without_begin() {
+    let api = TestApi::start().await;
+    api.run_sql(TASKS).await;
+    let sql = "alter table tasks add size int default 0; update tasks set size = id;
+               alter table tasks alter size type text; select size from tasks order by id";
+    assert_eq!(api.run_sql(sql).await, json!([["1"], ["2"]]));
+    let error = api.fail_sql("select 1; alter table tasks alter due set not null", 400).await;
+    assert_eq!(error["sqlstate"], "23502", "{error}");
+    assert_eq!(error["committed_statements"], 1, "{error}");
     api.end().await;
 }

@@ -37,6 +37,11 @@ pub(super) fn has_sqlstate(problem: &Problem, sqlstate: SqlState) -> bool {
     problem.sql().is_some_and(|failure| SqlState::decode(&failure.sqlstate) == sqlstate)
 }
 
+/// Whether definitions were refused because one catalog change cannot handle the existing rows.
+pub(super) fn needs_rewrite(problem: &Problem) -> bool {
+    has_sqlstate(problem, sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE)
+}
+
 /// The problem for an error of the interpreter or the planner.
 pub(super) fn convert_error(error: &SqlError) -> Problem {
     Problem::from(to_failure(error))
@@ -80,6 +85,11 @@ impl ScriptFailure {
     /// Marks a failure that was found before the script started.
     pub(super) fn with_nothing_committed(self) -> Self {
         Self { committed: 0, ..self }
+    }
+
+    /// Whether `transaction` has changed nothing, because it must also rewrite or verify rows.
+    pub(super) fn needs_rewrite(&self, transaction: &ScriptTransaction) -> bool {
+        self.committed == transaction.committed_before && needs_rewrite(&self.problem)
     }
 
     /// The response.

@@ -340,7 +340,14 @@ impl ScriptRunner<'_> {
     ) -> Result<(), ScriptFailure> {
         match &transaction.kind {
             TransactionKind::Definitions => {
-                return self.apply_definitions(transaction, response).await;
+                let can_rewrite = self.state.feature_level() >= proto::FEATURE_LEVEL_11;
+                return match self.apply_definitions(transaction, response).await {
+                    Err(failure) if can_rewrite && failure.needs_rewrite(transaction) => {
+                        let ran = self.run_steps(transaction, sets, response).await;
+                        ran.map_err(|problem| ScriptFailure::of_data(problem, transaction))
+                    }
+                    result => result,
+                };
             }
             TransactionKind::Vacuum(statement) => {
                 let ran = vacuum::run_vacuum(self.state, self.caller, statement, response).await;

@@ -16,8 +16,9 @@ use aerodb_proto as proto;
 use serde_json::{Value, json};
 
 use super::block::BlockScript;
-use super::errors::{STATEMENT, ScriptFailure, convert_error, sql_problem};
+use super::errors::{STATEMENT, ScriptFailure, convert_error, needs_rewrite, sql_problem};
 use super::redaction::{RedactedValues, redact_literals};
+use super::undo::DefinitionUndo;
 use super::{changes, stored};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
@@ -153,7 +154,10 @@ impl CheckedScript {
     /// Fails if the script is one transaction whose definitions need a rewrite of existing rows.
     pub(super) fn check_no_rewrite(&self, view: &StateView) -> Result<(), Problem> {
         match &self.checked_plan {
-            Some((_, plan)) => changes::check_all_empty(view, plan),
+            Some((_, plan)) => {
+                DefinitionUndo::check_dropped_columns(view, plan)?;
+                changes::check_all_empty(view, plan)
+            }
             None => Ok(()),
         }
     }
@@ -310,26 +314,33 @@ impl CheckedScript {
                     |problem| ScriptFailure::of_data(problem, transaction).with_nothing_committed();
                 planned.map_err(fail)?.summary
             } else {
-                let plan = self
-                    .plan_definitions(catalog, transaction.statements.clone())
-                    .and_then(|plan| {
-                        changes::check_plan(state, view, catalog, &plan).map(|()| plan)
-                    })
-                    .and_then(|plan| {
-                        // A script that reshapes a table must not stop halfway for lack of a
-                        // rewrite.
-                        if has_changed_rows {
-                            changes::check_all_empty(view, &plan)?;
-                        }
-                        for change in plan.collections.iter().filter(|it| it.changes_rows()) {
-                            has_changed_rows |= changes::has_rows(view, change.stored_name())?;
-                        }
-                        Ok(plan)
-                    })
-                    .map_err(|problem| {
-                        ScriptFailure::of_definitions(problem, transaction, &self.statements)
-                            .with_nothing_committed()
+                let fail = |problem| {
+                    ScriptFailure::of_definitions(problem, transaction, &self.statements)
+                        .with_nothing_committed()
+                };
+                let range = transaction.statements.clone();
+                let plan = self.plan_definitions(catalog, range.clone()).map_err(fail)?;
+                let mut checked = changes::check_plan(state, view, catalog, &plan);
+                // A script that reshapes a table must not stop halfway for lack of a rewrite.
+                if has_changed_rows && checked.is_ok() {
+                    checked = changes::check_all_empty(view, &plan);
+                }
+                if view.feature_level() >= proto::FEATURE_LEVEL_11
+                    && checked.as_ref().is_err_and(needs_rewrite)
+                {
+                    let inputs =
+                        super::migrations::read_inputs(state, caller, view).map_err(fail)?;
+                    let block = self.render_block(range);
+                    block.plan(state, view, &mut catalog.clone(), inputs).map_err(|problem| {
+                        ScriptFailure::of_data(problem, transaction).with_nothing_committed()
                     })?;
+                } else {
+                    checked.map_err(fail)?;
+                }
+                for change in plan.collections.iter().filter(|it| it.changes_rows()) {
+                    has_changed_rows |=
+                        changes::has_rows(view, change.stored_name()).map_err(fail)?;
+                }
                 if self.transactions.len() == 1 {
                     self.checked_plan = Some((std::mem::take(catalog), plan.clone()));
                 } else {

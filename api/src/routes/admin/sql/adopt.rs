@@ -166,7 +166,10 @@ pub(in crate::routes::admin) async fn adopt(
     if !was_installed && !adoption.dry_run {
         let entry = ("sql_adopted", json!({ "tables": adoption.collections }));
         let plan = move |catalog: &StoredCatalog| adoption.plan(catalog);
-        revision = changes::apply(&state, &caller, plan, entry).await?.revision;
+        revision =
+            changes::apply(&state, &caller, changes::DefinitionSource::Generated, plan, entry)
+                .await?
+                .revision;
     }
     let response = serialized(StatusCode::OK, &SqlAdoptionResult { was_installed, revision })?;
     Ok(ReadRevision::revision(revision).add_to(response))

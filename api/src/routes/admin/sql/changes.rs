@@ -1,6 +1,7 @@
 //! Turns planned definitions into one atomic catalog change. Indexes, references, policies and
 //! settings that SQL did not define are left as they are.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_ddl::{CollectionChange, DefinitionPlan, StoredCatalog};
@@ -8,25 +9,30 @@ use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::sqlstate;
+use aerodb_engine::view::QueryError;
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
+use futures::FutureExt;
 use proto::catalog_change::Change;
+use proto::sql_transaction_step::Action;
 use serde_json::Value;
 
 use super::super::project::collections::CollectionDefinition;
 use super::super::project::policies;
 use super::super::references;
-use super::builds::{StartedBuilds, list_unenforced};
+use super::builds::{StartedBuilds, list_unenforced, starts_build};
 use super::columns::{RemappedTable, ReplacedNames};
 use super::errors::{OBJECT, sql_problem};
 pub(in crate::routes::admin) use super::ownership::OBJECTS;
 use super::ownership::{changes_file_policies, list_native_policies};
 use super::undo::DefinitionUndo;
-use super::{run_planner, stored};
+use super::{interactive, run_planner, stored};
+use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::catalog_change::{CatalogChangeSet, change_catalog};
 use aerodb_api_core::project::ProjectPart;
 use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::convert::refusal_problem;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_postgrest::QueriesProject;
 
@@ -63,10 +69,20 @@ impl AppliedDefinitions {
     }
 }
 
+/// Where the definitions of a catalog change come from.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum DefinitionSource {
+    /// A client's statements. They run as a transaction, unless they start an online build.
+    Script,
+    /// An undo, a restore or an adoption, which is always one command.
+    Generated,
+}
+
 /// Plans definitions on the current catalog and commits them with an audit entry.
 pub(super) async fn apply(
     state: &ApiState,
     caller: &Caller,
+    source: DefinitionSource,
     plan: impl Fn(&StoredCatalog) -> Result<DefinitionPlan, Problem> + Clone + Send + 'static,
     (action, detail): (&str, Value),
 ) -> Result<AppliedDefinitions, Problem> {
@@ -77,6 +93,7 @@ pub(super) async fn apply(
         super::migrations::check_idle(&view)?;
         let (revision, planning, plan) = (view.revision(), state.clone(), plan.clone());
         let author = caller.clone();
+        let base = view.clone();
         let (changes, undo, notices) = run_planner(state, caller, move || {
             let catalog = stored::read_catalog_for(&view, author.login());
             let plan = plan(&catalog)?;
@@ -97,8 +114,19 @@ pub(super) async fn apply(
             documents = documents.create(&USERS)?;
         }
         let set = CatalogChangeSet { changes, documents };
-        match change_catalog(state, caller, None, set, (action, "sql", detail.clone())).await {
-            Ok(outcome) => return Ok(AppliedDefinitions { revision: outcome.revision, ..applied }),
+        let is_transaction = source == DefinitionSource::Script
+            && base.feature_level() >= proto::FEATURE_LEVEL_11
+            && !set.changes.iter().any(|change| starts_build(&set.changes, change));
+        let committed = if is_transaction {
+            let record =
+                with_audit_entry(SystemWrite::new(), caller, action, "sql", detail.clone())?;
+            commit_transaction(state, caller, base, set, record).boxed().await
+        } else {
+            let entry = (action, "sql", detail.clone());
+            change_catalog(state, caller, None, set, entry).await.map(|outcome| outcome.revision)
+        };
+        match committed {
+            Ok(revision) => return Ok(AppliedDefinitions { revision, ..applied }),
             Err(problem) if problem.code() == Code::Conflict && attempts < ATTEMPTS_MAX => {
                 tokio::time::sleep(RETRY_STEP * (attempts - 1)).await;
             }
@@ -110,6 +138,41 @@ pub(super) async fn apply(
             }
         }
     }
+}
+
+/// Commits `set`, which was planned on `view`, as a transaction of one step. Returns the revision.
+/// An error's `index` identifies the change.
+async fn commit_transaction(
+    state: &ApiState,
+    caller: &Caller,
+    view: Arc<StateView>,
+    set: CatalogChangeSet,
+    record: SystemWrite,
+) -> Result<u64, Problem> {
+    let changes =
+        set.changes.into_iter().map(|it| proto::CatalogChange { change: Some(it) }).collect();
+    let change = proto::ChangeCatalog { changes, documents: Some(set.documents.message()) };
+    let operation = proto::SqlTransaction {
+        catalog_revision: view.catalog_revision(),
+        steps: vec![proto::SqlTransactionStep { action: Some(Action::Define(change.clone())) }],
+        ..Default::default()
+    };
+    let committed = interactive::commit_steps(state, caller, operation, record.message(), None);
+    let problem = match committed.await {
+        Err(problem) if problem.member("index").is_some() => problem,
+        result => return result.map(|(revision, _)| revision),
+    };
+    // The leader names only the step. A preview finds the change that it has refused.
+    let planning = state.clone();
+    run_planner(state, caller, move || {
+        let revision = view.revision();
+        let mut preview = planning.handle().preview_catalog(view);
+        match preview.apply(&change).map_err(QueryError::from)? {
+            Ok(()) => Err(problem.with("index", Value::Null)),
+            Err(refusal) => Err(refusal_problem(refusal, revision)),
+        }
+    })
+    .await
 }
 
 /// Checks a transaction of definitions, which has no snapshot to return to.

@@ -516,9 +516,11 @@ impl ScriptRunner<'_> {
         let plan = move |stored: &_| script.plan_definitions(stored, range.clone());
         let entry = ("sql_defined", transaction.audit_detail.clone());
         let mut applied =
-            changes::apply(self.state, self.caller, plan, entry).await.map_err(|problem| {
-                ScriptFailure::of_definitions(problem, transaction, &self.script.statements)
-            })?;
+            changes::apply(self.state, self.caller, changes::DefinitionSource::Script, plan, entry)
+                .await
+                .map_err(|problem| {
+                    ScriptFailure::of_definitions(problem, transaction, &self.script.statements)
+                })?;
         response.revision = response.revision.max(applied.revision);
         response.add_notices(std::mem::take(&mut applied.notices));
         let (problem, undone) = match applied.settle(self.state, self.caller).await {

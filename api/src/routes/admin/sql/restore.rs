@@ -175,7 +175,9 @@ pub(in crate::routes::admin) async fn restore(
         view.revision()
     } else {
         let plan = move |catalog: &StoredCatalog| scripts.plan(catalog);
-        changes::apply(&state, &caller, plan, entry).await?.revision
+        changes::apply(&state, &caller, changes::DefinitionSource::Generated, plan, entry)
+            .await?
+            .revision
     };
     let response = serialized(StatusCode::OK, &RestoredSqlDefinitions { revision })?;
     Ok(ReadRevision::revision(revision).add_to(response))

@@ -106,7 +106,8 @@ impl DefinitionUndo {
     pub(super) async fn apply(self, state: &ApiState, caller: &Caller) -> Result<(), Problem> {
         let undo = Arc::new(self);
         let plan = move |catalog: &StoredCatalog| undo.plan(catalog);
-        changes::apply(state, caller, plan, ("sql_undone", json!({}))).await.map(drop)
+        let source = changes::DefinitionSource::Generated;
+        changes::apply(state, caller, source, plan, ("sql_undone", json!({}))).await.map(drop)
     }
 
     fn plan(&self, catalog: &StoredCatalog) -> Result<DefinitionPlan, Problem> {

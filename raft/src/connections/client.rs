@@ -136,7 +136,7 @@ impl Handle {
     /// # Errors
     /// If no leader responds within `timeout`.
     pub async fn list_locks(&self, timeout: Duration) -> Result<Vec<ConnectionLock>, Error> {
-        Ok(self.ask_for_locks(timeout).await?.locks)
+        Ok(self.describe_transactions(timeout).await?.locks)
     }
 
     /// Lists the advisory locks for a read to test. Returns `None` if there are too many.
@@ -147,11 +147,18 @@ impl Handle {
         &self,
         timeout: Duration,
     ) -> Result<Option<HeldAdvisoryLocks>, Error> {
-        let response = self.ask_for_locks(timeout).await?;
+        let response = self.describe_transactions(timeout).await?;
         Ok(HeldAdvisoryLocks::from_list(&response.locks, response.earlier_locks()))
     }
 
-    async fn ask_for_locks(&self, timeout: Duration) -> Result<ConnectionResponse, Error> {
+    /// Asks the leader for the `locks` and `written_rows` of all connections.
+    ///
+    /// # Errors
+    /// If no leader responds within `timeout`.
+    pub async fn describe_transactions(
+        &self,
+        timeout: Duration,
+    ) -> Result<ConnectionResponse, Error> {
         let mut request = build_request(Action::ListLocks(true));
         let listing = async {
             loop {

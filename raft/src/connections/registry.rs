@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use aerodb_engine::decide::{Decider, LockTable, PreparedCommit};
 use aerodb_proto::{
-    ConnectionLock, ConnectionRequest, EarlierLocks, FEATURE_LEVEL_10, LeaseHolders,
-    LockDescription,
+    ConnectionLock, ConnectionRequest, ConnectionResponse, EarlierLocks, FEATURE_LEVEL_10,
+    LeaseHolders, LockDescription,
 };
 use futures::future::maybe_done;
 use parking_lot::Mutex;
@@ -186,9 +186,20 @@ impl ConnectionRegistry {
         self.commits.lock().remove(&ticket)
     }
 
-    pub(super) fn list_locks(&self) -> Vec<ConnectionLock> {
+    /// Reports the locks and the progress of all connections.
+    pub(super) fn describe_transactions(&self) -> ConnectionResponse {
+        let earlier_locks = self.locks.earlier_locks().into();
         let process_ids: BTreeMap<u64, u32> =
             self.leases.lock().values().map(|lease| (lease.owner, lease.process_id)).collect();
+        let locks = self.list_locks(&process_ids);
+        let written_rows = process_ids
+            .into_iter()
+            .filter_map(|(owner, id)| Some((id, self.locks.find_written_rows(owner)?)))
+            .collect();
+        ConnectionResponse { locks, earlier_locks, written_rows, ..Default::default() }
+    }
+
+    fn list_locks(&self, process_ids: &BTreeMap<u64, u32>) -> Vec<ConnectionLock> {
         let find_process = |owner: &u64| process_ids.get(owner).copied().unwrap_or_default();
         let identify = |lock: LockDescription| ConnectionLock {
             process_id: find_process(&lock.owner),

@@ -46,10 +46,7 @@ fn dispatch(node: &Arc<RaftNode>, message: Message) {
     };
     if matches!(request.action, Some(Action::ListLocks(_))) {
         return node.storage.spawner.blocking(Box::new(move || {
-            let earlier_locks = registry.locks.earlier_locks().into();
-            let locks = registry.list_locks();
-            let response = ConnectionResponse { locks, earlier_locks, ..Default::default() };
-            message.answer(response.encode_to_vec());
+            message.answer(registry.describe_transactions().encode_to_vec());
         }));
     }
     let key = LeaseKey { node_id: message.from, lease_id: request.lease_id };

@@ -90,6 +90,10 @@ pub(super) struct TransactionUsage {
     pub(super) snapshot: Option<u64>,
     /// The memory that is counted against the limit of all transactions.
     pub(super) bytes: usize,
+    /// The rows that it has written, without those of attempts that were repeated.
+    pub(super) written_rows: u64,
+    /// The value of `written_rows` at the end of its last statement.
+    pub(super) earlier_written_rows: u64,
 }
 
 /// A connection, or a command that has had to wait.

@@ -392,6 +392,19 @@ impl CommandLocks {
         }
         self.release_surplus(&mut state, LockPurpose::Explicit);
         self.requests.take();
+        if let Some(usage) = &mut state.owner_mut(self.owner).transaction {
+            usage.earlier_written_rows = usage.written_rows;
+        }
+    }
+
+    /// Adds a row to the progress of an interactive transaction.
+    #[inline(never)]
+    pub(in crate::decide) fn count_written_row(&self) {
+        let mut state = self.table.state();
+        let own = state.owners.get_mut(&self.owner);
+        if let Some(usage) = own.and_then(|own| own.transaction.as_mut()) {
+            usage.written_rows += 1;
+        }
     }
 
     /// Releases the locks that the statement has acquired, except those that the current attempt

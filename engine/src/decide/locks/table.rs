@@ -85,6 +85,12 @@ impl LockTable {
         self.state().owners.get(&owner).is_some_and(|state| state.advisory_count > 0)
     }
 
+    /// The number of rows that the open transaction of `owner` has written, if there are any.
+    pub fn find_written_rows(&self, owner: u64) -> Option<u64> {
+        let count = self.state().owners.get(&owner)?.transaction.as_ref()?.written_rows;
+        (count > 0).then_some(count)
+    }
+
     /// Releases the advisory locks of a connection that has ended. No step of it may be running.
     pub fn release_session(&self, owner: u64) {
         let mut state = self.state();
@@ -229,6 +235,8 @@ impl TransactionLocks {
         let applied = state.applied_revision;
         if let Some(usage) = &mut state.owner_mut(self.owner).transaction {
             usage.snapshot.get_or_insert(applied);
+            // A repeated attempt writes its rows again.
+            usage.written_rows = usage.earlier_written_rows;
         }
         true
     }

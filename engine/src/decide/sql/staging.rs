@@ -355,9 +355,10 @@ impl OverlayHost<'_, '_> {
         self.statement.constraints.add(overlay.catalog(), collection, Some(old), None);
     }
 
-    /// Fails if the transaction has written too many rows or bytes.
+    /// Accounts for a staged row. Fails if the transaction has written too many rows or bytes.
     pub(super) fn check_staged_size(&self) -> Result<(), HostError> {
         if self.writer.overlay.spill.is_allowed {
+            self.writer.overlay.locks.count_written_row();
             return Ok(check_unspilled_memory(self.writer.overlay.measure_memory())?);
         }
         if let Err(refused) = self.writer.overlay.check_large_count() {

@@ -14,8 +14,8 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::activity::{
-    ActivityRegistry, ConnectionActivity, ConnectionList, ConnectionSignal, list_connections,
-    list_locks, signal_connection,
+    ActivityRegistry, ConnectionActivity, ConnectionList, ConnectionSignal, describe_transactions,
+    list_connections, signal_connection,
 };
 use crate::client_ca::read_certificates;
 use crate::logins::{build_local_url, find_local_key};
@@ -39,7 +39,7 @@ async fn list(
     state.read(&caller, ReadConsistency::Linearizable).await?;
     let mut list = list_connections(&state).await;
     if !list.connections.is_empty() {
-        list.add_blockers(&list_locks(&state).await?);
+        list.add_transactions(&describe_transactions(&state).await?);
     }
     if !caller.is_owner() {
         list.connections.iter_mut().for_each(ConnectionActivity::redact);

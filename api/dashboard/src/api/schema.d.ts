@@ -5021,6 +5021,16 @@ export interface components {
             query: string;
             /** Format: int64 */
             query_started_ms?: number | null;
+            /**
+             * Format: int64
+             * @description The rows that its running `COPY FROM` has received. Only owners see it.
+             */
+            rows_received?: number | null;
+            /**
+             * Format: int64
+             * @description The rows that its open transaction has written. Only owners see it.
+             */
+            rows_written?: number | null;
             state: components["schemas"]["ActivityState"];
             /** Format: int64 */
             state_changed_ms: number;

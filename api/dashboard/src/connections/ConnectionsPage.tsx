@@ -5,7 +5,7 @@ import { useEditable } from '../frame/settings';
 import { confirm } from '../ui/confirm';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
-import { duration } from '../ui/format';
+import { duration, plural } from '../ui/format';
 import { ListTable } from '../ui/ListTable';
 import { PageHeader } from '../ui/PageHeader';
 import { ConnectPanel } from './ConnectPanel';
@@ -81,6 +81,8 @@ function ConnectionTable({ all }: { all: ConnectionList['connections'] }) {
           </Table.Td>
           <Table.Td>
             {row.state} for {duration(Math.max(0, Date.now() - row.state_changed_ms))}
+            {row.rows_received ? <div>{plural(row.rows_received, 'row')} received</div> : null}
+            {row.rows_written ? <div>{plural(row.rows_written, 'row')} written</div> : null}
             {row.blocks.length > 0 && <div className="failure">Blocks {row.blocks.join(', ')}</div>}
             {row.blocked_by.length > 0 && (
               <div className="warning">Waits for {row.blocked_by.join(', ')}</div>

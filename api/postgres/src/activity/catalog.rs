@@ -17,7 +17,7 @@ use aerodb_sql::{
 };
 use tokio::runtime::Handle;
 
-use super::peers::{list_connections, list_locks, signal_connection};
+use super::peers::{describe_transactions, list_connections, signal_connection};
 use super::registry::{
     ActivityState, ConnectionActivity, ConnectionSignal, NamedValues, SharedConnection,
 };
@@ -44,7 +44,7 @@ impl ActivitySource for ActivityViewer {
             inner,
             viewer: self.clone(),
             connections: OnceLock::new(),
-            locks: OnceLock::new(),
+            transactions: OnceLock::new(),
         })
     }
 }
@@ -75,7 +75,7 @@ struct ActivityCatalog {
     inner: Arc<dyn SystemCatalog>,
     viewer: ActivityViewer,
     connections: OnceLock<Vec<ConnectionActivity>>,
-    locks: OnceLock<SqlResult<Vec<proto::ConnectionLock>>>,
+    transactions: OnceLock<SqlResult<proto::ConnectionResponse>>,
 }
 
 fn deny_access(name: &str) -> SqlError {
@@ -86,11 +86,32 @@ fn convert_time(ms: u64) -> SqlValue {
     SqlValue::TimestampTz(ms as i64 * 1_000)
 }
 
+fn convert_count(count: Option<u64>) -> SqlValue {
+    count.map(|count| SqlValue::Int(count as i64)).unwrap_or_default()
+}
+
 impl ActivityCatalog {
-    fn load_locks(&self) -> SqlResult<&[proto::ConnectionLock]> {
+    fn load_transactions(&self) -> SqlResult<&proto::ConnectionResponse> {
         let ActivityViewer { state, runtime, .. } = &self.viewer;
-        let load = || runtime.block_on(list_locks(state)).map_err(|it| convert_problem(&it));
-        self.locks.get_or_init(load).as_deref().map_err(SqlError::clone)
+        let load =
+            || runtime.block_on(describe_transactions(state)).map_err(|it| convert_problem(&it));
+        self.transactions.get_or_init(load).as_ref().map_err(SqlError::clone)
+    }
+
+    fn load_locks(&self) -> SqlResult<&[proto::ConnectionLock]> {
+        Ok(self.load_transactions()?.locks.as_slice())
+    }
+
+    fn fetch_connections(&self) -> Vec<ConnectionActivity> {
+        let ActivityViewer { state, runtime, .. } = &self.viewer;
+        let mut list = runtime.block_on(list_connections(state));
+        // Without a leader, the progress is unknown, but idle connections can still be listed.
+        if list.connections.iter().any(|it| it.state != ActivityState::Idle)
+            && let Ok(report) = self.load_transactions()
+        {
+            list.add_transactions(report);
+        }
+        list.connections
     }
 
     fn find_awaited_lock(&self, process_id: i32) -> SqlResult<Option<&proto::ConnectionLock>> {
@@ -103,11 +124,9 @@ impl ActivityCatalog {
         self.viewer.caller.is_owner() && context.source_access() == SourceAccess::Full
     }
 
-    /// Returns the rows of `pg_stat_activity`. Only owners see the literals in queries.
+    /// Returns the rows of `pg_stat_activity`. Only owners see literals and row counts.
     fn describe_connections(&self, context: &SystemContext<'_, '_>) -> SqlResult<Vec<NamedValues>> {
-        let ActivityViewer { state, runtime, .. } = &self.viewer;
-        let load = || runtime.block_on(list_connections(state)).connections;
-        let mut connections = self.connections.get_or_init(load).clone();
+        let mut connections = self.connections.get_or_init(|| self.fetch_connections()).clone();
         if !self.has_owner_rights(context) {
             connections.iter_mut().for_each(ConnectionActivity::redact);
         }
@@ -129,6 +148,8 @@ impl ActivityCatalog {
             ("state", SqlValue::text(connection.state.name())),
             ("query", SqlValue::text(connection.query)),
             ("backend_type", SqlValue::text("client backend")),
+            ("rows_written", convert_count(connection.rows_written)),
+            ("rows_received", convert_count(connection.rows_received)),
         ];
         if let Some(address) = &connection.client_address {
             let inet = SqlType::Structured(StructuredType::Inet);

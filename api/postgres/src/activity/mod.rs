@@ -6,7 +6,7 @@ mod registry;
 
 pub(crate) use catalog::{ActivityExtension, ActivityViewer};
 pub(crate) use peers::{
-    ConnectionList, list_connections, list_locks, serve_peer_requests, signal_connection,
+    ConnectionList, describe_transactions, list_connections, serve_peer_requests, signal_connection,
 };
 pub(crate) use registry::{
     ActivityEntry, ActivityRegistry, ActivityState, ConnectionActivity, ConnectionSignal, ListedRow,

@@ -54,8 +54,12 @@ pub(crate) struct ConnectionList {
 }
 
 impl ConnectionList {
-    pub(crate) fn add_blockers(&mut self, locks: &[proto::ConnectionLock]) {
-        for lock in locks.iter().filter(|lock| !lock.blocking_process_ids.is_empty()) {
+    /// Adds what only the leader knows: the progress and the blockers of each connection.
+    pub(crate) fn add_transactions(&mut self, report: &proto::ConnectionResponse) {
+        for connection in &mut self.connections {
+            connection.rows_written = report.written_rows.get(&(connection.pid as u32)).copied();
+        }
+        for lock in report.locks.iter().filter(|lock| !lock.blocking_process_ids.is_empty()) {
             if let Some(waiter) =
                 self.connections.iter_mut().find(|it| it.pid as u32 == lock.process_id)
             {
@@ -124,8 +128,10 @@ pub(crate) async fn list_connections(state: &ApiState) -> ConnectionList {
     list
 }
 
-pub(crate) async fn list_locks(state: &ApiState) -> Result<Vec<proto::ConnectionLock>, Problem> {
-    Ok(state.handle().list_locks(state.options().read_timeout).await?)
+pub(crate) async fn describe_transactions(
+    state: &ApiState,
+) -> Result<proto::ConnectionResponse, Problem> {
+    Ok(state.handle().describe_transactions(state.options().read_timeout).await?)
 }
 
 /// Sends `signal` to a connection on any node. Returns whether the connection exists.

@@ -73,10 +73,17 @@ pub(crate) struct ConnectionActivity {
     pub(crate) state_changed_ms: u64,
     /// The process IDs of the connections whose locks it waits for.
     pub(crate) blocked_by: Vec<u32>,
+    /// The rows that its open transaction has written. Only owners see it.
+    pub(crate) rows_written: Option<u64>,
+    /// The rows that its running `COPY FROM` has received. Only owners see it.
+    pub(crate) rows_received: Option<u64>,
 }
 
 impl ConnectionActivity {
+    /// Removes what only owners may see. Row counts reveal data that the viewer may be denied.
     pub(crate) fn redact(&mut self) {
+        self.rows_written = None;
+        self.rows_received = None;
         self.query = redact_literals(&self.query, RedactedValues::All);
     }
 }
@@ -222,6 +229,7 @@ impl ActivityEntry {
         self.gauges[state as usize].inc();
         activity.state = state;
         activity.state_changed_ms = now_ms;
+        activity.rows_received = None;
         if state == ActivityState::Idle {
             activity.transaction_started_ms = None;
         }
@@ -234,6 +242,10 @@ impl ActivityEntry {
             .clone_into(&mut activity.query);
         activity.query_started_ms = Some(now_ms);
         activity.transaction_started_ms.get_or_insert(now_ms);
+    }
+
+    pub(crate) fn set_rows_received(&self, count: u64) {
+        self.shared.activity.lock().rows_received = Some(count);
     }
 
     /// Returns the token that cancel requests trigger from now on.

@@ -234,9 +234,12 @@ impl ClientConnection<'_> {
         copied: &mut CopiedRows,
     ) -> ConnectionResult<Option<SqlValue>> {
         loop {
-            let row = copied.decode_row()?;
-            if row.is_some() || copied.reader.is_complete() {
-                return Ok(row);
+            if let Some(row) = copied.decode_row()? {
+                return Ok(Some(row));
+            }
+            self.entry.set_rows_received(copied.row_count);
+            if copied.reader.is_complete() {
+                return Ok(None);
             }
             self.receive_copy_data(&mut copied.reader).await?;
         }

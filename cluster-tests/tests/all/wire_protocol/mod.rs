@@ -4,6 +4,7 @@ mod drivers;
 mod logins;
 mod maintenance;
 mod messages;
+mod progress;
 mod tls;
 
 use std::time::Duration;

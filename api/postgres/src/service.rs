@@ -3,12 +3,12 @@
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
 
-use aerodb_api_core::sql::CatalogExtensionCell;
+use aerodb_api_core::sql::{CatalogExtensionCell, ScriptRegistrarCell};
 use aerodb_api_core::state::ApiState;
 use aerodb_raft::{SpoolDirectory, SystemResourceMonitor};
 use prometheus::Registry;
 
-use crate::activity::{ActivityExtension, ActivityRegistry, serve_peer_requests};
+use crate::activity::{ActivityExtension, ActivityRegistry, register_script, serve_peer_requests};
 use crate::limits::{
     CONNECTION_MEMORY_BYTES_MAX, CONNECTION_SPOOL_BYTES_MAX, LoginRights, NODE_MEMORY_BYTES_MAX,
     NODE_SPOOL_BYTES_MAX, RESERVED_MEMORY_BYTES,
@@ -37,6 +37,7 @@ pub fn start(state: &ApiState, definitions: Arc<dyn DefinitionService>) {
         });
         let extension = ActivityExtension(tokio::runtime::Handle::current());
         state.service::<CatalogExtensionCell>().get_or_init(|| Box::new(extension));
+        state.service::<ScriptRegistrarCell>().get_or_init(|| register_script);
         tokio::spawn(serve_peer_requests(state.clone()));
         Arc::new(PostgresService { definitions, metrics, logins: LoginGuard::default() })
     });

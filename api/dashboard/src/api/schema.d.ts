@@ -5004,7 +5004,7 @@ export interface components {
             application_name: string;
             /** @description The process IDs of the connections whose locks it waits for. */
             blocked_by: number[];
-            /** @description Null for a connection from a function. */
+            /** @description Null for a connection from a function, and for a script. */
             client_address?: string | null;
             /** Format: int32 */
             client_port?: number | null;

@@ -3,6 +3,7 @@
 mod catalog;
 mod peers;
 mod registry;
+mod scripts;
 
 pub(crate) use catalog::{ActivityExtension, ActivityViewer};
 pub(crate) use peers::{
@@ -11,3 +12,4 @@ pub(crate) use peers::{
 pub(crate) use registry::{
     ActivityEntry, ActivityRegistry, ActivityState, ConnectionActivity, ConnectionSignal, ListedRow,
 };
+pub(crate) use scripts::register_script;

@@ -61,7 +61,7 @@ pub(crate) struct ConnectionActivity {
     pub(crate) node: u64,
     pub(crate) user: String,
     pub(crate) application_name: String,
-    /// Null for a connection from a function.
+    /// Null for a connection from a function, and for a script.
     pub(crate) client_address: Option<String>,
     pub(crate) client_port: Option<u16>,
     pub(crate) state: ActivityState,
@@ -181,6 +181,52 @@ fn check_capacity(open_count: usize, rights: LoginRights) -> SqlResult<()> {
     Err(SqlError::new(sqlstate::TOO_MANY_CONNECTIONS, message))
 }
 
+/// Adds a connection under an unused process ID.
+fn insert_connection(
+    connections: &mut BTreeMap<i32, Arc<SharedConnection>>,
+    mut activity: ConnectionActivity,
+) -> Arc<SharedConnection> {
+    while activity.pid == 0 || connections.contains_key(&activity.pid) {
+        activity.pid = rand::random_range(list_process_ids(activity.node));
+    }
+    let shared = Arc::new(SharedConnection {
+        process_id: activity.pid,
+        secret: rand::random(),
+        terminated: CancellationToken::new(),
+        draining: CancellationToken::new(),
+        statement: Mutex::default(),
+        activity: Mutex::new(activity),
+        listed_rows: Mutex::default(),
+    });
+    connections.insert(shared.process_id, shared.clone());
+    shared
+}
+
+/// Keeps the script of an HTTP request in the registry until it is dropped.
+pub(super) struct ScriptEntry {
+    pub(super) shared: Arc<SharedConnection>,
+    registry: Arc<ActivityRegistry>,
+}
+
+impl ScriptEntry {
+    /// Adds a script, even if the PostgreSQL port is full or draining.
+    pub(super) fn register(state: &ApiState, activity: ConnectionActivity) -> Self {
+        let registry = state.service::<ActivityRegistry>();
+        let mut connections = registry.connections.lock();
+        let shared = insert_connection(&mut connections, activity);
+        // A script ends at its first error, so cancelling it is the same as terminating it.
+        *shared.statement.lock() = shared.terminated.clone();
+        drop(connections);
+        Self { shared, registry }
+    }
+}
+
+impl Drop for ScriptEntry {
+    fn drop(&mut self) {
+        self.registry.connections.lock().remove(&self.shared.process_id);
+    }
+}
+
 /// Keeps a connection in the registry until it is dropped.
 pub(crate) struct ActivityEntry {
     pub(crate) shared: Arc<SharedConnection>,
@@ -194,7 +240,7 @@ impl ActivityEntry {
     pub(crate) fn register(
         state: &ApiState,
         gauges: &IntGaugeVec,
-        mut activity: ConnectionActivity,
+        activity: ConnectionActivity,
         rights: LoginRights,
     ) -> SqlResult<Self> {
         let registry = state.service::<ActivityRegistry>();
@@ -204,21 +250,9 @@ impl ActivityEntry {
             registry.check_accepting()?;
         }
         check_capacity(connections.len(), rights)?;
-        while activity.pid == 0 || connections.contains_key(&activity.pid) {
-            activity.pid = rand::random_range(list_process_ids(activity.node));
-        }
         let gauges = ActivityState::NAMES.map(|name| gauges.with_label_values(&[name]));
         gauges[activity.state as usize].inc();
-        let shared = Arc::new(SharedConnection {
-            process_id: activity.pid,
-            secret: rand::random(),
-            terminated: CancellationToken::new(),
-            draining: CancellationToken::new(),
-            statement: Mutex::default(),
-            activity: Mutex::new(activity),
-            listed_rows: Mutex::default(),
-        });
-        connections.insert(shared.process_id, shared.clone());
+        let shared = insert_connection(&mut connections, activity);
         drop(connections);
         Ok(Self { shared, registry, gauges })
     }

@@ -1,5 +1,6 @@
 //! Runs SQL for a caller: on this node if it cannot write, and otherwise on the leader.
 
+mod listed_scripts;
 mod sequences;
 
 use std::sync::{Arc, OnceLock};
@@ -25,6 +26,7 @@ use crate::state::{ApiState, Freshness, FreshnessMode, choose_read_priority};
 use aerodb_api_http::error::convert::refusal_problem;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::headers::ReadRevision;
+pub use listed_scripts::{ListedScript, ScriptRegistrarCell};
 pub use sequences::open_leader_sequences;
 
 /// The schema that `/rest/v1` always exposes, and uses unless a request selects another one.

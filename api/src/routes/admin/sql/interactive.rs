@@ -14,15 +14,13 @@ use proto::{IsolationLevel, SqlTransactionMode};
 use super::changes::RETRY_STEP;
 use super::errors::has_sqlstate;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::sql::read_sql_outcome;
+use aerodb_api_core::sql::{ListedScript, read_sql_outcome};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::route::begin_stage;
 use aerodb_api_http::{budget, panics};
 
 const ATTEMPTS_MAX: u32 = 8;
-/// Stands for an HTTP request in `pg_locks`.
-const NO_PROCESS_ID: u32 = 0;
 
 /// Why an attempt has not succeeded.
 enum AttemptFailure {
@@ -41,12 +39,14 @@ pub(super) async fn commit_steps(
 ) -> Result<(u64, proto::SqlResults), Problem> {
     budget::note_write();
     operation.set_mode(SqlTransactionMode::Script);
+    let listed = ListedScript::register(state, &operation)?;
     let mut attempts = 0;
     loop {
         attempts += 1;
-        let mut leader = state.handle().open_connection(NO_PROCESS_ID);
+        let mut leader = state.handle().open_connection(listed.process_id);
         leader.lift_time_limits();
-        let result = run_attempt(state, caller, &mut leader, &operation, &record, key).await;
+        let result =
+            run_attempt(state, caller, &mut leader, &operation, &record, key, &listed).await;
         // This also rolls back, so that the caller's next request finds all locks free.
         panics::of_cluster(leader.release_session_locks()).await;
         let problem = match result {
@@ -81,6 +81,7 @@ async fn run_attempt(
     operation: &proto::SqlTransaction,
     record: &proto::SystemWrite,
     key: Option<&proto::IdempotencyKey>,
+    listed: &ListedScript,
 ) -> Result<(u64, proto::SqlResults), AttemptFailure> {
     let stage = begin_stage(RequestStage::Write);
     // One step reads one snapshot. Table locks keep that current, so it needs no validation.
@@ -91,7 +92,8 @@ async fn run_attempt(
     };
     // Other writers queue behind a waiting definition, so each wait is limited.
     let lock_timeout = Some(state.live_limits().request_time_max());
-    let control = StatementControl { lock_timeout, ..StatementControl::default() };
+    let cancel = listed.cancel.clone();
+    let control = StatementControl { cancel, lock_timeout, ..StatementControl::default() };
     let step = proto::TransactionStep {
         caller: Some(caller.identity()),
         action: Some(Action::Define(operation.clone())),

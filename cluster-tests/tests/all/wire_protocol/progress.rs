@@ -4,12 +4,25 @@ use std::io::Cursor;
 use std::pin::pin;
 
 use anyhow::{Result, ensure};
-use cluster_tests::Cluster;
+use cluster_tests::{Cluster, DatabaseLogin};
 use futures::SinkExt;
 use serde_json::json;
 
 use super::{SOON, read_sqlstate, start_cluster};
 use crate::backups::aerodb;
+
+async fn start_at_level_11() -> Result<(Cluster, DatabaseLogin)> {
+    let (cluster, login) = start_cluster(3).await?;
+    let has_level = || async {
+        for id in cluster.ids() {
+            let level = cluster.status(id).await?["feature_level"].as_u64();
+            ensure!(level >= Some(11), "node {id} is at level {level:?}");
+        }
+        Ok(())
+    };
+    cluster.wait_until(SOON, "feature level 11", has_level).await?;
+    Ok((cluster, login))
+}
 
 /// Waits until node 3 lists a connection that satisfies `condition`, and returns its process ID.
 async fn wait_for_activity(cluster: &Cluster, condition: &str) -> Result<i32> {
@@ -30,7 +43,7 @@ async fn run_cli(cluster: &Cluster, arguments: &[&str]) -> Result<String> {
 
 #[tokio::test]
 async fn only_owners_see_the_rows_that_a_connection_receives_and_writes() -> Result<()> {
-    let (cluster, login) = start_cluster(3).await?;
+    let (cluster, login) = start_at_level_11().await?;
     let holder = login.connect(cluster.node(1)).await?;
     let loader = login.connect(cluster.node(2)).await?;
     let reader =
@@ -62,5 +75,43 @@ async fn only_owners_see_the_rows_that_a_connection_receives_and_writes() -> Res
     // This waits for the loader's lock, and succeeds only after its rollback.
     tokio::time::timeout(SOON, holder.batch_execute("insert into items values (1)")).await??;
     assert_eq!(cluster.client(3).query_rows("select id from items").await?, json!([[1]]));
+    Ok(())
+}
+
+#[tokio::test]
+async fn any_node_lists_and_stops_a_runaway_script_or_migration() -> Result<()> {
+    let (cluster, _) = start_at_level_11().await?;
+    let client = cluster.client(2);
+    let operator = cluster.client(3);
+    let reader =
+        cluster.create_login("reader", "read_only").await?.connect(cluster.node(1)).await?;
+    let sql = "begin; create table notes (body text primary key); \
+               insert into notes values ('sesame'); \
+               do $$ begin loop perform 1; end loop; end $$; commit";
+    let script = json!({ "sql": sql });
+    let file = json!({ "version": "1", "name": "runaway", "sql": sql });
+    let migration = json!({ "action": "start", "file": file, "snapshot": "none" });
+    for (path, body, function) in [
+        ("/admin/sql", &script, "pg_cancel_backend"),
+        ("/admin/sql/migrations", &migration, "pg_terminate_backend"),
+    ] {
+        let stop = async {
+            let pid = wait_for_activity(&cluster, "rows_written = 1 and query ~ 'sesame'").await?;
+            let query = "select query from pg_stat_activity where pid = $1";
+            let shown: String = reader.query_one(query, &[&pid]).await?.get(0);
+            ensure!(shown.contains("notes") && !shown.contains("sesame"), "{shown}");
+            let signal = format!("select {function}({pid})");
+            assert_eq!(read_sqlstate(reader.batch_execute(&signal).await), "42501");
+            assert_eq!(operator.query_rows(&signal).await?, json!([[true]]));
+            anyhow::Ok(pid)
+        };
+        let (response, pid) = tokio::try_join!(client.post(path, body), stop)?;
+        ensure!(response.body["sql"]["sqlstate"] == "57014", "{path}: {response}");
+        let remains = format!(
+            "select query from pg_stat_activity where pid = {pid} \
+             union all select tablename::text from pg_tables where tablename = 'notes'"
+        );
+        assert_eq!(operator.query_rows(&remains).await?, json!([]));
+    }
     Ok(())
 }

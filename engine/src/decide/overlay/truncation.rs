@@ -11,6 +11,7 @@ use crate::base::hash_maps::DocKey;
 use crate::decide::error::DecideError;
 use crate::decide::hidden::{STEP_BYTES, STEP_ROWS_MAX, StepAction};
 use crate::decide::locks::LockTarget;
+use crate::decide::quota::measure_growth;
 use crate::decide::refusal;
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
@@ -41,11 +42,11 @@ fn count_entries(stored: &dyn KvSnapshot, table: u32) -> Result<u64, Error> {
 }
 
 /// Divides the rows and index entries of `table` into steps. Every step needs a row, so both are
-/// used up at the same rate.
+/// used up at the same rate. `queue` also receives the step's growth, as quotas count it.
 fn plan_steps(
     stored: &dyn KvSnapshot,
     table: u32,
-    mut queue: impl FnMut(HiddenClear),
+    mut queue: impl FnMut(HiddenClear, i64),
 ) -> Result<(), Error> {
     let row_count = state::collection_counts(&|key| stored.get(META, key), table)?.documents;
     // A scan of an empty table would only skip tombstones.
@@ -75,21 +76,23 @@ fn plan_steps(
 
     let mut step = HiddenClear::default();
     let mut bytes = 0;
+    let mut growth_bytes = 0;
     while let Some((key, value)) = rows.next()? {
         if bytes >= STEP_BYTES || step.row_count as usize == STEP_ROWS_MAX {
-            queue(std::mem::take(&mut step));
+            queue(std::mem::take(&mut step), std::mem::take(&mut growth_bytes));
             bytes = 0;
         }
         if step.row_count == 0 {
             step.first_id = Bytes::copy_from_slice(keys::doc_id(key));
         }
         step.row_count += 1;
+        growth_bytes += measure_growth(Some(&DocumentRecord::decode(value.to_vec())?), None);
         bytes += key.len() + value.len() + add_entries(&mut step, entries_per_row)?;
     }
     if step.row_count > 0 {
         // The counter of an inconsistent index can be too low.
         add_entries(&mut step, u64::MAX)?;
-        queue(step);
+        queue(step, growth_bytes);
     }
     Ok(())
 }
@@ -132,10 +135,14 @@ impl Overlay {
 
         self.log.earlier_keys.get_mut().clear();
         let step = self.hidden.steps.len();
-        let queue = |clear: HiddenClear| {
+        let queue = |clear: HiddenClear, growth_bytes: i64| {
             let replaced_count = clear.row_count as usize;
-            let summary =
-                StepSummary { collection: table, replaced_count, ..StepSummary::default() };
+            let summary = StepSummary {
+                collection: table,
+                replaced_count,
+                growth_bytes,
+                ..StepSummary::default()
+            };
             let size = self.count_step_bytes(STEP_BYTES);
             self.queue_step(StepAction::Clear(clear, size), summary);
         };

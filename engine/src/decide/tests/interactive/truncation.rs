@@ -2,6 +2,7 @@
 
 use super::hidden::{apply_hidden_steps, take_over};
 use super::*;
+use crate::decide::tests::quota::set_quota;
 use crate::query::view::ChangeKind;
 use crate::storage::state::{CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, keys};
 
@@ -106,4 +107,21 @@ fn a_command_truncates_rows_that_are_not_applied_yet() {
          log continues
          b select count(*) from c => [[0]]",
     );
+}
+
+#[test]
+fn a_table_above_its_quota_accepts_only_a_reload_that_does_not_grow_it() {
+    let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+    clients.leader.submit(&set_quota("c", 1));
+    clients.play(&format!(
+        "{TRUNCATE}
+         a insert into c values ('3', 3, 3)
+         a commit
+         {TRUNCATE}
+         a insert into c values ('4', 4, 4), ('5', 5, 5)
+         a commit => error quota_exceeded"
+    ));
+    apply_hidden_steps(&mut clients.leader, DiskSpace::Sufficient);
+    clients.play("b select sum(n) from c => [[3]]");
+    clients.finish();
 }

@@ -46,6 +46,7 @@ fn count_entries(stored: &dyn KvSnapshot, table: u32) -> Result<u64, Error> {
 fn plan_steps(
     stored: &dyn KvSnapshot,
     table: u32,
+    entry_count: u64,
     mut queue: impl FnMut(HiddenClear, i64),
 ) -> Result<(), Error> {
     let row_count = state::collection_counts(&|key| stored.get(META, key), table)?.documents;
@@ -53,7 +54,7 @@ fn plan_steps(
     if row_count == 0 {
         return Ok(());
     }
-    let entries_per_row = count_entries(stored, table)?.div_ceil(row_count);
+    let entries_per_row = entry_count.div_ceil(row_count);
     let prefix = keys::collection_prefix(table);
     let end = keys::collection_end(table);
     let mut rows = stored.scan(DOC, &prefix, &end, false);
@@ -133,6 +134,9 @@ impl Overlay {
             return Err(refusal("internal", "only a transaction can clear a table").into());
         };
 
+        // A scan of the counters in `stored` would miss the transaction's own steps.
+        let entry_count = count_entries(&*self.engine.current().store.snapshot(), table)?;
+
         self.log.earlier_keys.get_mut().clear();
         let step = self.hidden.steps.len();
         let queue = |clear: HiddenClear, growth_bytes: i64| {
@@ -147,7 +151,7 @@ impl Overlay {
             self.queue_step(StepAction::Clear(clear, size), summary);
         };
         // The table is locked, so the reads need no validation.
-        stored.read_unrecorded(|| plan_steps(&*stored, table, queue))?;
+        stored.read_unrecorded(|| plan_steps(&*stored, table, entry_count, queue))?;
         for (key, staged) in self.staged.iter_mut().filter(|(key, _)| key.0 == table) {
             if let Some(base) = staged.base.take() {
                 self.hidden.cleared_bases.push(ClearedBase { step, key: key.clone(), base });

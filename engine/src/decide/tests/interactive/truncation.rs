@@ -4,6 +4,7 @@ use super::hidden::{apply_hidden_steps, take_over};
 use super::*;
 use crate::decide::tests::quota::set_quota;
 use crate::query::view::ChangeKind;
+use crate::storage::state::record::ChangeRecord;
 use crate::storage::state::{CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, keys};
 
 const TRUNCATE: &str = "a do $$ begin execute 'truncate c cascade'; end $$";
@@ -124,4 +125,26 @@ fn a_table_above_its_quota_accepts_only_a_reload_that_does_not_grow_it() {
     apply_hidden_steps(&mut clients.leader, DiskSpace::Sufficient);
     clients.play("b select sum(n) from c => [[3]]");
     clients.finish();
+}
+
+#[test]
+fn the_index_entries_of_spilled_rows_are_divided_among_the_steps() {
+    let limits = Limits { transaction_memory_rows_max: 100, ..Limits::default() };
+    let mut clients = TestClients::with_limits(IsolationLevel::ReadCommitted, limits);
+    clients.play(&format!(
+        "http delete from c
+         a insert into c select g::text, g, g from generate_series(1, 2500) g
+         {TRUNCATE}
+         a commit"
+    ));
+    let table = clients.leader.node.view().collection("c").unwrap().id;
+    let stored = clients.leader.node.engine().current().store.snapshot();
+    let from = keys::collection_prefix(table);
+    let mut events = stored.scan(CHANGE, &from, &keys::collection_end(table), false);
+    let mut largest_share = 0;
+    while let Some((_, value)) = events.next().unwrap() {
+        let event = ChangeRecord::decode(value).unwrap();
+        largest_share = largest_share.max(event.former_entries.len());
+    }
+    assert_eq!(largest_share, 1);
 }

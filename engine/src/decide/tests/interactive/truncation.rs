@@ -2,6 +2,7 @@
 
 use super::hidden::{apply_hidden_steps, take_over};
 use super::*;
+use crate::decide::tests::audit::checked_entries;
 use crate::decide::tests::quota::set_quota;
 use crate::query::view::ChangeKind;
 use crate::storage::state::record::ChangeRecord;
@@ -147,4 +148,32 @@ fn the_index_entries_of_spilled_rows_are_divided_among_the_steps() {
         largest_share = largest_share.max(event.former_entries.len());
     }
     assert_eq!(largest_share, 1);
+}
+
+#[test]
+fn a_truncation_fails_if_its_snapshot_lacks_a_row() {
+    for start in [TestClients::new, TestClients::with_early_spills] {
+        start(IsolationLevel::RepeatableRead).play(&format!(
+            "a select count(*) from c => [[2]]
+             http insert into c values ('3', 3, 3)
+             {TRUNCATE} => error 40001"
+        ));
+    }
+}
+
+#[test]
+fn an_audit_entry_counts_truncated_rows() {
+    for start in [TestClients::new, TestClients::with_early_spills] {
+        let mut clients = start(IsolationLevel::ReadCommitted);
+        clients.leader.submit(&command(Op::ChangeSettings(proto::ChangeSettings {
+            collection: "c".into(),
+            audit: Some(proto::AuditScope::Writes.into()),
+            ..Default::default()
+        })));
+        clients.play(&format!("a update c set n = 0 where id = '1' \n {TRUNCATE} \n a commit"));
+        let entries = checked_entries(&clients.leader);
+        assert_eq!(entries.len(), 1);
+        assert_eq!(entries[0]["detail"]["deleted"].as_u64(), Some(2));
+        clients.finish();
+    }
 }

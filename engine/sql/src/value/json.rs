@@ -58,6 +58,12 @@ impl JsonValue {
         Self::parse_within(text, &mut limit_conversion())
     }
 
+    /// Parses the printed form of an existing value, which can contain NUL, unlike input.
+    pub(crate) fn parse_printed(text: &str) -> SqlResult<Self> {
+        let mut charge = limit_conversion();
+        JsonReader::new(text, &mut charge).allowing_nul().read_all()
+    }
+
     /// Parses JSON, and charges for its values.
     pub fn parse_within(text: &str, charge: ConversionCharge<'_>) -> SqlResult<Self> {
         let parsed = JsonReader::new(text, &mut *charge).read_all();

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use super::reader::{ByteReader, report_invalid_format};
 use crate::limits::check_value_depth;
 use crate::{
-    DeclaredType, EnumType, ExactDecimal, RowType, SqlResult, SqlType, SqlValue, StringType,
-    StructuredType, TextOrder, TimeInterval,
+    DeclaredType, EnumType, ExactDecimal, JsonValue, RowType, SqlResult, SqlType, SqlValue,
+    StringType, StructuredType, TextOrder, TimeInterval,
 };
 
 /// Each is written as its position.
@@ -381,6 +381,7 @@ impl<'a> ValueUnpacker<'a> {
                 (SqlType::Structured(StructuredType::ObjectName(class)), name) => {
                     SqlValue::object_name(class, self.reader.read_u32()?, name.to_owned())
                 }
+                (SqlType::Jsonb, text) => SqlValue::Json(JsonValue::parse_printed(text)?),
                 (value_type, text) => SqlValue::parse(text, &value_type)?,
             },
             _ => return Err(report_invalid_format()),

@@ -3,7 +3,10 @@
 use std::sync::{Arc, Mutex};
 
 use aerodb_sql::testing::MemoryDatabase;
-use aerodb_sql::{SpoolDisk, SpoolFile, SpoolTarget, SpooledList, SqlLimits, SqlResult};
+use aerodb_sql::wire::{pack_values, unpack_values};
+use aerodb_sql::{
+    JsonValue, SpoolDisk, SpoolFile, SpoolTarget, SpooledList, SqlLimits, SqlResult, SqlValue,
+};
 
 use crate::{check, set_up};
 
@@ -164,4 +167,12 @@ fn a_clone_of_a_spooled_list_survives_truncation_and_appends() {
         assert_eq!(join(&mut list), format!("{}UVWXYZ", &letters[..length]));
         assert_eq!(join(&mut saved), "abcdefghijklmn");
     }
+}
+
+#[test]
+fn packed_jsonb_keeps_nul() {
+    let values = vec![SqlValue::Json(JsonValue::String("a\0b".into()))];
+    let mut bytes = Vec::new();
+    pack_values(&values, &mut bytes);
+    assert_eq!(unpack_values(&bytes).unwrap(), values);
 }

@@ -13,7 +13,7 @@ pub use items::{ItemDecoder, ItemEncoder, SpooledItem};
 use items::{SharedObject, report_missing_item};
 
 use crate::wire::{pack_values, unpack_values};
-use crate::{SpoolDisk, SpoolFile, SqlResult};
+use crate::{SpoolDisk, SpoolFile, SqlResult, sqlstate};
 
 /// Where and when lists overflow.
 #[derive(Clone, Copy)]
@@ -49,6 +49,8 @@ struct OverflowState<T> {
     /// How many of the recent items have been measured, and their memory.
     measured_count: usize,
     measured_bytes: usize,
+    /// Whether the disk has refused a batch. Trying again for each item would take quadratic time.
+    is_disk_full: bool,
 }
 
 impl<T: SpooledItem> OverflowState<T> {
@@ -59,6 +61,7 @@ impl<T: SpooledItem> OverflowState<T> {
             loaded_start: 0,
             measured_count: 0,
             measured_bytes: 0,
+            is_disk_full: false,
         }
     }
 
@@ -194,7 +197,8 @@ impl<T: SpooledItem> SpooledList<T> {
         self.get(index)?.ok_or_else(report_missing_item)
     }
 
-    /// Measures the new items, and moves all full batches to `target`, if there is one.
+    /// Measures the new items, and moves all full batches to `target`, if there is one. Once its
+    /// disk is full, they stay in memory, so the caller must limit [`Self::measure_memory`].
     pub fn overflow(&mut self, target: Option<SpoolTarget<'_>>) -> SqlResult<()> {
         let state = self.overflow.get_or_insert_with(|| Box::new(OverflowState::new()));
         while let Some(item) = self.recent.get(state.measured_count) {
@@ -202,9 +206,15 @@ impl<T: SpooledItem> SpooledList<T> {
             state.measured_count += 1;
             if let Some(target) = target
                 && state.measured_bytes >= target.batch_bytes
+                && !state.is_disk_full
             {
                 let count = state.measured_count;
-                state.store(&self.recent[..count], target.disk)?;
+                let stored = state.store(&self.recent[..count], target.disk);
+                if stored.as_ref().is_err_and(|error| error.code == sqlstate::DISK_FULL) {
+                    state.is_disk_full = true;
+                    continue;
+                }
+                stored?;
                 self.recent.drain(..count);
                 state.measured_count = 0;
                 state.measured_bytes = 0;

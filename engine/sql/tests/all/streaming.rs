@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex};
 use aerodb_sql::testing::MemoryDatabase;
 use aerodb_sql::wire::{pack_values, unpack_values};
 use aerodb_sql::{
-    JsonValue, SpoolDisk, SpoolFile, SpoolTarget, SpooledList, SqlLimits, SqlResult, SqlValue,
+    JsonValue, SpoolDisk, SpoolFile, SpoolTarget, SpooledList, SqlError, SqlLimits, SqlResult,
+    SqlValue, sqlstate,
 };
 
 use crate::{check, set_up};
@@ -175,4 +176,22 @@ fn packed_jsonb_keeps_nul() {
     let mut bytes = Vec::new();
     pack_values(&values, &mut bytes);
     assert_eq!(unpack_values(&bytes).unwrap(), values);
+}
+
+struct FullDisk;
+
+impl SpoolDisk for FullDisk {
+    fn create_file(&self) -> SqlResult<Arc<dyn SpoolFile>> {
+        Err(SqlError::new(sqlstate::DISK_FULL, "the disk is full"))
+    }
+}
+
+#[test]
+fn rows_that_triggers_need_count_as_memory_on_a_full_disk() {
+    let db = &mut set_up_wide_table();
+    db.host.spool = Some(SpoolTarget { disk: &FullDisk, batch_bytes: 64 << 10 });
+    db.run("create trigger a after delete on t for each row execute function ignore_row()")
+        .unwrap();
+    check(db, "delete from t where n <= 50; select count(*) from t", "(550)");
+    check(db, "delete from t", OUT_OF_MEMORY);
 }

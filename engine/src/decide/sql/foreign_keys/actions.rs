@@ -231,7 +231,9 @@ impl<'h> OverlayHost<'h, '_> {
         });
         let end = ids.len();
         self.statement.constraints.actions.ids = ids;
-        result.map(|()| start..end)
+        result?;
+        meter.check_memory(self.statement.constraints.actions.ids.measure_memory())?;
+        Ok(start..end)
     }
 
     /// Finds the referencing rows of `task`, and makes it the running action.
@@ -284,6 +286,7 @@ impl<'h> OverlayHost<'h, '_> {
             completed.push(CompletedAction(task));
             if self.writer.overlay.spill.is_allowed {
                 completed.overflow(self.writer.overlay.find_spool())?;
+                meter.check_memory(completed.measure_memory())?;
             }
             return Ok(None);
         }

@@ -6,6 +6,7 @@
 
 mod items;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -43,9 +44,9 @@ struct StoredBatch {
 #[derive(Clone)]
 struct OverflowState<T> {
     batches: Vec<StoredBatch>,
-    /// The items of the batch that was read last, and the index of the first one.
-    loaded: Arc<Vec<T>>,
-    loaded_start: usize,
+    /// The indexes and items of the batches that were read last, the latest first. With only one,
+    /// a scan of a transition table and a subquery on it would evict each other for every row.
+    loaded: [(Range<usize>, Arc<Vec<T>>); 2],
     /// How many of the recent items have been measured, and their memory.
     measured_count: usize,
     measured_bytes: usize,
@@ -57,8 +58,7 @@ impl<T: SpooledItem> OverflowState<T> {
     fn new() -> Self {
         Self {
             batches: Vec::new(),
-            loaded: Arc::default(),
-            loaded_start: 0,
+            loaded: Default::default(),
             measured_count: 0,
             measured_bytes: 0,
             is_disk_full: false,
@@ -90,7 +90,11 @@ impl<T: SpooledItem> OverflowState<T> {
 
     #[inline(never)]
     fn load(&mut self, index: usize) -> SqlResult<&T> {
-        if !(self.loaded_start..self.loaded_start + self.loaded.len()).contains(&index) {
+        if !self.loaded[0].0.contains(&index) {
+            self.loaded.swap(0, 1);
+        }
+        let (indexes, loaded) = &mut self.loaded[0];
+        if !Range::contains(indexes, &index) {
             let at = self.batches.partition_point(|batch| batch.end <= index);
             let start = self.batches[..at].last().map_or(0, |batch| batch.end);
             let batch = &self.batches[at];
@@ -99,10 +103,10 @@ impl<T: SpooledItem> OverflowState<T> {
             let values = unpack_values(&bytes)?.into_iter();
             let mut decoder = ItemDecoder { values, shared: &batch.shared };
             let items = (start..batch.end).map(|_| T::decode(&mut decoder));
-            self.loaded = Arc::new(items.collect::<SqlResult<Vec<T>>>()?);
-            self.loaded_start = start;
+            *loaded = Arc::new(items.collect::<SqlResult<Vec<T>>>()?);
+            *indexes = start..batch.end;
         }
-        Ok(&self.loaded[index - self.loaded_start])
+        Ok(&loaded[index - indexes.start])
     }
 
     /// Shortens the list to `length`, and returns how many of the `recent` items can remain.
@@ -111,7 +115,7 @@ impl<T: SpooledItem> OverflowState<T> {
             let last = self.batches.partition_point(|batch| batch.end < length);
             self.batches[last].end = length;
             self.batches.truncate(if length == 0 { 0 } else { last + 1 });
-            self.loaded = Arc::default();
+            self.loaded = Default::default();
         }
         let kept_count = length - self.count_stored();
         while self.measured_count > kept_count {
@@ -123,7 +127,7 @@ impl<T: SpooledItem> OverflowState<T> {
 }
 
 /// A list that is a plain vector until [`Self::overflow`] is called. Read it in order, because it
-/// keeps only one batch loaded.
+/// keeps only two batches loaded.
 #[derive(Clone)]
 pub struct SpooledList<T> {
     /// The items after the last batch.

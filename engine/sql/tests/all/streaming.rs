@@ -195,3 +195,19 @@ fn rows_that_triggers_need_count_as_memory_on_a_full_disk() {
     check(db, "delete from t where n <= 50; select count(*) from t", "(550)");
     check(db, "delete from t", OUT_OF_MEMORY);
 }
+
+#[test]
+fn two_alternating_readers_do_not_reload_their_batches() {
+    let mut list = SpooledList::default();
+    for letter in ["a", "b", "c"] {
+        list.push(Arc::new(letter.to_owned()));
+    }
+    list.overflow(Some(SpoolTarget { disk: &MemoryDisk, batch_bytes: 1 })).unwrap();
+    let first = list.read(0).unwrap().clone();
+    for (at, letter) in [(1, "b"), (2, "c")] {
+        let other = list.read(at).unwrap().clone();
+        assert_eq!(other.as_str(), letter);
+        assert!(Arc::ptr_eq(&other, list.read(at).unwrap()));
+        assert!(Arc::ptr_eq(&first, list.read(0).unwrap()));
+    }
+}

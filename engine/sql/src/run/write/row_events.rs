@@ -1,9 +1,11 @@
 //! The row changes that wait for a trigger. Under streaming limits, they overflow to a file.
 
+use std::sync::Arc;
+
 use super::RowChange;
 use crate::{
-    ItemDecoder, ItemEncoder, RowOperation, SpooledItem, SpooledList, SqlResult, SqlSession,
-    SqlTable, SqlValue,
+    ItemDecoder, ItemEncoder, RowOperation, RowType, SpooledItem, SpooledList, SqlResult,
+    SqlSession, SqlTable, SqlType, SqlValue,
 };
 
 /// An AFTER row trigger that waits to fire.
@@ -38,11 +40,32 @@ impl TransitionTable {
     }
 }
 
+/// Builds a row whose composite values have the catalog's types again. An unpacked type lacks the
+/// domains of its fields, and the memory address by which overloads are resolved.
+fn restore_row(row_type: &Arc<RowType>, mut values: Vec<SqlValue>) -> SqlValue {
+    for (value, (_, field_type)) in values.iter_mut().zip(row_type.fields()) {
+        if let SqlType::Row(composite) = field_type.element().unwrap_or(field_type) {
+            *value = restore_composites(composite, value);
+        }
+    }
+    SqlValue::row(row_type, values)
+}
+
+fn restore_composites(row_type: &Arc<RowType>, value: &SqlValue) -> SqlValue {
+    match value {
+        SqlValue::Row(..) => restore_row(row_type, value.items().to_vec()),
+        SqlValue::Array(items) => {
+            value.with_items(items.iter().map(|it| restore_composites(row_type, it)).collect())
+        }
+        _ => value.clone(),
+    }
+}
+
 fn decode_row(decoder: &mut ItemDecoder<'_>, table: &SqlTable) -> SqlResult<Option<SqlValue>> {
     if !decoder.read_bool()? {
         return Ok(None);
     }
-    Ok(Some(SqlValue::row(&table.row_type, decoder.read_values()?)))
+    Ok(Some(restore_row(&table.row_type, decoder.read_values()?)))
 }
 
 impl SpooledItem for RowChange {
@@ -129,5 +152,25 @@ impl SqlSession<'_> {
         let result = self.push_event(&mut list, pending.clone());
         self.deferred_triggers = list;
         result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::{pack_values, unpack_values};
+
+    #[test]
+    fn unpacked_composites_regain_their_type() {
+        let build_type = |field| RowType::new(vec![("a".to_owned(), field)]).unwrap();
+        let composite = build_type(SqlType::Int4);
+        let row_type = build_type(SqlType::Row(composite.clone()).to_array());
+        let item = SqlValue::row(&composite, vec![SqlValue::Int(1)]);
+        let mut bytes = Vec::new();
+        pack_values(&[SqlValue::array_from(5, vec![item])], &mut bytes);
+
+        let row = restore_row(&row_type, unpack_values(&bytes).unwrap());
+        let item = row.items()[0].find_item(5);
+        assert!(matches!(item, Some(SqlValue::Row(own, _)) if Arc::ptr_eq(own, &composite)));
     }
 }

@@ -233,8 +233,9 @@ impl Handle {
                 let collection = proto::Collection { id, ..proto::Collection::default() };
                 let latest = view.get(&collection, &document.id).ok().flatten();
                 let written = latest.filter(|latest| latest.revision == document.revision);
-                let written = written
-                    .or_else(|| view.get_at(&collection, &document.id, document.revision).ok()?);
+                let written = written.or_else(|| {
+                    view.get_version(&collection, &document.id, document.revision).ok()?
+                });
                 // A version that has been compacted is returned without its body.
                 written.map(|written| written.body).unwrap_or_default()
             });

@@ -39,6 +39,20 @@ impl StateView {
         Ok(self.document_at(collection.id, id.as_bytes(), revision)?.map(StoredDocument::from))
     }
 
+    /// The version of a document whose `_revision` is `revision`. A large transaction may have
+    /// committed it later.
+    ///
+    /// # Errors
+    /// As [`StateView::get_at`].
+    pub fn get_version(
+        &self,
+        collection: &Collection,
+        id: &str,
+        revision: u64,
+    ) -> Result<Option<StoredDocument>, QueryError> {
+        self.get_at(collection, id, self.catalog.commit_revision(collection.id, revision))
+    }
+
     /// The documents with these ids as they were at `revision`, in this order, without those that
     /// did not exist.
     ///

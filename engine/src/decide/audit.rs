@@ -196,6 +196,26 @@ pub(super) fn count_hidden_writes(
     Ok(writes)
 }
 
+/// Counts the staged writes to those of `collections` that are audited.
+pub(super) fn count_staged_writes(
+    overlay: &Overlay,
+    collections: &[u32],
+) -> BTreeMap<u32, DocumentWrites> {
+    let mut writes = BTreeMap::new();
+    for table in collections.iter().filter_map(|id| overlay.catalog().by_id(*id)) {
+        if table.audit() != AuditScope::None {
+            let found = DocumentWrites { collection: table.name.clone(), ..Default::default() };
+            writes.insert(table.id, found);
+        }
+    }
+    for (collection, id, existed, exists) in overlay.staged_documents() {
+        if let Some(found) = writes.get_mut(&collection) {
+            found.add(id, existed, exists);
+        }
+    }
+    writes
+}
+
 /// The documents of one collection that a command's SQL has read.
 #[derive(Default, Serialize)]
 pub(super) struct DocumentReads {

@@ -6,14 +6,14 @@
 //!    records what it [reads](read_set::ReadSet).
 //! 3. The decide task validates the run: it conflicts if the journal intersects its reads.
 //!    Otherwise it would have the same result now, so its documents get the current revision and
-//!    time, and are committed as one command.
+//!    time, and are committed as one command. A large run first writes them in
+//!    [hidden steps](stepped).
 //!
 //! A run has one or more [steps](open_run). If these change [definitions], the run also has a
 //! [catalog](staged_catalog) to commit. An [interactive] transaction is a run that takes locks.
 //!
 //! After a conflict, the run can be retried under a *hold* ([`WriteHold`]), which makes conflicting
-//! writes wait. A run stores nothing, so it can be dropped at any time. The proposer in `raft`
-//! schedules the runs.
+//! writes wait. A run can be dropped at any time. The proposer in `raft` schedules the runs.
 
 mod builds;
 mod commit;
@@ -27,6 +27,7 @@ mod open_run;
 mod read_set;
 mod savepoints;
 mod staged_catalog;
+mod stepped;
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -67,6 +68,8 @@ use open_run::OpenRun;
 use read_set::ReadSet;
 pub(super) use read_set::RecordingSnapshot;
 use staged_catalog::StagedCatalog;
+use stepped::StepPlan;
+pub(super) use stepped::SteppedRun;
 
 /// The steps that each written document adds to the work limit of a run.
 const DOCUMENT_STEPS: u64 = 40_000;
@@ -123,6 +126,8 @@ struct StagedRun {
     stamp: CommitStamp,
     writes: StagedWrites,
     hidden: OwnSteps,
+    /// The steps of a detached run, until they are queued.
+    plan: Option<StepPlan>,
     sql: OverlaySql,
     locks: CommandLocks,
     /// Set if the run has changed definitions, or created or extended a system collection.
@@ -197,8 +202,7 @@ impl DetachedRun {
         Ok(Self { result: Box::new(run.finish(result)?), sequences, failure })
     }
 
-    /// Whether it exceeds the limits of an ordinary write. It then needs a log entry of its own,
-    /// and nothing else should be decided until that is applied.
+    /// Whether it exceeds the limits of an ordinary write. Its commit then starts a log entry.
     pub fn is_large(&self) -> bool {
         matches!(&*self.result, RunResult::Staged(run) if run.is_large)
     }
@@ -222,8 +226,9 @@ impl Decider {
         self.journal = Some(Box::new(WriteJournal::new(hold, filtered)));
     }
 
-    /// Ends the journal and its hold.
+    /// Ends the journal and its hold. Reverts the hidden steps of a run that has not committed.
     pub fn end_journal(&mut self) {
+        self.stepped = None;
         self.journal = None;
     }
 
@@ -235,7 +240,10 @@ impl Decider {
         match (decision, &command.op) {
             (OperationDecision::Change { effects, .. }, _)
             | (OperationDecision::Internal { effects, .. }, Some(Op::BuildIndex(_))) => {
-                journal.holds(effects)
+                match &self.stepped {
+                    Some(run) => journal.would_conflict(effects, run.reads()),
+                    None => journal.holds(effects),
+                }
             }
             _ => false,
         }
@@ -294,7 +302,7 @@ impl Decider {
                 }
                 return Ok(Ok(self.respond_as_read(outcome)));
             }
-            RunResult::Staged(run) => {
+            RunResult::Staged(mut run) => {
                 let hold = find_hold(&run.reads, run.stamp.revision)?;
                 if run.locks.xmin == RunXmin::Requested && run.stamp.revision <= self.revision {
                     return Ok(Err(self.defer_for_xmin(hold, time_ms)));
@@ -303,6 +311,11 @@ impl Decider {
                     return Ok(Err(CommandDeferral::Conflict(hold)));
                 }
                 let adopted = self.overlay.adopt_sequences(sequences);
+                if adopted.is_ok()
+                    && let Some(plan) = run.plan.take()
+                {
+                    return Ok(self.begin_steps(command, *run, plan, time_ms));
+                }
                 adopted.and_then(|()| self.stage_run((command, principal), *run, time_ms))
             }
         };
@@ -375,7 +388,7 @@ impl Decider {
 
 impl Overlay {
     /// The maximum size of a command's SQL results. Only large writes exceed the ordinary limit.
-    /// They commit one at a time, which bounds the results in the unapplied log.
+    /// Each starts a log entry, which bounds the results in the unapplied log.
     pub(super) fn result_bytes_max(&self) -> usize {
         self.detached.as_ref().map_or(WRITE_RESULT_BYTES_MAX, |state| state.result_bytes_max)
     }
@@ -418,7 +431,7 @@ fn is_large_result(result: &outcome::Result) -> bool {
     matches!(result, outcome::Result::Sql(it) if it.encoded_len() > WRITE_RESULT_BYTES_MAX)
 }
 
-fn measure_effects(effects: &[Effect]) -> usize {
+pub(super) fn measure_effects(effects: &[Effect]) -> usize {
     effects.iter().map(Message::encoded_len).sum()
 }
 

@@ -13,6 +13,7 @@ use aerodb_proto::{Effect, HiddenClear, HiddenStep, HiddenWrites, SqlResults, ou
 use aerodb_sql::sqlstate;
 
 use super::error::{DecideError, refuse_concurrent, refuse_with_sqlstate};
+use super::index_entries::{IndexFieldReader, compute_changes};
 use super::writer::CommitStamp;
 use super::{Decider, OperationDecision};
 use crate::catalog::Catalog;
@@ -21,6 +22,10 @@ use crate::storage::error::Error;
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{self, DOC, keys};
 
+/// A write whose effects are larger uses steps.
+pub(super) const ENTRY_BYTES_MAX: usize = 4 << 20;
+/// With fewer bytes of documents, a write is assumed to fit an entry together with its indexes.
+pub(super) const MEASURED_BYTES_MIN: usize = 256 << 10;
 /// A step ends once it has this size. Other writes wait while one is applied.
 pub(super) const STEP_BYTES: usize = 512 << 10;
 /// The maximum number of rows in a step.
@@ -39,10 +44,19 @@ pub(super) enum StepAction {
         /// The creation time that the transaction has given to its new rows.
         provisional_ms: u64,
         size: TransactionSize,
+        indexes: StepIndexes,
     },
     Clear(HiddenClear, TransactionSize),
     RevertWrite,
     RevertMark,
+}
+
+/// The state of the index changes in a step.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum StepIndexes {
+    Final,
+    /// They depend on the step's revision or time.
+    Provisional,
 }
 
 /// How much a transaction has written, up to and including a step.
@@ -136,8 +150,14 @@ impl Decider {
                 return Ok(());
             }
             StepAction::Clear(clear, _) => Action::Clear(clear),
-            StepAction::Write { mut effects, provisional_ms, .. } => {
-                match self.check_hidden_writes(step.collection, &effects) {
+            StepAction::Write { mut effects, provisional_ms, indexes, .. } => {
+                let stamp = CommitStamp { revision, time_ms };
+                stamp_rows(&mut effects, provisional_ms, stamp)?;
+                let mut checked = self.check_hidden_writes(step.collection, &effects);
+                if checked.is_ok() && indexes == StepIndexes::Provisional {
+                    checked = self.reindex_rows(&mut effects, revision);
+                }
+                match checked {
                     Ok(()) => {}
                     Err(DecideError::Failed(error)) => return Err(error),
                     Err(DecideError::Refused(refused)) => {
@@ -145,7 +165,9 @@ impl Decider {
                         return Ok(());
                     }
                 }
-                stamp_rows(&mut effects, provisional_ms, CommitStamp { revision, time_ms })?;
+                if let Some(run) = &mut self.stepped {
+                    run.record_step(step.collection, &effects, stamp);
+                }
                 Action::Write(HiddenWrites { effects })
             }
             StepAction::RevertWrite => Action::Revert(true),
@@ -179,6 +201,31 @@ impl Decider {
             if version.map_err(Error::from)?.map_or(0, |(revision, _)| revision) != expected {
                 return Err(refuse_concurrent("update").into());
             }
+        }
+        Ok(())
+    }
+
+    /// Computes the index changes of a step again, now that its rows have `revision` and a time.
+    fn reindex_rows(&self, effects: &mut [Effect], revision: u64) -> Result<(), DecideError> {
+        let stored = self.engine.current().store.snapshot();
+        let mut reader = IndexFieldReader::default();
+        for effect in effects {
+            let Some(Kind::PutDoc(put)) = &mut effect.kind else { continue };
+            let collection = put.collection_id;
+            let base = stored.get(DOC, &keys::doc(collection, &put.id)).map_err(Error::from)?;
+            let base = base.map(DocumentRecord::decode).transpose().map_err(Error::from)?;
+            let base = self.overlay.catalog().upgrade_record(collection, base)?;
+            let now = DocumentRecord {
+                revision,
+                created_ms: put.created_ms,
+                reserved_xmin: put.reserved_xmin,
+                body: put.body.clone(),
+            };
+            let id = String::from_utf8_lossy(&put.id);
+            let overlay = &self.overlay;
+            let changes =
+                compute_changes(overlay, &mut reader, collection, &id, base.as_ref(), Some(&now))?;
+            put.indexes = changes.indexes;
         }
         Ok(())
     }

@@ -43,7 +43,9 @@ pub(super) use admission::{
 };
 pub use hidden_steps::set_hidden_step_pause;
 pub(super) use requests::{CommandLocks, LockConflict, LockPurpose, LockRole, StatementSnapshot};
-pub(super) use sequences::{DrawKind, PrivateChanges, RunSequence, ScriptDraws, UsedSequences};
+pub(super) use sequences::{
+    ClaimedSequences, DrawKind, PrivateChanges, RunSequence, ScriptDraws, UsedSequences,
+};
 pub use table::LockTable;
 pub(super) use table::{TRANSACTIONS_BYTES_MAX, TransactionLocks};
 pub use wait::LockWait;

@@ -87,11 +87,11 @@ use crate::catalog::Catalog;
 use crate::catalog::credential::Principal;
 use crate::engine::Engine;
 use crate::storage::error::Error;
-use detached::WriteJournal;
 pub use detached::{
     CatalogPreview, DetachedRun, DryRun, OpenTransaction, PreparedCommit, StepProgress,
     TransactionOptions, WriteHold,
 };
+use detached::{SteppedRun, WriteJournal};
 use error::DecideError;
 pub use free_numbers::{IdReservation, take_free_ids};
 use guard::PolicyGuard;
@@ -148,6 +148,8 @@ pub struct Decider {
     limits: Arc<Limits>,
     /// While a detached run is in progress, records other commands' writes to detect conflicts.
     journal: Option<Box<WriteJournal>>,
+    /// That run, while its hidden steps are written.
+    stepped: Option<Box<SteppedRun>>,
     /// The `seq` of the log entry that contains a large write, until that entry is applied.
     large_seq: Option<u64>,
     /// Set if the current command has waited for a lock before.
@@ -212,6 +214,7 @@ impl Decider {
             building: EntryBuilder::default(),
             limits: Arc::new(engine.limits().clone()),
             journal: None,
+            stepped: None,
             large_seq: None,
             lock_wait: None,
             engine,
@@ -331,6 +334,16 @@ impl Decider {
                     time_ms,
                 );
             }
+            WorkGrant::Stepped => {
+                return Ok(match self.stage_stepped_run(command, principal, time_ms) {
+                    Ok(Ok(decision)) => {
+                        Ok(self.accept_decision(number, idempotency_key, decision, time_ms))
+                    }
+                    Ok(Err(hold)) => Err(CommandDeferral::Conflict(hold)),
+                    Err(DecideError::Refused(refusal)) => Ok(self.refuse(refusal)),
+                    Err(DecideError::Failed(error)) => return Err(error),
+                });
+            }
             WorkGrant::Commit(commit) => {
                 return Ok(Ok(match self.stage_commit(command, principal, commit, time_ms) {
                     Ok(decision) => {
@@ -348,7 +361,9 @@ impl Decider {
         // Defer a command that exceeded a reduced budget or the limits of an ordinary write, if it
         // can be retried later with larger limits.
         let is_expensive = (steps < steps_max && meter.spent() > steps)
-            || work_shares::exceeds_ordinary_limits(&decided, principal, level);
+            || work_shares::exceeds_ordinary_limits(&decided, principal, level)
+            || (self.overlay.staged_bytes() >= hidden::MEASURED_BYTES_MIN
+                && work_shares::exceeds_one_entry(&decided, principal, level));
         let is_deferred = is_expensive && may_defer && work_shares::can_defer(command, level);
         if !is_deferred {
             self.report_sql(command, principal, &meter);
@@ -362,7 +377,15 @@ impl Decider {
             _ if is_deferred && locks::can_use_transaction(command) => {
                 return Ok(Ok(self.refuse(locks::require_transaction())));
             }
-            _ if is_deferred => work_shares::defer_expensive(command, principal),
+            _ if is_deferred => {
+                let account = work_shares::name_account(command, principal);
+                let kind = work_shares::classify_caller(principal);
+                if decided.is_ok() && meter.spent() <= steps {
+                    CommandDeferral::Oversized(account, kind)
+                } else {
+                    CommandDeferral::Expensive(account, kind)
+                }
+            }
             Err(DecideError::Refused(refusal)) => return Ok(self.refuse_or_wait(command, refusal)),
             Ok(decision) if self.is_held(command, &decision) => CommandDeferral::Held,
             Ok(decision) => {

@@ -55,6 +55,7 @@ mod sessions;
 mod snapshots;
 mod sql_host;
 mod sql_transactions;
+mod stepped;
 mod system;
 mod transactions;
 mod triggers;

@@ -12,8 +12,11 @@ use aerodb_proto::command::Op;
 use aerodb_proto::{self as proto, Command, Refusal};
 use aerodb_sql::{SqlState, sqlstate};
 
-use super::detached::{DetachedRun, PreparedCommit, WriteHold, can_detach, may_write_large};
+use super::detached::{
+    DetachedRun, PreparedCommit, WriteHold, can_detach, may_write_large, measure_effects,
+};
 use super::error::{DecideError, refuse_with_sqlstate};
+use super::hidden::ENTRY_BYTES_MAX;
 use super::locks::LockWait;
 use super::{CommandNumber, CommandVerdict, Decider, OperationDecision, caller, refusal, sql};
 use crate::catalog::credential::Principal;
@@ -39,6 +42,8 @@ pub enum WorkGrant {
     Whole,
     /// The command has run on the worker, and only has to be validated.
     Detached(DetachedRun),
+    /// The command commits its run, after [`CommandDeferral::Stepping`].
+    Stepped,
     /// The command commits this interactive transaction. It is never deferred.
     Commit(PreparedCommit),
     /// Nothing: the command is refused with `rate_limited`, unless it was decided before.
@@ -114,6 +119,15 @@ pub enum CallerKind {
 pub enum CommandDeferral {
     /// It needs a detached run, which is charged to this account.
     Expensive(String, CallerKind),
+    /// Like [`Self::Expensive`], but only to keep log entries small. It would succeed with
+    /// [`WorkGrant::Whole`].
+    Oversized(String, CallerKind),
+    /// Its detached run is valid, and has queued hidden steps. Keep the journal, and grant
+    /// [`WorkGrant::Stepped`] once [`super::LockTable::has_run_steps`] is false.
+    Stepping {
+        /// The size of the run's changes.
+        effect_bytes: usize,
+    },
     /// It must wait, because it would conflict with the detached run in progress.
     Held,
     /// Its detached run conflicted with other writes. The hold describes the writes that must wait
@@ -145,7 +159,9 @@ impl WorkGrant {
             Self::Minimal => steps_max / MINIMAL_FRACTION,
             Self::Small => steps_max / SMALL_FRACTION,
             Self::Large => steps_max / LARGE_FRACTION,
-            Self::Whole | Self::Detached(_) | Self::Commit(_) | Self::Denied(_) => steps_max,
+            Self::Whole | Self::Detached(_) | Self::Stepped | Self::Commit(_) | Self::Denied(_) => {
+                steps_max
+            }
         }
     }
 }
@@ -168,6 +184,18 @@ pub(super) fn exceeds_ordinary_limits(
     }
 }
 
+/// Whether a successful command should run on the worker, which splits it into hidden steps.
+pub(super) fn exceeds_one_entry(
+    decided: &Result<OperationDecision, DecideError>,
+    principal: Option<&Principal>,
+    feature_level: u32,
+) -> bool {
+    let Ok(OperationDecision::Change { effects, .. }) = decided else { return false };
+    feature_level >= proto::FEATURE_LEVEL_11
+        && may_write_large(principal, feature_level)
+        && measure_effects(effects) > ENTRY_BYTES_MAX
+}
+
 /// Whether `command` can be deferred. This needs feature level 8, because a deferred command can be
 /// refused with `rate_limited`, which older nodes do not recognize.
 pub(super) fn can_defer(command: &Command, feature_level: u32) -> bool {
@@ -175,7 +203,7 @@ pub(super) fn can_defer(command: &Command, feature_level: u32) -> bool {
 }
 
 /// The account of a command: the name under which its caller's use of the leader's time is tracked.
-fn name_account(command: &Command, principal: Option<&Principal>) -> String {
+pub(super) fn name_account(command: &Command, principal: Option<&Principal>) -> String {
     let is_request = matches!(command.op, Some(Op::RunSql(_)));
     sql::rate_limit_key(principal, command.caller.as_ref(), is_request).to_owned()
 }
@@ -191,13 +219,12 @@ pub(super) fn find_charged_account(
     (is_bound && can_defer(command, feature_level)).then(|| name_account(command, principal))
 }
 
-pub(super) fn defer_expensive(command: &Command, principal: Option<&Principal>) -> CommandDeferral {
-    let kind = match principal {
+pub(super) fn classify_caller(principal: Option<&Principal>) -> CallerKind {
+    match principal {
         Some(Principal::Anonymous) => CallerKind::Anonymous,
         Some(principal) if principal.is_bound_by_policies() => CallerKind::User,
         _ => CallerKind::Trusted,
-    };
-    CommandDeferral::Expensive(name_account(command, principal), kind)
+    }
 }
 
 impl Decider {

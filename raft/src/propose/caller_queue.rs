@@ -25,11 +25,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_engine::Error;
-use aerodb_engine::decide::{CallerKind, DenialReason, WorkGrant, WriteHold};
+use aerodb_engine::decide::{CallerKind, DenialReason, LockTable, WorkGrant, WriteHold};
 use aerodb_proto::Command;
 use tokio::time::Instant;
 
-use super::worker::{DetachedWorker, RunEnd, RunHistory, RunOrder, deny_as_busy};
+use super::worker::{DetachedWorker, RunEnd, RunHistory, RunOrder, RunSteps, deny_as_busy};
 use super::{PendingCommand, sleep_until_deadline};
 
 /// Under contention, a caller may use `1 / SHARE_PARTS` of the decide task's time.
@@ -63,17 +63,27 @@ const HELD_BYTES_MAX: usize = 64 << 20;
 /// submit window.
 const CALLER_FRACTION: usize = 4;
 
+/// What happens to a command that cannot get or finish a detached run.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum OnDenial {
+    Refuse,
+    /// It is within the limits of an ordinary write, so it is decided as one.
+    WriteOneEntry,
+}
+
 /// A command in the queue.
 pub(super) struct HeldCommand {
     pub(super) task: PendingCommand,
     caller: String,
     since: Instant,
     pub(super) runs: RunHistory,
+    pub(super) on_denial: OnDenial,
 }
 
 impl HeldCommand {
     pub(super) fn new(task: PendingCommand, caller: String, kind: CallerKind) -> Self {
-        Self { task, caller, since: Instant::now(), runs: RunHistory::new(kind) }
+        let runs = RunHistory::new(kind);
+        Self { task, caller, since: Instant::now(), runs, on_denial: OnDenial::Refuse }
     }
 
     fn is_trusted(&self) -> bool {
@@ -86,7 +96,7 @@ impl HeldCommand {
     }
 }
 
-/// What a held command waits for. A detached run goes from `Queued` to `Granted` in this order.
+/// What a held command waits for. A detached run passes the stages from `Queued` in order.
 enum HeldStage {
     /// It waits for its caller's share of the decide task.
     Paced,
@@ -99,6 +109,8 @@ enum HeldStage {
     Running,
     /// It is decided at this time. The grant holds the result of its run, or a denial.
     Granted(WorkGrant, Instant),
+    /// Its run is valid and large, and commits once its hidden steps are applied.
+    Stepping,
 }
 
 /// The action that the leader's write loop (`epoch.rs`) must perform for a turn.
@@ -140,6 +152,8 @@ pub(super) struct CallerQueue {
     /// Shares are enforced until this time, because another caller has written recently.
     contended_until: Option<Instant>,
     worker: DetachedWorker,
+    /// Has the hidden steps of the last run, or their reverts. The next run waits for them.
+    step_queue: Option<LockTable>,
     /// A storage error from a detached run, which the next turn returns.
     failure: Option<Error>,
 }
@@ -228,11 +242,34 @@ impl CallerQueue {
     /// long the run took, or `None` if no run had begun.
     pub(super) fn end_run(&mut self, held: &mut HeldCommand) -> Option<Duration> {
         let began = held.runs.began.take()?;
-        if held.runs.is_holding() {
+        if held.runs.steps.is_some() {
+            if !held.is_trusted() {
+                self.charge_exclusive(began);
+            }
+        } else if held.runs.is_holding() {
             held.runs.held_for += began.elapsed();
             self.charge_exclusive(began);
         }
         Some(held.runs.ran_for)
+    }
+
+    /// Holds a command until the hidden steps of its run have left `queue`. No time limit applies,
+    /// because reverting them would take as long.
+    pub(super) fn wait_for_steps(
+        &mut self,
+        mut held: HeldCommand,
+        effect_bytes: usize,
+        queue: LockTable,
+    ) {
+        let began = Instant::now();
+        held.runs.began = Some(began);
+        held.runs.steps = Some(RunSteps { began, effect_bytes });
+        self.step_queue = Some(queue);
+        self.hold(held, HeldStage::Stepping);
+    }
+
+    fn has_run_steps(&self) -> bool {
+        self.step_queue.as_ref().is_some_and(LockTable::has_run_steps)
     }
 
     /// Requeues a command whose run took `last_run` and conflicted, so that it runs again with the
@@ -330,12 +367,17 @@ impl CallerQueue {
 
     /// Whether another run can begin.
     fn is_worker_free(&self) -> bool {
-        self.worker.is_idle() && self.held.iter().all(|(held, _)| held.runs.began.is_none())
+        self.worker.is_idle()
+            && self.held.iter().all(|(held, _)| held.runs.began.is_none())
+            && !self.has_run_steps()
     }
 
     /// Finds the held command whose turn is next, and returns its due time and index. A command is
     /// due when it can advance to its next stage, or when it must be denied.
     fn find_next(&self, applied_seq: u64, now: Instant) -> Option<(Instant, usize)> {
+        if self.held.is_empty() {
+            return None;
+        }
         let is_free = self.is_worker_free();
         let is_waiting = |it: &&(HeldCommand, HeldStage)| {
             it.0.is_trusted() && matches!(it.1, HeldStage::Queued(_))
@@ -345,6 +387,8 @@ impl CallerQueue {
             let (expiry, is_retry) = (held.expiry(), held.runs.count > 0);
             let due = match stage {
                 HeldStage::Granted(_, due) => *due,
+                HeldStage::Stepping if self.has_run_steps() => return None,
+                HeldStage::Stepping => now,
                 HeldStage::Pinning(seq) if applied_seq >= *seq => now,
                 HeldStage::Pinning(_) | HeldStage::Running => {
                     // A run in progress is due only for cancellation: on timeout or preemption.
@@ -444,6 +488,7 @@ impl CallerQueue {
         let wait = self.worker.find_turn(&held.caller, now) - now;
         let grant = match stage {
             HeldStage::Granted(grant, _) => grant,
+            HeldStage::Stepping => WorkGrant::Stepped,
             HeldStage::Paced if held.expiry() <= now => {
                 WorkGrant::Denied(deny_as_busy(Duration::ZERO))
             }
@@ -454,6 +499,7 @@ impl CallerQueue {
             HeldStage::Queued(_) if is_free && (wait.is_zero() || held.runs.count > 0) => {
                 self.count_turn(&held.caller);
                 (held.runs.count, held.runs.began) = (held.runs.count + 1, Some(now));
+                held.runs.steps = None;
                 let turn =
                     CallerTurn::BeginJournal(held.task.command.clone(), held.runs.hold.clone());
                 self.held.insert(index, (held, HeldStage::Pinning(decided_seq)));

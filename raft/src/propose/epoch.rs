@@ -22,6 +22,7 @@
 
 mod commands;
 mod large_commit;
+mod large_writes;
 mod turns;
 
 use std::collections::{HashMap, VecDeque};
@@ -51,6 +52,7 @@ use crate::leadership::Leadership;
 use crate::read::read_index::LeaderReads;
 use crate::types::{CommittedLeaderId, EntryResult, Proposal, TypeConfig};
 use large_commit::LargeCommit;
+use large_writes::LargeWrite;
 
 /// The pause between two attempts to reach a quorum during a stall.
 const QUORUM_RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -97,7 +99,8 @@ pub(super) struct Epoch<'a> {
     /// The entry of the latest hidden step.
     hidden_seq: u64,
     connections: Arc<ConnectionRegistry>,
-    /// Nothing is decided until this large write is applied.
+    large_writes: VecDeque<LargeWrite>,
+    /// Below feature level 11, nothing is decided until this large write is applied.
     large_commit: Option<LargeCommit>,
     /// Commands in the entry under construction.
     building: Vec<(PendingCommand, Outcome)>,
@@ -141,6 +144,7 @@ impl<'a> Epoch<'a> {
             seen: SeenAttempts::new(),
             callers: CallerQueue::default(),
             blocked: Vec::new(),
+            large_writes: VecDeque::new(),
             large_commit: None,
             hidden_seq: 0,
             building: Vec::new(),
@@ -382,7 +386,7 @@ impl<'a> Epoch<'a> {
                 self.pace_bulk(&entry, bulk_queue);
                 self.applied_seq = entry.seq;
                 self.decider.applied(entry.seq);
-                self.end_large_commit();
+                self.complete_large_writes();
                 self.forget_acknowledged();
                 if let Some(took) = self.depth.single_entry_latency() {
                     self.batch_delay.record_responses(entry.tasks.len(), took);

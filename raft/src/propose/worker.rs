@@ -3,7 +3,7 @@
 //! conflict, a command runs again with a *hold*, which blocks the writes that could conflict.
 //!
 //! Two resources are shared. The worker's time delays only other detached commands. *Exclusive*
-//! time delays all writers: it is spent on holds, and on applying large writes.
+//! time delays other writers: it is spent on holds, and on committing large writes.
 //!
 //! Both are limited like a leaky bucket. Using a resource adds [`SHARE_PARTS`] times the duration
 //! to a *debt*, which drains in real time and is stored as the instant when it is paid off.
@@ -41,6 +41,13 @@ const UNTRUSTED_HOLD_MAX: Duration = Duration::from_secs(1);
 /// The time limit of a run without a hold.
 const RUN_TIME_MAX: Duration = Duration::from_secs(30);
 
+/// The hidden steps of a valid run.
+#[derive(Clone, Copy)]
+pub(super) struct RunSteps {
+    pub(super) began: Instant,
+    pub(super) effect_bytes: usize,
+}
+
 /// The runs of one command so far.
 pub(super) struct RunHistory {
     pub(super) kind: CallerKind,
@@ -55,6 +62,8 @@ pub(super) struct RunHistory {
     pub(super) ran_for: Duration,
     /// The revision that an earlier run has reserved as its `xmin`.
     pub(super) xmin: Option<u64>,
+    /// Set if its last run has queued hidden steps.
+    pub(super) steps: Option<RunSteps>,
 }
 
 impl RunHistory {
@@ -67,6 +76,7 @@ impl RunHistory {
             began: None,
             ran_for: Duration::ZERO,
             xmin: None,
+            steps: None,
         }
     }
 

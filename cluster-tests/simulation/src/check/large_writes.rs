@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use aerodb_proto as proto;
 use proto::effect::Kind;
+use proto::hidden_step::Action;
 use proto::outcome::Result as OutcomeResult;
 use serde_json::{Value, json};
 
@@ -71,13 +72,42 @@ pub fn find_violation(
     read_changes(canon).and_then(|log| check_requests(&log, requests)).err()
 }
 
+/// The effects of the steps since each collection's last mark, with their revisions.
+type HiddenEffects = BTreeMap<u32, Vec<(u64, proto::Effect)>>;
+
+/// The effects that become visible at `revision`, each with the revision that has stored it. A
+/// large write reverts either all of its steps or none.
+fn list_visible_effects(
+    canon: &CommittedHistory,
+    revision: u64,
+    hidden: &mut HiddenEffects,
+) -> Vec<(u64, proto::Effect)> {
+    let mut visible = Vec::new();
+    for effect in canon.effects(revision).iter().flat_map(|effects| &effects.effects) {
+        match &effect.kind {
+            Some(Kind::HiddenStep(step)) => {
+                let stored = hidden.entry(step.collection_id).or_default();
+                if let Some(Action::Write(writes)) = &step.action {
+                    stored.extend(writes.effects.iter().map(|it| (revision, it.clone())));
+                } else {
+                    stored.clear();
+                }
+            }
+            Some(Kind::CommitHidden(id)) => visible.extend(hidden.remove(id).unwrap_or_default()),
+            _ => visible.push((revision, effect.clone())),
+        }
+    }
+    visible
+}
+
 /// The changes of each revision that has written the workload's collections.
 fn read_changes(canon: &CommittedHistory) -> Result<BTreeMap<u64, FamilyChanges>, String> {
     let mut log: BTreeMap<u64, FamilyChanges> = BTreeMap::new();
     let mut names: BTreeMap<u32, &'static str> = BTreeMap::new();
     let mut created_at: BTreeMap<DocumentKey, Value> = BTreeMap::new();
+    let mut hidden = HiddenEffects::new();
     for revision in 1..=canon.revision() {
-        for effect in canon.effects(revision).iter().flat_map(|effects| &effects.effects) {
+        for (written_at, effect) in list_visible_effects(canon, revision, &mut hidden) {
             let (collection, id, body) = match &effect.kind {
                 Some(Kind::CreateCollection(created)) => {
                     let name = COLLECTIONS.into_iter().find(|name| *name == created.name);
@@ -99,7 +129,7 @@ fn read_changes(canon: &CommittedHistory) -> Result<BTreeMap<u64, FamilyChanges>
             // The commit of a large write replaces the revision and the time in its documents.
             let created = document["_created_at"].clone();
             let earlier = created_at.insert(key.clone(), created.clone());
-            if document["_revision"] != revision || earlier.is_some_and(|it| it != created) {
+            if document["_revision"] != written_at || earlier.is_some_and(|it| it != created) {
                 return Err(format!("revision {revision} wrote wrong system fields: {document}"));
             }
             if let Some(fields) = document.as_object_mut() {

@@ -187,7 +187,10 @@ impl OracleJudge<'_> {
     }
 
     fn done(&mut self, effects: &proto::Effects) -> Result<LoggedEffects, String> {
-        let (mut catalog, mut written, mut system) = (Vec::new(), Vec::new(), false);
+        let mut catalog = Vec::new();
+        let mut written = Vec::new();
+        // A large write reserves a revision without effects as its `xmin`.
+        let mut system = effects.effects.is_empty();
         for effect in &effects.effects {
             match &effect.kind {
                 Some(Kind::CreateCollection(collection)) => {

@@ -10,6 +10,7 @@ use aerodb_sql::sqlstate;
 
 use super::open_run::OpenRun;
 use super::{RunResult, StagedRun, WriteHold};
+use crate::catalog::Catalog;
 use crate::catalog::credential::Principal;
 use crate::catalog::sql::SQL_COLLECTION;
 use crate::decide::error::{
@@ -18,7 +19,7 @@ use crate::decide::error::{
 use crate::decide::hidden::list_marked_targets;
 use crate::decide::locks::{ScriptDraws, TransactionLocks};
 use crate::decide::numbers::SEQUENCES;
-use crate::decide::overlay::{Overlay, OwnSteps};
+use crate::decide::overlay::Overlay;
 use crate::decide::stored::parse_members;
 use crate::decide::{Decider, OperationDecision, idempotency};
 use crate::planted;
@@ -34,6 +35,15 @@ pub struct PreparedCommit {
     last_revision: u64,
     /// Present if the transaction is a script.
     pub(super) script_draws: Option<ScriptDraws>,
+}
+
+impl StagedRun {
+    /// Sequences are not transactional, so concurrent `nextval` calls do not conflict.
+    pub(super) fn forget_sequence_reads(&mut self, catalog: &Catalog) {
+        for sequences in [SEQUENCES, SQL_COLLECTION].into_iter().filter_map(|it| catalog.get(it)) {
+            self.reads.remove_collection(sequences.id);
+        }
+    }
 }
 
 impl PreparedCommit {
@@ -91,10 +101,7 @@ impl PreparedCommit {
         if self.isolation != IsolationLevel::Serializable {
             return Ok(());
         }
-        // Sequences are not transactional, so concurrent `nextval` calls do not conflict.
-        for sequences in [SEQUENCES, SQL_COLLECTION].into_iter().filter_map(|it| catalog.get(it)) {
-            run.reads.remove_collection(sequences.id);
-        }
+        run.forget_sequence_reads(catalog);
         // The journal lists what others have written since the snapshot. `WriteHold::Nothing` means
         // that none of it overlaps the reads. A missing journal counts as a conflict.
         let conflicts =
@@ -143,23 +150,32 @@ impl Decider {
         let Some((journal, run)) = self.journal.as_ref().zip(commit.staged.as_ref()) else {
             return false;
         };
+        let mut written = run.writes.collections().iter().copied().chain(run.hidden.list_marked());
+        if let Some(stepped) = &self.stepped {
+            return run.catalog.is_some() || written.any(|id| stepped.reads().has_collection(id));
+        }
         let mut sequences = run.locks.sequences.used.keys().map(|(collection, _)| collection);
         match journal.hold() {
             WriteHold::Nothing => false,
             WriteHold::Collections(held) if run.catalog.is_none() => {
-                run.writes.collections().iter().any(|id| held.contains(id))
-                    || sequences.any(|id| held.contains(id))
+                written.any(|id| held.contains(&id)) || sequences.any(|id| held.contains(id))
             }
             WriteHold::Collections(_) | WriteHold::All => true,
         }
     }
 
-    /// Adds the effects that commit the transaction's hidden steps to `decision`.
-    fn reveal_hidden_writes(
-        &self,
-        decision: OperationDecision,
-        hidden: &OwnSteps,
+    /// Stages `run` together with the effects that commit its hidden steps.
+    pub(super) fn stage_with_hidden_writes(
+        &mut self,
+        command: &Command,
+        principal: Option<&Principal>,
+        mut run: StagedRun,
+        time_ms: u64,
     ) -> Result<OperationDecision, DecideError> {
+        self.overlay.hidden = std::mem::take(&mut run.hidden);
+        let staged = self.stage_run((command, principal), run, time_ms);
+        let hidden = std::mem::take(&mut self.overlay.hidden);
+        let decision = staged?;
         let OperationDecision::Change { mut effects, result } = decision else {
             return Ok(decision);
         };
@@ -205,10 +221,7 @@ impl Decider {
             return Err(error);
         }
         run.locks.use_unstored_sequences(Some(&commit.locks));
-        self.overlay.hidden = std::mem::take(&mut run.hidden);
-        let staged = self.stage_run((command, principal), *run, time_ms);
-        let hidden = std::mem::take(&mut self.overlay.hidden);
-        let decision = self.reveal_hidden_writes(staged?, &hidden)?;
+        let decision = self.stage_with_hidden_writes(command, principal, *run, time_ms)?;
         check_built_references(&self.overlay, commit.first_revision)?;
         if let OperationDecision::Change { effects, .. } = &decision {
             self.admit_commit(command, effects, commit.locks);

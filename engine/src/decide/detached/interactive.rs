@@ -200,7 +200,7 @@ impl OpenTransaction {
     pub fn needs_hidden_steps(&self) -> bool {
         let Some(active) = &self.0 else { return false };
         let overlay = &active.run.context.decider.overlay;
-        !overlay.hidden.is_empty() || overlay.exceeds_one_entry()
+        !overlay.hidden.is_empty() || overlay.measure_large_commit().is_some()
     }
 
     /// Whether the blocked step can continue only after [`Self::set_xmin`].

@@ -94,6 +94,14 @@ impl WriteJournal {
         }
     }
 
+    /// Whether a command with these effects would conflict with `reads`.
+    pub(super) fn would_conflict(&self, effects: &[Effect], reads: &ReadSet) -> bool {
+        let revision = 1;
+        let mut probe = Self::new(WriteHold::Nothing, self.filtered);
+        probe.record(effects, revision);
+        !matches!(probe.find_conflicts(reads, revision), Ok(WriteHold::Nothing))
+    }
+
     /// Makes every run that has not seen `revision` conflict, and frees the records collected so
     /// far.
     pub(in crate::decide) fn record_barrier(&mut self, revision: u64) {

@@ -19,6 +19,7 @@ use aerodb_sql::{SessionState, SqlLimits};
 use super::definitions::{self, DefinitionSteps};
 use super::read_set::ReadSet;
 use super::staged_catalog::StagedCatalog;
+use super::stepped::StepPlan;
 use super::{
     BATCH_ADVICE, DetachedState, LockingFailure, RecordingSnapshot, RunResult, StagedRun, builds,
     check_entry_size, is_large_result, may_write_large, measure_effects,
@@ -28,6 +29,7 @@ use crate::catalog::credential::Principal;
 use crate::catalog::policy::SettingScope;
 use crate::catalog::sql::to_refusal;
 use crate::decide::error::DecideError;
+use crate::decide::hidden::ENTRY_BYTES_MAX;
 use crate::decide::locks::{CommandLocks, LockRole};
 use crate::decide::overlay::{Overlay, SpillState};
 use crate::decide::sql::StatementSteps;
@@ -287,7 +289,7 @@ impl OpenRun {
         self,
         result: Result<outcome::Result, DecideError>,
     ) -> Result<RunResult, Error> {
-        let recommends_batches = self.context.may_be_large() && self.definitions.is_none();
+        let may_write_many_rows = self.context.may_be_large() && self.definitions.is_none();
         let StepContext { mut decider, stamp, .. } = self.context;
         let overlay = &mut decider.overlay;
         let Some(state) = overlay.detached.take() else {
@@ -302,19 +304,31 @@ impl OpenRun {
             check_entry_size(effect_bytes, &result, &state.limits)?;
             Ok(result)
         });
-        let result = match checked {
+        let mut result = match checked {
             Ok(result) => result,
             Err(DecideError::Failed(error)) => return Err(error),
             Err(DecideError::Refused(mut refused)) => {
-                if recommends_batches && refused.code == "too_large" {
+                if may_write_many_rows && refused.code == "too_large" {
                     refused.detail = format!("{}. {BATCH_ADVICE}", refused.detail);
                 }
                 return Ok(finish_without_commit(stamp, outcome::Result::Refusal(refused)));
             }
         };
 
-        let catalog = StagedCatalog::take(overlay, self.first_collection_id, self.definitions);
         let staged_count = overlay.staged_count();
+        let ordinary_limits = decider.engine.limits();
+        let has_many_rows = staged_count > ordinary_limits.bulk_documents_max;
+        // An interactive transaction has written its steps already.
+        let needs_steps = (has_many_rows || effect_bytes > ENTRY_BYTES_MAX)
+            && may_write_many_rows
+            && overlay.feature_level() >= aerodb_proto::FEATURE_LEVEL_11
+            && !overlay.locks.is_transaction();
+        let stepped = if needs_steps { overlay.choose_stepped_collections() } else { Vec::new() };
+        if !stepped.is_empty() {
+            overlay.request_locks_for_steps();
+        }
+
+        let catalog = StagedCatalog::take(overlay, self.first_collection_id, self.definitions);
         let has_writes = staged_count > 0
             || !overlay.hidden.is_empty()
             || !overlay.locks.sequences.used.is_empty();
@@ -324,7 +338,8 @@ impl OpenRun {
         }
 
         let reads = collect_reads(&state.snapshot, overlay, catalog.as_ref());
-        let ordinary_limits = decider.engine.limits();
+        let plan = (!stepped.is_empty())
+            .then(|| StepPlan::split_off(overlay, &stepped, &mut result, effect_bytes));
         Ok(RunResult::Staged(Box::new(StagedRun {
             reads,
             stamp,
@@ -333,9 +348,11 @@ impl OpenRun {
             sql: std::mem::take(&mut overlay.sql),
             locks: decider.overlay.locks,
             catalog,
-            is_large: staged_count > ordinary_limits.bulk_documents_max
+            is_large: has_many_rows
+                || plan.is_some()
                 || effect_bytes > ordinary_limits.transaction_bytes_max
                 || is_large_result(&result),
+            plan,
             result,
         })))
     }

@@ -15,14 +15,16 @@
 use aerodb_proto::command::Op;
 use aerodb_proto::effect::Kind;
 use aerodb_proto::{Command, EarlierLocks, Effect, FEATURE_LEVEL_10, Refusal, outcome};
-use aerodb_sql::{LockMode, SqlState, sqlstate};
+use aerodb_sql::{LockMode, LockScope, SqlState, sqlstate};
 
+use super::hidden_steps::RUN_OWNER;
 use super::queues::LockState;
 use super::requests::CHEAP_RERUN_LOCKS_MAX;
 use super::{
-    FIRST_COMMAND_OWNER, LockRequest, LockRole, LockTable, LockTarget, LockWait, TransactionLocks,
-    is_command,
+    CommandLocks, FIRST_COMMAND_OWNER, LockPurpose, LockRequest, LockRole, LockTable, LockTarget,
+    LockWait, TransactionLocks, is_command,
 };
+use crate::base::hash_maps::IndexMap;
 use crate::catalog::sql::{MIGRATIONS, SQL_COLLECTION};
 use crate::decide::detached::can_detach;
 use crate::decide::error::refuse_with_sqlstate;
@@ -228,6 +230,43 @@ impl Decider {
             return None;
         }
         self.request_definition_locks(command, effects.unwrap_or_default());
+        let revision = self.revision + 1;
+        self.check_requests(command, |state, requests| {
+            if let Some(effects) = effects {
+                state.record_commit(revision, effects, requests.keys());
+            }
+        })
+    }
+
+    /// Like [`Self::admit`], but grants the locks of `run` for the time of its hidden steps. After
+    /// `None`, the caller must call [`LockTable::queue_run_steps`].
+    pub(in crate::decide) fn admit_steps(
+        &mut self,
+        command: &Command,
+        run: &CommandLocks,
+    ) -> Option<Result<CommandVerdict, CommandDeferral>> {
+        let locks = &mut self.overlay.locks;
+        // Even if no transaction is open now, one can begin during the steps.
+        locks.role = LockRole::Inline;
+        locks.requests.swap(&run.requests);
+        locks.request_contended_sequences();
+        for key in locks.sequences.used.keys() {
+            let sequence = LockTarget::Row(key.0, key.1.as_str().into());
+            locks.request(sequence.in_mode(LockMode::RowShare), LockPurpose::Guard);
+        }
+        self.check_requests(command, |state, requests| {
+            for request in requests.keys() {
+                state.grant(RUN_OWNER, request, LockScope::Transaction);
+            }
+        })
+    }
+
+    /// Calls `on_free` if no requested lock is held. Returns the same as [`Self::admit`].
+    fn check_requests(
+        &mut self,
+        command: &Command,
+        on_free: impl FnOnce(&mut LockState, &IndexMap<LockRequest, LockPurpose>),
+    ) -> Option<Result<CommandVerdict, CommandDeferral>> {
         let table = self.locks().clone();
         let requests = self.overlay.locks.requests.take();
         let mut state = table.state();
@@ -239,9 +278,7 @@ impl Decider {
                 && !crate::planted!("commit-unchecked")
         };
         let Some(blocked) = requests.keys().find(is_held) else {
-            if let Some(effects) = effects {
-                state.record_commit(self.revision + 1, effects, requests.keys());
-            }
+            on_free(&mut state, &requests);
             return None;
         };
 

@@ -17,12 +17,16 @@ use aerodb_sql::{LockMode, LockScope};
 use parking_lot::{Condvar, MutexGuard};
 
 use super::queues::LockState;
-use super::{CommandLocks, FIRST_COMMAND_OWNER, LockRequest, LockTable, LockTarget};
+use super::{
+    CommandLocks, FIRST_COMMAND_OWNER, LockRequest, LockTable, LockTarget, TransactionLocks,
+};
 use crate::decide::error::refuse_lost_transaction;
 use crate::decide::hidden::{PlannedStep, StepAction};
 
 /// Stands for the stored marks in the lock table, and owns the steps of earlier leaders.
 const MARK_OWNER: u64 = FIRST_COMMAND_OWNER - 1;
+/// Holds the locks of the detached run that is writing its steps. It counts as a connection.
+pub(super) const RUN_OWNER: u64 = MARK_OWNER - 1;
 /// How often a waiting statement checks whether it has been cancelled.
 const CANCEL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -111,6 +115,16 @@ pub(super) struct HiddenQueue {
 }
 
 impl HiddenQueue {
+    /// Whether a step or revert of `owner` is not applied yet.
+    fn is_busy(&self, owner: u64) -> bool {
+        (self.in_flight.is_some() && self.last_owner == owner)
+            || self.owners.get(&owner).is_some_and(OwnerSteps::has_work)
+    }
+
+    fn check_refusal(&self, owner: u64) -> Result<(), Refusal> {
+        self.owners.get(&owner).and_then(|it| it.failure.clone()).map_or(Ok(()), Err)
+    }
+
     fn find_next_owner(&self) -> Option<u64> {
         if self.owners.is_empty() || self.in_flight.is_some() {
             return None;
@@ -201,6 +215,27 @@ impl LockTable {
         queue.announce_change();
     }
 
+    /// Whether a step or revert of a detached run is not applied yet.
+    pub fn has_run_steps(&self) -> bool {
+        self.state().hidden.is_busy(RUN_OWNER)
+    }
+
+    /// Queues the steps of the run that has been granted its locks, and returns those.
+    pub(in crate::decide) fn queue_run_steps(&self, steps: Vec<PlannedStep>) -> TransactionLocks {
+        let queue = &mut self.state().hidden;
+        queue.owners.entry(RUN_OWNER).or_default().queued.extend(steps);
+        queue.announce_change();
+        TransactionLocks { table: self.clone(), owner: RUN_OWNER }
+    }
+
+    /// Fails unless all steps of the run are applied.
+    pub(in crate::decide) fn check_run_steps(&self) -> Result<(), Refusal> {
+        if self.has_run_steps() {
+            return Err(refuse_lost_transaction());
+        }
+        self.state().hidden.check_refusal(RUN_OWNER)
+    }
+
     /// Schedules the rollback of a mark that an earlier leader has left.
     pub(in crate::decide) fn revert_abandoned_mark(&self, collection: u32, write_count: usize) {
         let mut state = self.state();
@@ -242,6 +277,12 @@ impl LockTable {
 }
 
 impl CommandLocks {
+    /// Takes the steps that a detached run has queued in its private table.
+    pub(in crate::decide) fn take_queued_steps(&self) -> Vec<PlannedStep> {
+        let steps = self.table.state().hidden.owners.remove(&self.owner);
+        steps.unwrap_or_default().queued.into()
+    }
+
     pub(in crate::decide) fn queue_hidden_step(&self, step: PlannedStep) {
         let queue = &mut self.table.state().hidden;
         let steps = queue.owners.entry(self.owner).or_default();
@@ -263,11 +304,8 @@ impl CommandLocks {
     ) -> Result<(), Refusal> {
         let mut state = self.table.state();
         while !state.hidden.is_closed && !is_cancelled() {
-            let queue = &state.hidden;
-            let steps = queue.owners.get(&self.owner);
-            let is_in_flight = queue.in_flight.is_some() && queue.last_owner == self.owner;
-            if !is_in_flight && !steps.is_some_and(OwnerSteps::has_work) {
-                return steps.and_then(|it| it.failure.clone()).map_or(Ok(()), Err);
+            if !state.hidden.is_busy(self.owner) {
+                return state.hidden.check_refusal(self.owner);
             }
             if wait_for_progress(&mut state).is_break() {
                 break;

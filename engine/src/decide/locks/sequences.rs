@@ -32,7 +32,7 @@ use crate::decide::overlay::Overlay;
 use crate::decide::target::TargetCollection;
 use crate::decide::writer::OverlayWriter;
 use crate::query::sql::sequences::StoredSequence;
-pub(in crate::decide) use detached::RunSequence;
+pub(in crate::decide) use detached::{ClaimedSequences, RunSequence};
 pub(in crate::decide) use private::PrivateChanges;
 pub(in crate::decide) use script::ScriptDraws;
 

@@ -10,8 +10,9 @@ use aerodb_proto::{EarlierLocks, IsolationLevel, LockDescription, Refusal};
 use aerodb_sql::sqlstate;
 use parking_lot::{Mutex, MutexGuard};
 
+use super::hidden_steps::RUN_OWNER;
 use super::queues::{LockState, TransactionUsage};
-use super::{FIRST_COMMAND_OWNER, LockRequest, LockTarget, LockWait, is_command};
+use super::{LockRequest, LockTarget, LockWait, is_command};
 use crate::decide::detached::{WriteHold, WriteJournal};
 use crate::decide::error::refuse_with_sqlstate;
 
@@ -122,7 +123,7 @@ impl LockTable {
         let mut listed = Vec::new();
         // Reads rely on the advisory locks in this list, so those have a separate, larger limit.
         let mut advisory_left = crate::query::sql::LISTED_ADVISORY_LOCKS_MAX;
-        for (&owner, locks) in state.owners.range(..FIRST_COMMAND_OWNER) {
+        for (&owner, locks) in state.owners.range(..RUN_OWNER) {
             let mut granted = BTreeSet::new();
             let mut others_left = crate::query::sql::LISTED_LOCKS_MAX;
             for request in locks.session.keys().chain(&locks.held) {

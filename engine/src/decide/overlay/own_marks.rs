@@ -14,7 +14,7 @@ use super::truncation::ClearedBase;
 use crate::catalog::marks::RevisionMarks;
 use crate::decide::audit::DocumentWrites;
 use crate::decide::error::{DecideError, refuse_lost_transaction};
-use crate::decide::hidden::{PlannedStep, StepAction, TransactionSize};
+use crate::decide::hidden::{PlannedStep, StepAction, StepIndexes, TransactionSize};
 use crate::decide::locks::{LockPurpose, LockTarget};
 use crate::decide::xmin::RunXmin;
 use crate::document::index::CompiledIndex;
@@ -107,9 +107,14 @@ impl Overlay {
             && self.can_mark_for_commit(collection)
     }
 
+    /// Whether steps can store the rows of `collection` with the index changes that they have now.
+    fn can_mark_for_commit(&self, collection: u32) -> bool {
+        self.can_hide_rows(collection) && !needs_reindexing_at_commit(self.catalog(), collection)
+    }
+
     /// Whether hidden steps can store the rows of `collection`. They cannot if the decide task must
     /// examine them for an index or foreign key that is being built online.
-    fn can_mark_for_commit(&self, collection: u32) -> bool {
+    fn can_hide_rows(&self, collection: u32) -> bool {
         let catalog = self.catalog();
         let Some(table) = catalog.by_id(collection) else { return false };
         let is_settled = |(child, index): &(u32, Arc<CompiledIndex>)| {
@@ -122,12 +127,11 @@ impl Overlay {
         };
         self.spill.is_allowed
             && table.restore().is_none()
-            && !needs_reindexing_at_commit(catalog, collection)
             && !self.catalog.indexes(collection).iter().any(needs_check)
             && catalog.referrers(collection).iter().all(is_settled)
     }
 
-    fn measure_tables(&self) -> BTreeMap<u32, usize> {
+    pub(super) fn measure_tables(&self) -> BTreeMap<u32, usize> {
         let mut sizes = BTreeMap::<u32, usize>::new();
         for ((collection, _), staged) in &self.staged {
             *sizes.entry(*collection).or_default() += staged.measure_memory();
@@ -137,10 +141,13 @@ impl Overlay {
 
     /// The tables that a commit marks, so that the rows of the others fit a small entry.
     fn choose_tables_for_commit(&self) -> Vec<u32> {
-        let mut sizes = self.measure_tables();
+        let Some(mut sizes) = self.measure_large_commit() else { return Vec::new() };
         sizes.retain(|id, _| !self.hidden.has_marked(*id));
         let bytes_min = self.choose_remainder_bytes() / sizes.len().max(1);
-        sizes.retain(|id, bytes| *bytes >= bytes_min && self.can_mark_for_commit(*id));
+        let can_mark = |id: u32| {
+            self.can_mark_for_commit(id) || (self.can_hide_rows(id) && self.can_reindex_steps(id))
+        };
+        sizes.retain(|id, bytes| *bytes >= bytes_min && can_mark(*id));
         sizes.into_keys().collect()
     }
 
@@ -169,8 +176,7 @@ impl Overlay {
     /// Waits for the marks of others on everything that the commit changes, and keeps new ones
     /// away. If the rows are too large for one log entry, marks their tables.
     pub(in crate::decide) fn lock_for_commit(&mut self) -> Result<(), DecideError> {
-        let large =
-            if self.exceeds_one_entry() { self.choose_tables_for_commit() } else { Vec::new() };
+        let large = self.choose_tables_for_commit();
         let mut changed = BTreeSet::new();
         changed.extend(self.staged.keys().map(|(collection, _)| *collection));
         if let Some(staged) = &self.staged_catalog {
@@ -204,11 +210,24 @@ impl Overlay {
         self.read_own_steps()
     }
 
+    /// Queues the mark of a detached run, which knows only a lower bound of its revision.
+    pub(super) fn plan_mark(&mut self, collection: u32) {
+        let step = self.hidden.steps.len();
+        let revision = self.spill.first_revision + 1;
+        self.hidden.marks.insert(collection, OwnMark { step, revision });
+        self.queue_step(StepAction::Mark, StepSummary { collection, ..StepSummary::default() });
+    }
+
     /// Queues a step that writes `effects`. No row may be read until [`Self::read_own_steps`].
     pub(in crate::decide) fn queue_writes(&mut self, effects: Vec<Effect>, summary: StepSummary) {
         let provisional_ms = self.spill.provisional_ms;
         let size = self.count_step_bytes(effects.iter().map(Message::encoded_len).sum());
-        self.queue_step(StepAction::Write { effects, provisional_ms, size }, summary);
+        let indexes = if self.can_reindex_steps(summary.collection) {
+            StepIndexes::Provisional
+        } else {
+            StepIndexes::Final
+        };
+        self.queue_step(StepAction::Write { effects, provisional_ms, size, indexes }, summary);
     }
 
     /// Adds a step of `bytes` to the transaction's size.

@@ -22,7 +22,7 @@ use super::{Overlay, StagedDocument};
 use crate::base::hash_maps::DocKey;
 use crate::decide::audit;
 use crate::decide::error::DecideError;
-use crate::decide::hidden::{STEP_BYTES, STEP_ROWS_MAX};
+use crate::decide::hidden::{ENTRY_BYTES_MAX, MEASURED_BYTES_MIN, STEP_BYTES, STEP_ROWS_MAX};
 use crate::decide::index_entries::{self, IndexFieldReader};
 use crate::decide::quota::measure_growth;
 use crate::decide::xmin::RunXmin;
@@ -30,7 +30,7 @@ use crate::query::view::StateView;
 use crate::storage::state::record::DocumentRecord;
 
 /// The changes that accumulate between two spills, and that a commit can carry itself.
-const SPILL_BYTES: usize = 4 << 20;
+const SPILL_BYTES: usize = ENTRY_BYTES_MAX;
 /// The size of a row by which a low `transaction_memory_rows_max` reduces [`SPILL_BYTES`].
 const TYPICAL_ROW_BYTES: usize = 512;
 /// Once a transaction has outgrown memory, it keeps only this fraction of the limit there.
@@ -82,7 +82,7 @@ enum SpilledRows {
 
 /// A step under construction.
 #[derive(Default)]
-struct StepBuilder {
+pub(super) struct StepBuilder {
     effects: Vec<Effect>,
     summary: StepSummary,
     bytes: usize,
@@ -109,9 +109,25 @@ impl Overlay {
         self.spill.is_allowed.then(|| SpoolTarget { disk, batch_bytes: self.choose_spill_bytes() })
     }
 
-    pub(in crate::decide) fn exceeds_one_entry(&self) -> bool {
-        self.staged.len() > STEP_ROWS_MAX
+    /// The size of the rows of each table, if they are too large for one log entry together.
+    pub(in crate::decide) fn measure_large_commit(&self) -> Option<BTreeMap<u32, usize>> {
+        if self.staged.len() > STEP_ROWS_MAX
             || self.staged_bytes + self.staged.len() * RECORD_BYTES > self.choose_spill_bytes()
+        {
+            return Some(self.measure_tables());
+        }
+        if self.staged_bytes < MEASURED_BYTES_MIN {
+            return None;
+        }
+        let mut sizes = BTreeMap::<u32, usize>::new();
+        let mut reader = IndexFieldReader::default();
+        for (key, staged) in &self.staged {
+            // The commit reports a row that cannot be indexed.
+            if let Ok(Some(effect)) = self.describe_row(key, staged, &mut reader) {
+                *sizes.entry(key.0).or_default() += effect.encoded_len();
+            }
+        }
+        (sizes.values().sum::<usize>() > ENTRY_BYTES_MAX).then_some(sizes)
     }
 
     /// The memory of the rows that a commit with steps may carry itself. It implies a row limit.
@@ -218,6 +234,10 @@ impl Overlay {
             self.staged_bytes += measure_body(after.as_ref());
             self.log.writes.push(LoggedWrite { document, after, total_bytes, ..write });
         }
+        self.queue_last_steps(steps);
+    }
+
+    pub(super) fn queue_last_steps(&mut self, steps: BTreeMap<u32, StepBuilder>) {
         for step in steps.into_values().filter(|step| !step.effects.is_empty()) {
             self.queue_writes(step.effects, step.summary);
         }
@@ -253,7 +273,7 @@ impl Overlay {
     }
 
     /// Moves a row from memory to `step`, and queues that if it is full.
-    fn add_to_step(
+    pub(super) fn add_to_step(
         &mut self,
         step: &mut StepBuilder,
         (collection, id): &DocKey,

@@ -46,15 +46,29 @@ impl StagedWrites {
     }
 }
 
+fn is_stamp(field: &str) -> bool {
+    SYSTEM_FIELDS.contains(&field)
+}
+
 /// Whether the index entries of a collection's documents can change at the commit: they contain the
 /// revision or a time, or the commit itself may write the documents again.
 pub(super) fn needs_reindexing_at_commit(catalog: &Catalog, collection: u32) -> bool {
-    let is_stamp = |name: &str| SYSTEM_FIELDS.contains(&name);
     catalog.by_id(collection).is_none_or(|found| is_system(&found.name))
         || catalog.indexed_members(collection).is_some_and(|it| it.names().any(is_stamp))
 }
 
 impl Overlay {
+    /// Whether `collection` indexes revisions or times, and the decide task can compute those
+    /// entries for a hidden step. It knows only committed definitions, and checks no unique values.
+    pub(super) fn can_reindex_steps(&self, collection: u32) -> bool {
+        let record = self.catalog.by_id(collection);
+        let mut indexes = self.catalog.indexes(collection).iter();
+        needs_reindexing_at_commit(&self.catalog, collection)
+            && record.is_some_and(|it| !is_system(&it.name))
+            && record == self.catalog().by_id(collection)
+            && !indexes.any(|it| it.definition.unique && it.members.names().any(is_stamp))
+    }
+
     /// Saves the index changes from `effects`, so that the commit does not recompute them.
     /// `effects` must be in the order of the staged documents.
     pub(in crate::decide) fn keep_index_changes(&mut self, effects: Vec<Effect>) {

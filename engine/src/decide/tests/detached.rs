@@ -1,5 +1,6 @@
 //! Detached runs: their limits, their validation, and the holds that let them commit.
 
+use super::interactive::hidden::apply_hidden_steps;
 use super::levels::raise;
 use super::sql_host::{describe, script};
 use super::*;
@@ -25,7 +26,7 @@ const SHOP: &str = r#"
 "#;
 
 /// A leader on which an ordinary write changes up to `ordinary` documents, and a large one `large`.
-fn open_shop(ordinary: usize, large: usize) -> TestLeader {
+pub(super) fn open_shop(ordinary: usize, large: usize) -> TestLeader {
     let limits =
         Limits { bulk_documents_max: ordinary, large_documents_max: large, ..Limits::default() };
     let mut leader = check_with(limits, SHOP);
@@ -33,12 +34,18 @@ fn open_shop(ordinary: usize, large: usize) -> TestLeader {
     leader
 }
 
+/// Also writes the hidden steps that the command needs.
 fn decide_within(
     leader: &mut TestLeader,
     command: &Command,
     grant: WorkGrant,
 ) -> Result<CommandVerdict, CommandDeferral> {
-    leader.decider.decide_within(None, command, leader.clock_ms, grant).unwrap().verdict
+    let decided = leader.decider.decide_within(None, command, leader.clock_ms, grant).unwrap();
+    if !matches!(decided.verdict, Err(CommandDeferral::Stepping { .. })) {
+        return decided.verdict;
+    }
+    apply_hidden_steps(leader, DiskSpace::Sufficient);
+    decide_within(leader, command, WorkGrant::Stepped)
 }
 
 /// Runs `command` on the worker, decides `others` meanwhile, and then commits it.
@@ -62,7 +69,7 @@ fn find_id(leader: &TestLeader, collection: &str) -> u32 {
 }
 
 #[test]
-fn a_write_beyond_the_ordinary_limits_commits_as_one_revision() {
+fn a_write_beyond_the_ordinary_limits_commits_beside_other_writes() {
     let mut leader = open_shop(2, 6);
     let command = Command { caller: Some(user_caller("ann")), ..delete("c", "a") };
     let deferred = decide_within(&mut leader, &command, WorkGrant::Large);
@@ -70,8 +77,7 @@ fn a_write_beyond_the_ordinary_limits_commits_as_one_revision() {
     assert!(leader.run_detached(&command, WriteHold::Nothing).is_large());
     // Other rows of the same collections, and an index entry beside the scanned range.
     let others = [put("lines", "9", r#"{"item":"b"}"#), put("c", "d", "{}")];
-    let before = leader.node.view().revision();
-    assert_eq!(outcome(race(&mut leader, &command, &others).unwrap()).revision, before + 3);
+    assert!(outcome(race(&mut leader, &command, &others).unwrap()).changed);
     assert_eq!(describe(&leader.submit(&script(&["select id from lines"]))), r#"[["4"],["9"]]"#);
     assert_eq!(replay(&leader.log, &mut SeededRandom::new(1)).digest(), leader.node.digest());
 }

@@ -7,7 +7,7 @@
 mod definitions;
 mod hazards;
 mod hermitage;
-mod hidden;
+pub(super) mod hidden;
 mod hidden_commits;
 mod locking;
 mod truncation;

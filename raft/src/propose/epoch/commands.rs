@@ -1,7 +1,5 @@
 //! Decides one command: recognizes its resends, chooses its grant, and acts on the verdict.
 
-use std::time::Duration;
-
 use aerodb_engine::Error;
 use aerodb_engine::decide::{
     CommandDeferral, CommandNumber, CommandVerdict, DenialReason, LockWait, PreparedCommit,
@@ -10,9 +8,9 @@ use aerodb_engine::decide::{
 use tokio::time::Instant;
 
 use super::Epoch;
-use super::large_commit::is_large;
+use super::large_writes::is_large;
 use crate::propose::bulk_queue::bulk_weight;
-use crate::propose::caller_queue::{CommandCost, HeldCommand};
+use crate::propose::caller_queue::{CommandCost, HeldCommand, OnDenial};
 use crate::propose::{AttemptId, PendingCommand, ProposeResult, find_commit_ticket, refusals};
 
 impl Epoch<'_> {
@@ -60,7 +58,7 @@ impl Epoch<'_> {
         self.decide_with_grant(task, grant)
     }
 
-    /// Commits a connection's prepared transaction. A large one gets its own entry.
+    /// Commits a connection's prepared transaction. A large one starts an entry.
     fn decide_commit(
         &mut self,
         task: PendingCommand,
@@ -80,7 +78,7 @@ impl Epoch<'_> {
         let to_retry =
             self.decide_with_grant(task, commit.map_or(WorkGrant::Whole, WorkGrant::Commit))?;
         if is_large && self.decider.has_work() {
-            self.begin_large_commit(began, 1, Duration::ZERO);
+            self.track_large_write(began, None);
         }
         Ok(to_retry)
     }
@@ -118,15 +116,22 @@ impl Epoch<'_> {
                 self.callers.defer(HeldCommand::new(task, caller, kind));
                 None
             }
+            Err(CommandDeferral::Oversized(caller, kind)) => {
+                let mut held = HeldCommand::new(task, caller, kind);
+                held.on_denial = OnDenial::WriteOneEntry;
+                self.callers.defer(held);
+                None
+            }
             Err(CommandDeferral::Locked(wait)) => {
                 self.wait_for_lock(task, wait)?;
                 None
             }
-            // The command must wait for the detached run in progress. The other two deferrals do
+            // The command must wait for the detached run in progress. The other deferrals do
             // not occur here, because they apply only to the result of a run.
             Err(
                 CommandDeferral::Held
                 | CommandDeferral::Conflict(_)
+                | CommandDeferral::Stepping { .. }
                 | CommandDeferral::Reserved { .. },
             ) => {
                 self.blocked.push(task);
@@ -148,7 +153,7 @@ impl Epoch<'_> {
             number,
             first_attempt: attempt <= 1,
         });
-        // A large write is charged in `end_large_commit` instead.
+        // A large write is charged in `complete_large_writes` instead.
         let is_charged = task.command.caller.is_some() && !is_large(&grant);
         let (began, bytes_before) = (Instant::now(), self.decider.building_bytes());
         let now_ms = self.context.clock.now_ms();

@@ -5,8 +5,8 @@ use aerodb_engine::decide::{CommandDeferral, CommandVerdict, DetachedRun, WorkGr
 use tokio::time::Instant;
 
 use super::Epoch;
-use super::large_commit::is_large;
-use crate::propose::caller_queue::{CallerTurn, HeldCommand, OVERDUE_TURNS_TIME};
+use super::large_writes::is_large;
+use crate::propose::caller_queue::{CallerTurn, HeldCommand, OVERDUE_TURNS_TIME, OnDenial};
 use crate::propose::worker::RunOrder;
 
 impl Epoch<'_> {
@@ -61,9 +61,22 @@ impl Epoch<'_> {
         let last_run = self.callers.end_run(&mut held);
         let began = Instant::now();
         held.task.taken = began;
+        let grant = match grant {
+            WorkGrant::Denied(_) if held.on_denial == OnDenial::WriteOneEntry => {
+                // The command must not wait for its own hold.
+                if last_run.is_some() {
+                    self.decider.end_journal();
+                }
+                WorkGrant::Whole
+            }
+            grant => grant,
+        };
         let verdict = self.evaluate(&held.task, grant)?;
         if last_run.is_some() {
-            self.decider.end_journal();
+            // Steps hold fewer writes than their run may have, so all are decided again.
+            if !matches!(verdict, Err(CommandDeferral::Stepping { .. })) {
+                self.decider.end_journal();
+            }
             for task in self.blocked.drain(..).rev() {
                 self.waiting.push_front(task);
             }
@@ -75,7 +88,7 @@ impl Epoch<'_> {
                     self.waiting.push_front(to_retry);
                 }
                 if is_large && is_proposed {
-                    self.begin_large_commit(began, held.runs.count, held.runs.held_for);
+                    self.track_large_write(began, Some(&held.runs));
                     self.submit_entry().await;
                 }
             }
@@ -94,6 +107,14 @@ impl Epoch<'_> {
             Err(CommandDeferral::Expensive(_, kind)) => {
                 held.runs.kind = kind;
                 self.callers.defer(held);
+            }
+            Err(CommandDeferral::Oversized(_, kind)) => {
+                held.runs.kind = kind;
+                held.on_denial = OnDenial::WriteOneEntry;
+                self.callers.defer(held);
+            }
+            Err(CommandDeferral::Stepping { effect_bytes }) => {
+                self.callers.wait_for_steps(held, effect_bytes, self.decider.locks().clone());
             }
             Err(CommandDeferral::Held) => self.blocked.push(held.task),
             Err(CommandDeferral::Locked(wait)) => self.wait_for_lock(held.task, wait)?,

@@ -5,10 +5,12 @@
 //! Any other one is *contended*: an open transaction may have drawn the same values. The commit
 //! then writes its document under an exclusive lock, which waits for those transactions.
 
-use super::{DrawKind, DrawnValue, SetvalState, to_lock_target};
+use aerodb_sql::LockMode;
+
+use super::{DrawKind, DrawnValue, SetvalState, UsedSequences, to_lock_target};
 use crate::base::hash_maps::DocKey;
 use crate::decide::error::DecideError;
-use crate::decide::locks::{CommandLocks, LockTable};
+use crate::decide::locks::{CommandLocks, LockPurpose, LockTable};
 use crate::decide::overlay::Overlay;
 use crate::query::sql::sequences::StoredSequence;
 
@@ -22,7 +24,32 @@ pub(in crate::decide) struct RunSequence {
     floor: Option<i64>,
 }
 
+/// The sequences that a run must store after its hidden steps.
+pub(in crate::decide) struct ClaimedSequences {
+    used: UsedSequences,
+    contended: Vec<(DocKey, StoredSequence)>,
+}
+
 impl CommandLocks {
+    /// Requests the locks for writing the documents of the contended sequences.
+    pub(in crate::decide) fn request_contended_sequences(&self) {
+        for (key, _) in &self.sequences.contended {
+            self.request(to_lock_target(key).in_mode(LockMode::Exclusive), LockPurpose::Guard);
+        }
+    }
+
+    /// Uses up the values of a run before its commit, so that others can draw the next ones.
+    pub(in crate::decide) fn claim_sequences(&mut self) -> ClaimedSequences {
+        let draws = std::mem::take(&mut self.sequences);
+        ClaimedSequences { used: draws.used, contended: draws.contended }
+    }
+
+    /// Makes the current command store the `claimed` sequences.
+    pub(in crate::decide) fn resume_sequences(&mut self, claimed: ClaimedSequences) {
+        self.sequences.used = claimed.used;
+        self.sequences.contended = claimed.contended;
+    }
+
     /// Makes a detached run, which has a lock table of its own, draw from a copy of the allocator
     /// of `leader`. The run must have its snapshot already: a commit that the copy misses then
     /// conflicts with the run.

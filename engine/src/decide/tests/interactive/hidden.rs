@@ -23,7 +23,7 @@ impl TestClients {
     }
 }
 
-pub(super) fn apply_hidden_steps(leader: &mut TestLeader, space: DiskSpace) {
+pub(in crate::decide::tests) fn apply_hidden_steps(leader: &mut TestLeader, space: DiskSpace) {
     while leader.decider.locks().has_hidden_step() {
         leader.append();
         leader.decider.decide_hidden_step(leader.clock_ms, space).unwrap();
@@ -33,7 +33,7 @@ pub(super) fn apply_hidden_steps(leader: &mut TestLeader, space: DiskSpace) {
 }
 
 /// A new leader whose log ends after `length` entries of `former`.
-pub(super) fn take_over(former: &TestLeader, length: usize) -> TestLeader {
+pub(in crate::decide::tests) fn take_over(former: &TestLeader, length: usize) -> TestLeader {
     let node = TestEngine::new();
     let mut leader = TestLeader {
         decider: Decider::begin(node.engine().clone(), 0).unwrap(),
@@ -124,5 +124,25 @@ fn a_serializable_reader_conflicts_with_the_commit() {
          a commit
          b commit => error 40001",
     );
+    clients.finish();
+}
+
+#[test]
+fn a_detached_run_keeps_its_locks_and_sequence_values_during_its_steps() {
+    let limits = Limits { bulk_documents_max: 1, ..Limits::default() };
+    let mut clients = TestClients::with_limits(IsolationLevel::ReadCommitted, limits);
+    let update = script(&["update c set n = nextval('tickets')"]);
+    let leader = &mut clients.leader;
+    let grant = WorkGrant::Detached(leader.run_detached(&update, WriteHold::Nothing));
+    let decided = leader.decider.decide_within(None, &update, leader.clock_ms, grant).unwrap();
+    assert!(matches!(decided.verdict, Err(CommandDeferral::Stepping { .. })));
+    apply_hidden_steps(leader, DiskSpace::Sufficient);
+    clients.play(
+        "b select nextval('tickets') => [[3]]
+         b commit
+         a update c set n = n + 100 where id = '1' returning n => waits",
+    );
+    assert_eq!(clients.submit(update, WorkGrant::Stepped), "ok");
+    clients.play("a resume => [[101]] \n a commit");
     clients.finish();
 }

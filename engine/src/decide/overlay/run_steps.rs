@@ -1,0 +1,91 @@
+//! Turns the rows of a large detached run into [hidden steps](crate::decide::hidden), on the
+//! worker. They wait in the run's private lock table, so nothing blocks.
+
+use std::collections::BTreeMap;
+
+use aerodb_sql::LockMode;
+use prost::Message;
+
+use super::Overlay;
+use super::effects::describe_write;
+use super::spill::{StepBuilder, measure_body};
+use super::transfer::needs_reindexing_at_commit;
+use crate::decide::audit;
+use crate::decide::hidden::ENTRY_BYTES_MAX;
+use crate::decide::locks::LockTarget;
+
+/// An upper bound of the size of an effect without its ID, body and index changes.
+const EFFECT_OVERHEAD_BYTES: usize = 48;
+
+#[derive(Default)]
+struct WrittenSize {
+    rows: usize,
+    bytes: usize,
+}
+
+impl Overlay {
+    /// The collections that need steps, so that the others fit a small entry.
+    pub(in crate::decide) fn choose_stepped_collections(&self) -> Vec<u32> {
+        if self.index_changes.len() != self.staged.len() {
+            return Vec::new();
+        }
+        let mut sizes = BTreeMap::<u32, WrittenSize>::new();
+        for (((collection, id), staged), changes) in self.staged.iter().zip(&self.index_changes) {
+            // A row that was inserted and deleted again has no effect.
+            let Some(changes) = changes else { continue };
+            let size = sizes.entry(*collection).or_default();
+            size.rows += 1;
+            size.bytes += EFFECT_OVERHEAD_BYTES + id.len() + measure_body(staged.now.as_ref());
+            size.bytes += changes.iter().map(Message::encoded_len).sum::<usize>();
+        }
+        let count = sizes.len();
+        let rows_max = self.engine.limits().bulk_documents_max;
+        sizes.retain(|id, size| {
+            (size.rows * count > rows_max || size.bytes * count > ENTRY_BYTES_MAX)
+                && self.catalog.by_id(*id) == self.catalog().by_id(*id)
+                && (!needs_reindexing_at_commit(&self.catalog, *id) || self.can_reindex_steps(*id))
+        });
+        sizes.into_keys().collect()
+    }
+
+    /// Requests all locks that the run holds during its steps.
+    pub(in crate::decide) fn request_locks_for_steps(&self) {
+        // A share keeps other marks away. Other commits that have one are held by the run.
+        for collection in &self.staged_collections {
+            self.request_lock(LockTarget::Mark(*collection), LockMode::RowShare);
+        }
+        self.request_definition_locks();
+        self.request_staged_locks();
+    }
+
+    /// Marks `collections`, and queues their rows with the index changes of
+    /// [`Self::prepare_commit`].
+    pub(in crate::decide) fn move_to_steps(&mut self, collections: &[u32]) {
+        self.hidden.audited = audit::count_staged_writes(self, collections);
+        let mut steps = BTreeMap::new();
+        for &collection in collections {
+            self.plan_mark(collection);
+            steps.insert(collection, StepBuilder::default());
+        }
+        let mut index_changes = std::mem::take(&mut self.index_changes).into_iter();
+        for (key, staged) in std::mem::take(&mut self.staged) {
+            let changes = index_changes.next().flatten();
+            if let Some(step) = steps.get_mut(&key.0) {
+                let versions = (staged.base.as_ref(), staged.now.as_ref());
+                let effect = describe_write(key.0, &key.1, versions, changes.unwrap_or_default());
+                self.add_to_step(step, &key, &staged, effect);
+            } else {
+                self.staged.insert(key, staged);
+                self.index_changes.push(changes);
+            }
+        }
+        self.queue_last_steps(steps);
+
+        // An index key starts with its collection's ID.
+        let stays = |key: &[u8]| collections.iter().all(|id| !key.starts_with(&id.to_be_bytes()));
+        self.staged_owners.retain(|key, _| stays(key));
+        let mut referrers = self.referrers.take_staged();
+        referrers.retain(|(key, _)| stays(key));
+        self.referrers.stage(referrers);
+    }
+}

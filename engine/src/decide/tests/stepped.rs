@@ -1,0 +1,153 @@
+//! Large detached runs, which commit through hidden steps.
+
+use proto::precondition::Kind as Condition;
+
+use super::detached::{open_shop, race};
+use super::interactive::hidden::{apply_hidden_steps, take_over};
+use super::levels::raise;
+use super::quota::set_quota;
+use super::sql_host::{describe, script};
+use super::*;
+use crate::testing::{create, delete, insert, keyed, replay, when};
+
+const THREE_DOCUMENTS: &str = r#"[{"id":"x"},{"id":"y"},{"id":"z"}]"#;
+
+fn decide_once(
+    leader: &mut TestLeader,
+    command: &Command,
+    grant: WorkGrant,
+) -> Result<CommandVerdict, CommandDeferral> {
+    leader.decider.decide_within(None, command, leader.clock_ms, grant).unwrap().verdict
+}
+
+fn begin_steps(leader: &mut TestLeader, command: &Command) {
+    let run = leader.run_detached(command, WriteHold::Nothing);
+    leader.clock_ms += 5;
+    let deferred = decide_once(leader, command, WorkGrant::Detached(run));
+    assert!(matches!(deferred, Err(CommandDeferral::Stepping { .. })), "{deferred:?}");
+}
+
+fn commit_steps(leader: &mut TestLeader, command: &Command) -> Outcome {
+    apply_hidden_steps(leader, DiskSpace::Sufficient);
+    leader.clock_ms += 5;
+    let verdict = decide_once(leader, command, WorkGrant::Stepped).unwrap();
+    leader.append();
+    leader.apply();
+    outcome(verdict)
+}
+
+fn count_lines(leader: &mut TestLeader) -> String {
+    describe(&leader.submit(&script(&["select count(*)::text from lines"])))
+}
+
+#[test]
+fn only_conflicting_writes_wait_for_the_steps() {
+    let mut leader = open_shop(2, 20);
+    let command = delete("c", "a");
+    begin_steps(&mut leader, &command);
+    let held = [put("lines", "9", "{}"), put("locks", "9", r#"{"item":"a"}"#), create("new")];
+    while leader.decider.locks().has_run_steps() {
+        for write in &held {
+            let deferred = decide_once(&mut leader, write, WorkGrant::Large);
+            assert_eq!(deferred, Err(CommandDeferral::Held));
+        }
+        let id = format!("other{}", leader.log.len());
+        assert!(leader.submit(&put("locks", &id, r#"{"item":"b"}"#)).changed);
+        leader.decider.decide_hidden_step(leader.clock_ms, DiskSpace::Low).unwrap();
+        assert!(leader.append().is_some());
+        leader.apply();
+        assert_eq!(count_lines(&mut leader), r#"[["5"]]"#);
+    }
+    assert!(commit_steps(&mut leader, &command).changed);
+    assert_eq!(count_lines(&mut leader), r#"[["1"]]"#);
+    assert_eq!(replay(&leader.log, &mut SeededRandom::new(1)).digest(), leader.node.digest());
+}
+
+#[test]
+fn a_conflict_after_the_steps_reverts_them() {
+    let mut leader = open_shop(2, 20);
+    let digest = leader.node.view().collections_digest().unwrap();
+    let command = delete("c", "a");
+    begin_steps(&mut leader, &command);
+    apply_hidden_steps(&mut leader, DiskSpace::Sufficient);
+    // This is what an overflow of the journal does.
+    let revision = leader.decider.revision;
+    leader.decider.journal.as_mut().unwrap().record_barrier(revision);
+    let deferred = decide_once(&mut leader, &command, WorkGrant::Stepped);
+    assert_eq!(deferred, Err(CommandDeferral::Conflict(WriteHold::All)));
+    assert!(leader.decider.locks().has_run_steps());
+    apply_hidden_steps(&mut leader, DiskSpace::Sufficient);
+    assert_eq!(leader.node.view().collections_digest().unwrap(), digest);
+    assert!(outcome(race(&mut leader, &command, &[]).unwrap()).changed);
+}
+
+#[test]
+fn steps_count_against_a_quota() {
+    let mut leader = open_shop(2, 20);
+    leader.submit(&set_quota("locks", 100));
+    let verdict = race(&mut leader, &insert("locks", THREE_DOCUMENTS), &[]).unwrap();
+    assert!(show(&verdict).starts_with("quota_exceeded"), "{verdict:?}");
+    apply_hidden_steps(&mut leader, DiskSpace::Sufficient);
+    assert!(!leader.node.engine().has_hidden_writes());
+}
+
+#[test]
+fn a_failover_before_the_commit_leaves_nothing() {
+    let mut former = open_shop(2, 20);
+    let digest = former.node.view().collections_digest().unwrap();
+    let command = delete("c", "a");
+    begin_steps(&mut former, &command);
+    let first_length = former.log.len();
+    assert!(commit_steps(&mut former, &command).changed);
+    for length in first_length..former.log.len() {
+        let mut leader = take_over(&former, length);
+        apply_hidden_steps(&mut leader, DiskSpace::Sufficient);
+        assert!(!leader.node.engine().has_hidden_writes(), "{length}");
+        assert_eq!(leader.node.view().collections_digest().unwrap(), digest, "{length}");
+    }
+}
+
+#[test]
+fn responses_and_replays_name_the_stored_versions() {
+    let mut leader = open_shop(2, 20);
+    let command = keyed(insert("notes", THREE_DOCUMENTS), "notes", "key", "body");
+    begin_steps(&mut leader, &command);
+    let mut written = commit_steps(&mut leader, &command);
+    assert_eq!(leader.submit(&command), without_bodies(&written));
+    assert_eq!(written.documents_mut().count(), 3);
+    let notes = leader.node.view().collection("notes").unwrap();
+    for (_, document) in written.documents_mut() {
+        let removal = when(delete("notes", &document.id), Condition::IfRevision(document.revision));
+        assert!(leader.submit(&removal).changed);
+        let stored = leader.node.view().get_version(&notes, &document.id, document.revision);
+        assert_eq!(stored.unwrap().unwrap().body, document.body);
+    }
+}
+
+#[test]
+fn an_index_has_the_revision_of_the_step() {
+    let mut leader = open_shop(2, 20);
+    let command = insert("notes", THREE_DOCUMENTS);
+    begin_steps(&mut leader, &command);
+    let step_revision = commit_steps(&mut leader, &command).revision - 1;
+    let search = leader.bulk("notes", &format!(r#"{{"_revision":{step_revision}}}"#), None);
+    let Some(Op::Bulk(search)) = search.op else { panic!() };
+    assert_eq!(search.candidates.len(), 3);
+}
+
+#[test]
+fn a_write_above_4_mib_uses_steps_from_level_11() {
+    let text = "x".repeat(900_000);
+    let documents: Vec<_> = (0..5).map(|n| format!(r#"{{"id":"d{n}","t":"{text}"}}"#)).collect();
+    let command = insert("c", &format!("[{}]", documents.join(",")));
+    let mut leader = TestLeader::new();
+    let deferred = decide_once(&mut leader, &command, WorkGrant::Large);
+    assert!(matches!(deferred, Err(CommandDeferral::Oversized(..))));
+    begin_steps(&mut leader, &command);
+    assert!(commit_steps(&mut leader, &command).changed);
+
+    let mut leader = TestLeader::at_first_level();
+    leader.submit(&raise(proto::FEATURE_LEVEL_10));
+    let run = leader.run_detached(&command, WriteHold::Nothing);
+    assert!(outcome(decide_once(&mut leader, &command, WorkGrant::Detached(run)).unwrap()).changed);
+}

@@ -1,0 +1,65 @@
+//! Charges and logs large writes once their commits are applied.
+
+use std::time::Duration;
+
+use aerodb_engine::decide::WorkGrant;
+use tokio::time::Instant;
+
+use super::Epoch;
+use crate::propose::worker::{RunHistory, RunSteps};
+
+/// A large write whose commit is decided and not applied yet.
+pub(super) struct LargeWrite {
+    seq: u64,
+    began: Instant,
+    bytes: usize,
+    steps: Option<RunSteps>,
+    /// The number of detached runs that it needed.
+    runs: u32,
+    /// How long those runs blocked other writes.
+    held_for: Duration,
+}
+
+#[inline]
+pub(super) fn is_large(grant: &WorkGrant) -> bool {
+    match grant {
+        WorkGrant::Detached(run) => run.is_large(),
+        WorkGrant::Stepped => true,
+        _ => false,
+    }
+}
+
+impl Epoch<'_> {
+    /// Tracks the large write in the entry under construction. A connection's has no `runs`.
+    pub(super) fn track_large_write(&mut self, began: Instant, runs: Option<&RunHistory>) {
+        let bytes = self.decider.building_bytes();
+        self.large_writes.push_back(LargeWrite {
+            seq: self.decider.next_seq(),
+            began,
+            bytes,
+            steps: runs.and_then(|it| it.steps),
+            runs: runs.map_or(1, |it| it.count),
+            held_for: runs.map_or(Duration::ZERO, |it| it.held_for),
+        });
+        self.building_bulk += bytes;
+        self.begin_large_commit();
+    }
+
+    /// Completes the large writes that are applied.
+    pub(super) fn complete_large_writes(&mut self) {
+        while self.large_writes.front().is_some_and(|it| it.seq <= self.applied_seq) {
+            let Some(write) = self.large_writes.pop_front() else { break };
+            self.end_large_commit();
+            self.callers.charge_exclusive(write.began);
+            let began = write.steps.map_or(write.began, |it| it.began);
+            tracing::info!(
+                event = "large_write_applied",
+                bytes = write.steps.map_or(write.bytes, |it| it.effect_bytes),
+                runs = write.runs,
+                held_ms = write.held_for.as_millis() as u64,
+                pause_ms = began.elapsed().as_millis() as u64,
+                "a large write was applied"
+            );
+        }
+    }
+}

@@ -1,9 +1,10 @@
 //! The entry point of the fuzz target, for everything that parses a client's bytes.
 
 use aerodb_sql::protocol_commands::ProtocolCommand;
+use aerodb_sql::wire::copy::{CopyDirection, CopyFormat, CopyReader};
 use aerodb_sql::{RowType, SqlResult, SqlType};
 
-use crate::copy::{CopyDirection, CopyFormat, CopyReader};
+use crate::limits::MESSAGE_BYTES_MAX;
 use crate::wire::messages::{MessageFrame, StartupMessage, tag};
 
 /// Reads `data` as each kind of message, as a command, as `COPY` data and as a value of each type.
@@ -29,8 +30,8 @@ fn read_copy_data(
     let command = ProtocolCommand::parse(&format!("copy pairs from stdin {options}"));
     let Ok(ProtocolCommand::CopyFrom { options, .. }) = command else { panic!("{command:?}") };
     let row_type = RowType::new(["a", "b"].map(|name| (name.to_owned(), SqlType::Text)).into())?;
-    let mut reader =
-        CopyReader::new(CopyFormat::new(&options, &row_type, CopyDirection::FromClient)?);
+    let format = CopyFormat::new(&options, &row_type, CopyDirection::FromClient)?;
+    let mut reader = CopyReader::new(format, MESSAGE_BYTES_MAX);
     let mut messages = data.chunks(message_bytes);
     let mut fields = Vec::new();
     while !reader.is_complete() {

@@ -12,7 +12,6 @@
 mod activity;
 mod client_ca;
 mod connection;
-mod copy;
 pub mod fuzzing;
 mod limits;
 mod listener;

@@ -85,7 +85,6 @@ pub use planning::{
 };
 pub use rendering::settings::POSTGRES_RULES_ON;
 pub use rendering::{render_definitions_file, render_table_file};
-pub use syntax::copy_rows::{split_copy_row, unescape};
 pub use syntax::statement_scanner::StatementScanner;
 pub use syntax::targets::{InsertStart, RowTarget, attached_partition, copy_target, insert_start};
 pub use syntax::vacuum::{FullVacuum, read_full_vacuum};

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use aerodb_proto::FEATURE_LEVEL_11;
 use aerodb_sql::names::quote_always;
 use aerodb_sql::protocol_commands::{CopiedTable, CopyOption, CopySource};
+use aerodb_sql::wire::copy::{CopyDirection, CopyFormat, CopyReader};
 use aerodb_sql::wire::{ValueDecoder, WireFormat};
 use aerodb_sql::{
     ParameterSpool, RowType, SqlError, SqlResult, SqlType, SqlValue, limit_conversion, sqlstate,
@@ -20,7 +21,6 @@ use super::execution::StatementInput;
 use super::sink::RowOutput;
 use super::statements::ClientStatement;
 use super::{ClientConnection, build_cancellation_error};
-use crate::copy::{CopyDirection, CopyFormat, CopyReader};
 use crate::limits::MESSAGE_BYTES_MAX;
 use crate::session::CopyInput;
 use crate::wire::errors::{ConnectionError, ConnectionResult, report_violation};
@@ -173,7 +173,7 @@ impl ClientConnection<'_> {
         ));
         let mut copied = CopiedRows {
             format: format.value_format(),
-            reader: CopyReader::new(format),
+            reader: CopyReader::new(format, MESSAGE_BYTES_MAX),
             decoder: self.build_decoder(),
             row_type,
             row_count: 0,

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use aerodb_sql::wire::{pack_values, unpack_values};
+use aerodb_sql::wire::copy::CopyFormat;
+use aerodb_sql::wire::{WireFormat, pack_values, unpack_values};
 use aerodb_sql::{RowType, SqlResult, SqlValue};
 use pgwire::messages::data::MESSAGE_TYPE_BYTE_DATA_ROW;
 
-use crate::copy::CopyFormat;
 use crate::session::ResultSink;
 use crate::wire::messages::{HEADER_BYTES, tag};
 use crate::wire::rows::{RowEncoder, check_row_size};
@@ -96,7 +96,7 @@ impl ResultSink for SpoolingSink {
                 .spool
                 .append(MESSAGE_TYPE_BYTE_DATA_ROW, |body| encoder.encode(row_type, row, body)),
             RowOutput::Copy(encoder, format) => self.spool.append(tag::COPY_DATA, |body| {
-                format.write_row(encoder, row_type, row, earlier_rows, body)
+                write_copy_row(format, encoder, row_type, row, earlier_rows, body)
             }),
             RowOutput::Packed => self.spool.append(MESSAGE_TYPE_BYTE_DATA_ROW, |body| {
                 check_row_size(SqlValue::count_bytes(row)).map(|()| pack_values(row, body))
@@ -108,4 +108,27 @@ impl ResultSink for SpoolingSink {
 /// Reads a row that was spooled as [`RowOutput::Packed`].
 pub(super) async fn read_packed_row(spool: &mut ResultSpool) -> SqlResult<Option<Vec<SqlValue>>> {
     spool.read_message().await?.map(|message| unpack_values(&message[HEADER_BYTES..])).transpose()
+}
+
+fn write_copy_row(
+    format: &CopyFormat,
+    encoder: &RowEncoder,
+    row_type: &RowType,
+    row: &[SqlValue],
+    earlier_rows: u64,
+    output: &mut Vec<u8>,
+) -> SqlResult<()> {
+    if matches!(format.value_format(), WireFormat::Binary) {
+        CopyFormat::write_binary_header(earlier_rows, output);
+        return encoder.encode(row_type, row, output);
+    }
+    let mut text = Vec::new();
+    encoder.encode_each(row_type, row, output, |position, codec, value, output| {
+        text.clear();
+        codec.encode(value, &mut text)?;
+        format.write_value(position, (!value.is_null()).then_some(text.as_slice()), output);
+        Ok(())
+    })?;
+    output.push(b'\n');
+    Ok(())
 }

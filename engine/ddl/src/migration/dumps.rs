@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_sql::names::quote_string;
+use aerodb_sql::wire::copy::CopyFormat;
 use aerodb_sql::{SourcePosition, SqlError, SqlResult, TriggerMode, TriggerState, sqlstate};
 
 use crate::commands::script::{ScriptStatement, StatementKind};
@@ -15,7 +16,6 @@ use crate::derivation::foreign_keys::has_reference;
 use crate::derivation::records::describe_table;
 use crate::model::{DefinitionModel, describe_key};
 use crate::rendering::{quote_always, quote_key, render_foreign_key};
-use crate::syntax::copy_rows::split_copy_row;
 use crate::syntax::cursor::{StatementCursor, refuse};
 use crate::syntax::names::ObjectKey;
 use crate::syntax::statement_scanner::StatementScanner;
@@ -115,6 +115,7 @@ fn convert_rows<'s>(
     copy_line: u64,
     lines: &mut impl Iterator<Item = (u64, &'s str)>,
 ) -> SqlResult<String> {
+    let format = CopyFormat::of_dump();
     let mut rows = Vec::new();
     loop {
         let Some((number, line)) = lines.next() else {
@@ -126,7 +127,9 @@ fn convert_rows<'s>(
         };
         match line.trim_end_matches(['\r', '\n']) {
             "\\." => break,
-            row => rows.push(convert_row(row).map_err(|error| locate_line(error, number))?),
+            row => {
+                rows.push(convert_row(&format, row).map_err(|error| locate_line(error, number))?)
+            }
         }
     }
     if rows.is_empty() {
@@ -144,13 +147,10 @@ fn convert_rows<'s>(
     ))
 }
 
-fn convert_row(row: &str) -> SqlResult<String> {
-    let mut bytes = Vec::new();
-    let mut cells = Vec::new();
-    split_copy_row(row.as_bytes(), &mut bytes, &mut cells);
+fn convert_row(format: &CopyFormat, row: &str) -> SqlResult<String> {
     let mut values = Vec::new();
-    for cell in cells {
-        let text = cell.map(|range| std::str::from_utf8(&bytes[range])).transpose();
+    for field in format.read_fields(row.as_bytes()) {
+        let text = field.as_deref().map(std::str::from_utf8).transpose();
         let text = text.ok().filter(|it| it.is_none_or(|it| !it.contains('\0')));
         let invalid = || {
             SqlError::new(

@@ -1,6 +1,5 @@
 //! Reads SQL text, without knowing any definition.
 
-pub(crate) mod copy_rows;
 pub(crate) mod current_path;
 pub(crate) mod cursor;
 pub(crate) mod names;

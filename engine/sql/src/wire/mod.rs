@@ -3,6 +3,7 @@
 
 mod binary_input;
 mod binary_output;
+pub mod copy;
 mod numeric;
 mod packed;
 mod reader;

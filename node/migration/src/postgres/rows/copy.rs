@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, Read};
 
-use aerodb_ddl::split_copy_row;
+use aerodb_sql::wire::copy::CopyFormat;
 use memchr::memchr;
 
 use crate::SourceError;
@@ -14,6 +14,7 @@ const END_LINE: &[u8] = b"\\.";
 /// Reads rows of `COPY`.
 pub(crate) struct CopyReader<R> {
     input: R,
+    format: CopyFormat,
     line: Vec<u8>,
     /// The number of the next row or line.
     number: u64,
@@ -24,7 +25,7 @@ pub(crate) struct CopyReader<R> {
 impl<R: BufRead> CopyReader<R> {
     /// `number` is that of the first row.
     pub(crate) fn new(input: R, number: u64, needs_end: bool) -> Self {
-        Self { input, line: Vec::new(), number, needs_end }
+        Self { input, format: CopyFormat::of_dump(), line: Vec::new(), number, needs_end }
     }
 }
 
@@ -40,7 +41,11 @@ impl<R: BufRead> RowReader for CopyReader<R> {
             return Ok(false);
         }
         row.fill(|bytes, cells| {
-            split_copy_row(line, bytes, cells);
+            for field in self.format.read_fields(line) {
+                let start = bytes.len();
+                bytes.extend_from_slice(field.as_deref().unwrap_or_default());
+                cells.push(field.map(|field| start..start + field.len()));
+            }
             Ok(())
         })?;
         Ok(true)

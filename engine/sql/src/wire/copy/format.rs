@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use aerodb_sql::protocol_commands::CopyOption;
-use aerodb_sql::wire::WireFormat;
-use aerodb_sql::{RowType, SqlError, SqlResult, SqlType, SqlValue, sqlstate};
+use crate::protocol_commands::CopyOption;
+use crate::wire::WireFormat;
+use crate::{RowType, SqlError, SqlResult, SqlType, SqlValue, sqlstate};
 
+/// Which side sends the rows.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CopyDirection {
+pub enum CopyDirection {
+    /// `COPY FROM`.
     FromClient,
+    /// `COPY TO`.
     ToClient,
 }
 
@@ -40,7 +43,7 @@ pub(super) struct CopyColumn {
 
 /// The validated options of one `COPY`, with defaults for those that were omitted.
 #[derive(Clone)]
-pub(crate) struct CopyFormat {
+pub struct CopyFormat {
     pub(super) syntax: CopySyntax,
     pub(super) header: HeaderLine,
     pub(super) delimiter: u8,
@@ -86,7 +89,26 @@ fn read_header(option: &CopyOption, direction: CopyDirection) -> SqlResult<Heade
 }
 
 impl CopyFormat {
-    pub(crate) fn new(
+    /// The text format without options, as `pg_dump` writes it. Its columns are unknown, so it
+    /// only serves [`Self::read_fields`].
+    pub fn of_dump() -> Self {
+        Self::with_defaults(CopySyntax::Text, Vec::new())
+    }
+
+    fn with_defaults(syntax: CopySyntax, columns: Vec<CopyColumn>) -> Self {
+        Self {
+            syntax,
+            header: HeaderLine::Absent,
+            delimiter: if syntax == CopySyntax::Csv { b',' } else { b'\t' },
+            quote: b'"',
+            escape: b'"',
+            null: if syntax == CopySyntax::Csv { Vec::new() } else { b"\\N".to_vec() },
+            columns,
+        }
+    }
+
+    /// Validates `options` for rows of `row_type`.
+    pub fn new(
         options: &[CopyOption],
         row_type: &RowType,
         direction: CopyDirection,
@@ -104,15 +126,8 @@ impl CopyFormat {
             }
         };
         let names = row_type.fields().iter().map(|(name, _)| name.clone());
-        let mut format = Self {
-            syntax,
-            header: HeaderLine::Absent,
-            delimiter: if syntax == CopySyntax::Csv { b',' } else { b'\t' },
-            quote: b'"',
-            escape: b'"',
-            null: if syntax == CopySyntax::Csv { Vec::new() } else { b"\\N".to_vec() },
-            columns: names.map(|name| CopyColumn { name, ..CopyColumn::default() }).collect(),
-        };
+        let columns = names.map(|name| CopyColumn { name, ..CopyColumn::default() }).collect();
+        let mut format = Self::with_defaults(syntax, columns);
         for option in options {
             format.apply(option, direction)?;
         }
@@ -123,7 +138,8 @@ impl CopyFormat {
         Ok(format)
     }
 
-    pub(crate) fn value_format(&self) -> WireFormat {
+    /// How each value is encoded.
+    pub fn value_format(&self) -> WireFormat {
         if self.syntax == CopySyntax::Binary { WireFormat::Binary } else { WireFormat::Text }
     }
 

@@ -1,10 +1,7 @@
 //! Writes the rows of `COPY TO`.
 
-use aerodb_sql::{RowType, SqlResult, SqlValue};
-
 use super::format::{CopyFormat, CopySyntax, HeaderLine};
 use super::{BINARY_SIGNATURE, BINARY_TRAILER, END_MARKER};
-use crate::wire::rows::RowEncoder;
 
 /// The letters that stand for the control characters from backspace to carriage return.
 const ESCAPE_LETTERS: &[u8; 6] = b"btnvfr";
@@ -12,7 +9,7 @@ const BACKSPACE: u8 = 8;
 
 impl CopyFormat {
     /// The line with the names of the columns, if there is one.
-    pub(crate) fn build_header_line(&self) -> Option<Vec<u8>> {
+    pub fn build_header_line(&self) -> Option<Vec<u8>> {
         if self.header == HeaderLine::Absent {
             return None;
         }
@@ -27,7 +24,7 @@ impl CopyFormat {
 
     /// Writes the binary header if no rows precede: the signature, no flags and an empty extension.
     /// Drivers expect it in the same message as the first row.
-    fn write_binary_header(earlier_rows: u64, output: &mut Vec<u8>) {
+    pub fn write_binary_header(earlier_rows: u64, output: &mut Vec<u8>) {
         if earlier_rows == 0 {
             output.extend_from_slice(BINARY_SIGNATURE);
             output.extend_from_slice(&[0; 2 * size_of::<u32>()]);
@@ -35,7 +32,7 @@ impl CopyFormat {
     }
 
     /// Returns the end of the binary format, which includes the header if there were no rows.
-    pub(crate) fn build_trailer(&self, row_count: u64) -> Option<Vec<u8>> {
+    pub fn build_trailer(&self, row_count: u64) -> Option<Vec<u8>> {
         if self.syntax != CopySyntax::Binary {
             return None;
         }
@@ -45,34 +42,16 @@ impl CopyFormat {
         Some(trailer)
     }
 
-    pub(crate) fn write_row(
-        &self,
-        encoder: &RowEncoder,
-        row_type: &RowType,
-        row: &[SqlValue],
-        earlier_rows: u64,
-        output: &mut Vec<u8>,
-    ) -> SqlResult<()> {
-        if self.syntax == CopySyntax::Binary {
-            Self::write_binary_header(earlier_rows, output);
-            return encoder.encode(row_type, row, output);
-        }
-        let mut text = Vec::new();
-        encoder.encode_each(row_type, row, output, |position, codec, value, output| {
-            output.extend((position > 0).then_some(self.delimiter));
-            text.clear();
-            codec.encode(value, &mut text)?;
-            if value.is_null() {
-                output.extend_from_slice(&self.null);
-            } else if self.columns[position].is_always_quoted {
-                self.write_quoted(&text, output);
-            } else {
-                self.write_field(&text, output);
+    /// Appends the value of the column at `position` to a text or CSV line. `None` is a null.
+    pub fn write_value(&self, position: usize, text: Option<&[u8]>, output: &mut Vec<u8>) {
+        output.extend((position > 0).then_some(self.delimiter));
+        match text {
+            None => output.extend_from_slice(&self.null),
+            Some(text) if self.columns[position].is_always_quoted => {
+                self.write_quoted(text, output)
             }
-            Ok(())
-        })?;
-        output.push(b'\n');
-        Ok(())
+            Some(text) => self.write_field(text, output),
+        }
     }
 
     /// Writes a value with the escapes of the text format, or with CSV quotes if it needs them.

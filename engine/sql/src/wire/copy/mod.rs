@@ -1,11 +1,13 @@
-//! The text, CSV and binary formats of `COPY`.
+//! The text, CSV and binary formats of `COPY`, for connections, seed files and dumps.
 
+mod fields;
 mod format;
 mod reader;
 mod writer;
 
-pub(crate) use format::{CopyDirection, CopyFormat};
-pub(crate) use reader::CopyReader;
+pub use fields::unescape;
+pub use format::{CopyDirection, CopyFormat};
+pub use reader::CopyReader;
 
 /// The start of the binary format. Flags and the length of a header extension follow.
 const BINARY_SIGNATURE: &[u8] = b"PGCOPY\n\xff\r\n\0";

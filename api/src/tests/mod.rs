@@ -66,6 +66,7 @@ mod sql_columns;
 mod sql_confirmation;
 mod sql_inspection;
 mod sql_literals;
+mod sql_migrations;
 mod sql_plans;
 mod sql_upgrades;
 mod starting;

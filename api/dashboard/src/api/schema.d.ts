@@ -6107,7 +6107,7 @@ export interface components {
         /** @description Whether a file takes effect completely or not at all. */
         MigrationAtomicity: {
             is_atomic: boolean;
-            /** @description Why it is not atomic, or the condition under which it is. */
+            /** @description Why it is not atomic, or the condition under which it is and whose writers wait for it. */
             remark?: string | null;
             version: string;
         };

@@ -23,6 +23,8 @@ struct LockStatement {
     relations: Vec<ObjectKey>,
     /// The mode and `NOWAIT`, as written.
     options: String,
+    /// Whether the mode conflicts with `ROW EXCLUSIVE`.
+    blocks_writers: bool,
 }
 
 impl LockStatement {
@@ -32,7 +34,9 @@ impl LockStatement {
         let mut cursor = StatementCursor::new(text, &tokens);
         cursor.eat_any(&["lock table", "lock"]);
         let relations = cursor.read_list(StatementCursor::read_table)?;
-        Ok(Self { relations, options: cursor.take_until(&[]).to_owned() })
+        let weak_modes = ["in access share", "in row", "in share update"];
+        let blocks_writers = !weak_modes.iter().any(|mode| cursor.is_at(mode));
+        Ok(Self { relations, options: cursor.take_until(&[]).to_owned(), blocks_writers })
     }
 }
 
@@ -86,14 +90,15 @@ impl MigrationPlanner<'_, '_> {
     /// Adds the step for a `LOCK`. Returns its relations for which there is no table to lock.
     fn plan_lock(&mut self, statement: &ScriptStatement<'_>) -> SqlResult<Vec<ObjectKey>> {
         self.planned.locks_tables = true;
-        let LockStatement { relations, options } = match LockStatement::parse(statement.text) {
-            Ok(lock) if !self.catalog.is_below_level_10 => lock,
-            // 0.2.0 accepted any text after `LOCK`, so a syntax error only warns too.
-            _ => {
-                self.warn(IGNORED_LOCK_WARNING.to_owned())?;
-                return Ok(Vec::new());
-            }
-        };
+        let LockStatement { relations, options, blocks_writers } =
+            match LockStatement::parse(statement.text) {
+                Ok(lock) if !self.catalog.is_below_level_10 => lock,
+                // 0.2.0 accepted any text after `LOCK`, so a syntax error only warns too.
+                _ => {
+                    self.warn(IGNORED_LOCK_WARNING.to_owned())?;
+                    return Ok(Vec::new());
+                }
+            };
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
         let derivation = stored.derivation;
         let mut names = Vec::new();
@@ -101,6 +106,10 @@ impl MigrationPlanner<'_, '_> {
         for key in relations {
             let tables = list_base_tables(&derivation, &key);
             names.extend(tables.iter().map(quote_key));
+            if blocks_writers {
+                let collections = tables.iter().map(|key| derivation.model.name_collection(key));
+                self.planned.locked_collections.extend(collections);
+            }
             if tables.is_empty() {
                 unlocked.push(key);
             }

@@ -205,6 +205,9 @@ pub struct MigrationSteps {
     /// Whether the script has `CREATE INDEX CONCURRENTLY`.
     #[serde(skip)]
     pub builds_concurrently: bool,
+    /// The collections whose writers a top-level `LOCK` blocks.
+    #[serde(skip)]
+    pub locked_collections: BTreeSet<String>,
 }
 
 /// What the planner knows besides the definitions. Planning a script updates it.

@@ -350,6 +350,13 @@ async fn apply_pending(
             for file in checked.atomicity.iter().filter(|it| it.version != CONFIGURATION_VERSION) {
                 session.output.note(file.describe());
             }
+            for file in pending.iter().filter(|file| file.streamed.is_some()) {
+                let label = file.label();
+                session.output.note(format!(
+                    "only the definitions of {label} are checked. Writers of the tables that it \
+                     loads can wait, unless it has the line `-- aerodb:no-transaction`"
+                ));
+            }
             for danger in checked.dangers {
                 session.output.note(format!("! migration {danger}"));
             }

@@ -33,8 +33,21 @@ pub(super) const LOCK_WARNING: &str = "LOCK does not block writers between steps
 pub(crate) struct MigrationAtomicity {
     version: String,
     is_atomic: bool,
-    /// Why it is not atomic, or the condition under which it is.
+    /// Why it is not atomic, or the condition under which it is and whose writers wait for it.
     remark: Option<String>,
+}
+
+impl MigrationAtomicity {
+    /// Adds `waits` to the remark of an atomic file, which clients print after "is atomic".
+    pub(super) fn with_waits(mut self, waits: Option<String>) -> Self {
+        if self.is_atomic
+            && let Some(waits) = waits
+        {
+            let condition = self.remark.map(|it| it + ", ").unwrap_or_default();
+            self.remark = Some(format!("{condition}but {waits}"));
+        }
+        self
+    }
 }
 
 /// The result of [`MigrationRunner::apply_atomically`].

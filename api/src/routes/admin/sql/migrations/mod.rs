@@ -21,6 +21,7 @@ mod runner;
 mod samples;
 mod statements;
 mod vault_use;
+mod waiting_writers;
 
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;

@@ -21,6 +21,7 @@ use super::super::{builds, changes, stored};
 use super::atomic::{NO_TRANSACTION, describe_atomicity};
 use super::definitions::{compute_fingerprint, compute_view_fingerprint};
 use super::records::MigrationPlan;
+use super::waiting_writers::{describe_waits, list_locked};
 use super::{SqlMigrationFile, SqlMigrationStatus};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::project::ProjectPart;
@@ -67,7 +68,8 @@ pub(super) fn check_files(
     let mut atomicity = Vec::new();
     for file in files {
         let plan = cluster.plan_file(file)?;
-        atomicity.push(describe_atomicity(&file.version, &plan, view));
+        let waits = describe_waits(view, &cluster.catalog, &cluster.populated_at_start, &plan);
+        atomicity.push(describe_atomicity(&file.version, &plan, view).with_waits(waits));
         let script = plan.script;
         if has_users || !cluster.populated_at_start.is_empty() {
             let deletes = script
@@ -113,7 +115,7 @@ fn list_table_warnings(catalog: &StoredCatalog) -> SqlResult<BTreeSet<String>> {
 }
 
 /// What the data statements of a step do.
-fn read_facts(action: &StepAction) -> CodeFacts {
+pub(super) fn read_facts(action: &StepAction) -> CodeFacts {
     let mut facts = CodeFacts::default();
     match action {
         StepAction::Run(statements) | StepAction::Load(statements) => {
@@ -278,6 +280,7 @@ impl<'a> SimulatedCluster<'a> {
                 planned.originals.insert(name.to_owned(), scripts.get(name).cloned());
             }
             for change in &plan.collections {
+                planned.altered.extend(list_locked(change));
                 let policies =
                     [&change.before, &change.after].map(|it| it.as_ref().map(|it| &it.policies));
                 if policies[0] != policies[1]
@@ -355,14 +358,14 @@ fn loses_guard(before: &StoredCatalog, change: &CollectionChange) -> bool {
 }
 
 /// The name by which SQL refers to a collection.
-fn name_table(found: &StoredCollection) -> QualifiedName {
+pub(super) fn name_table(found: &StoredCollection) -> QualifiedName {
     let table = found.table.as_ref();
     let name = table.map(|it| &it.name).filter(|it| !it.is_empty()).unwrap_or(&found.name);
     let schema = table.map(|it| it.schema.clone()).filter(|it| !it.is_empty());
     QualifiedName { schema, name: name.clone() }
 }
 
-fn can_mean_table(written: &QualifiedName, table: &QualifiedName) -> bool {
+pub(super) fn can_mean_table(written: &QualifiedName, table: &QualifiedName) -> bool {
     written.can_mean(table.schema.as_deref().unwrap_or("public"), &table.name)
 }
 

@@ -143,6 +143,9 @@ pub(super) struct MigrationPlan {
     /// Whether the file asks to run in steps even if it fits into one transaction.
     #[serde(skip)]
     pub(super) requests_steps: bool,
+    /// The collections that its definitions lock if it runs as one transaction.
+    #[serde(skip)]
+    pub(super) altered: BTreeSet<String>,
     /// The revision on which the migration was planned.
     #[serde(default)]
     pub(super) start_revision: u64,

@@ -305,6 +305,7 @@ impl ActiveTransaction {
             step.savepoints.iter().try_for_each(|change| self.change_savepoints(change))?;
             if let Some(Action::Define(steps)) = &step.action
                 && steps.mode() != SqlTransactionMode::Statement
+                && self.script_draws.is_none()
             {
                 self.script_draws = Some(ScriptDraws::new(&self.run.overlay().locks));
             }

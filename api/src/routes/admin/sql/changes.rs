@@ -14,7 +14,6 @@ use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
 use futures::FutureExt;
 use proto::catalog_change::Change;
-use proto::sql_transaction_step::Action;
 use serde_json::Value;
 
 use super::super::project::collections::CollectionDefinition;
@@ -25,6 +24,7 @@ use super::columns::{RemappedTable, ReplacedNames};
 use super::errors::{OBJECT, sql_problem};
 pub(in crate::routes::admin) use super::ownership::OBJECTS;
 use super::ownership::{changes_file_policies, list_native_policies};
+use super::transaction::PlannedTransaction;
 use super::undo::DefinitionUndo;
 use super::{interactive, run_planner, stored};
 use aerodb_api_core::audit::with_audit_entry;
@@ -152,12 +152,8 @@ async fn commit_transaction(
     let changes =
         set.changes.into_iter().map(|it| proto::CatalogChange { change: Some(it) }).collect();
     let change = proto::ChangeCatalog { changes, documents: Some(set.documents.message()) };
-    let operation = proto::SqlTransaction {
-        catalog_revision: view.catalog_revision(),
-        steps: vec![proto::SqlTransactionStep { action: Some(Action::Define(change.clone())) }],
-        ..Default::default()
-    };
-    let committed = interactive::commit_steps(state, caller, operation, record.message(), None);
+    let mut planned = PlannedTransaction::of_change(&view, change.clone());
+    let committed = interactive::commit_steps(state, caller, &mut planned, record.message());
     let problem = match committed.await {
         Err(problem) if problem.member("index").is_some() => problem,
         result => return result.map(|(revision, _)| revision),

@@ -4,6 +4,8 @@
 //! No client sees a result before the commit, so a failover, a deadlock or a serialization failure
 //! only causes another attempt.
 
+use std::sync::Arc;
+
 use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_proto as proto;
 use aerodb_raft::{LeaderConnection, ReadConsistency, StatementControl, TransactionError};
@@ -13,6 +15,8 @@ use proto::{IsolationLevel, SqlTransactionMode};
 
 use super::changes::RETRY_STEP;
 use super::errors::has_sqlstate;
+use super::spool::RecordSpool;
+use super::transaction::PlannedTransaction;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::{ListedScript, read_sql_outcome};
 use aerodb_api_core::state::ApiState;
@@ -28,37 +32,35 @@ enum AttemptFailure {
     Interrupted(TransactionError),
 }
 
-/// Commits `operation` together with `record`, and returns the revision and the results. Fails with
-/// `conflict` if the steps have to be planned again.
+/// Commits `transaction` together with `record`, and returns the revision and the results. Fails
+/// with `conflict` if the steps have to be planned again.
 pub(super) async fn commit_steps(
     state: &ApiState,
     caller: &Caller,
-    mut operation: proto::SqlTransaction,
+    transaction: &mut PlannedTransaction,
     record: proto::SystemWrite,
-    key: Option<&proto::IdempotencyKey>,
 ) -> Result<(u64, proto::SqlResults), Problem> {
     budget::note_write();
-    operation.set_mode(SqlTransactionMode::Script);
-    let listed = ListedScript::register(state, &operation)?;
+    transaction.operation.set_mode(SqlTransactionMode::Script);
+    let listed = ListedScript::register(state, &transaction.operation)?;
     let mut attempts = 0;
     loop {
         attempts += 1;
         let mut leader = state.handle().open_connection(listed.process_id);
         leader.lift_time_limits();
-        let result =
-            run_attempt(state, caller, &mut leader, &operation, &record, key, &listed).await;
+        let result = run_attempt(state, caller, &mut leader, transaction, &record, &listed).await;
         // This also rolls back, so that the caller's next request finds all locks free.
         panics::of_cluster(leader.release_session_locks()).await;
         let problem = match result {
             Ok(committed) => return Ok(committed),
             Err(AttemptFailure::Refused(problem)) if is_contention(&problem) => {
                 let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
-                if view.catalog_revision() != operation.catalog_revision {
+                if view.catalog_revision() != transaction.operation.catalog_revision {
                     let detail =
                         "the catalog changed while the transaction was planned: retry the request";
                     return Err(Problem::new(Code::Conflict, detail));
                 }
-                operation.set_mode(SqlTransactionMode::LockingScript);
+                transaction.operation.set_mode(SqlTransactionMode::LockingScript);
                 problem
             }
             Err(AttemptFailure::Refused(problem)) => return Err(problem),
@@ -78,11 +80,11 @@ async fn run_attempt(
     state: &ApiState,
     caller: &Caller,
     leader: &mut LeaderConnection,
-    operation: &proto::SqlTransaction,
+    transaction: &PlannedTransaction,
     record: &proto::SystemWrite,
-    key: Option<&proto::IdempotencyKey>,
     listed: &ListedScript,
 ) -> Result<(u64, proto::SqlResults), AttemptFailure> {
+    let PlannedTransaction { operation, earlier_parts, key, .. } = transaction;
     let stage = begin_stage(RequestStage::Write);
     // One step reads one snapshot. Table locks keep that current, so it needs no validation.
     let isolation = if operation.mode() == SqlTransactionMode::LockingScript {
@@ -94,11 +96,24 @@ async fn run_attempt(
     let lock_timeout = Some(state.live_limits().request_time_max());
     let cancel = listed.cancel.clone();
     let control = StatementControl { cancel, lock_timeout, ..StatementControl::default() };
-    let step = proto::TransactionStep {
+    let build_step = |operation: proto::SqlTransaction| proto::TransactionStep {
         caller: Some(caller.identity()),
-        action: Some(Action::Define(operation.clone())),
+        action: Some(Action::Define(operation)),
         ..Default::default()
     };
+    for index in 0..earlier_parts.count() {
+        let mut part = read_part(earlier_parts, index).await.map_err(AttemptFailure::Refused)?;
+        let step = build_step(proto::SqlTransaction {
+            steps: std::mem::take(&mut part.operation.steps),
+            time_zone: operation.time_zone.clone(),
+            stored_results: None,
+            ..*operation
+        });
+        let outcome = panics::of_cluster(leader.step(step, isolation, &control)).await;
+        read_sql_outcome(state, caller, outcome.map_err(AttemptFailure::Interrupted)?)
+            .map_err(|problem| AttemptFailure::Refused(part.explain_refusal(problem)))?;
+    }
+    let step = build_step(operation.clone());
     let outcome = panics::of_cluster(leader.step(step, isolation, &control)).await;
     let outcome = outcome.map_err(AttemptFailure::Interrupted)?;
     let results = read_sql_outcome(state, caller, outcome).map_err(AttemptFailure::Refused)?;
@@ -106,7 +121,7 @@ async fn run_attempt(
     let command = proto::Command {
         caller: Some(caller.identity()),
         audit: Some(record.clone()),
-        idempotency: key.cloned(),
+        idempotency: key.clone(),
         snapshot_first: true,
         request_id: panics::request_id().unwrap_or_default(),
         traceparent: stage.traceparent(),
@@ -118,6 +133,12 @@ async fn run_attempt(
     let stored = read_sql_outcome(state, caller, outcome).map_err(AttemptFailure::Refused)?;
     // If another request with the key has committed first, these are its results.
     Ok((revision, if key.is_some() { stored } else { results }))
+}
+
+async fn read_part(parts: &Arc<RecordSpool>, index: usize) -> Result<PlannedTransaction, Problem> {
+    let parts = parts.clone();
+    let read = move || PlannedTransaction::decode_part(&parts.read(index)?);
+    panics::spawn_blocking(read).await.map_err(Problem::from_join_error)?
 }
 
 fn is_contention(problem: &Problem) -> bool {

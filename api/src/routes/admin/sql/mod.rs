@@ -25,6 +25,7 @@ pub(super) mod restore;
 mod script;
 pub(super) mod secrets;
 pub(super) mod snapshot_tables;
+mod spool;
 pub(super) mod stored;
 mod transaction;
 mod undo;

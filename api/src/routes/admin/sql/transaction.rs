@@ -14,14 +14,17 @@ use aerodb_engine::sql::interpreter::{SessionZone, SqlState, sqlstate};
 use aerodb_engine::view::QueryError;
 use aerodb_proto as proto;
 use futures::FutureExt;
+use prost::Message;
 use proto::SqlStatementStep;
 use proto::catalog_change::Change;
 use proto::sql_transaction_step::Action;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::builds::StartedBuilds;
 use super::errors::{STATEMENT, STEP_LINE, sql_problem};
 use super::migrations::{self, below_level_11};
+use super::spool::RecordSpool;
 use super::{changes, interactive};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
@@ -40,10 +43,13 @@ pub(super) struct PlannedTransaction {
     layout: proto::SqlResultLayout,
     /// Stores those results with the commit. It needs feature level 11.
     pub(super) key: Option<proto::IdempotencyKey>,
+    /// For a large file, the encoded plans that run before `operation`. Their results are
+    /// discarded. They need feature level 11.
+    pub(super) earlier_parts: Arc<RecordSpool>,
 }
 
 /// The step that a result or an error belongs to.
-#[derive(Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 struct ResultOrigin {
     line: u64,
     /// Whether the planner wrote its statement, so that positions in it mean nothing to the caller.
@@ -224,6 +230,16 @@ impl PlannedTransaction {
         Ok(TransactionBuilder::build(state, preview, steps, SessionZone::default(), None)?.planned)
     }
 
+    /// A transaction of one catalog change, which was planned on `view`.
+    pub(super) fn of_change(view: &StateView, change: proto::ChangeCatalog) -> Self {
+        let operation = proto::SqlTransaction {
+            catalog_revision: view.catalog_revision(),
+            steps: vec![proto::SqlTransactionStep { action: Some(Action::Define(change)) }],
+            ..Default::default()
+        };
+        Self { operation, ..Self::default() }
+    }
+
     /// A transaction of data statements, which need no planning. They start at `lines`.
     pub(super) fn of_data(view: &StateView, step: SqlStatementStep, lines: &[u64]) -> Self {
         let origins = lines.iter().map(|&line| ResultOrigin {
@@ -270,6 +286,20 @@ impl PlannedTransaction {
         Ok((builder.planned, builder.preview))
     }
 
+    /// Encodes the steps and their origins for [`Self::earlier_parts`].
+    pub(super) fn encode_part(&self) -> Result<Vec<u8>, Problem> {
+        let mut record = self.operation.encode_length_delimited_to_vec();
+        serde_json::to_writer(&mut record, &self.origins).map_err(Problem::internal)?;
+        Ok(record)
+    }
+
+    pub(super) fn decode_part(mut record: &[u8]) -> Result<Self, Problem> {
+        let operation = proto::SqlTransaction::decode_length_delimited(&mut record)
+            .map_err(Problem::internal)?;
+        let origins = serde_json::from_slice(record).map_err(Problem::internal)?;
+        Ok(Self { operation, origins, ..Self::default() })
+    }
+
     /// Attributes the leader's refusal to its step.
     pub(super) fn explain_refusal(&self, problem: Problem) -> Problem {
         attribute_to_step(problem, &self.origins)
@@ -277,28 +307,27 @@ impl PlannedTransaction {
 
     /// Commits the steps together with `record`. The error of a step has [`STEP_LINE`].
     pub(super) async fn commit(
-        self,
+        mut self,
         state: &ApiState,
         caller: &Caller,
         record: SystemWrite,
     ) -> Result<CommittedTransaction, Problem> {
-        let Self { mut operation, origins, plain_indexes, layout, key } = self;
-        if key.is_some() {
-            operation.stored_results = Some(layout.clone());
+        if self.key.is_some() {
+            self.operation.stored_results = Some(self.layout.clone());
         }
-        if origins.iter().any(|origin| !origin.is_internal) {
+        if self.origins.iter().any(|origin| !origin.is_internal) {
             // The caller's own writes are refused early if the node is overloaded.
             state.acquire_write()?;
         }
         let record = record.message();
         let committed = if state.feature_level() >= proto::FEATURE_LEVEL_11 {
-            interactive::commit_steps(state, caller, operation, record, key.as_ref()).boxed().await
+            interactive::commit_steps(state, caller, &mut self, record).boxed().await
         } else {
-            below_level_11::commit_steps(state, caller, operation, record).await
+            below_level_11::commit_steps(state, caller, self.operation, record).await
         };
-        let (revision, sql) = committed.map_err(|it| attribute_to_step(it, &origins))?;
-        let build_warnings = wait_for_indexes(state, &plain_indexes, revision).await;
-        let sql = if key.is_some() { sql } else { layout.arrange(sql) };
+        let (revision, sql) = committed.map_err(|it| attribute_to_step(it, &self.origins))?;
+        let build_warnings = wait_for_indexes(state, &self.plain_indexes, revision).await;
+        let sql = if self.key.is_some() { sql } else { self.layout.arrange(sql) };
         Ok(CommittedTransaction { revision, sql, build_warnings })
     }
 }
@@ -317,6 +346,10 @@ pub(super) async fn wait_for_indexes(
 
 /// Attributes the leader's refusal to its step. A deferred constraint fails in the last one.
 fn attribute_to_step(mut problem: Problem, origins: &[ResultOrigin]) -> Problem {
+    if problem.member(STEP_LINE).is_some() {
+        // It belongs to an earlier part.
+        return problem;
+    }
     let index = problem.member(STATEMENT).and_then(Value::as_u64);
     let origin = index.and_then(|index| origins.get(usize::try_from(index).ok()?));
     let Some(origin) = origin else {

@@ -116,6 +116,7 @@ const ROUTES: &[(&str, &str, [u16; 5])] = &[
     ("GET", "/admin/sql/definitions", [401, 403, 403, IN, IN]),
     ("GET", "/admin/sql/migrations", [401, 403, 403, IN, IN]),
     ("POST", "/admin/sql/migrations", [401, 403, 403, IN, IN]),
+    ("PUT", "/admin/sql/migrations", [401, 403, 403, IN, IN]),
     ("POST", "/admin/sql/restore", [401, 403, 403, IN, IN]),
     ("GET", "/admin/sql/failures", [401, 403, 403, IN, IN]),
     ("DELETE", "/admin/sql/failures", [401, 403, 403, IN, IN]),

@@ -37,3 +37,34 @@ async fn a_check_names_the_populated_tables_whose_writers_wait() {
         assert_eq!(has_advice, expected.is_some(), "{sql}: {remark}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_parts_of_a_file_commit_together_and_once() {
+    let api = TestApi::start().await;
+    api.run_sql("create table notes (id int primary key)").await;
+    let first = "insert into notes values (1); create table tags (id int primary key)";
+    let first = json!({ "sql": first, "line_offset": 0 });
+    let build_body = |last: &str| {
+        let last = json!({ "sql": last, "line_offset": 40 });
+        let record = json!({ "version": "1", "name": "load", "sql": "-- checksum" });
+        format!("{first}\n{last}\n{record}\n")
+    };
+
+    let truncated = api.send(Method::PUT, PATH, &[], format!("{first}\n{first}\n")).await;
+    assert_eq!(truncated.json()["code"], "invalid_parameter", "{truncated:?}");
+    for last in ["\ninsert into notes values (1)", "\ninsert into missing values (1)"] {
+        let failed = api.send(Method::PUT, PATH, &[], build_body(last)).await;
+        assert_eq!(failed.json()["step_line"], 42, "{failed:?}");
+    }
+    let body = build_body("-- aerodb:no-transaction\nselect 1");
+    let declined = api.send(Method::PUT, PATH, &[], body).await;
+    assert_eq!(declined.json()["applied"], json!([]), "{declined:?}");
+    assert_eq!(api.run_sql("select id from notes").await, json!([]));
+
+    for _ in 0..2 {
+        let body = build_body("insert into tags select id from notes");
+        let applied = api.send(Method::PUT, PATH, &[], body).await;
+        assert_eq!(applied.json()["applied"][0]["version"], "1", "{applied:?}");
+        assert_eq!(api.run_sql("select id from tags").await, json!([[1]]));
+    }
+}

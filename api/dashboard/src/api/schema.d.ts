@@ -1776,7 +1776,13 @@ export interface paths {
          * @description For read-only keys and the `support` and `viewer` roles, the SQL has no literals or comments.
          */
         get: operations["listSqlMigrations"];
-        put?: never;
+        /**
+         * Applies a SQL file of any size as one transaction.
+         * @description Each line of the body is a part, with `sql` and `line_offset`. The last line is the file to
+         *     record, with `version`, `name` and a `sql` that only identifies its content. If the file cannot
+         *     be atomic, nothing changes: `applied` lacks it, and `notices` has the reason.
+         */
+        put: operations["applyLargeSqlFile"];
         /**
          * Checks, applies or reverts SQL migrations.
          * @description `aerodb migration` calls this route. Every action can be repeated safely.
@@ -8145,6 +8151,8 @@ export interface components {
         };
         /** @description The migrations of a cluster. */
         SqlMigrationStatus: {
+            /** @description For a list, whether `PUT` can apply a large file as one transaction. */
+            accepts_large_files?: boolean | null;
             applied: components["schemas"]["AppliedMigration"][];
             /** @description For `check`, whether each file is atomic. */
             atomicity: components["schemas"]["MigrationAtomicity"][];
@@ -18473,6 +18481,82 @@ export interface operations {
             cookie?: never;
         };
         requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SqlMigrationStatus"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    applyLargeSqlFile: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/x-ndjson": string;
+            };
+        };
         responses: {
             200: {
                 headers: {

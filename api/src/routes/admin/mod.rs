@@ -75,7 +75,7 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(project::read, project::push))
         .routes(routes!(sql::run))
         .routes(routes!(sql::listing::list))
-        .routes(routes!(sql::migrations::list, sql::migrations::change))
+        .routes(routes!(sql::migrations::list, sql::migrations::change, sql::migrations::upload))
         .routes(routes!(sql::restore::restore))
         .routes(routes!(sql::adopt::adopt))
         .routes(routes!(sql::assumed_calls::call))

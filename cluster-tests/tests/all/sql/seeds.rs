@@ -105,20 +105,33 @@ async fn a_dump_that_cannot_be_loaded_names_its_line() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_seed_resumes_after_a_correction_and_runs_once() -> Result<()> {
+async fn a_large_seed_is_atomic() -> Result<()> {
+    check_corrected_seed("", false).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_seed_without_a_transaction_resumes_after_a_correction() -> Result<()> {
+    check_corrected_seed("-- aerodb:no-transaction", true).await
+}
+
+/// Applies a large seed whose last statement fails, and then twice after correcting that.
+async fn check_corrected_seed(head: &str, keeps_parts: bool) -> Result<()> {
     let cluster = Cluster::start(1, Options::unproxied()).await?;
     let rows = format!("{}\n", "x".repeat(50_000)).repeat(90);
-    let seed = |table: &str| {
+    let seed = |name: &str| {
         format!(
-            "set session_replication_role = replica;\ncopy people (note) from stdin;\n{rows}\\.\n\
-             insert into {table} (name) values ('red');\n"
+            "{head}\nset session_replication_role = replica;\n\
+             copy people (note) from stdin;\n{rows}\\.\n\
+             insert into \"Teams\" (name) values ({name});\n"
         )
     };
-    let (is_applied, messages) = apply_seed(&cluster, &seed("missing")).await?;
-    ensure!(!is_applied && messages.contains("line 94"), "{messages}");
+    let (is_applied, messages) = apply_seed(&cluster, &seed("null")).await?;
+    ensure!(!is_applied && messages.contains("line 95"), "{messages}");
     let client = cluster.client(1);
+    let has_rows = client.query_rows("select exists (select 1 from people)").await?;
+    assert_eq!(has_rows, json!([[keeps_parts]]), "{messages}");
     for _ in 0..2 {
-        let (is_applied, messages) = apply_seed(&cluster, &seed("\"Teams\"")).await?;
+        let (is_applied, messages) = apply_seed(&cluster, &seed("'red'")).await?;
         ensure!(is_applied, "{messages}");
         let counts = "select count(*), (select count(*) from history) from people";
         assert_eq!(client.query_rows(counts).await?, json!([[90, 0]]));

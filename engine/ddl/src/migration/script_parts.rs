@@ -1,4 +1,4 @@
-//! Divides a script of any size into parts that each run as a migration, in bounded memory.
+//! Divides a script of any size into parts that are planned separately, in bounded memory.
 //!
 //! A part ends between statements, or between the rows of a long `INSERT` or `COPY`. It starts with
 //! the session settings of earlier parts. Each piece of an `INSERT` needs the clauses after its

@@ -40,6 +40,11 @@ impl ApiRequest {
         Self::new(Method::POST, path, true)
     }
 
+    /// A `PUT` that takes effect only once, and so can be repeated.
+    pub(crate) fn repeatable_put(path: impl Into<String>) -> Self {
+        Self::new(Method::PUT, path, true)
+    }
+
     /// A replacement. Not repeated by itself: in between, another client may have written.
     pub(crate) fn put(path: impl Into<String>) -> Self {
         Self::new(Method::PUT, path, false)

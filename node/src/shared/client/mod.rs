@@ -163,6 +163,15 @@ impl ClusterClient {
     /// 503, 429. Requests that may have been executed (the connection broke, 504) are retried only
     /// if the call says that repeating it is safe.
     pub(crate) async fn send(&self, call: &ApiRequest) -> Result<ApiResponse, Error> {
+        self.send_with(call, &std::convert::identity::<RequestBuilder>).await
+    }
+
+    /// Like [`Self::send`], but `complete` can add a streamed body to the request of each attempt.
+    pub(crate) async fn send_with(
+        &self,
+        call: &ApiRequest,
+        complete: &(dyn Fn(RequestBuilder) -> RequestBuilder + Sync),
+    ) -> Result<ApiResponse, Error> {
         let begun = Instant::now();
         let timeout = call.timeout.unwrap_or(self.options.timeout);
         let mut pause = RetryBackoff::new(self.options.urls.len());
@@ -177,7 +186,7 @@ impl ClusterClient {
             } else {
                 left.min(self.options.attempt_timeout)
             };
-            let request = self.request(url, call).timeout(attempt_timeout);
+            let request = complete(self.request(url, call)).timeout(attempt_timeout);
             let (why, retry_after, stay) = match self.attempt(index, request).await {
                 AttemptOutcome::Done(answer) => return Ok(answer),
                 AttemptOutcome::Refused(problem) => return Err(Error::Problem(problem)),

@@ -6,6 +6,7 @@ mod statement_end;
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use aerodb_engine::sql::interpreter::CodeFacts;
 use clap::Args;
@@ -19,7 +20,7 @@ pub(crate) use self::input::{
 pub(super) use self::render::render_error;
 use self::render::{ScriptResponse, render_result};
 use self::statement_end::{InputState, scan_input};
-use super::sql_migration::{self, ScriptContent};
+use super::sql_migration::{self, PartCommits, ScriptContent};
 use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, Error};
 use crate::shared::exit::UserError;
 use crate::shared::output::{self, CommandOutput};
@@ -112,11 +113,14 @@ impl ScriptRunner<'_> {
             let what = "with --read-only or --as-user, a script can have at most 1 MiB";
             return Err(UserError::usage(what).remedy("split the script").into());
         }
-        if !command.batched {
-            if matches!(&content, ScriptContent::Streamed(it) if it.summary.has_transaction) {
-                let error = UserError::usage("the script has BEGIN, but is too large to be atomic");
-                return Err(error.remedy("use --batched to commit it in parts").into());
+        if let ScriptContent::Streamed(script) = &mut content {
+            if command.batched {
+                Arc::make_mut(script).commits = PartCommits::Separately;
+            } else if script.summary.has_transaction {
+                Arc::make_mut(script).commits = PartCommits::Together;
             }
+        }
+        if !command.batched {
             self.output.note("the script exceeds 1 MiB, so it runs as a migration without results");
         } else if let ScriptContent::Whole(script) = &mut content {
             *script = request_steps(script);

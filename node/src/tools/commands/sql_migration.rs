@@ -14,6 +14,7 @@ mod rehearsal;
 mod replay;
 mod session;
 mod single;
+mod upload;
 
 use std::path::PathBuf;
 
@@ -22,7 +23,7 @@ use serde_json::{Value, json};
 
 pub(super) use self::authoring::{DiffCommand, diff_database};
 pub(crate) use self::check::{CheckCommand, check_project};
-pub(super) use self::content::ScriptContent;
+pub(super) use self::content::{PartCommits, ScriptContent};
 use self::default_grants::{ExposureGuard, guard_exposure};
 pub(super) use self::deployment::SqlDeployment;
 pub(super) use self::development::DevMigrator;

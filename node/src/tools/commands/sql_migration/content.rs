@@ -16,19 +16,28 @@ use crate::tools::commands::sql::{ScriptChunks, ScriptFile};
 const SMALL_BYTES_MAX: u64 = 1 << 20;
 /// A file above this size is refused if it cannot be split into parts.
 const WHOLE_BYTES_MAX: u64 = 4 << 20;
-/// The parts of one file. The cluster's list of migrations must hold them all.
-const PARTS_MAX: usize = 3_000;
 
 pub(crate) enum ScriptContent {
     Whole(String),
     Streamed(Arc<StreamedScript>),
 }
 
-/// A script that is applied in parts.
+/// How the parts of a script may commit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PartCommits {
+    Together,
+    /// Together if the script and the cluster allow it.
+    PreferablyTogether,
+    Separately,
+}
+
+/// A script that is sent in parts.
+#[derive(Clone)]
 pub(crate) struct StreamedScript {
     file: ScriptFile,
     pub(crate) summary: ScriptSummary,
     pub(super) checksum: String,
+    pub(crate) commits: PartCommits,
 }
 
 /// Reads a file once, splitting it into parts and computing its checksum.
@@ -64,12 +73,12 @@ impl StreamedScript {
     fn examine(file: &ScriptFile) -> io::Result<Self> {
         let mut parts = PartReader::open(file, ScriptSplitter::default())?;
         while parts.read_next()?.is_some() {}
-        if parts.summary.part_count > PARTS_MAX {
-            return Err(io::Error::other(format!(
-                "it needs more than {PARTS_MAX} parts; split it"
-            )));
-        }
-        Ok(Self { file: file.clone(), checksum: parts.compute_checksum(), summary: parts.summary })
+        Ok(Self {
+            file: file.clone(),
+            checksum: parts.compute_checksum(),
+            summary: parts.summary,
+            commits: PartCommits::PreferablyTogether,
+        })
     }
 
     pub(super) fn read_parts(&self) -> io::Result<PartReader> {

@@ -65,6 +65,7 @@ pub(super) struct MigrationStatus {
     pub(super) unprotected: Option<Vec<String>>,
     /// Only a development node has one.
     pub(super) directory: Option<String>,
+    pub(super) accepts_large_files: bool,
 }
 
 #[derive(Deserialize)]

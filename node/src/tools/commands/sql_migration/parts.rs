@@ -1,4 +1,4 @@
-//! Applies a large file as a series of migrations.
+//! Applies a large file as a series of migrations, if it cannot be one transaction.
 //!
 //! The version of a part is a checksum of the file up to its end. A later run therefore skips what
 //! was applied, even if the rest of the file was corrected in between.
@@ -15,6 +15,8 @@ use crate::shared::exit::UserError;
 pub(super) const PART_PREFIX: &str = "part-";
 /// The hexadecimal digits of a checksum that identify a part.
 const PART_DIGITS: usize = 16;
+/// The parts of one file. The cluster's list of migrations must hold them all.
+const PARTS_MAX: usize = 3_000;
 
 /// A part that the cluster has refused.
 pub(super) struct PartFailure {
@@ -26,7 +28,7 @@ pub(super) struct PartFailure {
 }
 
 impl PartFailure {
-    fn new(error: Error, line_offset: i64, unfinished: Option<String>) -> Self {
+    pub(super) fn new(error: Error, line_offset: i64, unfinished: Option<String>) -> Self {
         let body = error.problem().map(|problem| &problem.body);
         let line = body.and_then(|it| it["step_line"].as_u64().or(it["sql"]["line"].as_u64()));
         let line = line.unwrap_or(1).saturating_add_signed(line_offset).max(1);
@@ -36,7 +38,7 @@ impl PartFailure {
 
 impl MigrationSession<'_> {
     /// Applies `file` in parts. If one fails, the error names its line and explains how to resume.
-    pub(super) async fn apply_streamed(
+    pub(super) async fn commit_separately(
         &self,
         file: &MigrationFile,
         script: &StreamedScript,
@@ -48,7 +50,7 @@ impl MigrationSession<'_> {
                 .note("WARNING:  LOCK does not block writers between parts; stop them first");
         }
         if script.summary.has_transaction {
-            self.output.note("WARNING:  the file has BEGIN, but is too large to be atomic");
+            self.output.note("WARNING:  the file has BEGIN, but is not atomic");
         }
         let Some(PartFailure { error, line, unfinished }) = self.apply_parts(file, script).await?
         else {
@@ -72,6 +74,11 @@ impl MigrationSession<'_> {
         file: &MigrationFile,
         script: &StreamedScript,
     ) -> anyhow::Result<Option<PartFailure>> {
+        anyhow::ensure!(
+            script.summary.part_count <= PARTS_MAX,
+            "{} needs more than {PARTS_MAX} parts; split it",
+            file.label()
+        );
         let mut status = self.read().await?;
         let mut parts = script.read_parts()?;
         let mut checksum = file.name.clone();

@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::files::{MigrationFile, parse_version};
 use super::session::{MigrationSession, is_temporary};
+use super::upload::UploadOutcome;
 use crate::shared::client::Error;
 use crate::shared::output::CommandOutput;
 use crate::tools::local::IsolatedNode;
@@ -95,7 +96,12 @@ async fn replay_file(
 ) -> anyhow::Result<()> {
     // A file that is too large for one migration is checked only up to its first failure.
     if let Some(script) = &file.streamed {
-        if let Some(failure) = session.apply_parts(file, script).await? {
+        let failure = match session.upload(file, script).await? {
+            UploadOutcome::Applied(_) => None,
+            UploadOutcome::Failed(failure) => Some(failure),
+            UploadOutcome::NeedsParts(_) => session.apply_parts(file, script).await?,
+        };
+        if let Some(failure) = failure {
             let refusal =
                 ReportedError { line: Some(failure.line), ..read_refusal(failure.error)? };
             report.refuse_file(&file.file_name, refusal);

@@ -10,7 +10,7 @@ use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::tools::commands::sql::render_error;
 
-const MIGRATIONS: &str = "/admin/sql/migrations";
+pub(super) const MIGRATIONS: &str = "/admin/sql/migrations";
 const SNAPSHOTS: &str = "/admin/snapshots";
 const BUCKETS: &str = "/storage/v1/bucket";
 /// How long the snapshot from before a run is retained.
@@ -18,7 +18,7 @@ const RUN_SNAPSHOT_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
 /// How often a restore is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The advice after a failure that has left nothing behind.
-const UNCHANGED: &str = "it was rolled back; fix the cause and run it again";
+pub(super) const UNCHANGED: &str = "it was rolled back; fix the cause and run it again";
 
 pub(super) struct MigrationSession<'a> {
     pub(super) client: &'a ClusterClient,

@@ -60,7 +60,7 @@ pub(super) enum AtomicOutcome {
 }
 
 /// Fails with the reason why the file needs steps, whatever rows there are.
-fn check_contents(view: &StateView, plan: &MigrationPlan) -> Result<(), String> {
+pub(super) fn check_contents(view: &StateView, plan: &MigrationPlan) -> Result<(), String> {
     if plan.requests_steps {
         return Err(format!("it has the line `{NO_TRANSACTION}`"));
     }
@@ -84,7 +84,7 @@ fn may_touch_rows(plan: &MigrationPlan) -> bool {
 
 /// Fails if the file needs a higher feature level, or if one of its tables has an earlier build.
 /// Steps wait for that build, and report its failure.
-fn check_settled(view: &StateView, plan: &MigrationPlan) -> Result<(), String> {
+pub(super) fn check_settled(view: &StateView, plan: &MigrationPlan) -> Result<(), String> {
     if view.feature_level() < proto::FEATURE_LEVEL_10 {
         SimpleFile::read(plan, view.feature_level())?;
     }

@@ -13,6 +13,7 @@ pub(super) mod below_level_11;
 mod definitions;
 mod diff;
 mod history;
+mod large_files;
 mod local_files;
 mod planning;
 mod policy_bodies;
@@ -27,7 +28,7 @@ use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_raft::ReadConsistency;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::response::Response;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
@@ -47,6 +48,7 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 use atomic::MigrationAtomicity;
 pub(super) use definitions::DefinitionStep;
 use history::{HistoryRecorder, MigrationEvent, MigrationRun};
+use large_files::{LargeFile, LargeFileFailure};
 pub(super) use planning::read_inputs;
 use records::{AppliedMigration, MigrationLedger, MigrationProgress, compute_checksum};
 use runner::MigrationRunner;
@@ -140,6 +142,9 @@ pub(crate) struct SqlMigrationStatus {
     runs: Vec<MigrationRun>,
     /// For a list, the directory in which the caller can `save` migrations.
     directory: Option<String>,
+    /// For a list, whether `PUT` can apply a large file as one transaction.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    accepts_large_files: Option<bool>,
 }
 
 /// Refuses other definitions during a migration, whose stored steps assume its own.
@@ -178,6 +183,7 @@ pub(in crate::routes::admin) async fn list(
     let directory = state.options().migrations_dir.as_ref().filter(|_| caller.is_developer());
     let status = SqlMigrationStatus {
         script: script.unwrap_or_default(),
+        accepts_large_files: Some(view.feature_level() >= aerodb_proto::FEATURE_LEVEL_11),
         runs: history::list_runs(&view, &caller)?,
         directory: directory.map(|it| it.display().to_string()),
         ..SqlMigrationStatus::default()
@@ -279,6 +285,42 @@ pub(in crate::routes::admin) async fn change(
             run_planner(&state, &caller, save).await?;
         }
     }
+    let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
+    respond(&view, status)
+}
+
+/// Applies a SQL file of any size as one transaction.
+///
+/// Each line of the body is a part, with `sql` and `line_offset`. The last line is the file to
+/// record, with `version`, `name` and a `sql` that only identifies its content. If the file cannot
+/// be atomic, nothing changes: `applied` lacks it, and `notices` has the reason.
+#[utoipa::path(
+    put, path = "/admin/sql/migrations", tag = "admin", operation_id = "applyLargeSqlFile",
+    request_body(content = String, content_type = "application/x-ndjson"),
+    responses((status = 200, body = SqlMigrationStatus), ProblemResponses)
+)]
+pub(in crate::routes::admin) async fn upload(
+    State(state): State<ApiState>,
+    caller: Caller,
+    _: NoQuery,
+    request: Request,
+) -> Result<Response, Problem> {
+    let history = HistoryRecorder { state: &state, caller: &caller, started_at_ms: state.now_ms() };
+    let file = LargeFile::receive(&state, request.into_body()).await?;
+    check_labels(&[&file.record.version, &file.record.name])?;
+    let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
+    let is_new =
+        MigrationLedger::read(&view)?.applied.iter().all(|it| it.version != file.record.version);
+    let runner = MigrationRunner { state: &state, caller: &caller };
+    let (result, has_run) = match runner.apply_large_file(&file).await {
+        Ok(warnings) => (Ok(warnings), is_new),
+        Err(LargeFileFailure::Refused(problem)) => (Err(problem), is_new),
+        Err(LargeFileFailure::NeedsParts(reason)) => (Ok(vec![reason]), false),
+    };
+    if has_run {
+        history.record(MigrationEvent::Started(&[file.record]), result.as_ref().err()).await;
+    }
+    let status = SqlMigrationStatus { notices: result?, ..SqlMigrationStatus::default() };
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     respond(&view, status)
 }

@@ -33,7 +33,7 @@ use aerodb_api_storage::BucketsProject;
 const NOTICES_MAX: usize = 200;
 
 /// The state that the files so far would leave.
-struct SimulatedCluster<'a> {
+pub(super) struct SimulatedCluster<'a> {
     state: &'a ApiState,
     view: &'a StateView,
     catalog: StoredCatalog,
@@ -235,7 +235,7 @@ pub(in crate::routes::admin::sql) fn read_inputs(
 }
 
 impl<'a> SimulatedCluster<'a> {
-    fn read(
+    pub(super) fn read(
         state: &'a ApiState,
         caller: &Caller,
         view: &'a Arc<StateView>,
@@ -253,6 +253,21 @@ impl<'a> SimulatedCluster<'a> {
             dangers: BTreeSet::new(),
             drops_before_validation: false,
         })
+    }
+
+    /// Plans the next part of a large file. Any table may or may not have rows afterwards.
+    pub(super) fn plan_part(&mut self, part: &SqlMigrationFile) -> Result<MigrationPlan, Problem> {
+        self.inputs.blocks.row_assumptions = 0;
+        let plan = self.plan_file(part)?;
+        self.notices.clear();
+        self.inputs.populated.extend(self.catalog.collections.iter().map(|it| it.name.clone()));
+        self.inputs.uncertain.clone_from(&self.inputs.populated);
+        Ok(plan)
+    }
+
+    /// Whether the definitions of the latest part depend on a sample of the committed rows.
+    pub(super) fn has_assumed_rows(&self) -> bool {
+        self.inputs.blocks.row_assumptions > 0
     }
 
     fn plan_file(&mut self, file: &SqlMigrationFile) -> Result<MigrationPlan, Problem> {

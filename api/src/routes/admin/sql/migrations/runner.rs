@@ -584,7 +584,7 @@ async fn fetch_string(
 }
 
 /// Whether the file is current or applied. Fails if it differs, or another file is current.
-fn is_started(view: &StateView, version: &str, checksum: &str) -> Result<bool, Problem> {
+pub(super) fn is_started(view: &StateView, version: &str, checksum: &str) -> Result<bool, Problem> {
     let applied = MigrationLedger::read(view)?.applied.into_iter().find(|it| it.version == version);
     let known = match (applied, RunState::read(view)?) {
         (Some(applied), _) => applied.checksum,

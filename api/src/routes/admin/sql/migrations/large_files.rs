@@ -1,0 +1,232 @@
+//! Applies a file that arrives in parts as one transaction, in bounded memory.
+//!
+//! The parts are spooled first, so that a slow client holds no locks and a retry needs no upload.
+//! All of them are then planned before any runs, as the statements of a small file are.
+
+use std::sync::{Arc, Weak};
+
+use aerodb_engine::StateView;
+use aerodb_engine::sql::interpreter::SessionZone;
+use aerodb_raft::ReadConsistency;
+use axum::body::Body;
+use futures::StreamExt;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use tokio::time::timeout;
+
+use super::super::errors::STEP_LINE;
+use super::super::spool::RecordSpool;
+use super::super::transaction::PlannedTransaction;
+use super::super::{changes, run_planner};
+use super::atomic::{check_contents, check_settled};
+use super::planning::SimulatedCluster;
+use super::records::{MigrationLedger, MigrationProgress, PART_PREFIX, RunState, compute_checksum};
+use super::runner::{MigrationRunner, describe_for_audit, exceeds_limit, is_started};
+use super::{BODY_BYTES_MAX, SqlMigrationFile};
+use aerodb_api_core::audit::with_audit_entry;
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::request::body::{body_interrupted, body_timeout};
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::budget::BodyReservation;
+use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::panics;
+
+/// Bounds the memory for the offsets of the parts. The CLI reaches it at about 2 TB.
+const PARTS_MAX: usize = 1 << 22;
+
+/// A complete script that is a part of a file.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct FilePart {
+    sql: String,
+    /// Adding this to a line number of `sql` gives the line number in the file.
+    line_offset: i64,
+}
+
+/// A file that has arrived completely.
+pub(super) struct LargeFile {
+    /// What the ledger records.
+    pub(super) record: SqlMigrationFile,
+    /// Each [`FilePart`] as JSON.
+    parts: Arc<RecordSpool>,
+}
+
+/// Why a large file has changed nothing.
+pub(super) enum LargeFileFailure {
+    Refused(Problem),
+    /// It cannot be one transaction for this reason, but its parts can be separate migrations.
+    NeedsParts(String),
+}
+
+impl From<Problem> for LargeFileFailure {
+    fn from(problem: Problem) -> Self {
+        Self::Refused(problem)
+    }
+}
+
+fn parse_line<T: DeserializeOwned>(line: &[u8]) -> Result<T, Problem> {
+    serde_json::from_slice(line).map_err(|error| {
+        let detail = format!("expected a line for each part, and then one for the file: {error}");
+        Problem::new(Code::InvalidParameter, detail)
+    })
+}
+
+impl LargeFile {
+    /// Reads the lines of `body`. The record comes last, so a truncated file is never applied.
+    pub(super) async fn receive(state: &ApiState, body: Body) -> Result<Self, Problem> {
+        let _stream = state.acquire_stream()?;
+        BodyReservation::current().release_when_read();
+        let mut chunks = body.into_data_stream();
+        let mut parts = RecordSpool::new(state);
+        let mut line: Vec<u8> = Vec::new();
+        let time_max = state.options().body_timeout;
+        while let Some(chunk) =
+            timeout(time_max, chunks.next()).await.map_err(|_| body_timeout())?
+        {
+            let mut chunk = chunk.map_err(|_| body_interrupted())?;
+            while !chunk.is_empty() {
+                if line.ends_with(b"\n") {
+                    let part = std::mem::take(&mut line);
+                    let append = move || parts.append(&part).map(|()| parts);
+                    parts = panics::spawn_blocking(append)
+                        .await
+                        .map_err(Problem::from_join_error)??;
+                }
+                let line_end = chunk.iter().position(|byte| *byte == b'\n');
+                let length = line_end.map_or(chunk.len(), |at| at + 1);
+                line.extend_from_slice(&chunk.split_to(length));
+                if line.len() > BODY_BYTES_MAX || parts.count() > PARTS_MAX {
+                    let detail =
+                        format!("a file can have {PARTS_MAX} parts of {BODY_BYTES_MAX} bytes each");
+                    return Err(Problem::new(Code::BodyTooLarge, detail));
+                }
+            }
+        }
+        Ok(Self { record: parse_line(&line)?, parts: Arc::new(parts) })
+    }
+}
+
+/// Sets [`STEP_LINE`] to the line in the file at which the planner has refused a part.
+fn locate_in_file(problem: Problem, line_offset: i64) -> Problem {
+    let line = problem.sql().map_or(1, |failure| failure.line);
+    problem.with(STEP_LINE, line.saturating_add_signed(line_offset).max(1))
+}
+
+/// Plans each part on the catalog that the earlier ones leave. Stops if the request drops `parts`.
+fn plan_parts(
+    state: &ApiState,
+    caller: &Caller,
+    view: &Arc<StateView>,
+    mut file: SqlMigrationFile,
+    parts: &Weak<RecordSpool>,
+) -> Result<PlannedTransaction, LargeFileFailure> {
+    let mut cluster = SimulatedCluster::read(state, caller, view)?;
+    let mut preview = state.handle().preview_catalog(view.clone());
+    let mut earlier_parts = RecordSpool::new(state);
+    let mut plain_indexes = Vec::new();
+    let open_parts = || parts.upgrade().ok_or_else(body_interrupted);
+    let count = open_parts()?.count();
+    for index in 0..count {
+        let FilePart { sql, line_offset } = parse_line(&open_parts()?.read(index)?)?;
+        file.sql = sql;
+        let planned = cluster.plan_part(&file);
+        if index > 0 && cluster.has_assumed_rows() {
+            let reason = "its definitions depend on rows that its earlier parts can write";
+            return Err(LargeFileFailure::NeedsParts(reason.to_owned()));
+        }
+        let mut plan = planned.map_err(|problem| locate_in_file(problem, line_offset))?;
+        check_contents(view, &plan).map_err(LargeFileFailure::NeedsParts)?;
+        check_settled(view, &plan).map_err(LargeFileFailure::NeedsParts)?;
+        for step in &mut plan.script.steps {
+            step.line = step.line.saturating_add_signed(line_offset).max(1);
+        }
+        let zone = SessionZone::default();
+        let (mut part, next) =
+            PlannedTransaction::build_after(state, preview, &plan.script.steps, zone, None)?;
+        preview = next;
+        plain_indexes.append(&mut part.plain_indexes);
+        earlier_parts.append(&part.encode_part()?)?;
+    }
+    let mut transaction = PlannedTransaction::build(state, view, &[])?;
+    transaction.plain_indexes = plain_indexes;
+    transaction.earlier_parts = Arc::new(earlier_parts);
+    Ok(transaction)
+}
+
+impl MigrationRunner<'_> {
+    /// Applies and records `file`, unless it has been applied. Returns warnings.
+    pub(super) async fn apply_large_file(
+        &self,
+        file: &LargeFile,
+    ) -> Result<Vec<String>, LargeFileFailure> {
+        let progress = MigrationProgress {
+            version: file.record.version.clone(),
+            name: file.record.name.clone(),
+            checksum: compute_checksum(&file.record.sql),
+            ..MigrationProgress::default()
+        };
+        let mut attempts = 0;
+        // An error means nothing if another request has applied the file in the meantime.
+        let mut failure: Option<Problem> = None;
+        loop {
+            let (view, _) = self.state.read(self.caller, ReadConsistency::Linearizable).await?;
+            if has_started_parts(&view, &progress.name)? {
+                let reason = "another run has started to commit its parts";
+                return Err(LargeFileFailure::NeedsParts(reason.to_owned()));
+            }
+            if is_started(&view, &progress.version, &progress.checksum)? {
+                return Ok(Vec::new());
+            }
+            if let Some(problem) = failure.take() {
+                if exceeds_limit(&problem) && problem.code() != Code::QuotaExceeded {
+                    return Err(LargeFileFailure::NeedsParts(problem.detail().to_owned()));
+                }
+                if problem.code() != Code::Conflict || attempts == changes::ATTEMPTS_MAX {
+                    return Err(problem.into());
+                }
+            }
+            match self.commit_large_file(view, file, &progress).await {
+                Err(LargeFileFailure::Refused(problem)) => failure = Some(problem),
+                other => return other,
+            }
+            tokio::time::sleep(changes::RETRY_STEP * attempts).await;
+            attempts += 1;
+        }
+    }
+
+    async fn commit_large_file(
+        &self,
+        view: Arc<StateView>,
+        file: &LargeFile,
+        progress: &MigrationProgress,
+    ) -> Result<Vec<String>, LargeFileFailure> {
+        if view.feature_level() < aerodb_proto::FEATURE_LEVEL_11 {
+            let reason = "the cluster is below feature level 11";
+            return Err(LargeFileFailure::NeedsParts(reason.to_owned()));
+        }
+        self.state.acquire_write()?;
+        let mut ledger = MigrationLedger::read(&view)?;
+        ledger.record(progress.to_applied(self.state.now_ms()));
+        let write = ledger.save(RunState::require_none()?)?;
+        let detail = describe_for_audit(progress);
+        let write = with_audit_entry(write, self.caller, "sql_migration_applied", "sql", detail)?;
+
+        let state = self.state.clone();
+        let caller = self.caller.clone();
+        let record = file.record.clone();
+        let parts = Arc::downgrade(&file.parts);
+        let plan = move || Ok(plan_parts(&state, &caller, &view, record, &parts));
+        let transaction = run_planner(self.state, self.caller, plan).await??;
+        let committed = transaction.commit(self.state, self.caller, write).await?;
+        Ok(committed.build_warnings.into_iter().map(|notice| notice.message).collect())
+    }
+}
+
+/// Whether parts of the file `name` have run as migrations, whose rows must not be loaded again.
+fn has_started_parts(view: &StateView, name: &str) -> Result<bool, Problem> {
+    let applied = MigrationLedger::read(view)?.applied.into_iter().map(|it| (it.version, it.name));
+    let current = RunState::read(view)?.map(|run| (run.progress.version, run.progress.name));
+    Ok(applied
+        .chain(current)
+        .any(|(version, file)| version.starts_with(PART_PREFIX) && file == name))
+}

@@ -107,7 +107,7 @@ impl DatabaseSession {
     }
 
     /// Runs DDL in the transaction. An autocommit statement is retried after a failover, and runs
-    /// online if it builds an index or `aerodb.batched_ddl` asks for that.
+    /// online if it builds an index, exceeds a memory limit, or `aerodb.batched_ddl` asks for that.
     pub(super) async fn run_definition(&mut self, text: &str, tag: &str) -> SqlResult<()> {
         self.authorize_definition(tag)?;
         if !self.transaction.is_autocommit {
@@ -119,7 +119,7 @@ impl DatabaseSession {
         let can_rewrite = matches!(tag, "ALTER TABLE" | "ALTER TYPE" | "ALTER DOMAIN");
         let requests_online = is_batched && can_rewrite;
         // A `DO` block must stay atomic.
-        let may_fall_back = (is_batched || !has_level_11) && tag != "DO";
+        let may_fall_back = tag != "DO";
         let mut retries = FailoverRetries::default();
         let notice_count = self.notices.len();
         loop {

@@ -419,8 +419,8 @@ impl ScriptRunner<'_> {
             return Ok(());
         };
         let statements = &self.script.statements[transaction.statements.clone()];
-        let is_prevented = problem.code() == Code::RateLimited
-            || migrations::below_level_11::exceeds_command(self.state, &problem);
+        let is_prevented =
+            problem.code() == Code::RateLimited || migrations::exceeds_limit(&problem);
         // Without data statements, the rows can be validated in the background instead.
         if is_prevented && self.key.is_none() && !statements.iter().any(OwnedStatement::has_data) {
             return self.apply_definitions(transaction, response).await;

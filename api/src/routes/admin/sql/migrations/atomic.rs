@@ -153,13 +153,10 @@ impl MigrationRunner<'_> {
             {
                 Ok(AtomicOutcome::Prevented("one transaction did not finish in time".to_owned()))
             }
-            Err(problem) if below_level_11::exceeds_command(self.state, &problem) => {
+            // Some rows cannot leave memory, such as those of system collections.
+            Err(problem) if exceeds_limit(&problem) => {
                 let reason = format!("it does not fit into one transaction ({})", problem.detail());
                 Ok(AtomicOutcome::Prevented(reason))
-            }
-            Err(problem) if exceeds_limit(&problem) => {
-                let advice = format!("the line `{NO_TRANSACTION}` runs a file in steps");
-                Err(problem.advising(&advice))
             }
             other => other,
         }

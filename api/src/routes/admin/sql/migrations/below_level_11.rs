@@ -16,7 +16,7 @@ use super::super::{changes, run_planner};
 use super::DefinitionStep;
 use super::atomic::AtomicOutcome;
 use super::records::{MigrationPlan, MigrationProgress};
-use super::runner::{MigrationRunner, exceeds_limit};
+use super::runner::MigrationRunner;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::read_sql_outcome;
 use aerodb_api_core::state::ApiState;
@@ -35,11 +35,6 @@ pub(super) fn check_file_size(steps: &[MigrationStep]) -> Result<(), String> {
         return Err(format!("its data statements exceed {STATEMENTS_BYTES_MAX} bytes"));
     }
     Ok(())
-}
-
-/// Whether a transaction has to run online because it does not fit into one command.
-pub(in crate::routes::admin::sql) fn exceeds_command(state: &ApiState, problem: &Problem) -> bool {
-    state.feature_level() < proto::FEATURE_LEVEL_11 && exceeds_limit(problem)
 }
 
 /// Commits `operation` together with `record`, and returns the revision and the results.

@@ -31,6 +31,11 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::convert::refusal_problem;
 use aerodb_api_http::error::{Code, Problem};
 
+/// The steps travel to the leader in one message of at most 8 MiB, which also names the caller.
+const PLAN_BYTES_MAX: usize = (8 << 20) - (16 << 10);
+/// The tag and the length that precede a step in that message.
+const STEP_HEADER_BYTES: usize = 5;
+
 /// The command for a list of steps.
 #[derive(Default)]
 pub(super) struct PlannedTransaction {
@@ -286,8 +291,45 @@ impl PlannedTransaction {
         Ok((builder.planned, builder.preview))
     }
 
-    /// Encodes the steps and their origins for [`Self::earlier_parts`].
-    pub(super) fn encode_part(&self) -> Result<Vec<u8>, Problem> {
+    /// Moves the steps to [`Self::earlier_parts`] if one message cannot carry them.
+    pub(super) fn split_if_large(mut self, state: &ApiState) -> Result<Self, Problem> {
+        if state.feature_level() >= proto::FEATURE_LEVEL_11
+            && self.operation.encoded_len() > PLAN_BYTES_MAX
+        {
+            let mut parts = RecordSpool::new(state);
+            self.move_steps_to(&mut parts)?;
+            self.earlier_parts = Arc::new(parts);
+        }
+        Ok(self)
+    }
+
+    /// Appends the steps and their origins to `parts`, in records that each fit into one message.
+    pub(super) fn move_steps_to(&mut self, parts: &mut RecordSpool) -> Result<(), Problem> {
+        let mut origins = std::mem::take(&mut self.origins).into_iter();
+        let mut part = Self::default();
+        let mut part_bytes = 0;
+        for step in std::mem::take(&mut self.operation.steps) {
+            let bytes = step.encoded_len() + STEP_HEADER_BYTES;
+            if bytes > PLAN_BYTES_MAX {
+                let message = format!("a step expands to more than {PLAN_BYTES_MAX} bytes");
+                return Err(sql_problem(sqlstate::PROGRAM_LIMIT_EXCEEDED, message));
+            }
+            if part_bytes + bytes > PLAN_BYTES_MAX {
+                parts.append(&std::mem::take(&mut part).encode_part()?)?;
+                part_bytes = 0;
+            }
+            let result_count = match &step.action {
+                Some(Action::Run(run)) => run.statements.len(),
+                _ => 1,
+            };
+            part.origins.extend(origins.by_ref().take(result_count));
+            part.operation.steps.push(step);
+            part_bytes += bytes;
+        }
+        parts.append(&part.encode_part()?)
+    }
+
+    fn encode_part(&self) -> Result<Vec<u8>, Problem> {
         let mut record = self.operation.encode_length_delimited_to_vec();
         serde_json::to_writer(&mut record, &self.origins).map_err(Problem::internal)?;
         Ok(record)

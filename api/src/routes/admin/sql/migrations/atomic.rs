@@ -19,9 +19,6 @@ use super::runner::{MigrationRunner, describe_for_audit, exceeds_limit, is_too_s
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_http::error::Problem;
 
-/// The steps travel to the leader in one message of at most 8 MiB, which also names the caller.
-const PLAN_BYTES_MAX: usize = (8 << 20) - (16 << 10);
-
 /// A file with this line runs in steps, without an attempt as one transaction.
 pub(super) const NO_TRANSACTION: &str = "-- aerodb:no-transaction";
 
@@ -174,12 +171,10 @@ impl MigrationRunner<'_> {
         let state = self.state.clone();
         let view = view.clone();
         let plan = plan.clone();
-        let build = move || PlannedTransaction::build(&state, &view, &plan.script.steps);
+        let build = move || {
+            PlannedTransaction::build(&state, &view, &plan.script.steps)?.split_if_large(&state)
+        };
         let transaction = run_planner(self.state, self.caller, build).await?;
-        if prost::Message::encoded_len(&transaction.operation) > PLAN_BYTES_MAX {
-            let reason = format!("its statements expand to more than {PLAN_BYTES_MAX} bytes");
-            return Ok(AtomicOutcome::Prevented(reason));
-        }
         let committed = transaction.commit(self.state, self.caller, record).await?;
         let warnings = committed.build_warnings.into_iter().map(|notice| notice.message);
         Ok(AtomicOutcome::Applied(warnings.collect()))

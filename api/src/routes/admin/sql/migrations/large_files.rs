@@ -145,7 +145,7 @@ fn plan_parts(
             PlannedTransaction::build_after(state, preview, &plan.script.steps, zone, None)?;
         preview = next;
         plain_indexes.append(&mut part.plain_indexes);
-        earlier_parts.append(&part.encode_part()?)?;
+        part.move_steps_to(&mut earlier_parts)?;
     }
     let mut transaction = PlannedTransaction::build(state, view, &[])?;
     transaction.plain_indexes = plain_indexes;

@@ -6,7 +6,7 @@
 use std::sync::{Arc, Weak};
 
 use aerodb_engine::StateView;
-use aerodb_engine::sql::interpreter::SessionZone;
+use aerodb_engine::sql::interpreter::{SessionZone, sqlstate};
 use aerodb_raft::ReadConsistency;
 use axum::body::Body;
 use futures::StreamExt;
@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use super::super::errors::STEP_LINE;
+use super::super::errors::{STEP_LINE, has_sqlstate};
 use super::super::spool::RecordSpool;
 use super::super::transaction::PlannedTransaction;
 use super::super::{changes, run_planner};
@@ -178,7 +178,10 @@ impl MigrationRunner<'_> {
                 return Ok(Vec::new());
             }
             if let Some(problem) = failure.take() {
-                if exceeds_limit(&problem) && problem.code() != Code::QuotaExceeded {
+                let is_too_large = exceeds_limit(&problem) && problem.code() != Code::QuotaExceeded;
+                let is_blocked = has_sqlstate(&problem, sqlstate::LOCK_NOT_AVAILABLE)
+                    || has_sqlstate(&problem, sqlstate::DEADLOCK_DETECTED);
+                if is_too_large || is_blocked {
                     return Err(LargeFileFailure::NeedsParts(problem.detail().to_owned()));
                 }
                 if problem.code() != Code::Conflict || attempts == changes::ATTEMPTS_MAX {

@@ -110,9 +110,11 @@ async fn constraint_that_existing_rows_violate_undoes_its_transaction() {
         let indexes = api.get("/admin/collections/notes/indexes").await.json();
         assert_eq!(indexes["items"], json!([]), "{constraint}");
     }
-    let error = api.fail_sql("drop table tags; alter table notes add unique (tag)", 400).await;
-    assert_eq!(error["sqlstate"], "0A000", "{error}");
-    assert!(api.has_collection("tags").await);
+    let error = api.fail_sql("drop table tags; alter table notes add unique (tag)", 409).await;
+    assert_eq!(error["sqlstate"], "23505", "{error}");
+    assert_eq!(api.run_sql("select id from tags").await, json!([["y"]]));
+    api.run_sql("drop table tags; alter table notes add unique (tag, id)").await;
+    assert!(!api.has_collection("tags").await);
     api.end().await;
 }
 

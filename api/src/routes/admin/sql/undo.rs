@@ -61,7 +61,11 @@ impl DefinitionUndo {
              \"{constrained}\", because it could not be undone if they violate it; put the drop \
              between BEGIN and COMMIT"
         );
-        Err(sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message))
+        if view.feature_level() < aerodb_proto::FEATURE_LEVEL_11 {
+            return Err(sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message));
+        }
+        // This code makes a script validate the rows before its commit instead.
+        Err(sql_problem(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
     }
 
     /// Refuses a plan that may have to be undone and drops a column. Rows that are written until

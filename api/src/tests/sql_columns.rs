@@ -125,3 +125,21 @@ async fn a_script_rewrites_and_verifies_rows_without_begin() {
     assert_eq!(error["committed_statements"], 1, "{error}");
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_that_reshapes_a_table_is_atomic() {
+    let api = TestApi::start().await;
+    api.run_sql("create table sizes (id int primary key, n int); insert into sizes values (1, 7)")
+        .await;
+    for reshape in [
+        "alter table sizes alter n type text",
+        "alter table sizes add m int default 0; update sizes set m = n;
+         alter table sizes alter m type text",
+    ] {
+        let error = api.fail_sql(&format!("{reshape}; select 1 / 0"), 400).await;
+        assert_eq!(error["sqlstate"], "22012", "{error}");
+        assert_eq!(error["committed_statements"], 0, "{error}");
+        assert_eq!(api.run_sql("select * from sizes").await, json!([[1, 7]]));
+    }
+    api.end().await;
+}

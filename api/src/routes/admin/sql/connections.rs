@@ -306,9 +306,9 @@ async fn run_alone(
         // The script planner refuses DDL that rewrites rows, which a migration supports.
         Err(_) => return rewrite_rows(&state, &caller, &text, &time_zone, mode).await,
     };
-    // `Steps` is the atomic kind of transaction, which blocks writers.
+    // These kinds of transaction are atomic, and block writers.
     let transaction = match &script.transactions[..] {
-        [only] if only.kind != TransactionKind::Steps => only,
+        [only] if !matches!(only.kind, TransactionKind::Steps | TransactionKind::Rewrite) => only,
         _ => return rewrite_rows(&state, &caller, &text, &time_zone, mode).await,
     };
 

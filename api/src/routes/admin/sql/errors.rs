@@ -6,6 +6,7 @@ use aerodb_engine::sql::to_failure;
 use aerodb_proto as proto;
 use serde_json::Value;
 
+use super::migrations::exceeds_limit;
 use super::script::{OwnedStatement, ScriptTransaction};
 use aerodb_api_http::error::{Code, Problem};
 
@@ -40,6 +41,25 @@ pub(super) fn has_sqlstate(problem: &Problem, sqlstate: SqlState) -> bool {
 /// Whether definitions were refused because one catalog change cannot handle the existing rows.
 pub(super) fn needs_rewrite(problem: &Problem) -> bool {
     has_sqlstate(problem, sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE)
+}
+
+/// Converts the failure of a rewrite to `55000` if a migration may succeed. With that code,
+/// `aerodb sql` runs the script as a migration.
+pub(super) fn refer_to_migration(problem: Problem) -> Problem {
+    let causes = [
+        sqlstate::FEATURE_NOT_SUPPORTED,
+        sqlstate::LOCK_NOT_AVAILABLE,
+        sqlstate::DEADLOCK_DETECTED,
+    ];
+    if !exceeds_limit(&problem) && !causes.into_iter().any(|it| has_sqlstate(&problem, it)) {
+        return problem;
+    }
+    let message = format!(
+        "one transaction cannot rewrite the existing rows ({}); try a migration",
+        problem.detail()
+    );
+    sql_problem(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with(STATEMENT, problem.member(STATEMENT).cloned())
 }
 
 /// The problem for an error of the interpreter or the planner.

@@ -344,8 +344,7 @@ impl ScriptRunner<'_> {
                 let can_rewrite = self.state.feature_level() >= proto::FEATURE_LEVEL_11;
                 return match self.apply_definitions(transaction, response).await {
                     Err(failure) if can_rewrite && failure.needs_rewrite(transaction) => {
-                        let ran = self.run_steps(transaction, sets, response).await;
-                        ran.map_err(|problem| ScriptFailure::of_data(problem, transaction))
+                        self.run_rewrite(transaction, sets, response).await
                     }
                     result => result,
                 };
@@ -355,6 +354,7 @@ impl ScriptRunner<'_> {
                 return ran.map_err(|problem| ScriptFailure::of_data(problem, transaction));
             }
             TransactionKind::Steps => return self.run_block(transaction, sets, response).await,
+            TransactionKind::Rewrite => return self.run_rewrite(transaction, sets, response).await,
             TransactionKind::Data => {}
         }
         let ran = self.run_data(transaction, sets, response).await;
@@ -407,6 +407,16 @@ impl ScriptRunner<'_> {
         };
         response.add_transaction(outcome.at.revision, outcome.results, &mut sets[range]);
         Ok(())
+    }
+
+    async fn run_rewrite(
+        &self,
+        transaction: &ScriptTransaction,
+        sets: &mut [proto::SqlResultSet],
+        response: &mut SqlScriptResults,
+    ) -> Result<(), ScriptFailure> {
+        let ran = self.run_steps(transaction, sets, response).await;
+        ran.map_err(|it| ScriptFailure::of_data(errors::refer_to_migration(it), transaction))
     }
 
     async fn run_block(

@@ -16,7 +16,9 @@ use aerodb_proto as proto;
 use serde_json::{Value, json};
 
 use super::block::BlockScript;
-use super::errors::{STATEMENT, ScriptFailure, convert_error, needs_rewrite, sql_problem};
+use super::errors::{
+    STATEMENT, ScriptFailure, convert_error, needs_rewrite, refer_to_migration, sql_problem,
+};
 use super::redaction::{RedactedValues, redact_literals};
 use super::undo::DefinitionUndo;
 use super::{changes, stored};
@@ -52,6 +54,8 @@ pub(super) enum TransactionKind {
     /// A `BEGIN` block with definitions, or statements with `TRUNCATE`, `LOCK` or a definition that
     /// writes rows.
     Steps,
+    /// A whole script that reshapes populated tables, and must not stop halfway.
+    Rewrite,
     /// `VACUUM FULL`, which runs by itself.
     Vacuum(FullVacuum),
 }
@@ -87,7 +91,10 @@ impl ScriptTransaction {
     }
 
     fn is_planned(&self) -> bool {
-        matches!(self.kind, TransactionKind::Definitions | TransactionKind::Steps)
+        matches!(
+            self.kind,
+            TransactionKind::Definitions | TransactionKind::Steps | TransactionKind::Rewrite
+        )
     }
 }
 
@@ -276,6 +283,15 @@ impl CheckedScript {
         Ok(())
     }
 
+    fn merge_transactions(&mut self) {
+        self.transactions = vec![ScriptTransaction {
+            statements: 0..self.statements.len(),
+            kind: TransactionKind::Rewrite,
+            committed_before: 0,
+            audit_detail: describe_for_audit(&self.statements),
+        }];
+    }
+
     /// Plans each transaction of definitions on the result of those before it.
     fn plan_all_definitions(
         &mut self,
@@ -286,6 +302,9 @@ impl CheckedScript {
         let (mut catalog, mut notices) = (None, Vec::new());
         let (mut starts, mut snapshots) = (Vec::new(), Vec::new());
         let mut has_changed_rows = false;
+        let can_merge = view.feature_level() >= proto::FEATURE_LEVEL_11
+            && self.transactions.len() > 1
+            && !self.transactions.iter().any(|it| matches!(it.kind, TransactionKind::Vacuum(_)));
         let has_gaps = self.transactions.iter().filter(|found| found.is_planned()).count() > 1;
         let take_snapshot = |catalog: &StoredCatalog, plan: Option<&DefinitionPlan>| {
             AccessSnapshot::take(catalog, plan)
@@ -300,7 +319,7 @@ impl CheckedScript {
                 snapshots.push(take_snapshot(catalog, None)?);
             }
             starts.push(transaction.statements.start);
-            let plan = if transaction.kind == TransactionKind::Steps {
+            let plan = if transaction.kind != TransactionKind::Definitions {
                 let block = self.render_block(transaction.statements.clone());
                 let planned =
                     super::migrations::read_inputs(state, caller, view).and_then(|mut inputs| {
@@ -312,6 +331,10 @@ impl CheckedScript {
                     });
                 let fail =
                     |problem| ScriptFailure::of_data(problem, transaction).with_nothing_committed();
+                let planned = match transaction.kind {
+                    TransactionKind::Rewrite => planned.map_err(refer_to_migration),
+                    _ => planned,
+                };
                 planned.map_err(fail)?.summary
             } else {
                 let fail = |problem| {
@@ -322,17 +345,22 @@ impl CheckedScript {
                 let plan = self.plan_definitions(catalog, range.clone()).map_err(fail)?;
                 let mut checked = changes::check_plan(state, view, catalog, &plan);
                 // A script that reshapes a table must not stop halfway for lack of a rewrite.
-                if has_changed_rows && checked.is_ok() {
+                if (has_changed_rows || (can_merge && range.start == 0)) && checked.is_ok() {
                     checked = changes::check_all_empty(view, &plan);
                 }
                 if view.feature_level() >= proto::FEATURE_LEVEL_11
                     && checked.as_ref().is_err_and(needs_rewrite)
                 {
+                    if can_merge {
+                        self.merge_transactions();
+                        return self.plan_all_definitions(state, caller, view);
+                    }
                     let inputs =
                         super::migrations::read_inputs(state, caller, view).map_err(fail)?;
                     let block = self.render_block(range);
                     block.plan(state, view, &mut catalog.clone(), inputs).map_err(|problem| {
-                        ScriptFailure::of_data(problem, transaction).with_nothing_committed()
+                        ScriptFailure::of_data(refer_to_migration(problem), transaction)
+                            .with_nothing_committed()
                     })?;
                 } else {
                     checked.map_err(fail)?;

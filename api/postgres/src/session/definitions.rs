@@ -13,8 +13,9 @@ use aerodb_engine::snapshots::SNAPSHOTS;
 use aerodb_engine::{StateView, prepare};
 use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{FEATURE_LEVEL_11, SqlNotice, SqlTransaction, SystemWrite};
-use aerodb_sql::{SessionZone, SqlResult, sqlstate};
+use aerodb_sql::{SessionZone, SqlResult, SqlState, sqlstate};
 use futures::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
 
 use super::DatabaseSession;
 use super::errors::{build_hinted_error, is_transient, report_unknown_outcome};
@@ -29,6 +30,18 @@ pub enum RewriteMode {
     Batched,
 }
 
+/// A statement that runs outside a transaction, with the settings of its connection.
+pub struct OnlineStatement {
+    /// Its SQL.
+    pub text: String,
+    /// The schemas of unqualified names.
+    pub search_path: Vec<String>,
+    /// The value of `TimeZone`.
+    pub time_zone: String,
+    /// What it may do if it has to rewrite rows.
+    pub mode: RewriteMode,
+}
+
 /// The planner of definitions, which belongs to the admin API.
 pub trait DefinitionService: Send + Sync {
     /// Starts the definitions of a transaction from the catalog of `view`.
@@ -39,15 +52,14 @@ pub trait DefinitionService: Send + Sync {
         view: Arc<StateView>,
     ) -> Arc<dyn StagedDefinitions>;
 
-    /// Runs a statement online, so that it blocks no writers, or runs `VACUUM FULL`.
+    /// Runs a statement online, so that it blocks no writers, or runs `VACUUM FULL`. `cancel`
+    /// stops the build of an index, which is then dropped.
     fn run_without_transaction<'a>(
         &self,
         state: &'a ApiState,
         caller: &'a Caller,
-        statement: &'a str,
-        path: Vec<String>,
-        time_zone: String,
-        mode: RewriteMode,
+        statement: OnlineStatement,
+        cancel: CancellationToken,
     ) -> BoxFuture<'a, Result<Vec<SqlNotice>, Problem>>;
 }
 
@@ -153,18 +165,36 @@ impl DatabaseSession {
     /// Runs a statement as a series of separate commands. A server error closes the connection,
     /// because the outcome is then unknown.
     pub(super) async fn run_without_transaction(&mut self, text: &str) -> SqlResult<()> {
-        let path = self.search_path().unwrap_or_else(|| vec!["public".to_owned()]);
-        let time_zone = self.variables.settings.show("timezone").unwrap_or_default();
-        let mode = self.read_rewrite_mode();
-        let running = self.definitions.run_without_transaction(
+        let statement = OnlineStatement {
+            text: text.to_owned(),
+            search_path: self.search_path().unwrap_or_else(|| vec!["public".to_owned()]),
+            time_zone: self.variables.settings.show("timezone").unwrap_or_default(),
+            mode: self.read_rewrite_mode(),
+        };
+        let cancel = CancellationToken::new();
+        let mut running = self.definitions.run_without_transaction(
             &self.state,
             &self.caller,
-            text,
-            path,
-            time_zone,
-            mode,
+            statement,
+            cancel.clone(),
         );
-        let result = running.await;
+        let finished = self.interrupt.guard(&mut running).await;
+        let result = match finished {
+            Ok(result) => result,
+            Err(interruption) => {
+                // The statement may still complete, so its result decides what the client is told.
+                cancel.cancel();
+                let result = (&mut running).await;
+                let failure = result.as_ref().err().and_then(Problem::sql);
+                if failure
+                    .is_some_and(|it| SqlState::decode(&it.sqlstate) == sqlstate::QUERY_CANCELED)
+                {
+                    return Err(interruption);
+                }
+                result
+            }
+        };
+        drop(running);
         // The statement takes several commands, and the cluster can fail after any of them.
         if let Err(problem) = &result
             && problem.status().is_server_error()

@@ -40,7 +40,9 @@ use aerodb_sql::{ConnectionSettings, ConnectionState, SqlError, SqlResult, sqlst
 use tokio::time::Instant;
 
 use crate::quota::{ByteQuota, QuotaLease};
-pub use definitions::{DefinitionService, PlannedDefinition, RewriteMode, StagedDefinitions};
+pub use definitions::{
+    DefinitionService, OnlineStatement, PlannedDefinition, RewriteMode, StagedDefinitions,
+};
 pub use errors::convert_problem;
 pub(crate) use errors::is_transient;
 pub use execution::{ResultSink, StatementDescription, StatementOutcome, StatementRun};

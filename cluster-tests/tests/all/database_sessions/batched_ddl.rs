@@ -20,3 +20,17 @@ async fn batched_ddl_converts_times_in_the_zone_of_its_connection() -> Result<()
     anyhow::ensure!(audit.contains("sql_migration_applied"), "no migration has run: {audit}");
     expect(&client, "select count(*) from wide where due = '2026-01-01 15:00Z'", "5").await
 }
+
+#[tokio::test]
+async fn a_timeout_drops_an_unfinished_online_index() -> Result<()> {
+    let (cluster, login) = start_cluster(1).await?;
+    let client = login.connect(cluster.node(1)).await?;
+    expect(&client, "create table codes (id int primary key, code text)", OK).await?;
+    let insert = "insert into codes select n, md5(n::text) from generate_series(1, 50000) n";
+    client.batch_execute(insert).await?;
+    expect(&client, "set statement_timeout = 50", OK).await?;
+    expect(&client, "create unique index concurrently by_code on codes (code)", "57014").await?;
+    let other = login.connect(cluster.node(1)).await?;
+    expect(&other, "select count(*) from pg_indexes where indexname = 'by_code'", "0").await?;
+    expect(&other, "insert into codes values (0, md5('1'))", OK).await
+}

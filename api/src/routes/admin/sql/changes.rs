@@ -15,6 +15,7 @@ use aerodb_raft::ReadConsistency;
 use futures::FutureExt;
 use proto::catalog_change::Change;
 use serde_json::Value;
+use tokio_util::sync::CancellationToken;
 
 use super::super::project::collections::CollectionDefinition;
 use super::super::project::policies;
@@ -55,11 +56,25 @@ pub(super) type BuildOutcome =
 
 impl AppliedDefinitions {
     /// Waits until the new constraints are enforced, and undoes the definitions if rows violate
-    /// one. This continues if the request ends first.
-    pub(super) async fn settle(self, state: &ApiState, caller: &Caller) -> BuildOutcome {
+    /// one or `cancel` is triggered. This continues if the request ends first.
+    pub(super) async fn settle(
+        self,
+        state: &ApiState,
+        caller: &Caller,
+        cancel: CancellationToken,
+    ) -> BuildOutcome {
         let (state, caller) = (state.clone(), caller.clone());
         let task = tokio::spawn(async move {
-            match self.builds.wait(&state, self.revision).await {
+            let built = cancel.run_until_cancelled(self.builds.wait(&state, self.revision)).await;
+            let Some(built) = built else {
+                if let Err(failure) = self.undo.apply(&state, &caller).await {
+                    let detail = format!("the build could not be stopped: {}", failure.detail());
+                    return Err((Problem::new(Code::OutcomeUnknown, detail), None));
+                }
+                let problem = sql_problem(sqlstate::QUERY_CANCELED, "the build was cancelled");
+                return Err((problem, Some(Ok(()))));
+            };
+            match built {
                 Ok(pending) => Ok(pending),
                 Err(problem) if problem.status().is_server_error() => Err((problem, None)),
                 Err(problem) => Err((problem, Some(self.undo.apply(&state, &caller).await))),

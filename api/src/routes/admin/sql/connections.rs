@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use aerodb_api_postgres::session::{
-    DefinitionService, PlannedDefinition, RewriteMode, StagedDefinitions,
+    DefinitionService, OnlineStatement, PlannedDefinition, RewriteMode, StagedDefinitions,
 };
 use aerodb_ddl::{
     StepAction, adds_local_value, creates_temporary_object, qualify_definition, resolve_local_times,
@@ -23,6 +23,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use proto::SqlNotice;
 use proto::sql_transaction_step::Action;
+use tokio_util::sync::CancellationToken;
 
 use super::block::{BlockPlan, BlockScript};
 use super::errors::{convert_error, ensure_sqlstate, sql_problem};
@@ -230,20 +231,11 @@ impl DefinitionService for ConnectionDefinitions {
         &self,
         state: &'a ApiState,
         caller: &'a Caller,
-        statement: &'a str,
-        search_path: Vec<String>,
-        time_zone: String,
-        mode: RewriteMode,
+        statement: OnlineStatement,
+        cancel: CancellationToken,
     ) -> BoxFuture<'a, Result<Vec<SqlNotice>, Problem>> {
         // The change must not stop halfway if the client disconnects.
-        let task = tokio::spawn(run_alone(
-            state.clone(),
-            caller.clone(),
-            statement.to_owned(),
-            search_path,
-            time_zone,
-            mode,
-        ));
+        let task = tokio::spawn(run_alone(state.clone(), caller.clone(), statement, cancel));
         Box::pin(async { task.await.map_err(Problem::from_join_error)?.map_err(ensure_sqlstate) })
     }
 }
@@ -264,16 +256,15 @@ async fn rewrite_rows(
     Err(sql_problem(sqlstate::PROGRAM_LIMIT_EXCEEDED, message))
 }
 
-/// Runs the DDL `text` outside a transaction, so that existing rows are validated in the
+/// Runs `statement` outside a transaction, so that existing rows are validated in the
 /// background. Falls back to [`rewrite_rows`] if it also has to write rows.
 async fn run_alone(
     state: ApiState,
     caller: Caller,
-    text: String,
-    search_path: Vec<String>,
-    time_zone: String,
-    mode: RewriteMode,
+    statement: OnlineStatement,
+    cancel: CancellationToken,
 ) -> Result<Vec<SqlNotice>, Problem> {
+    let OnlineStatement { text, search_path, time_zone, mode } = statement;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let mut catalog = stored::read_catalog(&view);
     catalog.zone = SessionZone::of_connection(&time_zone);
@@ -312,6 +303,8 @@ async fn run_alone(
         _ => return rewrite_rows(&state, &caller, &text, &time_zone, mode).await,
     };
 
+    // Undoing any other statement could lose data.
+    let can_cancel = script.statements.iter().all(|it| it.command == "CREATE INDEX");
     let runner = ScriptRunner {
         state: &state,
         caller: &caller,
@@ -320,6 +313,7 @@ async fn run_alone(
         mode: SqlMode::Inferred,
         key: None,
         inspection: SqlInspection::default(),
+        cancel: if can_cancel { cancel } else { CancellationToken::new() },
     };
     // DDL returns no rows, so these result sets are discarded.
     let mut sets = vec![proto::SqlResultSet::default(); script.statements.len()];

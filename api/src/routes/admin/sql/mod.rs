@@ -46,6 +46,7 @@ use futures::FutureExt;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use tokio_util::sync::CancellationToken;
 use utoipa::ToSchema;
 
 use aerodb_api_core::audit::with_audit_entry;
@@ -284,6 +285,7 @@ async fn run_script(
             mode,
             key,
             inspection,
+            cancel: CancellationToken::new(),
         };
         for transaction in &script.transactions {
             let ran = runner.run_transaction(transaction, &mut sets, &mut response).await;
@@ -329,6 +331,8 @@ struct ScriptRunner<'a> {
     mode: SqlMode,
     key: Option<proto::IdempotencyKey>,
     inspection: SqlInspection,
+    /// Stops an online build, and undoes its definitions.
+    cancel: CancellationToken,
 }
 
 impl ScriptRunner<'_> {
@@ -534,14 +538,15 @@ impl ScriptRunner<'_> {
                 })?;
         response.revision = response.revision.max(applied.revision);
         response.add_notices(std::mem::take(&mut applied.notices));
-        let (problem, undone) = match applied.settle(self.state, self.caller).await {
-            Ok(pending) => {
-                response.add_notices(pending);
-                return Ok(());
-            }
-            Err((problem, None)) => return Err(ScriptFailure::after(problem, transaction)),
-            Err((problem, Some(undone))) => (problem, undone),
-        };
+        let (problem, undone) =
+            match applied.settle(self.state, self.caller, self.cancel.clone()).await {
+                Ok(pending) => {
+                    response.add_notices(pending);
+                    return Ok(());
+                }
+                Err((problem, None)) => return Err(ScriptFailure::after(problem, transaction)),
+                Err((problem, Some(undone))) => (problem, undone),
+            };
         Err(match undone {
             Ok(()) => ScriptFailure::of_definitions(problem, transaction, &self.script.statements),
             Err(failure) => {

@@ -12,6 +12,7 @@ use super::{run_request, stage_system_write, with_host};
 use crate::catalog::Catalog;
 use crate::catalog::sql::to_refusal;
 use crate::decide::error::DecideError;
+use crate::decide::overlay::Overlay;
 use crate::decide::refusal;
 use crate::decide::writer::OverlayWriter;
 use crate::query::sql::{NoticeLog, SqlOrigin, read_result_part};
@@ -87,7 +88,11 @@ impl StatementSteps {
         if let Some(internal) = &mut internal {
             self.session.take_triggers_from(internal);
         }
-        for result in results.map_err(|error| error.with_index_offset(position))? {
+        let results = results.map_err(|error| error.with_index_offset(position))?;
+        if step.is_query {
+            report_statistics(writer.overlay, &request, &results);
+        }
+        for result in results {
             if !step.violation_sqlstate.is_empty() && result.row_count > 0 {
                 return Err(report_violation(step, &result).with_index(self.position()));
             }
@@ -160,6 +165,16 @@ pub(in crate::decide) fn run_step(
     let bytes_max = writer.overlay.result_bytes_max();
     let results = run_request(writer, request, principal, &mut notices, bytes_max, Some(session))?;
     let overlay = &mut *writer.overlay;
+    report_statistics(overlay, request, &results);
+    Ok(SqlResults {
+        results,
+        notices: notices.into_notices(),
+        audited_collections: overlay.sql.audited_reads.keys().cloned().collect(),
+        ..SqlResults::default()
+    })
+}
+
+fn report_statistics(overlay: &mut Overlay, request: &RunSql, results: &[SqlResultSet]) {
     // The query statistics count only the attempt whose result the client gets.
     // A lock conflict means that the statement will run again, so acquire the locks first.
     overlay.locks.acquire_requested();
@@ -170,12 +185,6 @@ pub(in crate::decide) fn run_step(
         trace.returned = results.iter().map(|result| result.row_count).sum();
         observer.record_sql(overlay.catalog(), SqlOrigin::Request(request), &trace);
     }
-    Ok(SqlResults {
-        results,
-        notices: notices.into_notices(),
-        audited_collections: overlay.sql.audited_reads.keys().cloned().collect(),
-        ..SqlResults::default()
-    })
 }
 
 /// Checks the deferred constraints and stages `audit`. Both can wait for locks, so an interactive

@@ -483,6 +483,7 @@ impl ScriptRunner<'_> {
             let step = proto::SqlStatementStep {
                 statements: statements.iter().map(|statement| statement.text.clone()).collect(),
                 parameters: self.parameters.clone(),
+                is_query: true,
                 ..Default::default()
             };
             return Ok((PlannedTransaction::of_data(&view, step, &block.list_lines()), Vec::new()));

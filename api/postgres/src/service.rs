@@ -3,6 +3,7 @@
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
 
+use aerodb_api_core::sql::definitions::DefinitionService;
 use aerodb_api_core::sql::{CatalogExtensionCell, ScriptRegistrarCell};
 use aerodb_api_core::state::ApiState;
 use aerodb_raft::{SpoolDirectory, SystemResourceMonitor};
@@ -16,7 +17,6 @@ use crate::limits::{
 use crate::logins::LoginGuard;
 use crate::metrics::ConnectionMetrics;
 use crate::quota::{ByteLimit, ByteQuota};
-use crate::session::DefinitionService;
 use crate::wire::spool::ConnectionStorage;
 
 /// The services that every connection of a node uses.

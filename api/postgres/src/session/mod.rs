@@ -31,6 +31,7 @@ mod transaction_id;
 use std::sync::Arc;
 
 use aerodb_api_core::caller::Caller;
+use aerodb_api_core::sql::definitions::DefinitionService;
 use aerodb_api_core::state::ApiState;
 use aerodb_engine::StateView;
 use aerodb_proto::SqlNotice;
@@ -40,9 +41,6 @@ use aerodb_sql::{ConnectionSettings, ConnectionState, SqlError, SqlResult, sqlst
 use tokio::time::Instant;
 
 use crate::quota::{ByteQuota, QuotaLease};
-pub use definitions::{
-    DefinitionService, OnlineStatement, PlannedDefinition, RewriteMode, StagedDefinitions,
-};
 pub use errors::convert_problem;
 pub(crate) use errors::is_transient;
 pub use execution::{ResultSink, StatementDescription, StatementOutcome, StatementRun};

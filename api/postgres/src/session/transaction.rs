@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use aerodb_api_core::sql::definitions::StagedDefinitions;
 use aerodb_engine::StateView;
 use aerodb_proto::IsolationLevel;
 use aerodb_sql::{
@@ -16,11 +17,11 @@ use aerodb_sql::{
 };
 use tokio::time::Instant;
 
+use super::DatabaseSession;
 use super::errors::build_hinted_error;
 use super::leader::LeaderTransaction;
 use super::memory::NAMED_ENTRY_BYTES;
 use super::notifications::ListenedChannels;
-use super::{DatabaseSession, StagedDefinitions};
 use crate::quota::QuotaLease;
 
 /// The maximum number of open savepoints in one transaction.

@@ -13,12 +13,12 @@ use serde_json::json;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::only_freshness;
 use super::references::{IndexReference, state_name};
-use super::settle::wait_until_done;
 use super::sql_literals::redact_indexes;
 use aerodb_api_core::audit::write_with_audit_entry;
 use aerodb_api_core::caller::Caller;
+use aerodb_api_core::catalog_change::settle::wait_until_done;
+use aerodb_api_core::request::consistency::only_freshness;
 use aerodb_api_core::request::described::{FreshnessParams, IdempotencyParam};
 use aerodb_api_core::request::negotiate::require_json;
 use aerodb_api_core::request::params::NoQuery;

@@ -16,7 +16,6 @@ mod rate_limits;
 mod references;
 mod revision;
 mod settings;
-mod settle;
 mod sql;
 mod sql_literals;
 mod trusted_fields;
@@ -46,12 +45,13 @@ use utoipa_axum::routes;
 
 use aerodb_api_core::audit::write_with_audit_entry;
 use aerodb_api_core::caller::Caller;
+use aerodb_api_core::request::consistency::only_freshness;
 use aerodb_api_core::request::described::{FreshnessParams, IdempotencyParam};
 use aerodb_api_core::request::negotiate::require_json;
-use aerodb_api_core::request::params::{NoQuery, QueryParams};
+use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::request::path::CollectionPath;
 use aerodb_api_core::request::{body, idempotency};
-use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
+use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
@@ -211,13 +211,6 @@ async fn list(
     )?;
     let age = freshness.shows_age().then_some(age);
     Ok(ReadRevision { revision: view.revision(), age }.add_to(answer))
-}
-
-fn only_freshness(request: &Request) -> Result<Freshness, Problem> {
-    let mut params = QueryParams::parse(request.uri().query())?;
-    let mode = FreshnessMode::take(&mut params, request.headers())?;
-    params.finish()?;
-    Ok(Freshness { mode, as_of: None })
 }
 
 /// Returns a collection's settings and any builds or validations in progress.

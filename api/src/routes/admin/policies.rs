@@ -1,7 +1,5 @@
 //! `/admin/collections/{collection}/policies`: which callers may see and change which documents.
 
-use std::sync::Arc;
-
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::policy::{NESTED_LISTS, SYSTEM_COLLECTIONS, has_nested_lists};
 use aerodb_engine::prepare::{self, check_collection_name};
@@ -19,13 +17,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::only_freshness;
 use super::policy_warnings::{PolicyCatalog, PolicyWarning};
 use super::settings::raw;
 use super::sql_literals::{hides_literals, redact_collection};
 use aerodb_api_core::audit::command_with_audit_entry;
 use aerodb_api_core::caller::Caller;
+use aerodb_api_core::catalog_change::policies::find_collection;
 use aerodb_api_core::request::body::{self, BufferedBody};
+use aerodb_api_core::request::consistency::only_freshness;
 use aerodb_api_core::request::described::{FreshnessParams, IdempotencyParam};
 use aerodb_api_core::request::idempotency;
 use aerodb_api_core::request::negotiate::require_json;
@@ -344,18 +343,6 @@ pub(super) async fn delete(
 /// The policies of a collection, which may be one of the system's that has some.
 pub(super) fn policies(view: &StateView, name: &str) -> Result<Vec<proto::Policy>, Problem> {
     Ok(find_collection(view, name)?.policies.clone())
-}
-
-/// A collection that can have policies.
-pub(super) fn find_collection(
-    view: &StateView,
-    name: &str,
-) -> Result<Arc<proto::Collection>, Problem> {
-    if SYSTEM_COLLECTIONS.contains(&name) {
-        // Before the first file or message there is none.
-        return Ok(view.system_collection(name).unwrap_or_default());
-    }
-    view.collection(name).ok_or_else(|| Problem::collection_not_found(name))
 }
 
 async fn read(state: &ApiState, request: Request) -> Result<(Parts, BufferedBody), Problem> {

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::policies::{find_collection, policies};
+use super::policies::policies;
 use super::policy_trial_sql::SqlPolicies;
 use super::policy_trial_writes::{preview_policies, run_write};
 use super::policy_warnings::{PolicyCatalog, PolicyWarning};
@@ -31,6 +31,7 @@ use super::settings::raw;
 use super::sql_literals::{hides_literals, redact_filter, rewrite_json};
 use aerodb_api_core::access::assumed_identity;
 use aerodb_api_core::caller::Caller;
+use aerodb_api_core::catalog_change::policies::find_collection;
 use aerodb_api_core::request::body;
 use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;

@@ -10,8 +10,8 @@ use aerodb_proto as proto;
 use proto::command::Op;
 
 use super::policy_trial::{NewTrial, TrialOperation};
-use super::project;
 use aerodb_api_core::access::new_id;
+use aerodb_api_core::catalog_change::policies::list_policy_changes;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
@@ -24,7 +24,7 @@ pub(super) fn preview_policies(
     stored: &[proto::Policy],
     given: &[proto::Policy],
 ) -> Result<Option<Arc<StateView>>, Problem> {
-    let changes = project::policies::changes(collection, stored, given)?;
+    let changes = list_policy_changes(collection, stored, given)?;
     if changes.is_empty() {
         return Ok(Some(view.clone()));
     }

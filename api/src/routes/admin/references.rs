@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::error::Problem;
 
 /// A reference (foreign key): a field that contains a document ID, an array of IDs, or null.
 #[derive(ToSchema)]
@@ -112,27 +112,6 @@ pub(super) async fn create_users(
         state.write_as_service(SystemWrite::new().create(&USERS)?, Some(caller)).await?;
     }
     Ok(())
-}
-
-/// Whether documents from before a reference of the collection are being looked at.
-pub(super) fn are_building(collection: &proto::Collection) -> bool {
-    references(collection).any(|index| index.state() == IndexState::Building)
-}
-
-/// Error for the first reference that existing documents violate.
-pub(super) fn failed(collection: &proto::Collection) -> Option<Problem> {
-    let index = references(collection).find(|index| index.state() == IndexState::Failed)?;
-    let field = index.fields.first().map_or("", |field| &field.path);
-    let detail = format!(
-        "existing documents violate the reference on {field:?}: {}. The reference is not \
-         enforced; fix the documents and set the references again",
-        index.failure
-    );
-    Some(Problem::new(Code::ReferenceFailed, detail))
-}
-
-fn references(collection: &proto::Collection) -> impl Iterator<Item = &proto::Index> {
-    collection.indexes.iter().filter(|index| index.reference.is_some())
 }
 
 /// The reference that an index backs.

@@ -23,9 +23,11 @@ use super::definition::{check_object, defaults, shape, stored_quota};
 use super::description::{AuditSetting, CollectionDescription};
 use super::history::{HistoryChange, check_history};
 use super::references::{self, NewReference};
-use super::settle::wait_until_done;
 use aerodb_api_core::audit::write_with_audit_entry;
 use aerodb_api_core::caller::Caller;
+use aerodb_api_core::catalog_change::settle::{
+    are_references_building, find_reference_failure, report_schema_failure, wait_until_done,
+};
 use aerodb_api_core::request::described::IdempotencyParam;
 use aerodb_api_core::request::negotiate::require_json;
 use aerodb_api_core::request::params::NoQuery;
@@ -301,7 +303,7 @@ pub(super) async fn change(
     let look = |view: &StateView| {
         let Some(collection) = view.collection(&name) else { return Ok(None) };
         let over = collection.next_schema.as_ref().is_none_or(|next| next.failed);
-        let over = over && !(relates && references::are_building(&collection));
+        let over = over && !(relates && are_references_building(&collection));
         let warns = collection.schema.as_ref().is_some_and(|schema| schema.awaits_check());
         let over = over && !(asked && warns);
         Ok(Some(((CollectionDescription::described(view, &collection)?, collection), over)))
@@ -325,13 +327,13 @@ pub(super) async fn change(
                 )));
             }
         };
-    if let Some(problem) = references::failed(&collection).filter(|_| relates) {
+    if let Some(problem) = find_reference_failure(&collection).filter(|_| relates) {
         return Err(problem.at_revision(outcome.revision));
     }
     let status = match &collection.next_schema {
-        Some(next) if next.failed && asked => return Err(failed(next, &name)),
+        Some(next) if next.failed && asked => return Err(report_schema_failure(next, &name)),
         Some(next) if !next.failed => StatusCode::ACCEPTED,
-        _ if relates && references::are_building(&collection) => StatusCode::ACCEPTED,
+        _ if relates && are_references_building(&collection) => StatusCode::ACCEPTED,
         _ => StatusCode::OK,
     };
     Ok(ReadRevision::revision(outcome.revision).add_to(serialized(status, &described)?))
@@ -420,22 +422,4 @@ fn settings(
         audit: change.audit.map(|audit| proto::AuditScope::from(audit).into()),
     };
     Ok((settings, change.next_id))
-}
-
-/// Documents that were there do not fit.
-pub(super) fn failed(next: &proto::Schema, name: &str) -> Problem {
-    let detail = format!(
-        "the schema was not applied because {} documents in {name:?} violate it; fix them and set \
-         the schema again",
-        next.offending
-    );
-    let problem =
-        Problem::new(Code::SchemaCheckFailed, detail).with("offending_documents", next.offending);
-    next.offenders.iter().map(InvalidDocument::from).fold(problem, |problem, offender| {
-        problem.with_violation(
-            format!("{}#{}", offender.id, offender.path),
-            offender.keyword,
-            offender.message,
-        )
-    })
 }

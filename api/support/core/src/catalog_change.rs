@@ -1,6 +1,10 @@
 //! Applies several changes to collections, indexes, settings and policies atomically, at one
 //! revision.
 
+pub mod collections;
+pub mod policies;
+pub mod settle;
+
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_proto as proto;
 use proto::catalog_change::Change;
@@ -41,4 +45,10 @@ pub async fn change_catalog(
     let changes = set.changes.into_iter().map(change).collect();
     let op = proto::ChangeCatalog { changes, documents: Some(set.documents.message()) };
     write_with_audit_entry(state, caller, (idempotency, Op::ChangeCatalog(op)), entry).await
+}
+
+/// The error for a name that both SQL and the native API define.
+pub fn refuse_both_owners(path: &str, name: &str) -> Problem {
+    let message = format!("{name:?} is defined both natively and in SQL; remove one of them");
+    Problem::parameter(path, message)
 }

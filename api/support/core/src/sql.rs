@@ -1,5 +1,6 @@
 //! Runs SQL for a caller: on this node if it cannot write, and otherwise on the leader.
 
+pub mod definitions;
 mod listed_scripts;
 mod sequences;
 

@@ -5,7 +5,7 @@
 //!
 //! [`ProjectPart`]: aerodb_api_core::project::ProjectPart
 
-pub(super) mod collections;
+mod collections;
 mod differences;
 mod plan;
 mod planner;
@@ -31,6 +31,7 @@ use utoipa::ToSchema;
 
 use aerodb_api_backups::begin_in_new_target;
 use aerodb_api_core::caller::Caller;
+use aerodb_api_core::catalog_change::collections::CollectionDefinition;
 use aerodb_api_core::catalog_change::{CatalogChangeSet, change_catalog};
 use aerodb_api_core::project::ProjectFiles;
 use aerodb_api_core::request::described::IdempotencyParam;
@@ -41,7 +42,6 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::panics;
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
-use collections::CollectionDefinition;
 use plan::{FileChange, ProjectWarning, PushPlan, WantedProject, project_files};
 pub use schemas::list_project_schemas;
 
@@ -55,7 +55,7 @@ const AUDITED_FILES_MAX: usize = 1_000;
 /// # Errors
 /// When a policy is of a newer version.
 pub fn collection_files(collection: &Collection) -> Result<[Value; 2], Problem> {
-    let definition = CollectionDefinition::of(collection).file()?;
+    let definition = collections::file(&CollectionDefinition::of(collection))?;
     Ok([definition, policies::file(&collection.policies)?])
 }
 

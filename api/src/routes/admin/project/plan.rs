@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use super::super::policy_warnings::PolicyCatalog;
 use super::super::rate_limits::RateLimitsProject;
-use super::collections::CollectionDefinition;
+use super::collections;
 use super::differences::MemberChange;
 use super::planner::FilePlanner;
 use super::policies;
@@ -21,6 +21,7 @@ use aerodb_api_alerts::AlertsProject;
 use aerodb_api_auth::AuthProject;
 use aerodb_api_backups::{BACKUPS_FILE, BackupPlan, backups_file};
 use aerodb_api_core::caller::Caller;
+use aerodb_api_core::catalog_change::collections::CollectionDefinition;
 use aerodb_api_core::project::{FileWrite, ProjectFiles, ProjectPart, ProjectSecrets, PushContext};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_functions::FunctionsProject;
@@ -129,7 +130,7 @@ pub(super) fn project_files(view: &StateView) -> Result<ProjectFiles, Problem> {
 fn list_native_files(view: &StateView) -> Result<ProjectFiles, Problem> {
     let mut files = ProjectFiles::new();
     for collection in view.collections().iter() {
-        let file = CollectionDefinition::of(collection).file()?;
+        let file = collections::file(&CollectionDefinition::of(collection))?;
         files.insert(format!("{COLLECTIONS}/{}", collection.name), file);
     }
     // Empty files are included, so that the removal of the last policy reaches other clusters.

@@ -12,7 +12,7 @@ use proto::catalog_change::Change;
 use serde_json::Value;
 
 use super::super::policy_warnings::PolicyCatalog;
-use super::collections::CollectionDefinition;
+use super::collections;
 use super::differences::differences;
 use super::plan::{
     COLLECTIONS, FileAction, FileChange, PARTS, POLICIES, ProjectWarning, PushPlan,
@@ -21,6 +21,8 @@ use super::plan::{
 use super::policies;
 use super::risks::ChangeRisks;
 use aerodb_api_backups::{BACKUPS_FILE, BackupPlan, plan_backups};
+use aerodb_api_core::catalog_change::collections::CollectionDefinition;
+use aerodb_api_core::catalog_change::policies::list_policy_changes;
 use aerodb_api_core::project::{PlannedFile, ProjectFiles, ProjectSecrets, PushContext};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
@@ -159,7 +161,7 @@ impl<'a> FilePlanner<'a> {
         name: &str,
         wanted: Value,
     ) -> Result<(), Problem> {
-        let new = CollectionDefinition::read(name, wanted, self.state)?;
+        let new = collections::read(name, wanted, self.state)?;
         new.check_feature_level(view.feature_level())?;
         for target in new.targets() {
             match target == USERS.name {
@@ -178,7 +180,7 @@ impl<'a> FilePlanner<'a> {
         }
         self.collections.insert(name.to_owned(), None);
         self.plan.catalog.extend(changes.into_iter().map(|change| (file.to_owned(), change)));
-        self.note(file, &new.file()?, false);
+        self.note(file, &collections::file(&new)?, false);
         Ok(())
     }
 
@@ -235,7 +237,7 @@ impl<'a> FilePlanner<'a> {
         self.planned.policies.insert(name.to_owned(), new.clone());
         self.policy_files.push(name.to_owned());
         let old = self.policies.get(name).map_or(&[][..], Vec::as_slice);
-        let changes = policies::changes(name, old, &new)?;
+        let changes = list_policy_changes(name, old, &new)?;
         if changes.is_empty() {
             return Ok(());
         }
@@ -278,7 +280,7 @@ impl<'a> FilePlanner<'a> {
             }
             POLICIES => {
                 let old = self.policies.get(name).map_or(&[][..], Vec::as_slice);
-                let changes = policies::changes(name, old, &[])?;
+                let changes = list_policy_changes(name, old, &[])?;
                 danger = "deletes all policies".to_owned();
                 opens = ChangeRisks::assess(file, &Value::Array(Vec::new()), &self.found).opens;
                 self.plan.catalog.extend(changes.into_iter().map(|one| (file.to_owned(), one)));

@@ -1,15 +1,11 @@
 //! The policies of a collection as a file of a project: an array, by name. `aerodb policy create
 //! --file` reads it, too.
 
-use aerodb_engine::policy::SYSTEM_COLLECTIONS;
 use aerodb_engine::prepare;
 use aerodb_proto as proto;
-use proto::catalog_change::Change;
-use proto::change_policies::Change as PolicyChange;
 use serde_json::Value;
 
 use super::super::policies::PolicyDescription;
-use super::sql_parts::refuse_both_owners;
 use aerodb_api_core::project::file_of;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
@@ -46,57 +42,12 @@ pub(in crate::routes::admin) fn read(
     Ok(policies)
 }
 
-/// Validates the policies that SQL defines, and adds them to the `native` ones.
-pub(in crate::routes::admin) fn add_derived(
-    mut native: Vec<proto::Policy>,
-    derived: &[proto::Policy],
-    state: &ApiState,
-) -> Result<Vec<proto::Policy>, Problem> {
-    for policy in derived {
-        if native.iter().any(|own| own.name == policy.name) {
-            return Err(refuse_both_owners("/name", &policy.name));
-        }
-        native.push(prepare::derived_policy(policy.clone(), state.limits())?);
-    }
-    Ok(native)
-}
-
-/// The changes that make `new` of the policies that a collection has.
-pub(in crate::routes::admin) fn changes(
-    collection: &str,
-    old: &[proto::Policy],
-    new: &[proto::Policy],
-) -> Result<Vec<Change>, Problem> {
-    let system = SYSTEM_COLLECTIONS
-        .contains(&collection)
-        .then(|| proto::SystemCollection { name: collection.to_owned(), ..Default::default() });
-    let change = |change, expected: Option<&proto::Policy>| {
-        Change::ChangePolicies(proto::ChangePolicies {
-            collection: collection.to_owned(),
-            change: Some(change),
-            expected: expected.cloned(),
-            system: system.clone(),
-        })
-    };
-    let mut changes = Vec::new();
-    for policy in old.iter().filter(|old| !new.iter().any(|new| new.name == old.name)) {
-        changes.push(change(PolicyChange::Drop(policy.name.clone()), None));
-    }
-    for policy in new {
-        let former = old.iter().find(|old| old.name == policy.name);
-        let is_same = match former {
-            Some(former) => former == policy || policy_file(former)? == policy_file(policy)?,
-            None => false,
-        };
-        if !is_same {
-            changes.push(change(PolicyChange::Put(policy.clone()), former));
-        }
-    }
-    Ok(changes)
-}
-
 #[cfg(test)]
 mod tests {
+    use aerodb_api_core::catalog_change::policies::list_policy_changes;
+    use proto::catalog_change::Change;
+    use proto::change_policies::Change as PolicyChange;
+
     use super::*;
 
     #[test]
@@ -109,7 +60,7 @@ mod tests {
         };
         let old = [policy("a", r#"{"n":1,"m":1}"#), policy("b", "{}"), policy("c", "{}")];
         let new = [policy("c", r#"{"n":1}"#), policy("a", r#"{"m":1,"n":1}"#)];
-        let changes = changes("notes", &old, &new).unwrap();
+        let changes = list_policy_changes("notes", &old, &new).unwrap();
         let [Change::ChangePolicies(drop), Change::ChangePolicies(put)] = &changes[..] else {
             panic!("{changes:?}");
         };

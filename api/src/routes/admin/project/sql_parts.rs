@@ -5,6 +5,7 @@ use aerodb_ddl::{CollectionPlan, render_policy_body};
 use aerodb_proto::{NativeTable, Policy};
 use serde_json::{Value, json};
 
+use aerodb_api_core::catalog_change::refuse_both_owners;
 use aerodb_api_http::error::Problem;
 
 /// The members of a collection file that only SQL sets in a table.
@@ -71,9 +72,4 @@ fn add_entries(array: Value, defined: &[Value], key: &str) -> Result<Value, Prob
     }
     entries.extend(defined.iter().cloned());
     Ok(entries.into())
-}
-
-pub(super) fn refuse_both_owners(path: &str, name: &str) -> Problem {
-    let message = format!("{name:?} is defined both natively and in SQL; remove one of them");
-    Problem::parameter(path, message)
 }

@@ -8,9 +8,10 @@ use proto::IndexState;
 use proto::catalog_change::Change;
 use tokio::time::Instant;
 
-use super::super::settle::wait_until_done;
-use super::super::{references, settings};
 use super::errors::OBJECT;
+use aerodb_api_core::catalog_change::settle::{
+    are_references_building, report_schema_failure, wait_until_done,
+};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
@@ -168,10 +169,10 @@ fn is_in_progress(collection: &proto::Collection, work: &BackgroundWork) -> Resu
                 let problem = Problem::new(Code::ReferenceFailed, detail);
                 return Err(problem.with(OBJECT, table.as_str()));
             }
-            Ok(references::are_building(collection))
+            Ok(are_references_building(collection))
         }
         BackgroundWork::Schema => match &collection.next_schema {
-            Some(next) if next.failed => Err(settings::failed(next, table)),
+            Some(next) if next.failed => Err(report_schema_failure(next, table)),
             next => Ok(next.is_some()),
         },
     }

@@ -17,9 +17,6 @@ use proto::catalog_change::Change;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
-use super::super::project::collections::CollectionDefinition;
-use super::super::project::policies;
-use super::super::references;
 use super::builds::{StartedBuilds, list_unenforced, starts_build};
 use super::columns::{RemappedTable, ReplacedNames};
 use super::errors::{OBJECT, sql_problem};
@@ -30,6 +27,9 @@ use super::undo::DefinitionUndo;
 use super::{interactive, run_planner, stored};
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
+use aerodb_api_core::catalog_change::collections::CollectionDefinition;
+use aerodb_api_core::catalog_change::policies::{self, find_collection, list_policy_changes};
+use aerodb_api_core::catalog_change::settle::find_reference_failure;
 use aerodb_api_core::catalog_change::{CatalogChangeSet, change_catalog};
 use aerodb_api_core::project::ProjectPart;
 use aerodb_api_core::state::ApiState;
@@ -319,10 +319,10 @@ pub(super) fn list_changes(
             .push(Change::RenameCollections(proto::RenameCollections { new_names: names.renamed }));
     }
     if changes_file_policies(view, plan)? {
-        let live = super::super::policies::policies(view, OBJECTS)?;
+        let live = find_collection(view, OBJECTS)?.policies.clone();
         let native = list_native_policies(view, OBJECTS, &live, &plan.file_policies_before)?;
         let wanted = policies::add_derived(native, &plan.file_policies_after, state)?;
-        changes.extend(policies::changes(OBJECTS, &live, &wanted)?);
+        changes.extend(list_policy_changes(OBJECTS, &live, &wanted)?);
     }
     let mut changes: Vec<Change> = [first, changes, last].into_iter().flatten().collect();
     if !changes.is_empty() || !plan.collections.is_empty() || plan.definitions.is_some() {
@@ -358,7 +358,7 @@ fn list_table_changes(
     let Some(((_, stored), remapped)) = existing.zip(remapped).filter(|_| !change.is_recreated)
     else {
         let mut changes = wanted.creation();
-        changes.extend(policies::changes(name, &[], &wanted_policies)?);
+        changes.extend(list_policy_changes(name, &[], &wanted_policies)?);
         return Ok((Vec::new(), changes));
     };
     let released = CollectionDefinition::of(&stored).without_references_to(&names.dropped);
@@ -367,11 +367,11 @@ fn list_table_changes(
     let mut changes = wanted.changes_from(&CollectionDefinition::of(&remapped.released))?;
     // Failed references are in no collection file either. Declaring the references again removes
     // them, or validates those that are still wanted.
-    if references::failed(live).is_some() && before.references != after.references {
+    if find_reference_failure(live).is_some() && before.references != after.references {
         changes.push(wanted.redeclare_references());
     }
     changes.extend(list_failed_index_drops(live, &before.indexes, &after.indexes));
-    changes.extend(policies::changes(name, &live.policies, &wanted_policies)?);
+    changes.extend(list_policy_changes(name, &live.policies, &wanted_policies)?);
     remapped.add_to(&mut changes);
     Ok((releases, changes))
 }

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use aerodb_api_postgres::session::{
+use aerodb_api_core::sql::definitions::{
     DefinitionService, OnlineStatement, PlannedDefinition, RewriteMode, StagedDefinitions,
 };
 use aerodb_ddl::{

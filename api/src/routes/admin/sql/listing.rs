@@ -15,11 +15,11 @@ use http::StatusCode;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::super::only_freshness;
 use super::redaction::{RedactedValues, redact_literals};
 use super::stored::read_catalog;
 use super::{SqlTypedName, run_planner};
 use aerodb_api_core::caller::Caller;
+use aerodb_api_core::request::consistency::only_freshness;
 use aerodb_api_core::request::described::FreshnessParams;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;

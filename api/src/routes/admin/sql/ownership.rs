@@ -13,9 +13,9 @@ use aerodb_ddl::{
 use aerodb_engine::StateView;
 use aerodb_proto::{NativeTable, Policy, SqlTranslation};
 
-use super::super::policies::find_collection;
 use super::errors::convert_error;
 use super::stored;
+use aerodb_api_core::catalog_change::policies::find_collection;
 use aerodb_api_http::error::Problem;
 
 /// The collection whose policies `storage.objects` has.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use axum::extract::Request;
 use http::HeaderMap;
 
 use crate::request::params::{QueryParams, number};
@@ -60,6 +61,14 @@ impl FreshnessMode {
             _ => Ok(mode),
         }
     }
+}
+
+/// The consistency of a read that accepts no other query parameters.
+pub fn only_freshness(request: &Request) -> Result<Freshness, Problem> {
+    let mut params = QueryParams::parse(request.uri().query())?;
+    let mode = FreshnessMode::take(&mut params, request.headers())?;
+    params.finish()?;
+    Ok(Freshness { mode, as_of: None })
 }
 
 #[cfg(test)]

@@ -24,9 +24,8 @@ use aerodb_proto::{
 use super::super::errors::convert_error;
 use super::super::{ownership, stored};
 use super::text_indexes;
-use crate::routes::admin::policies::find_collection;
-use crate::routes::admin::project::collections::CollectionDefinition;
-use crate::routes::admin::project::policies;
+use aerodb_api_core::catalog_change::collections::CollectionDefinition;
+use aerodb_api_core::catalog_change::policies::{self, find_collection, list_policy_changes};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
@@ -189,7 +188,7 @@ fn plan_step(
         let names: Vec<_> = target.policies.into_iter().map(|policy| policy.name).collect();
         return Ok(UpgradeStep { command: keep_old(&names), fallbacks: Vec::new() });
     };
-    let policy_changes = policies::changes(name, &live.policies, &all_policies)?;
+    let policy_changes = list_policy_changes(name, &live.policies, &all_policies)?;
     let changed_names: Vec<_> = policy_changes.iter().filter_map(name_changed_policy).collect();
     let mut fallbacks = Vec::new();
     if !policy_changes.is_empty() {

@@ -1,0 +1,92 @@
+//! The interface between PostgreSQL connections and the service that plans their DDL.
+
+use std::sync::Arc;
+
+use aerodb_api_http::error::Problem;
+use aerodb_engine::StateView;
+use aerodb_engine::sql::interpreter::SessionZone;
+use aerodb_proto::{SqlNotice, SqlTransaction, SystemWrite};
+use futures::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
+
+use crate::caller::Caller;
+use crate::state::ApiState;
+
+/// What a statement outside a transaction may do if it has to rewrite rows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RewriteMode {
+    /// It fails, and changes nothing.
+    Atomic,
+    /// It runs as a migration, whose intermediate states are visible.
+    Batched,
+}
+
+/// A statement that runs outside a transaction, with the settings of its connection.
+pub struct OnlineStatement {
+    /// Its SQL.
+    pub text: String,
+    /// The schemas of unqualified names.
+    pub search_path: Vec<String>,
+    /// The value of `TimeZone`.
+    pub time_zone: String,
+    /// What it may do if it has to rewrite rows.
+    pub mode: RewriteMode,
+}
+
+/// The planner of definitions, which belongs to the admin API.
+pub trait DefinitionService: Send + Sync {
+    /// Starts the definitions of a transaction from the catalog of `view`.
+    fn begin(
+        &self,
+        state: &ApiState,
+        caller: &Caller,
+        view: Arc<StateView>,
+    ) -> Arc<dyn StagedDefinitions>;
+
+    /// Runs a statement online, so that it blocks no writers, or runs `VACUUM FULL`. `cancel`
+    /// stops the build of an index, which is then dropped.
+    fn run_without_transaction<'a>(
+        &self,
+        state: &'a ApiState,
+        caller: &'a Caller,
+        statement: OnlineStatement,
+        cancel: CancellationToken,
+    ) -> BoxFuture<'a, Result<Vec<SqlNotice>, Problem>>;
+}
+
+/// The definitions of a transaction so far. A value never changes, so a savepoint can keep it.
+pub trait StagedDefinitions: Send + Sync {
+    /// The catalog after these definitions, without the transaction's rows.
+    fn view(&self) -> Arc<StateView>;
+
+    /// Plans the next statement under the search `path`. If the transaction `has_written`, any
+    /// table may have rows.
+    fn plan<'a>(
+        &'a self,
+        statement: &'a str,
+        path: Vec<String>,
+        zone: SessionZone,
+        has_written: bool,
+    ) -> BoxFuture<'a, Result<PlannedDefinition, Problem>>;
+
+    /// Rewords the leader's refusal of the latest statement for its author.
+    fn explain_refusal(&self, problem: Problem) -> Problem;
+
+    /// The audit entry that commits with the transaction.
+    fn build_audit_entry(&self) -> Result<SystemWrite, Problem>;
+
+    /// Waits for the index builds that the commit at `revision` has started. Returns warnings.
+    fn wait_for_builds(&self, revision: u64) -> BoxFuture<'_, Vec<SqlNotice>>;
+}
+
+/// The plan of one statement.
+pub struct PlannedDefinition {
+    /// The steps for the leader.
+    pub operation: SqlTransaction,
+    /// The planner's messages.
+    pub notices: Vec<SqlNotice>,
+    /// Whether it is a `CREATE INDEX` that should run online if it is outside a transaction.
+    pub prefers_online: bool,
+    /// The definitions once the leader has run the steps.
+    pub staged: Arc<dyn StagedDefinitions>,
+}

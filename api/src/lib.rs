@@ -54,6 +54,7 @@ pub use aerodb_api_http::outgoing::OwnFunctions;
 pub use aerodb_api_http::panics::{ContainedPanic, contained_panic};
 pub use aerodb_api_http::path_prefix::is_path_prefix;
 pub use aerodb_api_postgres as postgres;
+pub use aerodb_api_sql::{ConnectionDefinitions, SqlBackupScripts};
 pub use aerodb_telemetry as telemetry;
 /// Where functions are compiled, and by what.
 pub use aerodb_wasm::{
@@ -62,9 +63,7 @@ pub use aerodb_wasm::{
 pub use openapi::openapi;
 pub use program_version::{ProgramBuild, ProgramVersion};
 pub use router::service;
-pub use routes::admin::{
-    ConnectionDefinitions, SqlBackupScripts, collection_files, list_project_schemas,
-};
+pub use routes::admin::{collection_files, list_project_schemas};
 pub use routes::manual::MANUAL_PAGE_MARKER;
 pub use service::ApiService;
 pub use starting::starting;

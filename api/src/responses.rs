@@ -2,9 +2,9 @@
 
 pub use crate::routes::admin::CollectionFigures;
 pub use crate::routes::admin::indexes::{IndexDescription, IndexFieldSpec};
-pub use crate::routes::admin::vacuum::{StartedVacuum, VacuumProgress};
 pub use crate::routes::cluster::{ClusterNode, Topology};
 pub use crate::routes::snapshots::differences::{ChangedDocument, SnapshotDifferences};
 pub use crate::routes::snapshots::restores::{RestoreDescription, RestoreProblem};
 pub use crate::routes::snapshots::{SnapshotDescription, SnapshotList};
 pub use aerodb_api_backups::{BackupRetention, RecoveryState, ScheduledBackups};
+pub use aerodb_api_sql::{StartedVacuum, VacuumProgress};

@@ -31,7 +31,7 @@ use aerodb_api_realtime::hub::ChannelHub;
 use {
     aerodb_api_alerts as alerts, aerodb_api_auth as auth, aerodb_api_backups as backups,
     aerodb_api_functions as functions, aerodb_api_postgrest as postgrest,
-    aerodb_api_realtime as realtime, aerodb_api_storage as storage,
+    aerodb_api_realtime as realtime, aerodb_api_sql as sql, aerodb_api_storage as storage,
 };
 
 /// The functions of other services that alerts use.
@@ -46,6 +46,10 @@ pub(crate) static ALERT_DEPENDENCIES: alerts::AlertDependencies = alerts::AlertD
     check_webhook_secret: functions::check_webhook_secret,
 };
 
+/// The project files of other services that SQL definitions depend on.
+pub(crate) static SQL_DEPENDENCIES: sql::SqlDependencies =
+    sql::SqlDependencies { queries: &postgrest::QueriesProject, buckets: &storage::BucketsProject };
+
 /// How auth hooks reach functions and URLs.
 pub(crate) static HOOK_TRANSPORT: auth::HookTransport = auth::HookTransport {
     prepare_function: |state, name| functions::auth_hooks::prepare_function(state, name).boxed(),
@@ -58,6 +62,7 @@ pub(crate) static HOOK_TRANSPORT: auth::HookTransport = auth::HookTransport {
 /// The whole API.
 pub fn service(state: ApiState) -> ApiService {
     alerts::set_dependencies(&state, &ALERT_DEPENDENCIES);
+    sql::set_dependencies(&state, &SQL_DEPENDENCIES);
     auth::set_hook_transport(&state, &HOOK_TRANSPORT);
     outbox::start(
         state.clone(),
@@ -77,7 +82,7 @@ pub fn service(state: ApiState) -> ApiService {
     functions::start(&state, in_process(&service));
     storage::start(&state);
     telemetry::start(&state);
-    admin::start_sql_upgrades(&state);
+    sql::start_sql_upgrades(&state);
     alerts::start(&state);
     backups::start(&state);
     service

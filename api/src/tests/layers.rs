@@ -4,8 +4,17 @@
 use std::path::Path;
 
 /// The crates of services.
-const SERVICES: [&str; 8] =
-    ["alerts", "auth", "backups", "functions", "postgres", "postgrest", "realtime", "storage"];
+const SERVICES: [&str; 9] = [
+    "alerts",
+    "auth",
+    "backups",
+    "functions",
+    "postgres",
+    "postgrest",
+    "realtime",
+    "sql",
+    "storage",
+];
 
 /// Sources that see documents only through `aerodb_api_core::access`, where policies apply.
 const THROUGH_ACCESS: [&str; 3] = ["postgrest/src", "realtime/src", "src/routes/documents"];

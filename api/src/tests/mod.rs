@@ -211,6 +211,7 @@ impl TestApi {
                 .unwrap();
         let state = ApiState::new(front, handle.clone(), limits);
         aerodb_api_alerts::set_dependencies(&state, &crate::router::ALERT_DEPENDENCIES);
+        aerodb_api_sql::set_dependencies(&state, &crate::router::SQL_DEPENDENCIES);
         aerodb_api_postgres::start(&state, Arc::new(crate::ConnectionDefinitions));
         crate::routes::telemetry::slow_queries::start(&state);
         let service = service_with_fast_path(routes(&state).merge(more), state.clone());

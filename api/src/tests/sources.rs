@@ -5,7 +5,7 @@ use std::path::Path;
 use aerodb_api_http::error::Code;
 
 /// The crates that name headers of answers.
-pub(crate) const API_CRATES: [&str; 11] = [
+pub(crate) const API_CRATES: [&str; 12] = [
     "api",
     "api/alerts",
     "api/auth",
@@ -16,6 +16,7 @@ pub(crate) const API_CRATES: [&str; 11] = [
     "api/support/http",
     "api/postgrest",
     "api/realtime",
+    "api/sql",
     "api/storage",
 ];
 

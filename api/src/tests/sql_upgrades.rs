@@ -73,7 +73,7 @@ impl TestApi {
     }
 
     async fn run_upgrade(&self) {
-        crate::routes::admin::start_sql_upgrades(&self.state);
+        aerodb_api_sql::start_sql_upgrades(&self.state);
         let is_outdated = |found: &Arc<aerodb_proto::Collection>| {
             found
                 .sql_table
@@ -474,7 +474,7 @@ async fn a_project_diff_waits_for_the_upgrade_or_reports_it() {
     assert!(diff["changes"].to_string().contains("collections/other"), "{diff}");
 
     // The task pauses before its first check, so this request has to wait for it.
-    crate::routes::admin::start_sql_upgrades(&api.state);
+    aerodb_api_sql::start_sql_upgrades(&api.state);
     let diff = api.send(Method::PUT, path, &headers, body).await.json();
     assert_eq!(diff["changes"].as_array().map(Vec::len), Some(1), "{diff}");
     assert!(diff["changes"][0].to_string().contains("extra"), "{diff}");

@@ -485,7 +485,7 @@ pub(super) async fn drop_index(
         &body.bytes,
     )?;
     let IndexPath { collection, index } = path;
-    super::sql::guard::check_index(&state, &caller, &collection, &index).await?;
+    aerodb_api_sql::guard::check_index(&state, &caller, &collection, &index).await?;
     let op =
         Op::DropIndex(proto::DropIndex { collection: collection.clone(), name: index.clone() });
     let entry = ("index_dropped", &*collection, json!({ "index": index }));

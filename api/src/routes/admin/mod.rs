@@ -16,10 +16,8 @@ mod rate_limits;
 mod references;
 mod revision;
 mod settings;
-mod sql;
 mod sql_literals;
 mod trusted_fields;
-pub(crate) mod vacuum;
 
 use aerodb_engine::view::CollectionStats;
 use aerodb_proto as proto;
@@ -33,11 +31,6 @@ pub use project::{collection_files, list_project_schemas};
 use proto::command::Op;
 use proto::outcome;
 use serde::{Deserialize, Serialize};
-pub use sql::connections::ConnectionDefinitions;
-pub use sql::restore::SqlBackupScripts;
-pub(super) use sql::snapshot_tables::plan_restored_tables;
-pub(super) use sql::stored::read_catalog;
-pub(crate) use sql::upgrade::start_sql_upgrades;
 use sql_literals::redact_indexes;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -73,14 +66,7 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(rate_limits::list))
         .routes(routes!(rate_limits::put, rate_limits::delete))
         .routes(routes!(project::read, project::push))
-        .routes(routes!(sql::run))
-        .routes(routes!(sql::listing::list))
-        .routes(routes!(sql::migrations::list, sql::migrations::change, sql::migrations::upload))
-        .routes(routes!(sql::restore::restore))
-        .routes(routes!(sql::adopt::adopt))
-        .routes(routes!(sql::assumed_calls::call))
-        .routes(routes!(sql::dump::dump))
-        .routes(routes!(vacuum::read, vacuum::start))
+        .merge(aerodb_api_sql::routes())
         .routes(routes!(digest))
 }
 

@@ -383,7 +383,7 @@ async fn change(
         super::check_known(state, proto::FEATURE_LEVEL_8, what).await?;
     }
     if let Change::Put(proto::Policy { name, .. }) | Change::Drop(name) = &change {
-        super::sql::guard::check_policy(state, caller, collection, name).await?;
+        aerodb_api_sql::guard::check_policy(state, caller, collection, name).await?;
     }
     let system = is_system
         .then(|| proto::SystemCollection { name: collection.to_owned(), ..Default::default() });

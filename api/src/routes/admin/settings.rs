@@ -280,7 +280,7 @@ pub(super) async fn change(
     if settings.quota_bytes.is_some_and(|bytes| bytes != 0) {
         super::check_known(&state, proto::FEATURE_LEVEL_8, "A size quota").await?;
     }
-    super::sql::guard::check_settings(&state, &caller, &settings).await?;
+    aerodb_api_sql::guard::check_settings(&state, &caller, &settings).await?;
     // An earlier failure is not reported to a request that changes something else.
     let asked = settings.schema.is_some() || settings.validation.is_some();
     let relates = settings.references.is_some();

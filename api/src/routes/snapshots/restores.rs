@@ -15,7 +15,6 @@ use aerodb_raft::ReadConsistency;
 use proto::command::Op;
 
 use super::read_json;
-use crate::routes::admin::plan_restored_tables;
 use aerodb_api_core::access::new_id;
 use aerodb_api_core::audit::command_with_audit_entry;
 use aerodb_api_core::caller::Caller;
@@ -24,6 +23,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
+use aerodb_api_sql::plan_restored_tables;
 
 /// How often the definitions of a restore are planned while other requests change the catalog.
 const ATTEMPTS_MAX: u32 = 10;

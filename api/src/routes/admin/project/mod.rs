@@ -163,12 +163,12 @@ pub(super) async fn push(
             Problem::new(Code::InvalidParameter, format!("invalid project: {error}"))
         })?;
     // Otherwise the indexes that an upgrade is replacing would appear as the project's changes.
-    super::sql::upgrade::wait_for_definitions(&state).await;
-    let upgrading_tables = super::sql::upgrade::list_upgrading_tables(&state);
+    aerodb_api_sql::wait_for_definitions(&state).await;
+    let upgrading_tables = aerodb_api_sql::list_upgrading_tables(&state);
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     if !is_trial {
         // A push would reopen the tables that the migration has closed.
-        super::sql::migrations::check_idle(&view)?;
+        aerodb_api_sql::check_idle(&view)?;
     }
     let revision = view.revision();
     let wanted = WantedProject { files, secrets, deletes, except, has_sql: sql };

@@ -15,16 +15,17 @@ use aerodb_proto::NativeTable;
 use aerodb_proto::catalog_change::Change;
 use serde_json::{Value, json};
 
-use super::super::sql::changes::{OBJECTS, build_sql_change, check_empty, check_function_names};
-use super::super::sql::ownership;
-use super::super::sql::redaction::contains_word;
-use super::super::sql::secrets::{hide_secrets, resolve_secrets};
-use super::super::sql::stored::{self, DEFINITIONS_FILE, SqlScripts};
 use super::differences::MemberChange;
 use super::plan::{COLLECTIONS, FileAction, FileChange, POLICIES, ProjectWarning, WantedProject};
 use super::sql_parts;
 use aerodb_api_core::project::{ProjectFiles, ProjectSecrets};
+use aerodb_api_core::redaction::contains_word;
 use aerodb_api_http::error::Problem;
+use aerodb_api_sql::stored::{self, DEFINITIONS_FILE, SqlScripts};
+use aerodb_api_sql::{
+    OBJECTS, build_sql_change, check_empty, check_function_names, hide_secrets, list_owned,
+    resolve_secrets,
+};
 
 /// The directory of SQL files.
 pub(super) const SQL: &str = "sql";
@@ -42,7 +43,7 @@ pub(super) fn separate_definitions(
     view: &StateView,
 ) -> Result<(), Problem> {
     let catalog = stored::read_catalog(view);
-    for (name, table) in ownership::list_owned(view, &catalog)? {
+    for (name, table) in list_owned(view, &catalog)? {
         if let Some(file) = files.get_mut(&format!("{COLLECTIONS}/{name}")) {
             *file = sql_parts::remove_table(file.take(), &table);
             file[MARKER] = true.into();
@@ -105,7 +106,7 @@ impl SqlPlanner<'_> {
     ) -> Result<SqlPush, InvalidFile> {
         let catalog = stored::read_catalog(self.view);
         let current = stored::render_scripts(&catalog);
-        let before = ownership::list_owned(self.view, &catalog).map_err(in_directory)?;
+        let before = list_owned(self.view, &catalog).map_err(in_directory)?;
         let scripts = take_scripts(wanted, &current, secrets)?;
         let mut push = SqlPush::default();
         let mut after = stored::read_translations(&catalog).map_err(in_directory)?;

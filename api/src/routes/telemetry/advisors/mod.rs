@@ -21,7 +21,6 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::slow_queries::collect_statistics;
-use crate::routes::admin::read_catalog;
 use crate::routes::cluster::topology;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::readiness::ReadinessIssue;
@@ -31,6 +30,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
+use aerodb_api_sql::stored::read_catalog;
 use unused_indexes::UnusedIndexes;
 
 /// How long an index must have been unused. A week includes weekly jobs.

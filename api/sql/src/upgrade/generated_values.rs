@@ -18,6 +18,9 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
+/// Stored logs and log filters refer to this name.
+const LOG_TARGET: &str = "aerodb_api::routes::admin::sql::upgrade::generated_values";
+
 /// The rows that one statement compares or updates.
 const BATCH_ROWS_MAX: u64 = 256;
 /// The repair of a column stops once it has failed for this many rows.
@@ -43,6 +46,7 @@ pub(super) async fn check_table(
         // An interrupted repair has changed rows too, and the next attempt will not count them.
         if repair.repaired_rows > 0 {
             tracing::warn!(
+                target: LOG_TARGET,
                 event = "sql_values_repaired",
                 collection = table.name.as_str(),
                 column = column.name.as_str(),

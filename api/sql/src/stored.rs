@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-pub(in crate::routes::admin) use aerodb_ddl::apply_plan;
+pub use aerodb_ddl::apply_plan;
 use aerodb_ddl::{
     CollectionChange, CopyOnWrite, DefinitionPlan, PlannerCache, StoredCatalog, StoredCollection,
     render_definitions_file, render_table_file,
@@ -16,31 +16,28 @@ use super::errors::convert_error;
 use aerodb_api_http::error::{Code, Problem};
 
 /// The name of the file for everything that belongs to no table. No collection can have it.
-pub(in crate::routes::admin) const DEFINITIONS_FILE: &str = "_definitions";
+pub const DEFINITIONS_FILE: &str = "_definitions";
 
 /// Lets each request derive only what has changed since the one before.
 static PLANNER_CACHE: LazyLock<PlannerCache> = LazyLock::new(PlannerCache::default);
 
 /// SQL scripts by file name, without a directory or an extension.
-pub(in crate::routes::admin) type SqlScripts = BTreeMap<String, String>;
+pub type SqlScripts = BTreeMap<String, String>;
 
 /// Refuses SQL until all nodes support it.
-pub(in crate::routes::admin) fn check_feature_level(view: &StateView) -> Result<(), Problem> {
+pub fn check_feature_level(view: &StateView) -> Result<(), Problem> {
     levels::check(view.feature_level(), proto::FEATURE_LEVEL_8, "SQL")
         .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))
 }
 
 /// Refuses definitions that some nodes would not enforce.
-pub(in crate::routes::admin) fn check_plan_level(
-    view: &StateView,
-    plan: &DefinitionPlan,
-) -> Result<(), Problem> {
+pub fn check_plan_level(view: &StateView, plan: &DefinitionPlan) -> Result<(), Problem> {
     levels::check_definitions(view.feature_level(), plan.definitions.as_ref())
         .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))
 }
 
 /// The definitions and user collections in `view`.
-pub(in crate::routes) fn read_catalog(view: &StateView) -> StoredCatalog {
+pub fn read_catalog(view: &StateView) -> StoredCatalog {
     StoredCatalog {
         definitions: view.sql_definitions(),
         collections: PLANNER_CACHE.convert_collections(view.collections()),
@@ -60,7 +57,7 @@ pub(super) fn read_catalog_for(view: &StateView, login: Option<&str>) -> StoredC
 }
 
 /// Whether `change` drops its collection for good.
-pub(in crate::routes::admin) fn is_drop(change: &CollectionChange) -> bool {
+pub fn is_drop(change: &CollectionChange) -> bool {
     change.before.is_some() && change.after.is_none()
 }
 
@@ -70,10 +67,7 @@ pub(super) fn is_renamed(plan: &DefinitionPlan, name: &str) -> bool {
 }
 
 /// Compiles `stored` for the interpreter, reusing the parsed statements of `view`.
-pub(in crate::routes::admin) fn compile_catalog(
-    stored: &StoredCatalog,
-    view: &StateView,
-) -> SqlSchema {
+pub fn compile_catalog(stored: &StoredCatalog, view: &StateView) -> SqlSchema {
     let describe = |(found, id): (&CopyOnWrite<StoredCollection>, u32)| proto::Collection {
         id,
         name: found.name.clone(),
@@ -87,7 +81,7 @@ pub(in crate::routes::admin) fn compile_catalog(
 }
 
 /// The scripts that define `stored`, including their secrets.
-pub(in crate::routes::admin) fn render_scripts(stored: &StoredCatalog) -> SqlScripts {
+pub fn render_scripts(stored: &StoredCatalog) -> SqlScripts {
     let tables = stored
         .collections
         .iter()
@@ -97,7 +91,7 @@ pub(in crate::routes::admin) fn render_scripts(stored: &StoredCatalog) -> SqlScr
 }
 
 /// What SQL defines in each collection that it created, and in `_objects`.
-pub(in crate::routes::admin) fn read_translations(
+pub fn read_translations(
     stored: &StoredCatalog,
 ) -> Result<BTreeMap<String, proto::NativeTable>, Problem> {
     aerodb_ddl::read_translations(stored).map_err(|error| convert_error(&error))

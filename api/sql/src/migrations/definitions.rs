@@ -182,28 +182,25 @@ fn add_temporary_column(table: &mut proto::SqlTableSchema, column: &TemporaryCol
 }
 
 /// A step of definitions inside a transaction. Nobody sees its result, so it closes nothing.
-pub(in crate::routes::admin::sql) struct DefinitionStep<'s> {
-    pub(in crate::routes::admin::sql) statements: &'s [String],
+pub(crate) struct DefinitionStep<'s> {
+    pub(crate) statements: &'s [String],
     /// Later steps rewrite and validate the rows.
-    pub(in crate::routes::admin::sql) is_rewrite: bool,
+    pub(crate) is_rewrite: bool,
     /// The column that it adds until the next definitions.
-    pub(in crate::routes::admin::sql) temporary: Option<&'s TemporaryColumn>,
+    pub(crate) temporary: Option<&'s TemporaryColumn>,
     /// The one that the previous definitions have added.
-    pub(in crate::routes::admin::sql) former_temporary: Option<&'s TemporaryColumn>,
-    pub(in crate::routes::admin::sql) zone: SessionZone,
+    pub(crate) former_temporary: Option<&'s TemporaryColumn>,
+    pub(crate) zone: SessionZone,
     /// The user name of the connection that has sent the statements.
-    pub(in crate::routes::admin::sql) login: Option<&'s str>,
+    pub(crate) login: Option<&'s str>,
 }
 
 impl DefinitionStep<'_> {
-    pub(in crate::routes::admin::sql) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.statements.is_empty() && self.temporary.is_none() && self.former_temporary.is_none()
     }
 
-    pub(in crate::routes::admin::sql) fn plan(
-        &self,
-        view: &StateView,
-    ) -> Result<DefinitionPlan, Problem> {
+    pub(crate) fn plan(&self, view: &StateView) -> Result<DefinitionPlan, Problem> {
         let catalog =
             StoredCatalog { zone: self.zone.clone(), ..stored::read_catalog_for(view, self.login) };
         let script = self.statements.join("\n;\n");

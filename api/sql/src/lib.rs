@@ -1,36 +1,42 @@
 //! `/admin/sql`: runs SQL scripts and lists the SQL definitions.
 //!
-//! A script is checked as a whole, and then runs as a series of transactions ([`script`]).
-//! Definitions become one catalog change ([`changes`]); data statements run in the interpreter. A
-//! `BEGIN` block can have both ([`block`], [`transaction`]).
+//! A script is checked as a whole, and then runs as a series of transactions (`script`).
+//! Definitions become one catalog change (`changes`); data statements run in the interpreter. A
+//! `BEGIN` block can have both (`block`, `transaction`).
 
-pub(super) mod adopt;
-pub(super) mod assumed_calls;
+// This crate is not part of the replicated state machine, so it may read the clock and generate
+// random names.
+#![allow(clippy::disallowed_methods)]
+
+mod adopt;
+mod assumed_calls;
 mod block;
 mod builds;
-pub(super) mod changes;
+mod changes;
 mod columns;
-pub(super) mod connections;
-pub(super) mod dump;
+mod connections;
+mod dependencies;
+mod dump;
 mod errors;
-pub(super) mod guard;
+pub mod guard;
 mod inspection;
 mod interactive;
-pub(super) mod listing;
-pub(super) mod migrations;
-pub(super) mod ownership;
+mod listing;
+mod migrations;
+mod ownership;
 mod parameters;
 mod replay;
-pub(super) mod restore;
+mod restore;
 mod script;
-pub(super) mod secrets;
-pub(super) mod snapshot_tables;
+mod secrets;
+mod snapshot_tables;
 mod spool;
-pub(super) mod stored;
+pub mod stored;
 mod transaction;
 mod undo;
-pub(super) mod upgrade;
+mod upgrade;
 mod vacuum;
+mod vacuum_requests;
 
 use std::sync::Arc;
 
@@ -48,10 +54,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio_util::sync::CancellationToken;
 use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
 
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
-pub(super) use aerodb_api_core::redaction;
+use aerodb_api_core::redaction;
 use aerodb_api_core::request::described::IdempotencyParam;
 use aerodb_api_core::request::negotiate::require_json;
 use aerodb_api_core::request::params::NoQuery;
@@ -68,10 +76,34 @@ use replay::KeyedScript;
 use script::{CheckedScript, OwnedStatement, ScriptTransaction, TransactionKind};
 use transaction::{CommittedTransaction, PlannedTransaction};
 
+pub use changes::{build_sql_change, check_empty, check_function_names};
+pub use connections::ConnectionDefinitions;
+pub use dependencies::{SqlDependencies, set_dependencies};
+pub use migrations::check_idle;
+pub use ownership::{OBJECTS, list_owned};
+pub use restore::SqlBackupScripts;
+pub use secrets::{hide_secrets, resolve_secrets};
+pub use snapshot_tables::plan_restored_tables;
+pub use upgrade::{list_upgrading_tables, start_sql_upgrades, wait_for_definitions};
+pub use vacuum_requests::{StartedVacuum, VacuumProgress};
+
 /// The size of a request.
 const BODY_BYTES_MAX: usize = 1 << 20;
 /// The total size of the rows in a response.
 const RESULT_BYTES_MAX: usize = 32 << 20;
+
+/// The routes of `/admin/sql` and `/admin/vacuum`.
+pub fn routes() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new()
+        .routes(routes!(run))
+        .routes(routes!(listing::list))
+        .routes(routes!(migrations::list, migrations::change, migrations::upload))
+        .routes(routes!(restore::restore))
+        .routes(routes!(adopt::adopt))
+        .routes(routes!(assumed_calls::call))
+        .routes(routes!(dump::dump))
+        .routes(routes!(vacuum_requests::read, vacuum_requests::start))
+}
 
 /// A SQL script to run.
 #[derive(Deserialize, ToSchema)]
@@ -193,7 +225,7 @@ impl SqlStatementResult {
     params(IdempotencyParam),
     responses((status = 200, body = SqlScriptResults), ProblemResponses)
 )]
-pub(super) async fn run(
+async fn run(
     State(state): State<ApiState>,
     caller: Caller,
     _: NoQuery,

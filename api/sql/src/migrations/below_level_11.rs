@@ -38,7 +38,7 @@ pub(super) fn check_file_size(steps: &[MigrationStep]) -> Result<(), String> {
 }
 
 /// Commits `operation` together with `record`, and returns the revision and the results.
-pub(in crate::routes::admin::sql) async fn commit_steps(
+pub(crate) async fn commit_steps(
     state: &ApiState,
     caller: &Caller,
     operation: proto::SqlTransaction,

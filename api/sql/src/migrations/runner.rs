@@ -553,7 +553,7 @@ impl MigrationRunner<'_> {
 }
 
 /// Runs a read-only query, and returns the first value of its first row if that is a string.
-pub(in crate::routes::admin::sql) async fn query_string(
+pub(crate) async fn query_string(
     state: &ApiState,
     caller: &Caller,
     query: String,
@@ -601,7 +601,7 @@ pub(super) fn is_started(view: &StateView, version: &str, checksum: &str) -> Res
     ))
 }
 
-pub(in crate::routes::admin::sql) fn exceeds_limit(problem: &Problem) -> bool {
+pub(crate) fn exceeds_limit(problem: &Problem) -> bool {
     problem.status() == 413
         || problem.code() == Code::QueryTooExpensive
         || problem.sql().is_some_and(|it| {

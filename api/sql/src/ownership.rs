@@ -19,7 +19,7 @@ use aerodb_api_core::catalog_change::policies::find_collection;
 use aerodb_api_http::error::Problem;
 
 /// The collection whose policies `storage.objects` has.
-pub(in crate::routes::admin) const OBJECTS: &str = "_objects";
+pub const OBJECTS: &str = "_objects";
 
 fn find_record(view: &StateView, collection: &str) -> Option<Box<SqlTranslation>> {
     if collection == OBJECTS {
@@ -117,7 +117,7 @@ pub(super) fn changes_file_policies(
 
 /// Returns the objects that SQL owns, by collection. Some policies have only their names, so use
 /// the result only to tell them from those of the native API.
-pub(in crate::routes::admin) fn list_owned(
+pub fn list_owned(
     view: &StateView,
     catalog: &StoredCatalog,
 ) -> Result<BTreeMap<String, NativeTable>, Problem> {

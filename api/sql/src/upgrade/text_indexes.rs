@@ -12,6 +12,9 @@ use aerodb_proto::{
     TextField, TextIndex,
 };
 
+/// Stored logs and log filters refer to this name.
+const LOG_TARGET: &str = "aerodb_api::routes::admin::sql::upgrade::text_indexes";
+
 /// Changes the text indexes in `derived` into those that an earlier release has built on `live`.
 pub(super) fn restore_earlier_forms(derived: &mut Vec<Index>, live: &Collection) {
     derived.retain_mut(|index| {
@@ -94,6 +97,7 @@ pub(super) fn log_missing_indexes(table: &Collection) {
                 && !indexes.contains(&&needed)
             {
                 tracing::warn!(
+                    target: LOG_TARGET,
                     event = "sql_text_index_missing",
                     collection = table.name.as_str(),
                     column = field.path.as_str(),

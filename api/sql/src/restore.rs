@@ -153,7 +153,7 @@ pub(super) fn check_layouts(
     request_body = SqlBackupScripts,
     responses((status = 200, body = RestoredSqlDefinitions), ProblemResponses)
 )]
-pub(in crate::routes::admin) async fn restore(
+pub(crate) async fn restore(
     State(state): State<ApiState>,
     caller: Caller,
     _: NoQuery,

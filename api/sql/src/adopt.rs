@@ -152,7 +152,7 @@ impl SqlAdoption {
     request_body = SqlAdoption,
     responses((status = 200, body = SqlAdoptionResult), ProblemResponses)
 )]
-pub(in crate::routes::admin) async fn adopt(
+pub(crate) async fn adopt(
     State(state): State<ApiState>,
     caller: Caller,
     _: NoQuery,

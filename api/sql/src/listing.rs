@@ -238,7 +238,7 @@ type NamedRowType = (Arc<RowType>, String);
     params(FreshnessParams),
     responses((status = 200, body = SqlDefinitionList), ProblemResponses)
 )]
-pub(in crate::routes::admin) async fn list(
+pub(crate) async fn list(
     State(state): State<ApiState>,
     caller: Caller,
     request: Request,

@@ -22,6 +22,9 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
+/// Stored logs and log filters refer to this name.
+const LOG_TARGET: &str = "aerodb_api::routes::admin::sql::migrations::history";
+
 /// The list of runs, and the SQL of each under the checksum of its version.
 const HISTORY: SystemCollection =
     SystemCollection { name: "_sql_migration_runs", indexes: &[], history_seconds: 0 };
@@ -102,7 +105,11 @@ impl HistoryRecorder<'_> {
         for attempt in 1..=ATTEMPTS_MAX {
             let Err(problem) = self.try_record(event, error).await else { return };
             if attempt == ATTEMPTS_MAX || problem.status().is_server_error() {
-                tracing::warn!(error = problem.detail(), "cannot update the migration history");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    error = problem.detail(),
+                    "cannot update the migration history"
+                );
                 return;
             }
         }

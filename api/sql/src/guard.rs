@@ -11,7 +11,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
 /// Refuses a change to the schema, the defaults or the foreign keys of a table.
-pub(in crate::routes::admin) async fn check_settings(
+pub async fn check_settings(
     state: &ApiState,
     caller: &Caller,
     change: &proto::ChangeSettings,
@@ -39,7 +39,7 @@ pub(in crate::routes::admin) async fn check_settings(
 }
 
 /// Refuses to drop an index that SQL defines.
-pub(in crate::routes::admin) async fn check_index(
+pub async fn check_index(
     state: &ApiState,
     caller: &Caller,
     collection: &str,
@@ -54,7 +54,7 @@ pub(in crate::routes::admin) async fn check_index(
 }
 
 /// Refuses to change or drop a policy that SQL defines.
-pub(in crate::routes::admin) async fn check_policy(
+pub async fn check_policy(
     state: &ApiState,
     caller: &Caller,
     collection: &str,

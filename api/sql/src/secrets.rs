@@ -18,7 +18,7 @@ const HTTP_FUNCTIONS: [&str; 4] = ["http_post", "http_get", "http_delete", "http
 const CREDENTIAL_NAMES: [&str; 6] = ["auth", "key", "password", "secret", "signature", "token"];
 
 /// Replaces the secrets of the file `name` with placeholders.
-pub(in crate::routes::admin) fn hide_secrets(name: &str, script: &str) -> String {
+pub fn hide_secrets(name: &str, script: &str) -> String {
     let spans = find_secrets(script);
     let names = (0..spans.len()).map(|position| name_secret(name, position));
     replace_spans(script, &spans, names)
@@ -26,7 +26,7 @@ pub(in crate::routes::admin) fn hide_secrets(name: &str, script: &str) -> String
 
 /// Replaces the placeholders in the file `name` with their values. A placeholder without a value
 /// keeps that of `stored`, the cluster's version of the file, if it is clear which one that is.
-pub(in crate::routes::admin) fn resolve_secrets(
+pub fn resolve_secrets(
     name: &str,
     script: &str,
     stored: &str,

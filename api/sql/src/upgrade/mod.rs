@@ -34,6 +34,9 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use steps::{UpgradeCommand, UpgradeStep};
 
+/// Stored logs and log filters refer to this name.
+const LOG_TARGET: &str = "aerodb_api::routes::admin::sql::upgrade";
+
 /// How often the leader looks for outdated records. A restore can bring some back at any time.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest pause after repeated failures.
@@ -49,7 +52,7 @@ fn is_upgrading(state: &ApiState) -> bool {
 }
 
 /// The collections whose definitions a running upgrade has yet to replace.
-pub(crate) fn list_upgrading_tables(state: &ApiState) -> BTreeSet<String> {
+pub fn list_upgrading_tables(state: &ApiState) -> BTreeSet<String> {
     if !is_upgrading(state) {
         return BTreeSet::new();
     }
@@ -58,7 +61,7 @@ pub(crate) fn list_upgrading_tables(state: &ApiState) -> BTreeSet<String> {
 }
 
 /// Waits briefly until the stored definitions are upgraded, if that is in progress.
-pub(crate) async fn wait_for_definitions(state: &ApiState) {
+pub async fn wait_for_definitions(state: &ApiState) {
     let deadline = tokio::time::Instant::now() + WAIT_MAX;
     while tokio::time::Instant::now() < deadline && is_upgrading(state) {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -66,7 +69,7 @@ pub(crate) async fn wait_for_definitions(state: &ApiState) {
 }
 
 /// Starts the task, which runs until the node shuts down.
-pub(crate) fn start_sql_upgrades(state: &ApiState) {
+pub fn start_sql_upgrades(state: &ApiState) {
     tokio::spawn(state.shutdown().clone().run_until_cancelled_owned(watch_catalog(state.clone())));
 }
 
@@ -78,6 +81,7 @@ async fn watch_catalog(state: ApiState) {
         if !has_warned && state.local().is_ok_and(|view| view.has_inherited_exposure()) {
             has_warned = true;
             tracing::warn!(
+                target: LOG_TARGET,
                 event = "connection_objects_exposed",
                 "tables that PostgreSQL connections create are open to anonymous callers, as \
                  before the upgrade; set aerodb.expose_connection_objects with ALTER DATABASE"
@@ -93,6 +97,7 @@ async fn watch_catalog(state: ApiState) {
         {
             let code = problem.code().name();
             tracing::warn!(
+                target: LOG_TARGET,
                 event = "sql_upgrade_failed",
                 code,
                 "failed to upgrade the SQL definitions, which stay in force; retrying"
@@ -156,7 +161,12 @@ async fn upgrade_catalog(state: &ApiState) -> Result<(), Problem> {
         if has_outdated_records(state) {
             return Ok(());
         }
-        tracing::info!(event = "sql_upgraded", revision, "upgraded the stored SQL definitions");
+        tracing::info!(
+            target: LOG_TARGET,
+            event = "sql_upgraded",
+            revision,
+            "upgraded the stored SQL definitions"
+        );
         for table in upgraded.collections().iter().filter(|it| it.dropped().is_none()) {
             text_indexes::log_missing_indexes(table);
         }
@@ -237,6 +247,7 @@ async fn submit(
     let revision = state.submit(caller, command).await?.revision;
     for (collection, found) in &findings {
         tracing::warn!(
+            target: LOG_TARGET,
             event = "sql_policy_upgraded",
             collection = collection.as_str(),
             policy = found.policy.as_str(),

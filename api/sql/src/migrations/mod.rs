@@ -148,7 +148,7 @@ pub(crate) struct SqlMigrationStatus {
 }
 
 /// Refuses other definitions during a migration, whose stored steps assume its own.
-pub(in crate::routes::admin) fn check_idle(view: &StateView) -> Result<(), Problem> {
+pub fn check_idle(view: &StateView) -> Result<(), Problem> {
     match records::read_progress(view)? {
         Some(progress) => Err(report_unfinished(&progress)),
         None => Ok(()),
@@ -171,7 +171,7 @@ fn report_unfinished(progress: &MigrationProgress) -> Problem {
     params(("version" = Option<String>, Query, description = "Also return this version's SQL.")),
     responses((status = 200, body = SqlMigrationStatus), ProblemResponses)
 )]
-pub(in crate::routes::admin) async fn list(
+pub(crate) async fn list(
     State(state): State<ApiState>,
     caller: Caller,
     mut params: QueryParams,
@@ -199,7 +199,7 @@ pub(in crate::routes::admin) async fn list(
     request_body = SqlMigrationRequest,
     responses((status = 200, body = SqlMigrationStatus), ProblemResponses)
 )]
-pub(in crate::routes::admin) async fn change(
+pub(crate) async fn change(
     State(state): State<ApiState>,
     caller: Caller,
     _: NoQuery,
@@ -299,7 +299,7 @@ pub(in crate::routes::admin) async fn change(
     request_body(content = String, content_type = "application/x-ndjson"),
     responses((status = 200, body = SqlMigrationStatus), ProblemResponses)
 )]
-pub(in crate::routes::admin) async fn upload(
+pub(crate) async fn upload(
     State(state): State<ApiState>,
     caller: Caller,
     _: NoQuery,

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::SqlScriptResults;
 use super::errors::sql_problem;
-use crate::routes::admin::vacuum::{read_progress, request_vacuum};
+use super::vacuum_requests::{read_progress, request_vacuum};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;

@@ -49,7 +49,7 @@ pub(crate) struct SqlAssumedResult {
     request_body = SqlAssumedCall,
     responses((status = 200, body = SqlAssumedResult), ProblemResponses)
 )]
-pub(in crate::routes::admin) async fn call(
+pub(crate) async fn call(
     State(state): State<ApiState>,
     caller: Caller,
     _: NoQuery,

@@ -18,7 +18,7 @@ const UNFINISHED_HINT: &str =
     "The change is unfinished. Run `aerodb migration resume` or `aerodb migration revert`.";
 
 /// Applies `statement` in batches, under a snapshot from which it can be reverted.
-pub(in crate::routes::admin::sql) async fn run_in_steps(
+pub(crate) async fn run_in_steps(
     state: &ApiState,
     caller: &Caller,
     statement: &str,

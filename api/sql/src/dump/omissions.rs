@@ -106,7 +106,7 @@ impl NativeDefinitions {
 }
 
 /// Names the policies, indexes and other parts of collections that SQL did not define.
-pub(in crate::routes::admin::sql) fn list_native_parts(
+pub(crate) fn list_native_parts(
     view: &StateView,
     catalog: &StoredCatalog,
 ) -> Result<Vec<String>, Problem> {

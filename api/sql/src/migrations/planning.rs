@@ -23,11 +23,10 @@ use super::definitions::{compute_fingerprint, compute_view_fingerprint};
 use super::records::MigrationPlan;
 use super::waiting_writers::{describe_waits, list_locked};
 use super::{SqlMigrationFile, SqlMigrationStatus};
+use crate::dependencies::get_dependencies;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::project::ProjectPart;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
-use aerodb_api_storage::BucketsProject;
 
 /// The notices that one check returns.
 const NOTICES_MAX: usize = 200;
@@ -209,7 +208,7 @@ pub(super) fn plan_start(
 }
 
 /// What the planner needs to know about `view` besides its definitions.
-pub(in crate::routes::admin::sql) fn read_inputs(
+pub(crate) fn read_inputs(
     state: &ApiState,
     caller: &Caller,
     view: &Arc<StateView>,
@@ -220,9 +219,10 @@ pub(in crate::routes::admin::sql) fn read_inputs(
             populated.insert(collection.name.clone());
         }
     }
-    let buckets = BucketsProject.files(view)?.into_iter().filter_map(|(path, file)| {
-        Some((path.split_once('/')?.1.to_owned(), file.as_object()?.clone()))
-    });
+    let buckets =
+        get_dependencies(state).buckets.files(view)?.into_iter().filter_map(|(path, file)| {
+            Some((path.split_once('/')?.1.to_owned(), file.as_object()?.clone()))
+        });
     let blocks = BlockContext {
         now_micros: state.now_ms().cast_signed() * 1_000,
         seed: rand::random(),

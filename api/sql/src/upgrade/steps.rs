@@ -29,6 +29,9 @@ use aerodb_api_core::catalog_change::policies::{self, find_collection, list_poli
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
+/// Stored logs and log filters refer to this name.
+const LOG_TARGET: &str = "aerodb_api::routes::admin::sql::upgrade::steps";
+
 /// Tables are added to a command until their SQL reaches this size.
 const BATCH_SOURCE_BYTES_MAX: usize = 64 << 10;
 /// The subject of the finding that a table keeps its JSON Schema, indexes and references.
@@ -229,6 +232,7 @@ fn plan_step(
 
 fn log_refusal(collection: &str, problem: &Problem) {
     tracing::warn!(
+        target: LOG_TARGET,
         event = "sql_upgrade_failed",
         collection,
         code = problem.code().name(),

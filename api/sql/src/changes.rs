@@ -20,22 +20,21 @@ use tokio_util::sync::CancellationToken;
 use super::builds::{StartedBuilds, list_unenforced, starts_build};
 use super::columns::{RemappedTable, ReplacedNames};
 use super::errors::{OBJECT, sql_problem};
-pub(in crate::routes::admin) use super::ownership::OBJECTS;
+pub(crate) use super::ownership::OBJECTS;
 use super::ownership::{changes_file_policies, list_native_policies};
 use super::transaction::PlannedTransaction;
 use super::undo::DefinitionUndo;
 use super::{interactive, run_planner, stored};
+use crate::dependencies::get_dependencies;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::catalog_change::collections::CollectionDefinition;
 use aerodb_api_core::catalog_change::policies::{self, find_collection, list_policy_changes};
 use aerodb_api_core::catalog_change::settle::find_reference_failure;
 use aerodb_api_core::catalog_change::{CatalogChangeSet, change_catalog};
-use aerodb_api_core::project::ProjectPart;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::convert::refusal_problem;
 use aerodb_api_http::error::{Code, Problem};
-use aerodb_api_postgrest::QueriesProject;
 
 /// How often definitions are planned while other requests change the catalog.
 pub(super) const ATTEMPTS_MAX: u32 = 20;
@@ -215,12 +214,12 @@ pub(super) fn check_definitions(
     if plan.definitions.is_none() {
         return Ok(());
     }
-    let files = QueriesProject.files(view)?;
+    let files = get_dependencies(state).queries.files(view)?;
     check_function_names(&stored::apply_plan(catalog, plan), view, files.keys())
 }
 
 /// Refuses a function in `public` whose RPC name is taken. `files` are paths of project files.
-pub(in crate::routes::admin) fn check_function_names<'a>(
+pub fn check_function_names<'a>(
     wanted: &StoredCatalog,
     view: &StateView,
     files: impl Iterator<Item = &'a String>,
@@ -247,10 +246,7 @@ pub(in crate::routes::admin) fn check_function_names<'a>(
 }
 
 /// The change that stores the SQL definitions of `plan`. It must be the last of its command.
-pub(in crate::routes::admin) fn build_sql_change(
-    view: &StateView,
-    plan: &DefinitionPlan,
-) -> Change {
+pub fn build_sql_change(view: &StateView, plan: &DefinitionPlan) -> Change {
     // The leader also checks that the dropped collection of a renamed table is empty.
     let remaining =
         plan.collections.iter().filter(|it| !stored::is_drop(it) || it.requires_empty.is_some());
@@ -269,10 +265,7 @@ pub(in crate::routes::admin) fn build_sql_change(
 }
 
 /// Refuses a change that is valid only for an empty table if the table has rows.
-pub(in crate::routes::admin) fn check_empty(
-    view: &StateView,
-    change: &CollectionChange,
-) -> Result<(), Problem> {
+pub fn check_empty(view: &StateView, change: &CollectionChange) -> Result<(), Problem> {
     if let Some(message) = &change.requires_empty
         && !view.has_planned_catalog()
         && has_rows(view, &change.name)?

@@ -21,7 +21,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
 /// The catalog change for the end of a restore of `collections`, if it needs one.
-pub(crate) async fn plan_restored_tables(
+pub async fn plan_restored_tables(
     state: &ApiState,
     caller: &Caller,
     view: Arc<StateView>,

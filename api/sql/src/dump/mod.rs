@@ -29,6 +29,9 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, typed, unbuffered};
 use script::DumpScript;
 
+/// Stored logs and log filters refer to this name.
+const LOG_TARGET: &str = "aerodb_api::routes::admin::sql::dump";
+
 /// Streams the definitions, rows and users at one revision, as SQL that PostgreSQL loads.
 ///
 /// `aerodb db dump` calls this route. The script is one transaction, and ends with comments that
@@ -38,7 +41,7 @@ use script::DumpScript;
     params(("schema_only" = Option<bool>, Query, description = "Omit the rows, users and sequence values")),
     responses((status = 200, content_type = "application/sql", body = String), ProblemResponses)
 )]
-pub(in crate::routes::admin) async fn dump(
+pub(crate) async fn dump(
     State(state): State<ApiState>,
     caller: Caller,
     mut params: QueryParams,
@@ -64,7 +67,12 @@ pub(in crate::routes::admin) async fn dump(
         async move {
             // An error cuts the response off, so that no client takes a part for the whole.
             let next = read_chunk(&state, &caller, script).await.map_err(|problem| {
-                tracing::warn!(detail = problem.detail(), cause = problem.cause(), "dump aborted");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    detail = problem.detail(),
+                    cause = problem.cause(),
+                    "dump aborted"
+                );
                 std::io::Error::other(problem.detail().to_owned())
             })?;
             Ok::<_, std::io::Error>(next.map(|(chunk, script)| (chunk, (script, permit))))

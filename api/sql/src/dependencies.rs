@@ -1,0 +1,26 @@
+//! What the planner reads from other services. The router provides it.
+
+use std::sync::OnceLock;
+
+use aerodb_api_core::project::ProjectPart;
+use aerodb_api_core::state::ApiState;
+
+/// The project files of other services.
+pub struct SqlDependencies {
+    /// The stored queries, which share their RPC names with SQL functions.
+    pub queries: &'static dyn ProjectPart,
+    /// The buckets, which migrations can read and change.
+    pub buckets: &'static dyn ProjectPart,
+}
+
+type DependencySlot = OnceLock<&'static SqlDependencies>;
+
+/// Sets the dependencies of this node. Call it before any definition is planned.
+pub fn set_dependencies(state: &ApiState, dependencies: &'static SqlDependencies) {
+    state.service::<DependencySlot>().get_or_init(|| dependencies);
+}
+
+pub(crate) fn get_dependencies(state: &ApiState) -> &'static SqlDependencies {
+    let slot = state.service::<DependencySlot>();
+    slot.get().copied().expect("`set_dependencies` is called at startup")
+}

@@ -203,7 +203,7 @@ async fn sockets_get_large_revisions_in_parts() {
     assert_eq!(few.join("b", join).await["status"], "ok");
 
     let insert = |n: usize| {
-        let document = json!({ "n": n % 500, "text": "x".repeat(5_000) });
+        let document = json!({ "n": n % 500, "text": "x".repeat(6_000) });
         let collection = if n.is_multiple_of(3) { "d" } else { "c" };
         json!({ "op": "put", "collection": collection, "id": format!("{n:03}"), "document": document })
     };

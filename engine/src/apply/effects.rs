@@ -51,6 +51,8 @@ pub(super) struct EffectWriter<'a> {
     pub(super) expects_hidden_step: bool,
     /// The collection in which this run reverts hidden writes.
     pub(super) reverted: Option<u32>,
+    /// The revision of the latest commit of hidden writes, and the history bytes of its ranges.
+    pub(super) revealed: (u64, u64),
     /// The inconsistent indexes of each collection whose hidden writes the current command commits.
     pub(super) indexes_to_flag: Vec<(u32, Vec<u32>)>,
 }
@@ -79,6 +81,7 @@ impl<'a> EffectWriter<'a> {
             outcomes: SessionOutcomes::default(),
             expects_hidden_step: false,
             reverted: None,
+            revealed: (0, 0),
             indexes_to_flag: Vec::new(),
         }
     }

@@ -19,7 +19,9 @@ use crate::storage::error::Error;
 use crate::storage::kv::{Cf, EmptyScan, KvScan, KvSnapshot};
 use crate::storage::state::marks::{decode_marks, read_counters};
 use crate::storage::state::record::{ChangeRecord, IndexEntry};
-use crate::storage::state::{CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys};
+use crate::storage::state::{
+    CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, collection_counts, keys,
+};
 
 /// The hidden step that starts a log entry.
 pub(super) fn find_hidden_step(batch: &Batch) -> Option<&HiddenStep> {
@@ -237,13 +239,22 @@ impl EffectWriter<'_> {
         for ordinal in 0..mark.writes {
             self.batch.delete(META, keys::hidden_undo(collection, ordinal));
         }
-        marks.committed.push(CommittedRange { before: mark.before, commit: self.meta.revision });
+        // This also lists the collection as changed, so that subscribers look for its events.
+        let written = self.load_counts(collection)?.history_bytes_written;
+        let find_saved = |key: &[u8]| {
+            mark.counters.iter().find(|counter| counter.key == key).map(|it| it.value.to_vec())
+        };
+        let saved = collection_counts(&|key| Ok(find_saved(key)), collection)?;
+        let commit = self.meta.revision;
+        let (last_commit, last_bytes) = self.revealed;
+        let preceding_bytes = if last_commit == commit { last_bytes } else { 0 };
+        self.revealed =
+            (commit, preceding_bytes + written.saturating_sub(saved.history_bytes_written));
+        marks.committed.push(CommittedRange { before: mark.before, commit, preceding_bytes });
         self.publish_marks(collection, &marks);
         if !mark.inconsistent_indexes.is_empty() {
             self.indexes_to_flag.push((collection, mark.inconsistent_indexes));
         }
-        // This lists the collection as changed, so that subscribers look for its events.
-        self.load_counts(collection)?;
         Ok(())
     }
 

@@ -66,7 +66,8 @@ impl RevisionMarks {
     /// Turns a transaction's mark into a committed range.
     pub(crate) fn commit(&mut self, collection: u32, commit_revision: u64) {
         if let Some(before) = self.open.remove(&collection) {
-            let range = CommittedRange { before, commit: commit_revision };
+            // Decide does not read the feed, so it needs no positions.
+            let range = CommittedRange { before, commit: commit_revision, preceding_bytes: 0 };
             self.committed.entry(collection).or_default().push(range);
         }
     }

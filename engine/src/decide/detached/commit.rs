@@ -184,9 +184,8 @@ impl Decider {
         if marked.into_iter().any(|collection| !hidden.has_marked(collection)) {
             return Err(refuse_concurrent("update").into());
         }
-        for collection in hidden.list_marked() {
-            effects.insert(0, Effect { kind: Some(Kind::CommitHidden(collection)) });
-        }
+        let commit = |collection| Effect { kind: Some(Kind::CommitHidden(collection)) };
+        effects.splice(0..0, hidden.list_marked().map(commit));
         for step in hidden.steps.iter().filter(|step| step.has_key_changes) {
             self.locks().record_key_change(step.collection, self.revision + 1);
         }

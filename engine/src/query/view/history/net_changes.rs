@@ -13,7 +13,7 @@ use crate::storage::hidden_events::is_first_write;
 use crate::storage::state::record::ChangeRecord;
 use crate::storage::state::{CHANGE, keys};
 
-/// The first position of a range. It is above those of the commit's own effects.
+/// The lowest position in any range. It is above those of the commit's own effects.
 pub(super) const FIRST_POSITION: u32 = 1 << 24;
 /// No event is smaller, so each has its own position.
 const BYTES_PER_POSITION: u64 = 32;
@@ -43,10 +43,14 @@ impl<'v> NetChanges<'v> {
         Ok(Some(changes))
     }
 
+    fn compute_first_position(&self) -> u64 {
+        u64::from(FIRST_POSITION) + self.range.preceding_bytes / BYTES_PER_POSITION
+    }
+
     /// The position in the feed of one of the range's events.
     pub(super) fn compute_position(&self, event: &ChangeRecord) -> Result<u32, QueryError> {
         let offset = event.written.saturating_sub(self.first_written) / BYTES_PER_POSITION;
-        u32::try_from(u64::from(FIRST_POSITION) + offset).map_err(|_| {
+        u32::try_from(self.compute_first_position() + offset).map_err(|_| {
             QueryError::TooExpensive(format!(
                 "the transaction at revision {} is too large for the change feed: read the \
                  collection again, and resume from the revision of that read",
@@ -58,12 +62,12 @@ impl<'v> NetChanges<'v> {
     /// The key at which a scan finds the events from `position` on.
     pub(super) fn seek(&self, position: u32) -> Result<Vec<u8>, QueryError> {
         let mut low = pack_key(self.range.before + 1, 0);
-        if position <= FIRST_POSITION {
+        let offset = u64::from(position).saturating_sub(self.compute_first_position());
+        if offset == 0 {
             return Ok(self.encode_key(low));
         }
         let mut high = pack_key(self.range.commit, 0);
-        let written =
-            self.first_written + u64::from(position - FIRST_POSITION) * BYTES_PER_POSITION;
+        let written = self.first_written + offset * BYTES_PER_POSITION;
         while low < high {
             let middle = low + (high - low) / 2;
             match self.find_event(middle, high)? {

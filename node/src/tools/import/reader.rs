@@ -8,8 +8,8 @@ use super::options::{ImportCommand, OnError};
 use super::source::ParsePlan;
 use crate::shared::exit::UserError;
 
-/// The most bytes of documents in one batch, well below what a node takes in one request.
-const BATCH_BYTES_MAX: usize = 4 << 20;
+/// The most bytes of documents in one batch, so that it fits one log entry with its indexes.
+const BATCH_BYTES_MAX: usize = 2 << 20;
 /// How many batches may wait to be sent.
 const BATCHES_AHEAD_MAX: usize = 2;
 

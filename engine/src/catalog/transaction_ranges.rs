@@ -23,6 +23,12 @@ impl Catalog {
         self.find_committed_range(collection, revision).map_or(revision, |range| range.commit)
     }
 
+    /// Whether the revision `expected` of a precondition names the version that is stored with
+    /// `revision`. Clients send either the document's revision or that of their write's response.
+    pub fn names_version(&self, collection: u32, expected: u64, revision: u64) -> bool {
+        expected == revision || expected == self.commit_revision(collection, revision)
+    }
+
     /// Whether one transaction both wrote a version at `from` and replaced it at `to`, so that no
     /// other has seen it.
     pub(crate) fn is_intermediate_version(&self, collection: u32, from: u64, to: u64) -> bool {

@@ -33,11 +33,14 @@ impl OverlayWriter<'_> {
             Some(document) if self.is_visible(target, &document)? => Some(document.revision),
             _ => None,
         };
+        let is_current = |expected: &u64| {
+            base.is_some_and(|it| self.overlay.catalog().names_version(target.id, *expected, it))
+        };
         for condition in preconditions {
             let holds = match &condition.kind {
-                Some(Condition::IfRevision(expected)) => base == Some(*expected),
+                Some(Condition::IfRevision(expected)) => is_current(expected),
                 Some(Condition::IfAnyRevision(expected)) => {
-                    base.is_some_and(|found| expected.revisions.contains(&found))
+                    expected.revisions.iter().any(is_current)
                 }
                 Some(Condition::IfExists(expected)) => !expected || existing.is_some(),
                 Some(Condition::IfAbsent(expected)) => !expected || existing.is_none(),

@@ -125,6 +125,20 @@ fn responses_and_replays_name_the_stored_versions() {
 }
 
 #[test]
+fn a_precondition_accepts_the_revision_of_the_commit() {
+    let mut leader = open_shop(2, 20);
+    leader.submit(&put("notes", "earlier", "{}"));
+    let command = insert("notes", THREE_DOCUMENTS);
+    begin_steps(&mut leader, &command);
+    let revision = commit_steps(&mut leader, &command).revision;
+    leader.submit(&put("notes", "y", r#"{"n":1}"#));
+    for (id, is_deleted) in [("x", true), ("y", false), ("earlier", false)] {
+        let removal = when(delete("notes", id), Condition::IfRevision(revision));
+        assert_eq!(leader.submit(&removal).changed, is_deleted, "{id}");
+    }
+}
+
+#[test]
 fn an_index_has_the_revision_of_the_step() {
     let mut leader = open_shop(2, 20);
     let command = insert("notes", THREE_DOCUMENTS);

@@ -87,7 +87,13 @@ impl CallerWriter<'_> {
             return Err(Problem::document_not_found(collection, id).at(documents.at()));
         }
         let revision = found.as_ref().map(|stored| stored.revision);
-        check_preconditions(conditions, revision).map_err(|problem| problem.at(documents.at()))?;
+        let catalog = self.state.catalog();
+        let is_current = |wanted: u64| {
+            let stored = catalog.get(collection).zip(revision);
+            stored.is_some_and(|(it, revision)| catalog.names_version(it.id, wanted, revision))
+        };
+        check_preconditions(conditions, revision, is_current)
+            .map_err(|problem| problem.at(documents.at()))?;
         // The patch is already rounded where it must be, and stored numbers must not change.
         let limits = aerodb_engine::Limits { keeps_digits: true, ..self.state.limits().clone() };
         let (patch, id) = (patch.clone(), id.to_owned());
@@ -146,12 +152,14 @@ fn build_noop_patch(collection: &str, id: &str, precondition: Precondition) -> O
 }
 
 /// Checks `conditions` against a document at `revision`, or against a missing document.
-fn check_preconditions(conditions: &[Precondition], revision: Option<u64>) -> Result<(), Problem> {
+fn check_preconditions(
+    conditions: &[Precondition],
+    revision: Option<u64>,
+    is_current: impl Fn(u64) -> bool,
+) -> Result<(), Problem> {
     let holds = |condition: &Precondition| match &condition.kind {
-        Some(Kind::IfRevision(wanted)) => revision == Some(*wanted),
-        Some(Kind::IfAnyRevision(wanted)) => {
-            revision.is_some_and(|found| wanted.revisions.contains(&found))
-        }
+        Some(Kind::IfRevision(wanted)) => is_current(*wanted),
+        Some(Kind::IfAnyRevision(wanted)) => wanted.revisions.iter().any(|it| is_current(*it)),
         Some(Kind::IfExists(wanted)) => *wanted == revision.is_some(),
         Some(Kind::IfAbsent(wanted)) => *wanted == revision.is_none(),
         Some(Kind::IfMatches(_)) | None => false,

@@ -363,7 +363,7 @@ impl Decider {
         let is_expensive = (steps < steps_max && meter.spent() > steps)
             || work_shares::exceeds_ordinary_limits(&decided, principal, level)
             || (self.overlay.staged_bytes() >= hidden::MEASURED_BYTES_MIN
-                && work_shares::exceeds_one_entry(&decided, principal, level));
+                && work_shares::exceeds_one_entry(command, &decided, principal, level));
         let is_deferred = is_expensive && may_defer && work_shares::can_defer(command, level);
         if !is_deferred {
             self.report_sql(command, principal, &meter);

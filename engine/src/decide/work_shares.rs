@@ -186,12 +186,16 @@ pub(super) fn exceeds_ordinary_limits(
 
 /// Whether a successful command should run on the worker, which splits it into hidden steps.
 pub(super) fn exceeds_one_entry(
+    command: &Command,
     decided: &Result<OperationDecision, DecideError>,
     principal: Option<&Principal>,
     feature_level: u32,
 ) -> bool {
     let Ok(OperationDecision::Change { effects, .. }) = decided else { return false };
+    // `aerodb move` recognizes its documents by the revision that they share with its ledger entry.
+    let is_moved_batch = command.skips_triggers && matches!(command.op, Some(Op::Transaction(_)));
     feature_level >= proto::FEATURE_LEVEL_11
+        && !is_moved_batch
         && may_write_large(principal, feature_level)
         && measure_effects(effects) > ENTRY_BYTES_MAX
 }

@@ -8,7 +8,7 @@ use super::levels::raise;
 use super::quota::set_quota;
 use super::sql_host::{describe, script};
 use super::*;
-use crate::testing::{create, delete, insert, keyed, replay, when};
+use crate::testing::{create, delete, insert, keyed, replay, transact, when};
 
 const THREE_DOCUMENTS: &str = r#"[{"id":"x"},{"id":"y"},{"id":"z"}]"#;
 
@@ -147,6 +147,23 @@ fn an_index_has_the_revision_of_the_step() {
     let search = leader.bulk("notes", &format!(r#"{{"_revision":{step_revision}}}"#), None);
     let Some(Op::Bulk(search)) = search.op else { panic!() };
     assert_eq!(search.candidates.len(), 3);
+}
+
+#[test]
+fn a_batch_of_a_move_has_one_revision() {
+    let text = "x".repeat(900_000);
+    let describe_put =
+        |n| format!(r#"{{"op":"put","collection":"c","id":"d{n}","document":{{"t":"{text}"}}}}"#);
+    let operations: Vec<_> = (0..5).map(describe_put).collect();
+    let mut command = transact(&format!(r#"{{"operations":[{}]}}"#, operations.join(",")));
+    let mut leader = TestLeader::new();
+    let deferred = decide_once(&mut leader, &command, WorkGrant::Large);
+    assert!(matches!(deferred, Err(CommandDeferral::Oversized(..))));
+
+    command.skips_triggers = true;
+    let mut written = outcome(decide_once(&mut leader, &command, WorkGrant::Large).unwrap());
+    let revisions: Vec<_> = written.documents_mut().map(|(_, it)| it.revision).collect();
+    assert_eq!(revisions, [written.revision; 5]);
 }
 
 #[test]

@@ -438,7 +438,12 @@ async fn development_node_saves_only_applied_migrations_with_plain_names() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_script_writes_more_rows_than_one_command_can() {
-    let limits = Limits { bulk_documents_max: 20, large_documents_max: 100, ..Limits::default() };
+    let limits = Limits {
+        bulk_documents_max: 20,
+        large_documents_max: 100,
+        transaction_memory_rows_max: 100,
+        ..Limits::default()
+    };
     let api = TestApi::with(ApiOptions::default(), limits, Router::new()).await;
     api.run_sql("create table numbers (id int primary key)").await;
     let insert = "insert into numbers select g from generate_series(1, 500) g";
@@ -495,21 +500,17 @@ async fn a_retried_block_returns_the_results_of_its_only_commit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_runs_in_steps_on_request_and_not_because_of_a_limit() {
-    let api = TestApi::start().await;
-    let start = async |sql: &str| {
+async fn a_file_runs_in_steps_on_request_or_beyond_a_memory_limit() {
+    let beyond_limit = "do $$ begin insert into notes values (1, 1);
+                        raise exception 'too large' using errcode = '54000'; end $$";
+    for sql in ["create unique index concurrently on notes (n)", beyond_limit] {
+        let api = TestApi::start().await;
+        api.run_sql("create table notes (id int primary key, n int)").await;
         let file = json!({ "version": "1", "name": "notes", "sql": sql });
-        let request = json!({ "action": "start", "file": file, "snapshot": "none" });
-        api.send(Method::POST, "/admin/sql/migrations", &[JSON], request.to_string()).await.json()
-    };
-    api.run_sql("create table notes (id int primary key, n int)").await;
-    let failed = start(
-        "do $$ begin insert into notes values (1, 1);
-         raise exception 'too large' using errcode = '54000'; end $$",
-    )
-    .await;
-    assert_eq!(failed["sql"]["sqlstate"], "54000", "{failed}");
-    let started = start("create unique index concurrently on notes (n)").await;
-    assert_eq!(started["current"]["version"], "1", "{started}");
-    api.end().await;
+        let request = json!({ "action": "start", "file": file, "snapshot": "none" }).to_string();
+        let started =
+            api.send(Method::POST, "/admin/sql/migrations", &[JSON], request).await.json();
+        assert_eq!(started["current"]["version"], "1", "{sql}: {started}");
+        api.end().await;
+    }
 }

@@ -11,6 +11,8 @@ use crate::{SqlResult, SqlValue, sqlstate};
 
 /// A larger spool moves to a file.
 const MEMORY_BYTES_MAX: u64 = 8 << 20;
+/// Up to this size, a spool uses memory if the disk is full.
+const FULL_DISK_MEMORY_BYTES_MAX: u64 = 128 << 20;
 /// The size of the length that precedes a batch.
 const LENGTH_BYTES: usize = size_of::<u32>();
 
@@ -84,11 +86,25 @@ impl ParameterSpool {
         Self { disk: self.disk.clone(), content: std::mem::take(&mut self.content) }
     }
 
-    /// Adds `bytes` at the end.
+    /// Adds `bytes` at the end. A full disk can increase [`Self::measure_memory`].
     pub fn append(&mut self, bytes: &[u8]) -> SqlResult<()> {
-        if self.len() + bytes.len() as u64 > MEMORY_BYTES_MAX {
-            self.move_to_file()?;
+        let length = self.len() + bytes.len() as u64;
+        let can_use_memory = length <= FULL_DISK_MEMORY_BYTES_MAX;
+        // Trying a full disk again for each append would take quadratic time.
+        let was_disk_full = self.measure_memory() as u64 > MEMORY_BYTES_MAX;
+        if length <= MEMORY_BYTES_MAX || (was_disk_full && can_use_memory) {
+            return self.extend_content(bytes);
         }
+        match self.move_to_file().and_then(|()| self.extend_content(bytes)) {
+            Err(error) if error.code == sqlstate::DISK_FULL && can_use_memory => {
+                self.content = SpoolContent::Memory(Arc::new(self.read(0..self.len())?));
+                self.extend_content(bytes)
+            }
+            result => result,
+        }
+    }
+
+    fn extend_content(&mut self, bytes: &[u8]) -> SqlResult<()> {
         match &mut self.content {
             SpoolContent::Empty => self.content = SpoolContent::Memory(Arc::new(bytes.to_vec())),
             SpoolContent::Memory(held) => Arc::make_mut(held).extend_from_slice(bytes),

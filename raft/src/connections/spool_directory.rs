@@ -14,6 +14,8 @@ use crate::runtime::process_stats::{ResourceMonitor, required_free_bytes};
 /// A file is flushed whenever it has grown by this much. The kernel would otherwise write gigabytes
 /// back at once, and the fsyncs of the Raft log would wait behind them.
 const FLUSH_INTERVAL_BYTES: u64 = 4 << 20;
+/// An export leaves this fraction of the reserved space, so that the node can still write its log.
+const EXPORT_RESERVE_DIVISOR: u64 = 8;
 
 /// A directory whose temporary files can use all disk space that the node does not reserve.
 #[derive(Clone)]
@@ -59,6 +61,20 @@ impl SpoolDirectory {
     /// `53100` if they would use the space that the node reserves.
     pub fn check_space(&self, bytes: usize) -> SqlResult<()> {
         let reserved = required_free_bytes(self.machine.disk_size_bytes(&self.path));
+        self.check_remainder(bytes, reserved)
+    }
+
+    /// Like [`Self::check_space`], but allows most of the reserved space. Operators export rows
+    /// before they delete them from a nearly full disk.
+    ///
+    /// # Errors
+    /// `53100` if even that is not enough.
+    pub fn check_export_space(&self, bytes: usize) -> SqlResult<()> {
+        let reserved = required_free_bytes(self.machine.disk_size_bytes(&self.path));
+        self.check_remainder(bytes, reserved / EXPORT_RESERVE_DIVISOR)
+    }
+
+    fn check_remainder(&self, bytes: usize, reserved: u64) -> SqlResult<()> {
         if self.machine.disk_free_bytes(&self.path).saturating_sub(bytes as u64) < reserved {
             return Err(report_io_error(io::ErrorKind::StorageFull.into()));
         }
@@ -149,7 +165,31 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let mut spool = open_spool(directory.path(), required_free_bytes(DISK_BYTES));
         spool.append(b"fits in memory").unwrap();
-        let error = spool.append(&vec![0; LARGE_BYTES]).unwrap_err();
+        spool.append(&vec![0; LARGE_BYTES]).unwrap();
+        assert_eq!(spool.measure_memory() as u64, spool.len());
+        let error = spool.append(&vec![0; 128 << 20]).unwrap_err();
+        assert_eq!(error.code, sqlstate::DISK_FULL);
+    }
+
+    #[test]
+    fn a_spool_returns_to_memory_when_the_disk_fills() {
+        let directory = tempfile::tempdir().unwrap();
+        let free_bytes = required_free_bytes(DISK_BYTES) + LARGE_BYTES as u64;
+        let mut spool = open_spool(directory.path(), free_bytes);
+        spool.append(&vec![b'a'; LARGE_BYTES]).unwrap();
+        assert_eq!(spool.measure_memory(), 0);
+        let boundary = spool.len();
+        spool.append(&vec![b'b'; LARGE_BYTES + 1]).unwrap();
+        assert_eq!(spool.measure_memory(), 2 * LARGE_BYTES + 1);
+        assert_eq!(spool.read(boundary - 1..boundary + 1).unwrap(), b"ab");
+    }
+
+    #[test]
+    fn an_export_can_use_most_of_the_reserved_space() {
+        let free_bytes = required_free_bytes(DISK_BYTES);
+        let directory = SpoolDirectory::new(PathBuf::new(), Arc::new(FixedDisk { free_bytes }));
+        directory.check_export_space(free_bytes as usize / 2).unwrap();
+        let error = directory.check_export_space(free_bytes as usize).unwrap_err();
         assert_eq!(error.code, sqlstate::DISK_FULL);
     }
 }

@@ -12,7 +12,7 @@ use aerodb_sql::wire::ByteReader;
 use aerodb_sql::{SqlError, SqlResult, sqlstate};
 
 use super::messages::{HEADER_BYTES, LENGTH_BYTES};
-use crate::limits::SPOOL_MEMORY_BYTES_MAX;
+use crate::limits::{CONNECTION_SPOOL_BYTES_MAX, SPOOL_MEMORY_BYTES_MAX};
 use crate::quota::{ByteQuota, QuotaLease};
 
 /// The least that is read from the file at a time.
@@ -98,6 +98,9 @@ impl ResultSpool {
     fn spill(&mut self) -> SqlResult<()> {
         match &mut self.disk {
             DiskLimit::Quota(lease) => lease.grow(self.buffer.len())?,
+            DiskLimit::FreeSpace(directory) if self.unread.end < CONNECTION_SPOOL_BYTES_MAX => {
+                directory.check_export_space(self.buffer.len())?;
+            }
             DiskLimit::FreeSpace(directory) => directory.check_space(self.buffer.len())?,
         }
         let file = match self.file.take() {

@@ -170,6 +170,9 @@ impl<'a> Epoch<'a> {
                 self.abandon_term();
                 return Ok(EpochEnd::TermOver);
             }
+            if !self.blocked.is_empty() && !self.decider.may_hold_writes() {
+                self.release_blocked();
+            }
             let paused_until = tasks.bulk.paused_until();
             if self.accepts_commands() && self.hidden_steps.is_due(paused_until) {
                 self.submit_hidden_step().await?;

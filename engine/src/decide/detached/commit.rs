@@ -147,9 +147,8 @@ impl Decider {
     /// decide task. To avoid conflicts, such a run can hold back writes to some or all collections.
     /// A commit with DDL waits under either kind of hold.
     pub fn holds_commit(&self, commit: &PreparedCommit) -> bool {
-        let Some((journal, run)) = self.journal.as_ref().zip(commit.staged.as_ref()) else {
-            return false;
-        };
+        let Some(run) = &commit.staged else { return false };
+        let Some(journal) = &self.journal else { return self.needs_reverted_collection(run) };
         let mut written = run.writes.collections().iter().copied().chain(run.hidden.list_marked());
         if let Some(stepped) = &self.stepped {
             return run.catalog.is_some() || written.any(|id| stepped.reads().has_collection(id));
@@ -162,6 +161,20 @@ impl Decider {
             }
             WriteHold::Collections(_) | WriteHold::All => true,
         }
+    }
+
+    /// Whether `run` may change a collection whose mark a failed detached run has yet to remove.
+    fn needs_reverted_collection(&self, run: &StagedRun) -> bool {
+        let marks = self.overlay.catalog().marks();
+        let is_marked = |id: &u32| marks.find_open(*id).is_some() && !run.hidden.has_marked(*id);
+        marks.has_open()
+            && (run.catalog.is_some() || run.writes.collections().iter().any(is_marked))
+            && self.locks().has_run_steps()
+    }
+
+    /// Whether a detached run, or the revert of its steps, can still hold writes.
+    pub fn may_hold_writes(&self) -> bool {
+        self.journal.is_some() || self.locks().has_run_steps()
     }
 
     /// Stages `run` together with the effects that commit its hidden steps.

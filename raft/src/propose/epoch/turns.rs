@@ -34,6 +34,13 @@ impl Epoch<'_> {
         Ok(is_taken)
     }
 
+    /// Puts the writes that a detached run has held ahead of all other commands.
+    pub(super) fn release_blocked(&mut self) {
+        for task in self.blocked.drain(..).rev() {
+            self.waiting.push_front(task);
+        }
+    }
+
     /// Starts a detached run on its own thread.
     fn start_run(&self, order: RunOrder) {
         let RunOrder { command, xmin, is_low_priority, is_cancelled, result } = order;
@@ -77,9 +84,7 @@ impl Epoch<'_> {
             if !matches!(verdict, Err(CommandDeferral::Stepping { .. })) {
                 self.decider.end_journal();
             }
-            for task in self.blocked.drain(..).rev() {
-                self.waiting.push_front(task);
-            }
+            self.release_blocked();
         }
         match verdict {
             Ok(verdict) => {

@@ -146,3 +146,31 @@ fn a_detached_run_keeps_its_locks_and_sequence_values_during_its_steps() {
     clients.play("a resume => [[101]] \n a commit");
     clients.finish();
 }
+
+#[test]
+fn a_held_commit_waits_for_the_revert_of_a_detached_run() {
+    let limits = Limits { bulk_documents_max: 1, ..Limits::default() };
+    let mut clients = TestClients::with_limits(IsolationLevel::ReadCommitted, limits);
+    clients.play("a insert into c (id, n, code) values ('3', 3, 3)");
+    let mut transaction = clients.transactions.remove(&u64::from(b'a')).unwrap();
+    let leader = &mut clients.leader;
+    let progress = transaction.prepare_commit(None, leader.clock_ms, Arc::default()).unwrap();
+    let StepProgress::Done(Ok(prepared)) = progress else { panic!("the commit is not prepared") };
+
+    let update = script(&["update c set n = 0"]);
+    let grant = WorkGrant::Detached(leader.run_detached(&update, WriteHold::Nothing));
+    let decided = leader.decider.decide_within(None, &update, leader.clock_ms, grant).unwrap();
+    assert!(matches!(decided.verdict, Err(CommandDeferral::Stepping { .. })));
+    apply_hidden_steps(leader, DiskSpace::Sufficient);
+    leader.decider.end_journal();
+    assert!(leader.decider.holds_commit(&prepared));
+    assert!(leader.decider.may_hold_writes());
+
+    apply_hidden_steps(leader, DiskSpace::Sufficient);
+    assert!(!leader.decider.holds_commit(&prepared));
+    assert!(!leader.decider.may_hold_writes());
+    let commit = command(Op::CommitTransaction(0));
+    assert_eq!(clients.submit(commit, WorkGrant::Commit(prepared)), "ok");
+    clients.play("b select sum(n) from c => [[33]]");
+    clients.finish();
+}

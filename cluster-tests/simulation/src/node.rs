@@ -120,6 +120,11 @@ fn given(plan: &SimPlan, place: &SimHost, life: u64, fence: Fence) -> (Options, 
             } else {
                 Limits::default().bulk_documents_max
             },
+            entry_documents_max: if plan.workload == SimWorkload::Large {
+                INLINE_DOCUMENTS_MAX
+            } else {
+                Limits::default().entry_documents_max
+            },
             transaction_memory_rows_max: if plan.workload == SimWorkload::Hidden {
                 MEMORY_ROWS_MAX
             } else {

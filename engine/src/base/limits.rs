@@ -43,6 +43,8 @@ pub struct Limits {
     pub large_documents_max: usize,
     /// The size of a large write's log entry. It must stay well below the peers' message size.
     pub large_bytes_max: usize,
+    /// A large write of more documents commits through hidden steps, however small they are.
+    pub entry_documents_max: usize,
     /// The changed rows that a transaction with full rights keeps in memory. Beyond that, it locks
     /// its largest tables and moves their rows to the log.
     pub transaction_memory_rows_max: usize,
@@ -169,6 +171,7 @@ impl Default for Limits {
             bulk_documents_max: 2_000,
             large_documents_max: 101_000,
             large_bytes_max: 48 << 20,
+            entry_documents_max: 16_384,
             transaction_memory_rows_max: 101_000,
             command_entries_bytes_max: 6 << 20,
             command_entries_max: 50_000,

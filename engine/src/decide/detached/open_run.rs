@@ -318,8 +318,10 @@ impl OpenRun {
         let staged_count = overlay.staged_count();
         let ordinary_limits = decider.engine.limits();
         let has_many_rows = staged_count > ordinary_limits.bulk_documents_max;
+        let exceeds_entry =
+            staged_count > ordinary_limits.entry_documents_max || effect_bytes > ENTRY_BYTES_MAX;
         // An interactive transaction has written its steps already.
-        let needs_steps = (has_many_rows || effect_bytes > ENTRY_BYTES_MAX)
+        let needs_steps = exceeds_entry
             && may_write_many_rows
             && overlay.feature_level() >= aerodb_proto::FEATURE_LEVEL_11
             && !overlay.locks.is_transaction();

@@ -111,9 +111,7 @@ impl Overlay {
 
     /// The size of the rows of each table, if they are too large for one log entry together.
     pub(in crate::decide) fn measure_large_commit(&self) -> Option<BTreeMap<u32, usize>> {
-        if self.staged.len() > STEP_ROWS_MAX
-            || self.staged_bytes + self.staged.len() * RECORD_BYTES > self.choose_spill_bytes()
-        {
+        if self.staged_bytes + self.staged.len() * RECORD_BYTES > self.choose_spill_bytes() {
             return Some(self.measure_tables());
         }
         if self.staged_bytes < MEASURED_BYTES_MIN {

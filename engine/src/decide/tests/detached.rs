@@ -27,8 +27,12 @@ const SHOP: &str = r#"
 
 /// A leader on which an ordinary write changes up to `ordinary` documents, and a large one `large`.
 pub(super) fn open_shop(ordinary: usize, large: usize) -> TestLeader {
-    let limits =
-        Limits { bulk_documents_max: ordinary, large_documents_max: large, ..Limits::default() };
+    let limits = Limits {
+        bulk_documents_max: ordinary,
+        entry_documents_max: ordinary,
+        large_documents_max: large,
+        ..Limits::default()
+    };
     let mut leader = check_with(limits, SHOP);
     leader.build(usize::MAX);
     leader

@@ -129,7 +129,7 @@ fn a_serializable_reader_conflicts_with_the_commit() {
 
 #[test]
 fn a_detached_run_keeps_its_locks_and_sequence_values_during_its_steps() {
-    let limits = Limits { bulk_documents_max: 1, ..Limits::default() };
+    let limits = Limits { bulk_documents_max: 1, entry_documents_max: 1, ..Limits::default() };
     let mut clients = TestClients::with_limits(IsolationLevel::ReadCommitted, limits);
     let update = script(&["update c set n = nextval('tickets')"]);
     let leader = &mut clients.leader;
@@ -149,7 +149,7 @@ fn a_detached_run_keeps_its_locks_and_sequence_values_during_its_steps() {
 
 #[test]
 fn a_held_commit_waits_for_the_revert_of_a_detached_run() {
-    let limits = Limits { bulk_documents_max: 1, ..Limits::default() };
+    let limits = Limits { bulk_documents_max: 1, entry_documents_max: 1, ..Limits::default() };
     let mut clients = TestClients::with_limits(IsolationLevel::ReadCommitted, limits);
     clients.play("a insert into c (id, n, code) values ('3', 3, 3)");
     let mut transaction = clients.transactions.remove(&u64::from(b'a')).unwrap();

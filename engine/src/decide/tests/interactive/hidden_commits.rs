@@ -31,12 +31,12 @@ fn a_commit_of_many_rows_uses_steps_even_if_disk_space_is_low() {
     let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
     clients.disk_space = DiskSpace::Low;
     clients.play(
-        "a insert into c select g::text, g, g from generate_series(3, 2100) g
+        "a insert into c select g::text, g, g from generate_series(3, 17000) g
          a insert into bookings (id, room, n) values ('a', 1, 1)
          b update c set n = 0 where id = '1'
          a commit
          b commit
-         b select count(*), min(n) from c => [[2100,0]]",
+         b select count(*), min(n) from c => [[17000,0]]",
     );
     assert_eq!(clients.count_hidden_commits("c"), 1);
     assert_eq!(clients.count_hidden_commits("bookings"), 0);
@@ -99,5 +99,20 @@ fn schemaless_documents_leave_memory_only_during_the_commit() {
     assert!(!clients.leader.node.engine().has_hidden_writes());
     clients.play("a commit \n http select count(*) from loose => [[12]]");
     assert_eq!(clients.count_hidden_commits("loose"), 1);
+    clients.finish();
+}
+
+#[test]
+fn thousands_of_small_rows_commit_at_one_revision() {
+    let mut clients = TestClients::new(IsolationLevel::ReadCommitted);
+    clients.play(
+        "a insert into c select g::text, g, g from generate_series(3, 2100) g
+         a commit",
+    );
+    let update = script(&["update c set n = 0"]);
+    let run = clients.leader.run_detached(&update, WriteHold::Nothing);
+    assert_eq!(clients.submit(update, WorkGrant::Detached(run)), "ok");
+    clients.play("b select count(*), max(n) from c => [[2100,0]]");
+    assert_eq!(clients.count_hidden_commits("c"), 0);
     clients.finish();
 }

@@ -68,3 +68,44 @@ async fn the_parts_of_a_file_commit_together_and_once() {
         assert_eq!(api.run_sql("select id from tags").await, json!([[1]]));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_online_file_stays_atomic_on_small_tables_and_with_deferred_keys() {
+    const BATCHED: &str = "-- aerodb:batched";
+    const INDEX: &str = "create index concurrently on few (n)";
+    let limits = Limits { large_documents_max: 100, ..Limits::default() };
+    let api = TestApi::with(ApiOptions::default(), limits, Router::new()).await;
+    let schema = "create table few (id int primary key, n int);
+        create table many (id int primary key, n int);
+        create table ranks (id int primary key, n int unique deferrable initially deferred);
+        insert into few values (1, 1)";
+    api.run_sql(schema).await;
+    for table in ["many", "ranks"] {
+        for range in ["1, 60", "61, 101"] {
+            let insert = format!("insert into {table} select g, g from generate_series({range}) g");
+            api.run_sql(&insert).await;
+        }
+    }
+    let swap = "update ranks set n = 2 where id = 1; create table notes (id int primary key);
+        update ranks set n = 1 where id = 2";
+    for (statements, request, is_atomic) in [
+        ("update few set n = 2", BATCHED, true),
+        ("update few set n = 2", INDEX, true),
+        ("update many set n = 2", BATCHED, false),
+        ("update many set n = 2", INDEX, false),
+        ("alter table many alter n type text", BATCHED, false),
+        (swap, BATCHED, true),
+        (swap, INDEX, true),
+    ] {
+        let sql = format!("{statements};\n{request}");
+        let file = json!({ "version": "1", "name": "change", "sql": sql });
+        let check = json!({ "action": "check", "files": [file] });
+        let status = api.send(Method::POST, PATH, &[], check.to_string()).await.json();
+        assert_eq!(status["atomicity"][0]["is_atomic"], is_atomic, "{sql}: {status}");
+    }
+
+    let file = json!({ "version": "1", "name": "swap", "sql": format!("{swap};\n{BATCHED}") });
+    let start = json!({ "action": "start", "file": file, "snapshot": "none" });
+    let status = api.send(Method::POST, PATH, &[], start.to_string()).await.json();
+    assert_eq!(status["applied"][0]["version"], "1", "{status}");
+}

@@ -56,18 +56,16 @@ pub(super) enum AtomicOutcome {
     Prevented(String),
 }
 
-/// Fails with the reason why the file needs steps, whatever rows there are.
+/// Fails with the reason why the file runs in steps without an attempt as one transaction.
 pub(super) fn check_contents(view: &StateView, plan: &MigrationPlan) -> Result<(), String> {
-    if plan.requests_steps {
-        return Err(format!("it has the line `{NO_TRANSACTION}`"));
+    if let Some(request) = plan.online_request {
+        return Err(request.describe());
     }
     if !plan.script.buckets.is_empty() {
         return Err("it changes buckets".to_owned());
     }
     if view.feature_level() < proto::FEATURE_LEVEL_11 {
         below_level_11::check_file_size(&plan.script.steps)?;
-    } else if plan.script.builds_concurrently {
-        return Err("it has CREATE INDEX CONCURRENTLY".to_owned());
     }
     Ok(())
 }

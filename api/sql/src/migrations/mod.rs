@@ -15,6 +15,7 @@ mod diff;
 mod history;
 mod large_files;
 mod local_files;
+mod online;
 mod planning;
 mod policy_bodies;
 mod records;

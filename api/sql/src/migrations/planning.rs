@@ -18,8 +18,9 @@ use serde_json::Value;
 use super::super::errors::{convert_error, sql_problem};
 use super::super::undo::DefinitionUndo;
 use super::super::{builds, changes, stored};
-use super::atomic::{NO_TRANSACTION, describe_atomicity};
+use super::atomic::describe_atomicity;
 use super::definitions::{compute_fingerprint, compute_view_fingerprint};
+use super::online::OnlineRequest;
 use super::records::MigrationPlan;
 use super::waiting_writers::{describe_waits, list_locked};
 use super::{SqlMigrationFile, SqlMigrationStatus};
@@ -353,8 +354,11 @@ impl<'a> SimulatedCluster<'a> {
                            upgrade of the cluster first";
             return Err(sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message));
         }
-        planned.requests_steps = sql.lines().any(|line| line.trim() == NO_TRANSACTION);
-        Ok(MigrationPlan { script, file_policies: file_policies.unwrap_or_default(), ..planned })
+        planned.script = script;
+        planned.file_policies = file_policies.unwrap_or_default();
+        let rows_max = state.limits().large_documents_max;
+        planned.online_request = OnlineRequest::find(view, catalog, &planned, sql, rows_max)?;
+        Ok(planned)
     }
 }
 

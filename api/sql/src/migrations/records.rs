@@ -140,9 +140,9 @@ pub(super) struct MigrationPlan {
     pub(super) file_policies: Vec<aerodb_proto::Policy>,
     /// The existing collections whose rows the migration can change.
     pub(super) affected: BTreeSet<String>,
-    /// Whether the file asks to run in steps even if it fits into one transaction.
+    /// Set if the file runs in steps even if it fits into one transaction.
     #[serde(skip)]
-    pub(super) requests_steps: bool,
+    pub(super) online_request: Option<super::online::OnlineRequest>,
     /// The collections that its definitions lock if it runs as one transaction.
     #[serde(skip)]
     pub(super) altered: BTreeSet<String>,

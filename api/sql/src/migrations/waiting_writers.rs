@@ -20,7 +20,7 @@ pub(super) fn list_locked(change: &CollectionChange) -> Vec<String> {
 }
 
 /// The collections in which `script` can write any number of rows. `catalog` is its result.
-fn list_bulk_writes(
+pub(super) fn list_bulk_writes(
     view: &StateView,
     catalog: &StoredCatalog,
     script: &MigrationSteps,

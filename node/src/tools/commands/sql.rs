@@ -57,7 +57,7 @@ pub(crate) struct SqlCommand {
     /// Run queries with the rights of this user: an ID, an email address, or anon
     #[arg(long, value_name = "USER", conflicts_with = "batched")]
     as_user: Option<String>,
-    /// Run the script as an online migration, in steps that commit separately
+    /// Run the script as a migration, which changes large tables online, in batches
     #[arg(long, conflicts_with = "read_only")]
     batched: bool,
     #[command(flatten)]
@@ -85,9 +85,9 @@ pub(crate) async fn run(command: SqlCommand, output: CommandOutput) -> anyhow::R
     }
 }
 
-/// Adds the line that makes a migration run in steps. It comes last, so errors keep their lines.
+/// Adds the line that asks for steps on large tables. It comes last, so errors keep their lines.
 fn request_steps(script: &str) -> String {
-    format!("{script}\n-- aerodb:no-transaction\n")
+    format!("{script}\n-- aerodb:batched\n")
 }
 
 struct ScriptRunner<'a> {

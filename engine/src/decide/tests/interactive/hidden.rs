@@ -46,10 +46,22 @@ pub(in crate::decide::tests) fn take_over(former: &TestLeader, length: usize) ->
     leader
 }
 
+/// Checks the counter and the index of the table `c`, and its feed after the revision `since`.
+#[track_caller]
+fn check_readers(leader: &mut TestLeader, since: u64, row_count: u64, event_count: usize) {
+    let view = leader.node.view();
+    let table = view.collection("c").unwrap();
+    assert_eq!(view.stats(&table).unwrap().documents, row_count);
+    assert_eq!(view.changes(&table, since, 100, 1 << 20).unwrap().items.len(), event_count);
+    let counted = leader.submit(&script(&["select count(*) from c where code > 0"]));
+    assert_eq!(summarize(&counted), format!("[[{row_count}]]"));
+}
+
 #[test]
 fn a_failover_after_any_entry_restores_the_digest() {
     let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
     let digest = clients.leader.node.view().collections_digest().unwrap();
+    let since = clients.leader.node.view().revision();
     let first_length = clients.leader.log.len() + 1;
     clients.play(LOAD);
     clients.play(
@@ -66,10 +78,15 @@ fn a_failover_after_any_entry_restores_the_digest() {
         let mut leader = take_over(&clients.leader, length);
         assert!(leader.node.engine().has_hidden_writes(), "{length}");
         assert_eq!(leader.node.view().collections_digest().unwrap(), digest, "{length}");
+        check_readers(&mut leader, since, 2, 0);
         apply_hidden_steps(&mut leader, DiskSpace::Low);
         assert!(!leader.node.engine().has_hidden_writes(), "{length}");
         assert_eq!(leader.node.view().collections_digest().unwrap(), digest, "{length}");
+        check_readers(&mut leader, since, 2, 0);
     }
+    let mut leader = take_over(&clients.leader, clients.leader.log.len());
+    assert!(!leader.node.engine().has_hidden_writes());
+    check_readers(&mut leader, since, 8, 8);
     clients.finish();
 }
 

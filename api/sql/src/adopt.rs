@@ -60,7 +60,8 @@ impl SqlAdoption {
         catalog.collections.retain(|found| !self.collections.contains(&found.name));
         for (name, has_integer_ids) in self.native_collections.iter().filter(|_| self.dry_run) {
             if catalog.collections.iter().all(|found| found.name != *name) {
-                let (name, has_integer_ids) = (name.clone(), *has_integer_ids);
+                let name = name.clone();
+                let has_integer_ids = *has_integer_ids;
                 catalog
                     .collections
                     .push(StoredCollection { name, table: None, has_integer_ids }.into());
@@ -111,7 +112,8 @@ impl SqlAdoption {
         if translated.get("_objects").is_some_and(|it| it.policies != plan.file_policies_after) {
             return Ok(false);
         }
-        let (wanted, present) = (plan.definitions.unwrap_or_default(), &catalog.definitions);
+        let wanted = plan.definitions.unwrap_or_default();
+        let present = &catalog.definitions;
         Ok(plan.collections.iter().all(|change| change.table.as_ref() == find_table(&change.name))
             && wanted.functions.iter().all(|it| present.functions.contains(it))
             && wanted.views.iter().all(|it| present.views.contains(it))
@@ -160,7 +162,9 @@ pub(crate) async fn adopt(
 ) -> Result<Response, Problem> {
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     stored::check_feature_level(&view)?;
-    let (mut revision, planning, checked) = (view.revision(), state.clone(), adoption.clone());
+    let mut revision = view.revision();
+    let planning = state.clone();
+    let checked = adoption.clone();
     let was_installed =
         run_planner(&state, &caller, move || checked.check(&planning, &view)).await?;
     if !was_installed && !adoption.dry_run {

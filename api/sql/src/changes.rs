@@ -62,7 +62,8 @@ impl AppliedDefinitions {
         caller: &Caller,
         cancel: CancellationToken,
     ) -> BuildOutcome {
-        let (state, caller) = (state.clone(), caller.clone());
+        let state = state.clone();
+        let caller = caller.clone();
         let task = tokio::spawn(async move {
             let built = cancel.run_until_cancelled(self.builds.wait(&state, self.revision)).await;
             let Some(built) = built else {
@@ -105,7 +106,9 @@ pub(super) async fn apply(
         attempts += 1;
         let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
         super::migrations::check_idle(&view)?;
-        let (revision, planning, plan) = (view.revision(), state.clone(), plan.clone());
+        let revision = view.revision();
+        let planning = state.clone();
+        let plan = plan.clone();
         let author = caller.clone();
         let base = view.clone();
         let (changes, undo, notices) = run_planner(state, caller, move || {
@@ -294,7 +297,9 @@ pub(super) fn list_changes(
     let names = ReplacedNames::list(view, plan);
     let drop = |name: &str| Change::DropCollection(proto::DropCollection { name: name.to_owned() });
     // A recreated collection is dropped first, and other collections last, when nothing needs them.
-    let (mut first, mut changes, mut last) = (Vec::new(), Vec::new(), Vec::new());
+    let mut first = Vec::new();
+    let mut changes = Vec::new();
+    let mut last = Vec::new();
     for change in &plan.collections {
         check_empty(view, change).map_err(|problem| problem.with(OBJECT, change.name.as_str()))?;
         if stored::is_drop(change) {

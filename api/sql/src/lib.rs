@@ -560,7 +560,8 @@ impl ScriptRunner<'_> {
         transaction: &ScriptTransaction,
         response: &mut SqlScriptResults,
     ) -> Result<(), ScriptFailure> {
-        let (script, range) = (self.script.clone(), transaction.statements.clone());
+        let script = self.script.clone();
+        let range = transaction.statements.clone();
         let plan = move |stored: &_| script.plan_definitions(stored, range.clone());
         let entry = ("sql_defined", transaction.audit_detail.clone());
         let mut applied =

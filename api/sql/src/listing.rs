@@ -256,7 +256,8 @@ pub(crate) async fn list(
 }
 
 fn list_definitions(view: &StateView, show: SourceFormatter) -> SqlDefinitionList {
-    let (schema, definitions) = (view.sql_schema(), view.sql_definitions());
+    let schema = view.sql_schema();
+    let definitions = view.sql_definitions();
     let enums = definitions.enums.into_iter().map(|found| SqlEnumDescription {
         schema: found.schema,
         name: found.name,

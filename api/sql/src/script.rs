@@ -149,7 +149,8 @@ impl CheckedScript {
             .map_err(|problem| problem.with_sql_member("committed_statements", 0))?;
         let transactions = group_statements(&statements, view.feature_level())
             .map_err(|failure| failure.into_problem(&statements))?;
-        let (closing, reopening) = (BTreeMap::new(), BTreeMap::new());
+        let closing = BTreeMap::new();
+        let reopening = BTreeMap::new();
         let mut script = Self { statements, transactions, closing, reopening, checked_plan: None };
         let notices = script
             .parse_data_statements(is_read_only, view)
@@ -209,7 +210,8 @@ impl CheckedScript {
         {
             return Ok(plan.clone());
         }
-        let (first, mut statements) = (self.statements[range.start].as_borrowed(), Vec::new());
+        let first = self.statements[range.start].as_borrowed();
+        let mut statements = Vec::new();
         for text in self.reopening.get(&range.start).into_iter().flatten() {
             statements.push(ScriptStatement { text, ..first.clone() });
         }
@@ -299,8 +301,10 @@ impl CheckedScript {
         caller: &Caller,
         view: &Arc<StateView>,
     ) -> Result<Vec<proto::SqlNotice>, ScriptFailure> {
-        let (mut catalog, mut notices) = (None, Vec::new());
-        let (mut starts, mut snapshots) = (Vec::new(), Vec::new());
+        let mut catalog = None;
+        let mut notices = Vec::new();
+        let mut starts = Vec::new();
+        let mut snapshots = Vec::new();
         let mut has_changed_rows = false;
         let can_merge = view.feature_level() >= proto::FEATURE_LEVEL_11
             && self.transactions.len() > 1

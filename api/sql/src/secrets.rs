@@ -32,7 +32,8 @@ pub fn resolve_secrets(
     stored: &str,
     secrets: &mut ProjectSecrets,
 ) -> Result<String, Problem> {
-    let (spans, stored_spans) = (find_placeholders(script), find_secrets(stored));
+    let spans = find_placeholders(script);
+    let stored_spans = find_secrets(stored);
     let blank = |text, spans| replace_spans(text, spans, std::iter::repeat(String::new()));
     let is_unchanged = blank(script, &spans) == blank(stored, &stored_spans);
     let mut values = Vec::new();
@@ -65,7 +66,8 @@ fn replace_spans(
     spans: &[Range<usize>],
     replacements: impl Iterator<Item = String>,
 ) -> String {
-    let (mut replaced, mut copied) = (String::new(), 0);
+    let mut replaced = String::new();
+    let mut copied = 0;
     for (span, replacement) in spans.iter().zip(replacements) {
         replaced.push_str(&text[copied..span.start]);
         replaced.push_str(&replacement);
@@ -84,7 +86,8 @@ fn find_placeholders(script: &str) -> Vec<Range<usize>> {
 }
 
 fn find_secrets(script: &str) -> Vec<Range<usize>> {
-    let (mut spans, mut start) = (Vec::new(), 0);
+    let mut spans = Vec::new();
+    let mut start = 0;
     let statements = split_script(script).unwrap_or_default();
     let ends = statements.iter().map(|it| it.as_ptr().addr() - script.as_ptr().addr() + it.len());
     for end in ends.chain([script.len()]) {
@@ -105,10 +108,12 @@ fn find_statement_secrets(statement: &str) -> Vec<Range<usize>> {
     let lower = statement.to_ascii_lowercase();
     let sends_requests = HTTP_FUNCTIONS.iter().any(|function| lower.contains(function));
     let is_credential = |name: &str| CREDENTIAL_NAMES.iter().any(|part| name.contains(part));
-    let (mut spans, mut previous) = (Vec::new(), [""; 3]);
+    let mut spans = Vec::new();
+    let mut previous = [""; 3];
     for run in lower.split(is_delimiter).filter(|run| !run.is_empty()) {
         let start = run.as_ptr().addr() - lower.as_ptr().addr();
-        let (before, after) = (&lower[..start], &lower[start + run.len()..]);
+        let before = &lower[..start];
+        let after = &lower[start + run.len()..];
         let opens_string = before.ends_with(['\'', '"']) || before.ends_with("$$");
         let closes_string = after.starts_with(['\'', '"', '\\', '$']);
         let follows_scheme =

@@ -62,7 +62,8 @@ fn plan_definitions(
     snapshot: &NamedSnapshot,
     returning: &[String],
 ) -> Result<DefinitionPlan, Problem> {
-    let (mut catalog, saved) = (stored::read_catalog(after), snapshot.read_sql());
+    let mut catalog = stored::read_catalog(after);
+    let saved = snapshot.read_sql();
     release_taken_ids(&mut catalog, returning);
     let mut scripts = stored::render_scripts(&catalog);
     let saved_definitions = saved.as_ref().and_then(|it| it.definitions.as_ref());

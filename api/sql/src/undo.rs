@@ -34,7 +34,8 @@ impl DefinitionUndo {
         plan: &DefinitionPlan,
     ) -> Result<(), Problem> {
         Self::check_dropped_columns(view, plan)?;
-        let (mut dropped, mut constrained) = (None, None);
+        let mut dropped = None;
+        let mut constrained = None;
         for change in &plan.collections {
             let (Some(_), Some(live)) = (&change.before, view.collection(change.stored_name()))
             else {
@@ -74,7 +75,8 @@ impl DefinitionUndo {
         view: &StateView,
         plan: &DefinitionPlan,
     ) -> Result<(), Problem> {
-        let (mut drops, mut constrains) = (false, false);
+        let mut drops = false;
+        let mut constrains = false;
         for change in &plan.collections {
             if changes::has_rows(view, change.stored_name())? {
                 drops |= change.drops_column();

@@ -56,14 +56,17 @@ pub(crate) async fn dump(
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     // The tables of an unfinished migration can have temporary columns.
     check_idle(&view)?;
-    let (revision, now_ms) = (view.revision(), state.now_ms());
+    let revision = view.revision();
+    let now_ms = state.now_ms();
     let plan = move || DumpScript::plan(view, has_rows, now_ms);
     let script = run_planner(&state, &caller, plan).await?;
-    let (target, detail) = (revision.to_string(), json!({ "schema_only": !has_rows }));
+    let target = revision.to_string();
+    let detail = json!({ "schema_only": !has_rows });
     let entry = with_audit_entry(SystemWrite::new(), &caller, "database_dumped", &target, detail)?;
     state.write_as_service(entry, None).await?;
     let chunks = stream::try_unfold((script, permit), move |(script, permit)| {
-        let (state, caller) = (state.clone(), caller.clone());
+        let state = state.clone();
+        let caller = caller.clone();
         async move {
             // An error cuts the response off, so that no client takes a part for the whole.
             let next = read_chunk(&state, &caller, script).await.map_err(|problem| {

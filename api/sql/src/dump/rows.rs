@@ -198,10 +198,12 @@ impl RowSource {
                     findings.add_decimal_key(&self.collection.name, id);
                 }
                 let row = mapped.read_row(body).map_err(|error| {
-                    let (name, reason) = (&self.collection.name, &error.message);
+                    let name = &self.collection.name;
+                    let reason = &error.message;
                     Problem::internal(format!("cannot dump document {id:?} of {name}: {reason}"))
                 })?;
-                let (mut values, columns) = (row.values, &mapped.table.definition.columns);
+                let mut values = row.values;
+                let columns = &mapped.table.definition.columns;
                 for (value, column) in values.iter_mut().zip(columns) {
                     match (mapped.kind, column.name.as_str()) {
                         (TableKind::AuthUsers, "encrypted_password") => {

@@ -155,7 +155,8 @@ impl DumpScript {
 
 /// Runs a query whose rows are statements.
 fn run_generator(view: &StateView, query: &str, now_ms: u64) -> Result<Vec<String>, Problem> {
-    let (who, seed) = (&Principal::Service, rand::random());
+    let who = &Principal::Service;
+    let seed = rand::random();
     let context = SqlReadContext { who, now_ms, seed, is_cancelled: &|| false };
     let run = RunSql { statements: vec![query.to_owned()], ..Default::default() };
     let outcome = view.run_sql(&run, &context)?.result;

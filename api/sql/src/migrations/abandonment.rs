@@ -56,11 +56,12 @@ impl MigrationRunner<'_> {
         current: &CurrentMigration,
         examines_rows: bool,
     ) -> Result<(), Problem> {
-        let (state, planned) = (self.state.clone(), current.clone());
+        let state = self.state.clone();
+        let planned = current.clone();
         let (list, endangered) = run_planner(self.state, self.caller, move || {
             let CurrentMigration { view, run, plan } = &planned;
-            let (start, plan) =
-                (plan.start_revision, definitions::plan_revert(view, plan, run, false)?);
+            let start = plan.start_revision;
+            let plan = definitions::plan_revert(view, plan, run, false)?;
             // A table that gets its name back replaces the one that has taken it.
             let renamed = plan.collections.iter().filter(|it| it.renamed_from.is_some());
             let replaced = renamed.map(|it| CollectionChange {
@@ -92,7 +93,8 @@ impl MigrationRunner<'_> {
             checked_revision: if examines_rows { view.revision() } else { plan.start_revision },
             ..Default::default()
         };
-        let (started, change) = (StartedBuilds::of(&list), (list, run.remove()?));
+        let started = StartedBuilds::of(&list);
+        let change = (list, run.remove()?);
         let revision = self.commit(change, conditions, "sql_migration_reverted", &run.progress);
         self.wait_for_constraints(&started, revision.await?).await
     }
@@ -149,7 +151,8 @@ fn find_danger(view: &StateView, change: &CollectionChange, start: u64) -> Optio
     let table = view.sql_schema().table(collection.id).map(|it| &it.table.definition);
     // Without a name the query fails, which counts as an affected row.
     let name = table.map(|it| format!("{}.{}", quote_always(&it.schema), quote_always(&it.name)));
-    let (name, condition) = (name.unwrap_or_default(), conditions.join(" or "));
+    let name = name.unwrap_or_default();
+    let condition = conditions.join(" or ");
     let query = format!("select 'affected'::text from {name} where {condition} limit 1");
     Some(EndangeredTable { collection: collection.name.clone(), query })
 }

@@ -232,7 +232,8 @@ pub(super) fn plan_step(
     run: RunState,
     (statements, is_rewrite, temporary): (&[String], bool, Option<&TemporaryColumn>),
 ) -> Result<(DefinitionPlan, RunState), Problem> {
-    let (catalog, script) = (read_catalog(view, &run), statements.join("\n;\n"));
+    let catalog = read_catalog(view, &run);
+    let script = statements.join("\n;\n");
     let statements = classify_script(&script).map_err(|error| convert_error(&error))?;
     let mut plan =
         plan_statements(&catalog, &statements).map_err(|failure| convert_error(&failure.error))?;

@@ -125,7 +125,8 @@ impl HistoryRecorder<'_> {
             return Ok(());
         }
         let mut list: StoredRuns = HISTORY.get(&view, LIST_ID)?.unwrap_or_default();
-        let (before, mut write) = (list.runs.clone(), SystemWrite::new());
+        let before = list.runs.clone();
+        let mut write = SystemWrite::new();
         let applied = MigrationLedger::read(&view)?.applied;
         let update = |run: &mut MigrationRun, uses_vault: bool| {
             let entry = applied.iter().find(|it| it.version == run.version);
@@ -208,7 +209,8 @@ fn remove_secrets(sql: &str) -> String {
             text.to_owned()
         }
     };
-    let (mut kept, mut rest) = (String::new(), sql);
+    let mut kept = String::new();
+    let mut rest = sql;
     // A script that cannot be split counts as one statement.
     for statement in classify_script(sql).unwrap_or_default() {
         let Some((before, after)) = rest.split_once(statement.text) else { break };

@@ -29,7 +29,8 @@ pub(super) fn save_file(
         let message = "expected a version of digits, and a name of letters, digits, `_` and `-`";
         return Err(Problem::parameter("file", message));
     }
-    let (applied, checksum) = (MigrationLedger::read(view)?.applied, compute_checksum(sql));
+    let applied = MigrationLedger::read(view)?.applied;
+    let checksum = compute_checksum(sql);
     if !applied.iter().any(|it| (&it.version, &it.name, &it.checksum) == (version, name, &checksum))
     {
         let message = format!("migration {version} has not been applied with this content");

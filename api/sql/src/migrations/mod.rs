@@ -208,13 +208,14 @@ pub(crate) async fn change(
 ) -> Result<Response, Problem> {
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     stored::check_feature_level(&view)?;
-    let (runner, mut status) =
-        (MigrationRunner { state: &state, caller: &caller }, SqlMigrationStatus::default());
+    let runner = MigrationRunner { state: &state, caller: &caller };
+    let mut status = SqlMigrationStatus::default();
     let history = HistoryRecorder { state: &state, caller: &caller, started_at_ms: state.now_ms() };
     match request {
         SqlMigrationRequest::Check { files } => {
             check_idle(&view)?;
-            let (planning, reader) = (state.clone(), caller.clone());
+            let planning = state.clone();
+            let reader = caller.clone();
             let check = move || planning::check_files(&planning, &reader, &view, &files);
             status = run_planner(&state, &caller, check).await?;
         }
@@ -335,6 +336,7 @@ fn check_labels(labels: &[&str]) -> Result<(), Problem> {
 }
 
 fn respond(view: &StateView, status: SqlMigrationStatus) -> Result<Response, Problem> {
-    let (applied, current) = (MigrationLedger::read(view)?.applied, records::read_progress(view)?);
+    let applied = MigrationLedger::read(view)?.applied;
+    let current = records::read_progress(view)?;
     serialized(StatusCode::OK, &SqlMigrationStatus { applied, current, ..status })
 }

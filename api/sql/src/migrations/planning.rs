@@ -57,7 +57,8 @@ pub(super) fn check_files(
     view: &Arc<StateView>,
     files: &[SqlMigrationFile],
 ) -> Result<SqlMigrationStatus, Problem> {
-    let (mut cluster, mut needs_migration) = (SimulatedCluster::read(state, caller, view)?, false);
+    let mut cluster = SimulatedCluster::read(state, caller, view)?;
+    let mut needs_migration = false;
     // SQL can also delete users, which no snapshot contains.
     let has_users = match view.system_collection(USERS.name) {
         Some(users) => view.stats(&users)?.documents > 0,
@@ -275,7 +276,8 @@ impl<'a> SimulatedCluster<'a> {
         let Self { state, view, catalog, inputs, notices, populated_at_start, dangers, .. } = self;
         let secured_at_start = &mut self.secured_at_start;
         let drops_before_validation = &mut self.drops_before_validation;
-        let (scripts, mut planned) = (stored::render_scripts(catalog), MigrationPlan::default());
+        let scripts = stored::render_scripts(catalog);
+        let mut planned = MigrationPlan::default();
         let mut file_policies = None;
         // Tables are closed until the file finishes, so their warnings describe its result. This
         // has those that were true before the first step that caused one.

@@ -243,7 +243,9 @@ impl RunState {
             stored["sealed_script"] =
                 sealed.ok_or_else(|| Problem::internal("cannot encrypt the plan"))?.into();
         }
-        let (encoded, mut write, mut chunk_count) = (encode(&stored)?, SystemWrite::new(), 0_usize);
+        let encoded = encode(&stored)?;
+        let mut write = SystemWrite::new();
+        let mut chunk_count = 0_usize;
         let mut rest = encoded.json.as_str();
         while !rest.is_empty() {
             let (chunk, after) = rest.split_at(rest.floor_char_boundary(CHUNK_BYTES_MAX));

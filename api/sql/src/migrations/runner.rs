@@ -82,7 +82,8 @@ impl MigrationRunner<'_> {
         snapshot: String,
         time_zone: &str,
     ) -> Result<Vec<String>, Problem> {
-        let (checksum, mut attempts) = (compute_checksum(&file.sql), 0);
+        let checksum = compute_checksum(&file.sql);
+        let mut attempts = 0;
         let progress = MigrationProgress {
             version: file.version.clone(),
             name: file.name.clone(),
@@ -116,8 +117,11 @@ impl MigrationRunner<'_> {
         mut progress: MigrationProgress,
         time_zone: &str,
     ) -> Result<Vec<String>, Problem> {
-        let (state, caller) = (self.state.clone(), self.caller.clone());
-        let (planned, sql, file) = (view.clone(), &file.sql, file.clone());
+        let state = self.state.clone();
+        let caller = self.caller.clone();
+        let planned = view.clone();
+        let sql = &file.sql;
+        let file = file.clone();
         let zone = SessionZone::of_connection(time_zone);
         let plan = move || planning::plan_start(&state, &caller, &planned, &file, zone);
         let plan = Arc::new(run_planner(self.state, self.caller, plan).await?);
@@ -283,13 +287,15 @@ impl MigrationRunner<'_> {
         + Send
         + 'static,
     ) -> Result<(StartedBuilds, u64), Problem> {
-        let (state, planned) = (self.state.clone(), current.clone());
+        let state = self.state.clone();
+        let planned = current.clone();
         let (list, documents) = run_planner(self.state, self.caller, move || {
             let (plan, documents) = plan(&planned)?;
             Ok((changes::list_changes(&state, &planned.view, &plan)?, documents))
         })
         .await?;
-        let (started, progress) = (StartedBuilds::of(&list), &current.run.progress);
+        let started = StartedBuilds::of(&list);
+        let progress = &current.run.progress;
         let rest = proto::ApplyMigration { statements, ..Default::default() };
         Ok((started, self.commit((list, documents), rest, action, progress).await?))
     }
@@ -328,7 +334,8 @@ impl MigrationRunner<'_> {
         step: &MigrationStep,
     ) -> Result<(), Problem> {
         let mode = step.trigger_mode();
-        let (mut next, count) = (run.clone(), all.len());
+        let mut next = run.clone();
+        let count = all.len();
         if run.halvings == 0 {
             return match self
                 .write(all, &step.copy_positions, mode, next.clone().finish_step())
@@ -493,7 +500,8 @@ impl MigrationRunner<'_> {
         }
         let mut ledger = MigrationLedger::read(&view)?;
         ledger.record(progress.to_applied(self.state.now_ms()));
-        let (write, detail) = (ledger.save(run.remove()?)?, describe_for_audit(progress));
+        let write = ledger.save(run.remove()?)?;
+        let detail = describe_for_audit(progress);
         let write = with_audit_entry(write, self.caller, "sql_migration_applied", "sql", detail)?;
         let result = self.submit(write).await;
         // Another client may have finished it first.

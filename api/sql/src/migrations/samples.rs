@@ -22,7 +22,9 @@ pub(super) fn create_sampler(
     caller: &Caller,
     view: &Arc<StateView>,
 ) -> Arc<RowSampler> {
-    let (state, caller, view) = (state.clone(), caller.clone(), view.clone());
+    let state = state.clone();
+    let caller = caller.clone();
+    let view = view.clone();
     Arc::new(move |table| read_sample(&state, &caller, &view, table).unwrap_or_default())
 }
 
@@ -41,7 +43,8 @@ fn read_sample(
     let schema = quote_always(&wanted.schema);
     let name = quote_always(&wanted.name);
     let query = format!("select {columns} from {schema}.{name} limit {SAMPLE_ROWS_MAX}");
-    let (who, now_ms) = (caller.who(view).ok()?, state.now_ms());
+    let who = caller.who(view).ok()?;
+    let now_ms = state.now_ms();
     let context =
         SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled: &|| false };
     let run = proto::RunSql { statements: vec![query], ..Default::default() };

@@ -51,7 +51,8 @@ fn reaches_vault(view: &StateView, sql: &str, names_object: fn(&str) -> bool) ->
     if names_object(sql) {
         return true;
     }
-    let (schema, stored) = (view.sql_schema(), view.sql_definitions());
+    let schema = view.sql_schema();
+    let stored = view.sql_definitions();
     let functions = schema.catalog().functions().map(|it| (it.name().1, it.source()));
     let triggers = schema.tables().flat_map(|mapped| {
         let triggers = schema.catalog().triggers(&mapped.table).iter();

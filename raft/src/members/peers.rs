@@ -111,9 +111,18 @@ impl Peers {
         }
     }
 
+    /// The current address of a member's peer port.
+    pub(crate) fn find_peer_addr(&self, id: u64) -> Option<String> {
+        let locate = |listed: &MemberAddresses| self.identity.locate_member(id, listed).peer_addr;
+        match self.membership() {
+            Some(membership) => membership.membership().get_node(&id).map(locate),
+            None => self.initial.read().nodes.get(&id).map(locate),
+        }
+    }
+
     /// A client for a member.
     pub(crate) fn client(&self, id: u64, lane: Lane) -> Option<PeerRpcClient> {
-        let addr = self.all().get(&id)?.peer_addr.clone();
+        let addr = self.find_peer_addr(id)?;
         Some(self.channels.client(id, &addr, lane))
     }
 

@@ -281,6 +281,24 @@ impl PeerService {
         Ok(message)
     }
 
+    fn admit_read_index(
+        &self,
+        sender: &RemotePeer,
+        message: proto::ReadIndexRequest,
+    ) -> Result<proto::ReadIndexRequest, Status> {
+        self.check(sender, message.target.as_ref())?;
+        Ok(message)
+    }
+
+    fn respond_to_second(
+        &self,
+        sender: &RemotePeer,
+        message: proto::SecondRequest,
+    ) -> Result<proto::SecondResponse, Status> {
+        self.check_raft(sender, message.target.as_ref())?;
+        self.handler.second(message)
+    }
+
     fn admit_ballot(&self, request: &Request<proto::VoteRequest>) -> Result<wire::Ballot, Status> {
         let message = request.get_ref();
         self.gate.check_candidate(message.last_log_id)?;
@@ -344,6 +362,8 @@ fn stopped_status(fatal: RaftStopped) -> Status {
 impl Peer for PeerService {
     type AppendStream = BoxStream<'static, Result<proto::AppendResponse, Status>>;
     type ForwardStream = BoxStream<'static, Result<proto::ForwardResponse, Status>>;
+    type StreamReadIndexStream = BoxStream<'static, Result<proto::ReadIndexResponse, Status>>;
+    type StreamSecondStream = BoxStream<'static, Result<proto::SecondResponse, Status>>;
 
     async fn append(
         &self,
@@ -441,8 +461,7 @@ impl Peer for PeerService {
         &self,
         request: Request<proto::ReadIndexRequest>,
     ) -> Result<Response<proto::ReadIndexResponse>, Status> {
-        let (sender, message) = (identify_sender(&request), request.into_inner());
-        self.check(&sender, message.target.as_ref())?;
+        let message = self.admit_read_index(&identify_sender(&request), request.into_inner())?;
         Ok(Response::new(self.handler.read_index(message).await?))
     }
 
@@ -450,9 +469,28 @@ impl Peer for PeerService {
         &self,
         request: Request<proto::SecondRequest>,
     ) -> Result<Response<proto::SecondResponse>, Status> {
-        let (sender, message) = (identify_sender(&request), request.into_inner());
-        self.check_raft(&sender, message.target.as_ref())?;
-        Ok(Response::new(self.handler.second(message)?))
+        self.respond_to_second(&identify_sender(&request), request.into_inner()).map(Response::new)
+    }
+
+    async fn stream_read_index(
+        &self,
+        request: Request<Streaming<proto::ReadIndexRequest>>,
+    ) -> Result<Response<Self::StreamReadIndexStream>, Status> {
+        let (requests, refusal) = self.admit_messages(request, Self::admit_read_index);
+        let handler = self.handler.clone();
+        let responses = requests.then(move |message| {
+            let handler = handler.clone();
+            async move { handler.read_index(message).await }
+        });
+        Ok(Response::new(with_refusal(responses, refusal)))
+    }
+
+    async fn stream_second(
+        &self,
+        request: Request<Streaming<proto::SecondRequest>>,
+    ) -> Result<Response<Self::StreamSecondStream>, Status> {
+        let (responses, refusal) = self.admit_messages(request, Self::respond_to_second);
+        Ok(Response::new(with_refusal(responses.map(Ok), refusal)))
     }
 
     async fn forward(

@@ -12,6 +12,7 @@ use aerodb_proto as proto;
 use openraft::raft::ReadPolicy;
 use tokio::sync::watch;
 
+use super::call_streams::CallStreams;
 use super::rounds::SharedRounds;
 use super::sole_voter::SoleVoter;
 use super::voter_check::{Voter, VoterCheck};
@@ -19,7 +20,7 @@ use crate::Raft;
 use crate::error::Error;
 use crate::leadership::Leadership;
 use crate::members::peers::Peers;
-use crate::network::{HeartbeatRounds, Lane};
+use crate::network::HeartbeatRounds;
 
 /// The log index that a read must wait for, confirmed by a quorum in `term`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,13 +59,14 @@ impl LeaderReads {
     ) -> Self {
         let heartbeats =
             HeartbeatCheck { raft, silent: watch::Sender::new(false), rounds: heartbeat_rounds };
-        let checks = (sole_voter.clone(), voter_check.clone(), heartbeats.clone());
+        let checks = Arc::new((sole_voter.clone(), voter_check.clone(), heartbeats.clone()));
         let rounds = SharedRounds::start(move || {
-            let (sole_voter, voter_check, heartbeats) = checks.clone();
+            let checks = checks.clone();
             Box::pin(async move {
+                let (sole_voter, voter_check, heartbeats) = &*checks;
                 // The timeout also covers the Raft core, because all later reads wait for this
                 // round.
-                let round = run_round(&sole_voter, &voter_check, &heartbeats);
+                let round = run_round(sole_voter, voter_check, heartbeats);
                 let round = tokio::time::timeout(round_timeout, round);
                 round.await.unwrap_or(Err(Error::QuorumLost))
             })
@@ -222,30 +224,24 @@ impl ReadIndexClient {
         peers: Peers,
         round_timeout: Duration,
     ) -> Self {
-        let known = (leader.clone(), leadership.clone());
+        let calls = CallStreams::for_read_indexes(peers.clone());
+        let shared = Arc::new((leader.clone(), leadership.clone(), voter, peers, calls));
         let rounds = SharedRounds::start(move || {
-            let ((leader, leadership), voter, peers) =
-                (known.clone(), voter.clone(), peers.clone());
+            let shared = shared.clone();
             Box::pin(async move {
+                let (leader, leadership, voter, peers, calls) = &*shared;
                 let known = leadership.borrow().leader.ok_or(Error::NoLeader)?;
                 if known == node_id {
                     // This node has become the leader in the meantime.
                     return leader.confirm().await;
                 }
-                let mut client = peers.client(known, Lane::Control).ok_or(Error::NoLeader)?;
                 let seconds_term = voter.find_supported_term(known);
                 let request =
                     proto::ReadIndexRequest { target: Some(peers.target(known)), seconds_term };
-                let response =
-                    tokio::time::timeout(round_timeout, client.read_index(request)).await;
-                match response {
-                    Ok(Ok(response)) => {
-                        let response = response.into_inner();
-                        let index = response.read_log_id.unwrap_or_default().index;
-                        Ok(ReadPoint { term: response.term, index })
-                    }
-                    Ok(Err(_)) | Err(_) => Err(Error::NoLeader),
-                }
+                let call = tokio::time::timeout(round_timeout, calls.call(known, request));
+                let response = call.await.ok().flatten().ok_or(Error::NoLeader)?;
+                let index = response.read_log_id.unwrap_or_default().index;
+                Ok(ReadPoint { term: response.term, index })
             })
         });
         Self { node_id, leader, leadership, rounds }

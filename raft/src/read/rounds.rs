@@ -2,13 +2,8 @@
 //! started after it joined, because a ReadIndex that started before a read arrived proves nothing
 //! for that read.
 
-use std::sync::Arc;
-
 use futures::future::BoxFuture;
-use tokio::sync::{Semaphore, mpsc, oneshot};
-
-/// The maximum number of concurrent runs. Later arrivals wait for the next run.
-const CONCURRENT_MAX: usize = 1;
+use tokio::sync::{mpsc, oneshot};
 
 /// Shares the runs of one piece of work. Cheap to clone.
 pub(crate) struct SharedRounds<T> {
@@ -22,26 +17,18 @@ impl<T> Clone for SharedRounds<T> {
 }
 
 impl<T: Clone + Send + 'static> SharedRounds<T> {
-    /// Runs `round` whenever a task waits, until every handle is dropped.
+    /// Runs `round` whenever a task waits, one run at a time, until every handle is dropped.
     pub(crate) fn start(round: impl Fn() -> BoxFuture<'static, T> + Send + 'static) -> Self {
         let (waiting, mut arrivals) = mpsc::unbounded_channel::<oneshot::Sender<T>>();
         tokio::spawn(async move {
-            let slots = Arc::new(Semaphore::new(CONCURRENT_MAX));
-            while let Some(first) = arrivals.recv().await {
-                let Ok(slot) = slots.clone().acquire_owned().await else { return };
-                let mut joined = vec![first];
-                while let Ok(next) = arrivals.try_recv() {
-                    joined.push(next);
-                }
+            let mut joined = Vec::new();
+            while arrivals.recv_many(&mut joined, usize::MAX).await > 0 {
                 let run = round();
-                tokio::spawn(async move {
-                    let result = run.await;
-                    drop(slot);
-                    for reply in joined {
-                        // The waiting task may have given up.
-                        drop(reply.send(result.clone()));
-                    }
-                });
+                let result = run.await;
+                for reply in joined.drain(..) {
+                    // The waiting task may have given up.
+                    drop(reply.send(result.clone()));
+                }
             }
         });
         Self { waiting }

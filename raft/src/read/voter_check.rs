@@ -22,12 +22,12 @@ use aerodb_proto as proto;
 use openraft::RaftState;
 use tokio::sync::watch;
 
+use super::call_streams::CallStreams;
 use super::read_index::ReadPoint;
 use crate::Raft;
 use crate::error::Error;
 use crate::log::LogStore;
 use crate::members::peers::Peers;
-use crate::network::Lane;
 use crate::types::TypeConfig;
 
 /// The largest number of voters of which two are a majority.
@@ -59,13 +59,15 @@ pub(crate) struct VoterCheck {
     node_id: u64,
     raft: Raft,
     peers: Peers,
+    calls: Arc<CallStreams<proto::SecondRequest, proto::SecondResponse>>,
     /// Selects the voter to ask: the one that last confirmed.
     voter_index: Arc<AtomicUsize>,
 }
 
 impl VoterCheck {
     pub(crate) fn new(node_id: u64, raft: Raft, peers: Peers) -> Self {
-        Self { node_id, raft, peers, voter_index: Arc::default() }
+        let calls = Arc::new(CallStreams::for_voter_checks(peers.clone()));
+        Self { node_id, raft, peers, calls, voter_index: Arc::default() }
     }
 
     /// The read index, if this node is the leader of `term`. `voter` must have supported it in that
@@ -92,12 +94,12 @@ impl VoterCheck {
         voters.retain(|voter| *voter != self.node_id);
         let voter_index = self.voter_index.load(Ordering::Relaxed);
         let Some(&voter) = voters.get(voter_index % voters.len().max(1)) else { return Ok(None) };
-        let Some(mut client) = self.peers.client(voter, Lane::Control) else { return Ok(None) };
         let request =
             proto::SecondRequest { target: Some(self.peers.target(voter)), asks_lease: false };
-        let point = match tokio::time::timeout(RESPONSE_TIMEOUT, client.second(request)).await {
-            Ok(Ok(response)) => self.confirm_by_voter(voter, response.into_inner().term).await?,
-            Ok(Err(_)) | Err(_) => None,
+        let call = self.calls.call(voter, request);
+        let point = match tokio::time::timeout(RESPONSE_TIMEOUT, call).await {
+            Ok(Some(response)) => self.confirm_by_voter(voter, response.term).await?,
+            Ok(None) | Err(_) => None,
         };
         if point.is_none() {
             self.voter_index.store(voter_index.wrapping_add(1), Ordering::Relaxed);

@@ -199,8 +199,12 @@ impl PeerHandler for FakePeerHandler {
         Box::pin(async { Ok(proto::ReadIndexResponse { term: TERM, ..Default::default() }) })
     }
 
-    fn second(&self, _: proto::SecondRequest) -> Result<proto::SecondResponse, Status> {
-        Ok(proto::SecondResponse { term: TERM, ..Default::default() })
+    fn second(&self, request: proto::SecondRequest) -> Result<proto::SecondResponse, Status> {
+        Ok(proto::SecondResponse {
+            term: TERM,
+            grants_lease: request.asks_lease,
+            ..Default::default()
+        })
     }
 
     fn forward(

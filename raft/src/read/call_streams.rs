@@ -1,0 +1,199 @@
+//! Sends the calls of ReadIndex rounds on one long-lived gRPC stream per peer. A unary call would
+//! add headers, trailers, buffers and a task on both nodes to every round.
+//!
+//! A response proves leadership only for reads that arrived before its own request. A call
+//! therefore owns its stream, and puts it back only after the response. A call that is cancelled
+//! closes the stream, so that no later call can receive its response.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use aerodb_proto::{ReadIndexRequest, ReadIndexResponse, SecondRequest, SecondResponse};
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::{Code, Status, Streaming};
+
+use crate::members::peers::Peers;
+use crate::network::{Lane, PeerRpcClient};
+
+/// How long a peer without streams gets unary calls. It may have been upgraded after that.
+const UNARY_TIME: Duration = Duration::from_secs(10);
+
+/// A method of the peer service.
+type PeerMethod<Request, Response> =
+    fn(PeerRpcClient, Request) -> BoxFuture<'static, Result<tonic::Response<Response>, Status>>;
+
+/// A member at one address. After a move, the process at its former address no longer counts.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct PeerLocation {
+    id: u64,
+    addr: String,
+}
+
+/// A stream on which every request has had its response.
+struct IdleStream<Request, Response> {
+    requests: mpsc::UnboundedSender<Request>,
+    responses: Streaming<Response>,
+}
+
+/// How the next call reaches a peer.
+enum Transport<Request, Response> {
+    Stream(Box<IdleStream<Request, Response>>),
+    /// The peer runs 0.3.0 or earlier.
+    UnaryUntil(Instant),
+}
+
+/// Makes one kind of call, which must be safe to repeat.
+pub(super) struct CallStreams<Request, Response> {
+    peers: Peers,
+    streaming: PeerMethod<UnboundedReceiverStream<Request>, Streaming<Response>>,
+    unary: PeerMethod<Request, Response>,
+    transports: Mutex<BTreeMap<PeerLocation, Transport<Request, Response>>>,
+}
+
+impl CallStreams<SecondRequest, SecondResponse> {
+    /// For a leader that asks voters to confirm it.
+    pub(super) fn for_voter_checks(peers: Peers) -> Self {
+        Self {
+            peers,
+            streaming: |mut client, requests| {
+                Box::pin(async move { client.stream_second(requests).await })
+            },
+            unary: |mut client, request| Box::pin(async move { client.second(request).await }),
+            transports: Mutex::default(),
+        }
+    }
+}
+
+impl CallStreams<ReadIndexRequest, ReadIndexResponse> {
+    /// For a follower that asks the leader for read indexes.
+    pub(super) fn for_read_indexes(peers: Peers) -> Self {
+        Self {
+            peers,
+            streaming: |mut client, requests| {
+                Box::pin(async move { client.stream_read_index(requests).await })
+            },
+            unary: |mut client, request| Box::pin(async move { client.read_index(request).await }),
+            transports: Mutex::default(),
+        }
+    }
+}
+
+impl<Request: Clone, Response> CallStreams<Request, Response> {
+    /// Calls member `id`. Returns `None` if it is unknown or unreachable, or rejects the request.
+    pub(super) async fn call(&self, id: u64, request: Request) -> Option<Response> {
+        let peer = PeerLocation { id, addr: self.peers.find_peer_addr(id)? };
+        let transport = self.transports.lock().remove(&peer);
+        match transport {
+            Some(Transport::Stream(mut stream)) => {
+                if stream.requests.send(request.clone()).is_ok()
+                    && let Ok(Some(response)) = stream.responses.message().await
+                {
+                    self.transports.lock().insert(peer, Transport::Stream(stream));
+                    return Some(response);
+                }
+                // The stream may have broken long ago, while it was idle.
+            }
+            Some(Transport::UnaryUntil(until)) if Instant::now() < until => {
+                return self.call_unary(peer, request, until).await;
+            }
+            Some(Transport::UnaryUntil(_)) | None => {}
+        }
+        self.call_on_new_stream(peer, request).await
+    }
+
+    async fn call_on_new_stream(&self, peer: PeerLocation, request: Request) -> Option<Response> {
+        let client = self.peers.client_at(peer.id, &peer.addr, Lane::Control);
+        let (requests, queued) = mpsc::unbounded_channel();
+        // The request follows the headers at once, so opening takes no additional round trip.
+        requests.send(request.clone()).ok()?;
+        let mut responses = match (self.streaming)(client, queued.into()).await {
+            Ok(opened) => opened.into_inner(),
+            Err(status) if status.code() == Code::Unimplemented => {
+                return self.call_unary(peer, request, Instant::now() + UNARY_TIME).await;
+            }
+            Err(_) => return None,
+        };
+        let response = responses.message().await.ok()??;
+        let stream = Box::new(IdleStream { requests, responses });
+        self.transports.lock().insert(peer, Transport::Stream(stream));
+        Some(response)
+    }
+
+    async fn call_unary(
+        &self,
+        peer: PeerLocation,
+        request: Request,
+        until: Instant,
+    ) -> Option<Response> {
+        let client = self.peers.client_at(peer.id, &peer.addr, Lane::Control);
+        self.transports.lock().insert(peer, Transport::UnaryUntil(until));
+        (self.unary)(client, request).await.ok().map(tonic::Response::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+    use crate::network::fake::{self, NODE, TestPeerServer};
+
+    type VoterCalls = CallStreams<SecondRequest, SecondResponse>;
+
+    async fn start() -> (TestPeerServer, VoterCalls) {
+        let server = TestPeerServer::start(fake::FakeRaft::default()).await;
+        let peers = fake::peers(BTreeMap::from([(NODE, server.peer())]));
+        (server, CallStreams::for_voter_checks(peers))
+    }
+
+    /// The test server echoes `asks_lease`, which identifies the request that it responds to.
+    async fn echo(calls: &VoterCalls, asks_lease: bool) -> Option<bool> {
+        let request = SecondRequest { target: Some(calls.peers.target(NODE)), asks_lease };
+        calls.call(NODE, request).await.map(|response| response.grants_lease)
+    }
+
+    fn refuse_new_streams(calls: &mut VoterCalls) {
+        calls.streaming = |_, _| Box::pin(async { Err(Status::unavailable("refused")) });
+    }
+
+    #[tokio::test]
+    async fn calls_share_a_stream_that_checks_every_target() {
+        let (_server, mut calls) = start().await;
+        assert_eq!(echo(&calls, true).await, Some(true));
+        refuse_new_streams(&mut calls);
+        assert_eq!(echo(&calls, false).await, Some(false));
+        let target = Some(calls.peers.target(NODE + 1));
+        assert!(calls.call(NODE, SecondRequest { target, asks_lease: false }).await.is_none());
+    }
+
+    #[tokio::test]
+    async fn response_to_a_cancelled_call_is_never_used() {
+        let (_server, calls) = start().await;
+        assert_eq!(echo(&calls, true).await, Some(true));
+        assert_eq!(echo(&calls, true).now_or_never(), None);
+        assert_eq!(echo(&calls, false).await, Some(false));
+    }
+
+    #[tokio::test]
+    async fn stream_to_a_former_address_is_never_used() {
+        let (_server, mut calls) = start().await;
+        assert_eq!(echo(&calls, true).await, Some(true));
+        let (_moved_server, moved) = start().await;
+        calls.peers = moved.peers;
+        refuse_new_streams(&mut calls);
+        assert_eq!(echo(&calls, true).await, None);
+    }
+
+    #[tokio::test]
+    async fn peer_without_streams_gets_unary_calls() {
+        let (_server, mut calls) = start().await;
+        calls.streaming = |_, _| Box::pin(async { Err(Status::unimplemented("")) });
+        assert_eq!(echo(&calls, true).await, Some(true));
+        refuse_new_streams(&mut calls);
+        assert_eq!(echo(&calls, false).await, Some(false));
+    }
+}

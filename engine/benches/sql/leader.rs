@@ -26,7 +26,7 @@ pub(crate) const NOW_MS: u64 = 1_700_000_000_000;
 pub(crate) const SEED: [u8; 32] = [7; 32];
 const TERM: u64 = 1;
 
-// The caches of a node with at least 2 GiB of memory, as in `node/src/server/run.rs`.
+// The caches of a node with 2 GiB of memory, as in `node/src/server/cache_sizes.rs`.
 pub(crate) const BLOCK_CACHE_BYTES: usize = 160 << 20;
 const DOCUMENT_CACHE_BYTES: usize = 240 << 20;
 const DERIVED_CACHE_BYTES: usize = 96 << 20;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::acme::{AcmeConfig, check_unused_settings};
-use super::limits::Limits;
+use super::limits::{Limits, add_shared_cache_limit};
 use super::validate;
 use crate::shared::address;
 use crate::shared::exit::UserError;
@@ -266,6 +266,9 @@ fn fill(layer: ConfigLayer) -> Result<ServerConfig, UserError> {
     let advertise_http =
         layer.advertise_http.or_else(|| named.map(|host| format!("{host}:{}", http_addr.port())));
     let advertise_http = advertise_http.unwrap_or_else(|| http_addr.to_string());
+    // Members that reach each other over loopback run on one machine. A joining node has no peers.
+    let shares_machine = peers.len() != 1 && address::is_loopback(&advertise_peer);
+    let limits = if shares_machine { add_shared_cache_limit(layer.limits) } else { layer.limits };
     Ok(ServerConfig {
         mode: NodeMode::Server,
         local_mode: None,
@@ -324,7 +327,7 @@ fn fill(layer: ConfigLayer) -> Result<ServerConfig, UserError> {
         election_max_ms: layer.election_max_ms.unwrap_or(400),
         drain_wait_ms: layer.drain_wait_ms.unwrap_or(0),
         peers,
-        limits: Limits::with(&layer.limits)?,
+        limits: Limits::with(&limits)?,
     })
 }
 

@@ -44,8 +44,8 @@ pub(crate) struct Limits {
     /// The memory for which the node sizes its caches and budgets; by default, that of the machine
     /// or container. It is not a hard limit.
     pub(crate) memory_bytes: u64,
-    /// Maximum cache size, allocated on demand and shared by documents, file blocks and search
-    /// indexes. From 1 MiB to 1 TiB.
+    /// Maximum cache size, allocated on demand and shared by documents, file blocks, search indexes
+    /// and write buffers. From 1 MiB to 1 TiB.
     pub(crate) cache_bytes_max: u64,
     /// Maximum total memory for function invocations; a quarter of `memory_bytes` by default.
     /// When this memory is exhausted, invocations return 503 `overloaded`.
@@ -80,9 +80,23 @@ pub(crate) struct Limits {
     pub(crate) repairs_per_hour_max: u64,
 }
 
+/// The default cache of a node with 2 GiB of memory, and of one that shares a larger machine.
+const MODEST_CACHE_BYTES: u64 = 512 << 20;
+
 /// The default of `cache_bytes_max`. A small machine needs most of its `memory_bytes` for requests.
 fn choose_cache_bytes(memory_bytes: u64) -> u64 {
-    (memory_bytes.saturating_sub(768 << 20) / 2).clamp(64 << 20, 512 << 20)
+    let ceiling = (memory_bytes / 4).clamp(MODEST_CACHE_BYTES, *CACHE_BYTES.end());
+    (memory_bytes.saturating_sub(768 << 20) / 2).clamp(64 << 20, ceiling)
+}
+
+/// Adds a modest cache size to the `named` limits of a node that shares its machine, unless they
+/// set its cache or its memory.
+pub(super) fn add_shared_cache_limit(mut named: BTreeMap<String, u64>) -> BTreeMap<String, u64> {
+    if !named.contains_key("memory_bytes") {
+        let bytes = choose_cache_bytes(machine_memory::bytes()).min(MODEST_CACHE_BYTES);
+        named.entry("cache_bytes_max".to_owned()).or_insert(bytes);
+    }
+    named
 }
 
 /// Valid range of `cache_bytes_max`: RocksDB ends the process if it cannot create the cache.
@@ -189,10 +203,21 @@ mod tests {
     }
 
     #[test]
-    fn the_default_cache_shrinks_on_small_nodes() {
+    fn the_default_cache_follows_the_memory() {
         let memory_mib: [u64; 6] = [0, 512, 1_024, 1_536, 1_792, 65_536];
         let cache_mib = memory_mib.map(|memory| choose_cache_bytes(memory << 20) >> 20);
-        assert_eq!(cache_mib, [64, 64, 128, 384, 512, 512]);
+        assert_eq!(cache_mib, [64, 64, 128, 384, 512, 16_384]);
+    }
+
+    #[test]
+    fn a_shared_machine_gets_a_modest_cache_unless_configured() {
+        let choose = |name: &str| {
+            let named = BTreeMap::from([(name.to_owned(), 8 << 30)]);
+            Limits::with(&add_shared_cache_limit(named)).unwrap().cache_bytes_max
+        };
+        assert!(choose("log_keep_bytes") <= MODEST_CACHE_BYTES);
+        assert_eq!(choose("memory_bytes"), 2 << 30);
+        assert_eq!(choose("cache_bytes_max"), 8 << 30);
     }
 
     #[test]
@@ -220,9 +245,8 @@ mod tests {
     #[test]
     fn manual_lists_every_limit_with_its_default() {
         let page = include_str!("../../../docs/reference/limits.md");
-        let limits = Limits { cache_bytes_max: choose_cache_bytes(u64::MAX), ..Limits::default() };
-        for (name, default) in limits.by_name().unwrap() {
-            let row = if name == "function_memory_bytes_max" {
+        for (name, default) in Limits::default().by_name().unwrap() {
+            let row = if name == "function_memory_bytes_max" || name == "cache_bytes_max" {
                 format!("| `{name}` | 25% of memory |")
             } else if name == "memory_bytes" {
                 format!("| `{name}` | Detected |")

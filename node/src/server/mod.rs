@@ -3,6 +3,7 @@
 
 mod acme;
 mod admin;
+mod cache_sizes;
 mod certificates;
 mod cluster_init;
 mod config;
@@ -194,6 +195,7 @@ fn build_single_node_layer(
         peer_addr: Some(format!("127.0.0.1:{peer_port}")),
         peers: Some(format!("1=127.0.0.1:{peer_port}").parse().map_err(anyhow::Error::msg)?),
         insecure: Some(true),
+        limits: limits::add_shared_cache_limit(Default::default()),
         ..ConfigLayer::default()
     })
 }

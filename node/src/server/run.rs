@@ -25,6 +25,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::admin::{self, FirstAdmin};
+use super::cache_sizes::CacheSizes;
 use super::certificates::{Certificates, ClientCertificate};
 use super::freed_memory::return_freed_memory;
 use super::vault_key::load_vault_key;
@@ -130,9 +131,11 @@ pub(super) async fn run(
     let front = NodeInfo::new(config.node_id, registry.clone(), api_options, stop.clone());
     let front = front.context("registering API metrics")?;
     let limits = EngineLimits { vault_key: load_vault_key(&config)?, ..engine_limits(&config) };
+    let caches = CacheSizes::divide(config.limits.cache_bytes_max);
     let services = Services {
-        // The part of the cache that `engine_limits` leaves.
-        env: Arc::new(RocksEnv::new(config.limits.cache_bytes_max as usize / 16 * 5)),
+        env: Arc::new(
+            RocksEnv::new(caches.block_bytes).with_state_memtables(caches.memtable_bytes),
+        ),
         clock: Arc::new(SystemClock::new()),
         random: Arc::new(|bytes| rand::rng().fill_bytes(bytes)),
         connector,
@@ -305,6 +308,7 @@ async fn pause(state: &ApiState, door: &SwitchService, wait: Duration, is_paused
 }
 
 fn engine_limits(config: &ServerConfig) -> EngineLimits {
+    let caches = CacheSizes::divide(config.limits.cache_bytes_max);
     EngineLimits {
         document_bytes_max: config.limits.document_bytes_max as usize,
         command_bytes_max: config.limits.command_bytes_max as usize,
@@ -315,9 +319,8 @@ fn engine_limits(config: &ServerConfig) -> EngineLimits {
         history_seconds_default: config.limits.history_seconds,
         trigger_history_seconds: config.limits.trigger_history_seconds,
         trigger_history_bytes_max: config.limits.trigger_history_bytes_max,
-        // Half of the cache, less a sixteenth for the tables that find the documents.
-        document_cache_bytes_max: config.limits.cache_bytes_max as usize / 32 * 15,
-        derived_cache_bytes_max: config.limits.cache_bytes_max as usize / 16 * 3,
+        document_cache_bytes_max: caches.document_bytes,
+        derived_cache_bytes_max: caches.search_bytes,
         ..EngineLimits::default()
     }
 }

@@ -155,13 +155,16 @@ fn limits(
     let described = Limits::augment_args(clap::Command::new("limits"));
     let settings = described.get_arguments().map(|argument| {
         let name = argument.get_id().as_str();
+        let source = given(name).or_else(|| in_file(name));
+        // Some defaults depend on other settings.
+        let default = if source.is_some() { defaults.get(name) } else { values.get(name) };
         NodeSetting {
             name: name.to_owned(),
             flag: Some(format!("--limit {name}=…")),
             value: values.get(name).map(u64::to_string),
             unit: unit_of(name),
-            default: defaults.get(name).map(u64::to_string),
-            source: given(name).or_else(|| in_file(name)).unwrap_or(SettingSource::Default),
+            default: default.map(u64::to_string),
+            source: source.unwrap_or(SettingSource::Default),
             variable: Some("AERODB_LIMITS".to_owned()),
             until_ms: None,
             description: help(argument).0,

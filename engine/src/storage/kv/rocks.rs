@@ -56,9 +56,11 @@ const TOMBSTONE_WINDOW_KEYS: usize = 8_192;
 /// Up to this many L0 tables are normal and do not count as a backlog: a compaction starts at four,
 /// and more arrive while it runs.
 const FLUSHED_TABLES_USUAL: u64 = 6;
-/// The target size of the level below L0, in write buffers. A flushed table spans nearly all keys,
-/// so each L0 compaction rewrites that whole level.
-const BASE_LEVEL_BUFFERS: u64 = 2;
+/// The size of the state's memtables on a small node.
+pub const SMALL_MEMTABLE_BYTES: usize = 32 << 20;
+/// The write buffer budget that the state's column families share, in memtables. Reaching it starts
+/// a flush but does not block writers, because a long scan can retain flushed memtables.
+pub const WRITE_BUDGET_MEMTABLES: usize = 4;
 /// After a snapshot is released, RocksDB rewrites each bottommost table to drop the versions that
 /// the snapshot may have retained. Reads take snapshots all the time, and few retain anything.
 /// Without this delay, an import would compact the state twice as much, and rewrite tables of the
@@ -83,11 +85,34 @@ const LOAD_BUFFER_BYTES: usize = 1 << 20;
 /// Counts bulk-load tables, to give each a unique file name.
 static TABLES_LOADED: AtomicU64 = AtomicU64::new(0);
 
+/// The shape of the state's upper levels.
+struct UpperLevels {
+    /// The compression of newly flushed tables.
+    flush_compression: DBCompressionType,
+    /// The target size of the level below L0. A flushed table spans nearly all keys, so each L0
+    /// compaction rewrites that whole level.
+    base_bytes: usize,
+}
+
+impl UpperLevels {
+    /// Small tables are soon merged into the next level, so compressing them does not pay off.
+    /// Large ones can hold most of a database for a long time.
+    fn for_memtable(bytes: usize) -> Self {
+        if bytes <= SMALL_MEMTABLE_BYTES {
+            Self { flush_compression: DBCompressionType::None, base_bytes: bytes * 2 }
+        } else {
+            Self { flush_compression: DBCompressionType::Lz4, base_bytes: bytes * 4 }
+        }
+    }
+}
+
 /// Opens RocksDB stores that share one block cache.
 pub struct RocksEnv {
     cache: Cache,
     /// The cache of read-only stores.
     copies_cache: Cache,
+    /// Overrides the write buffer size of a writable state.
+    state_memtable_bytes: Option<usize>,
 }
 
 impl RocksEnv {
@@ -96,7 +121,14 @@ impl RocksEnv {
         Self {
             cache: Cache::new_hyper_clock_cache(cache_bytes, 0),
             copies_cache: Cache::new_lru_cache(COPIES_CACHE_BYTES),
+            state_memtable_bytes: None,
         }
+    }
+
+    /// Sets the size of the state's memtables. Its write buffer budget and its levels follow.
+    #[must_use]
+    pub fn with_state_memtables(self, memtable_bytes: usize) -> Self {
+        Self { state_memtable_bytes: Some(memtable_bytes), ..self }
     }
 
     fn options(&self, spec: &StoreOptions) -> Options {
@@ -139,14 +171,13 @@ impl RocksEnv {
                 // Most lookups miss the memtable, such as those for a new ID or index entry.
                 options.set_memtable_whole_key_filtering(true);
                 options.set_memtable_prefix_bloom_ratio(MEMTABLE_BLOOM_RATIO);
-                // Newly flushed tables are not compressed, because they are soon merged into the
-                // next level. zstd makes rows with UUIDs and their indexes a third smaller than
-                // LZ4, but on every level it would use 10 to 17% of the CPU time of bulk inserts.
-                options
-                    .set_compression_per_level(&[DBCompressionType::None, DBCompressionType::Lz4]);
+                // zstd makes rows with UUIDs and their indexes a third smaller than LZ4, but on
+                // every level it would use 10 to 17% of the CPU time of bulk inserts.
+                let UpperLevels { flush_compression, base_bytes } =
+                    UpperLevels::for_memtable(spec.write_buffer_bytes);
+                options.set_compression_per_level(&[flush_compression, DBCompressionType::Lz4]);
                 options.set_bottommost_compression_type(DBCompressionType::Zstd);
-                let base_bytes = spec.write_buffer_bytes as u64 * BASE_LEVEL_BUFFERS;
-                options.set_max_bytes_for_level_base(base_bytes);
+                options.set_max_bytes_for_level_base(base_bytes as u64);
                 let window = TOMBSTONE_WINDOW_KEYS;
                 options.add_compact_on_deletion_collector_factory(window, window / 2, 0.0);
             }
@@ -186,7 +217,13 @@ impl StoreEnv for RocksEnv {
         let mut options = self.options(spec);
         let is_state = spec.logging == WalMode::None;
         let skipped_keys = is_state.then(|| SkippedKeys::enable(&mut options));
-        let db = DB::open_cf_descriptors(&options, dir, Self::build_descriptors(spec, &self.cache))
+        let mut sized = spec.clone();
+        if is_state {
+            sized.write_buffer_bytes = self.state_memtable_bytes.unwrap_or(spec.write_buffer_bytes);
+            options.set_db_write_buffer_size(sized.write_buffer_bytes * WRITE_BUDGET_MEMTABLES);
+        }
+        let families = Self::build_descriptors(&sized, &self.cache);
+        let db = DB::open_cf_descriptors(&options, dir, families)
             .map_err(|e| open_error("opening the store", &e))?;
         let mut store = RocksStore::new(db, spec);
         if is_state {

@@ -267,6 +267,22 @@ fn flush_makes_writes_durable_without_a_wal() {
     assert_eq!(store.write(WriteBatch::new(), true).unwrap_err().kind, StoreErrorKind::Misuse);
 }
 
+#[test]
+fn large_memtables_flush_late_into_compressed_tables() {
+    let dir = TempDir::new().unwrap();
+    let env = RocksEnv::new(1 << 20).with_state_memtables(64 << 20);
+    let store = env.open(dir.path(), &spec(WalMode::None)).unwrap();
+    for n in 0..400u64 {
+        let mut batch = WriteBatch::new();
+        batch.put(A, n.to_be_bytes(), vec![n as u8; 16 << 10]);
+        store.write(batch, false).unwrap();
+    }
+    let table_bytes = || store.figures().iter().find(|(name, _)| *name == "sst_bytes").unwrap().1;
+    assert_eq!(table_bytes(), 0.0);
+    store.flush().unwrap();
+    assert!((1.0..1e6).contains(&table_bytes()), "{}", table_bytes());
+}
+
 /// A full write buffer of one family flushes all of them: otherwise the counters could be durable
 /// ahead of the documents.
 #[test]

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use crate::advisory_locks::SimLockCall;
 use crate::check::model::query::OracleQuery;
 use crate::connection::SimTransaction;
+use crate::freshness::FreshnessProbe;
 use crate::world::SimWorld;
 
 /// A request.
@@ -25,6 +26,8 @@ pub enum SimRequest {
     Transact(Box<SimTransaction>),
     /// Take an advisory lock.
     Lock(Box<SimLockCall>),
+    /// Run a transaction that detects stale data.
+    Probe(Box<FreshnessProbe>),
     /// Read something.
     Read(SimReadSubject, ReadConsistency, Duration),
     /// Make a node the leader.
@@ -92,6 +95,8 @@ pub enum SimReply {
     Aborted(TransactionError),
     /// An advisory lock was granted and kept, or not.
     Locked(bool),
+    /// A probe has committed, or not.
+    Probed(bool),
     /// A read was answered.
     Seen(SimReadResult),
     /// A node was made the leader, or not.
@@ -164,6 +169,7 @@ pub async fn answer(world: &SimWorld, handle: &Handle, ask: SimRequest) -> SimRe
             transaction.run(handle).await.map_or_else(SimReply::Aborted, SimReply::Outcome)
         }
         SimRequest::Lock(call) => SimReply::Locked(call.run(world, handle).await.is_some()),
+        SimRequest::Probe(probe) => SimReply::Probed(probe.run(world, handle).await.is_some()),
         SimRequest::Read(wanted, consistency, timeout) => {
             match handle.read(consistency, timeout).await {
                 Ok(read) => {

@@ -4,6 +4,7 @@
 mod advisory_locks;
 mod append;
 mod command;
+mod freshness;
 mod hidden_writes;
 mod indexes;
 mod large_writes;
@@ -158,6 +159,7 @@ impl SimClient {
             SimWorkload::Sql => self.book_seats().await,
             SimWorkload::Locks => self.contend_for_locks().await,
             SimWorkload::Advisory => self.contend_for_advisory_locks().await,
+            SimWorkload::Deposed => self.probe_freshness().await,
             SimWorkload::Hidden => self.spill_transactions().await,
             SimWorkload::Large => self.write_families().await,
         }

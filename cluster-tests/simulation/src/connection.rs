@@ -45,22 +45,27 @@ pub struct SimTransaction {
     pub end: SimTransactionEnd,
 }
 
+/// A step with the hints that a connection derives from its statement. Every write claims to be a
+/// point statement, so that the leader must fall back for the others.
+pub(crate) fn build_sql_step(caller: Option<proto::Caller>, sql: String) -> proto::TransactionStep {
+    let is_write = ["insert ", "update ", "delete "].into_iter().any(|verb| sql.starts_with(verb));
+    let action = Some(Action::Run(proto::RunSql { statements: vec![sql], ..Default::default() }));
+    proto::TransactionStep { caller, action, is_write, is_point: is_write, ..Default::default() }
+}
+
 impl SimTransaction {
     /// Returns the outcome of the commit or the first refusal. A rollback counts as cancelled.
     pub(crate) async fn run(self, handle: &Handle) -> Result<proto::Outcome, TransactionError> {
         let mut connection = handle.open_connection(1);
         for statement in self.statements {
-            let mut step =
-                proto::TransactionStep { caller: self.caller.clone(), ..Default::default() };
-            match statement {
-                SimStatement::Sql(sql) => {
-                    let run = proto::RunSql { statements: vec![sql], ..Default::default() };
-                    step.action = Some(Action::Run(run));
-                }
+            let caller = self.caller.clone();
+            let step = match statement {
+                SimStatement::Sql(sql) => build_sql_step(caller, sql),
                 SimStatement::Savepoint(change) => {
-                    step.savepoints.push(proto::SavepointChange { change: Some(change) });
+                    let savepoints = vec![proto::SavepointChange { change: Some(change) }];
+                    proto::TransactionStep { caller, savepoints, ..Default::default() }
                 }
-            }
+            };
             let outcome = connection.step(step, self.isolation, &self.control).await?;
             if matches!(outcome.result, Some(proto::outcome::Result::Refusal(_))) {
                 return Ok(outcome);

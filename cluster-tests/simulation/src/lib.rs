@@ -21,6 +21,7 @@ mod clocks;
 pub mod connection;
 pub mod echo;
 mod finale;
+pub mod freshness;
 mod lockstep;
 pub mod nemesis;
 mod network;

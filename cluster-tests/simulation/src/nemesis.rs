@@ -26,6 +26,9 @@ use crate::store::{DiskFaultRates, SimStoreDamage, SimStoreRole};
 use crate::trace;
 use crate::world::{SimWorld, healthy};
 
+/// How long a requested isolation lasts: enough for an election and a commit.
+const ISOLATION_TIME: Duration = Duration::from_secs(3);
+
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SimFaultKind {
@@ -112,6 +115,7 @@ enum TemporaryFault {
     Slow(u64),
     Flapping { until: Duration, from: u64, to: u64, cut: bool },
     Links,
+    Isolation(u64),
     LostEntries { victim: u64, holders: Vec<u64> },
     DamagedSnapshotBlocks(u64),
     DamagedSnapshotTables,
@@ -144,6 +148,7 @@ impl Nemesis {
         self.revive(sim, now);
         self.pass(sim, now);
         self.advance_move(sim, now);
+        self.isolate_on_request(sim, now);
         if !self.over && now >= self.next {
             let pause = self.rng.random_range(20..=self.world.plan.pause_max.as_millis() as u64);
             self.next = now + Duration::from_millis(pause);
@@ -161,6 +166,18 @@ impl Nemesis {
             }
         }
         self.note_isolation(now);
+    }
+
+    /// Isolates the host that a client has named, unless links are already cut.
+    fn isolate_on_request(&mut self, sim: &Sim<'_>, now: Duration) {
+        let Some(id) = self.world.isolation_request.lock().take() else { return };
+        if self.over || !self.network.is_whole() {
+            return;
+        }
+        trace::note(format!("n{id} is isolated"));
+        self.world.checker.lock().coverage.partitions += 1;
+        self.network.cut_between(sim, &[id], &self.others(id));
+        self.passing.push((now + ISOLATION_TIME, TemporaryFault::Isolation(id)));
     }
 
     /// Records which nodes are cut off from all others.
@@ -573,6 +590,11 @@ impl Nemesis {
                     *self.world.places[&id].slowness.lock() = self.world.plan.slowness
                 }
                 TemporaryFault::Links => self.links_work(sim),
+                TemporaryFault::Isolation(id) => {
+                    for other in self.others(id) {
+                        self.network.mend(sim, id, other);
+                    }
+                }
                 TemporaryFault::LostEntries { victim, holders } => {
                     self.lose_latest_entries(sim, now, victim, &holders)
                 }

@@ -62,6 +62,8 @@ pub enum SimWorkload {
     Advisory,
     /// Transactions spill their rows as hidden writes. It also runs only on request.
     Hidden,
+    /// The leader is isolated in the middle of transactions. It also runs only on request.
+    Deposed,
 }
 
 impl SimWorkload {
@@ -74,7 +76,8 @@ impl SimWorkload {
             | Self::Large
             | Self::Locks
             | Self::Advisory
-            | Self::Hidden => None,
+            | Self::Hidden
+            | Self::Deposed => None,
             Self::Append => Some(APPEND),
             Self::Unique => Some(UNIQUE),
             Self::Indexes => Some(INDEXED),
@@ -93,7 +96,8 @@ impl SimWorkload {
             | Self::Large
             | Self::Locks
             | Self::Advisory
-            | Self::Hidden => Vec::new(),
+            | Self::Hidden
+            | Self::Deposed => Vec::new(),
             Self::Append => {
                 let empty = || {
                     SimStepAction::Insert(OracleFields::from([(
@@ -291,6 +295,13 @@ impl SimPlan {
             drawn.chaos *= 3;
             drawn.pause_max = Duration::from_secs(8);
             drawn.kinds.extend([SimFaultKind::Partition, SimFaultKind::Promote].repeat(3));
+        }
+        if asked.workload == Some(SimWorkload::Deposed) && !asked.calm {
+            // The clients choose when to partition, and the other nodes must then form a quorum.
+            drawn.chaos *= 2;
+            drawn.pause_max = Duration::from_secs(6);
+            drawn.kinds.retain(|kind| *kind != SimFaultKind::Partition);
+            drawn.kinds.push(SimFaultKind::SlowDisk);
         }
         drawn.options.repairs_per_hour_max = REPAIRS_PER_HOUR_MAX;
         // Without scrubs, damage stays until something reads it.

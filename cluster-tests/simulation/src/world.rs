@@ -63,6 +63,8 @@ pub struct SimWorld {
     pub history: Mutex<ObservedHistory>,
     /// The clients that rely on advisory locks.
     pub advisory_locks: Mutex<AdvisoryLedger>,
+    /// The host that a client wants the nemesis to isolate now.
+    pub isolation_request: Mutex<Option<u64>>,
     /// The highest revision that any client has seen.
     pub floor: Mutex<u64>,
     /// When it rose, and to what; both ascending.
@@ -102,6 +104,7 @@ impl SimWorld {
             checker,
             history: Mutex::default(),
             advisory_locks: Mutex::default(),
+            isolation_request: Mutex::default(),
             floor: Mutex::new(0),
             rises: Mutex::default(),
             clients: Mutex::new(0),

@@ -141,6 +141,9 @@ pub struct SimCoverage {
     pub sold_out: u64,
     pub transactions_committed: u64,
     pub transactions_lost: u64,
+    pub probes_committed: u64,
+    /// Statements for which a deposed leader returned stale rows.
+    pub stale_statements: u64,
     pub deadlocks: u64,
     pub advisory_grants: u64,
     pub holders_disconnected: u64,

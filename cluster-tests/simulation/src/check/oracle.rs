@@ -22,6 +22,7 @@ use super::observed_history::{
 use super::{append, hidden_writes, large_writes, locks, seats};
 use crate::call::SimRefusalReason;
 use crate::clocks::{self, EXPIRING};
+use crate::freshness::PROBES;
 
 /// Result of the oracle.
 #[derive(Debug, Default)]
@@ -88,6 +89,7 @@ struct LoggedEffects {
 /// The model ignores system collections, and those of workloads with their own checkers.
 fn is_unmodeled(collection: &str) -> bool {
     collection.starts_with('_')
+        || collection == PROBES
         || locks::COLLECTIONS.contains(&collection)
         || hidden_writes::COLLECTIONS.contains(&collection)
         || seats::COLLECTIONS.contains(&collection)

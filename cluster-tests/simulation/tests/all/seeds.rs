@@ -152,6 +152,15 @@ fn advisory_locks_have_one_holder() {
     }
 }
 
+#[test]
+fn deposed_leaders_confirm_no_stale_result() {
+    let summary = run(1, 4, &["--workload=deposed"]);
+    assert!(summary.is_clean(), "{}\n{:#?}", summary.text(), (&summary.failed, &summary.unknown));
+    for counter in ["probes_committed", "stale_statements"] {
+        assert!(summary.seen[counter] > 0, "no {counter}: {}", summary.text());
+    }
+}
+
 /// Large writes are serializable, whichever of their runs commits. This test runs seeds until it
 /// has seen each.
 #[test]

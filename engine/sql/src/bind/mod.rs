@@ -31,6 +31,7 @@ mod join_costs;
 mod join_graph;
 mod joins;
 mod json_table;
+mod literals;
 mod logical_form;
 mod logical_sources;
 mod merge;
@@ -73,6 +74,7 @@ pub(crate) use join_costs::{
     AccessCosts, DEFAULT_SELECTIVITY, DistinctValues, JoinCosts, RowEstimate, get_cost,
 };
 pub(crate) use join_graph::JoinGraph;
+pub(crate) use literals::infer_literal_types;
 pub(crate) use parameters::infer_parameter_types;
 pub(crate) use search::is_call_of;
 pub(crate) use view::{describe_view, trace_origins};

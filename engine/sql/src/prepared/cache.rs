@@ -16,6 +16,35 @@ pub(super) const STATEMENT_BYTES_MAX: usize = 2 << 20;
 /// The maximum number of combinations of parameter types and search path for one source.
 const VARIANTS_MAX: usize = 64;
 
+/// Where the parameters of a source come from. Their types are inferred differently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SourceForm {
+    /// The client has written them.
+    Written,
+    /// They replace literals.
+    Template,
+}
+
+/// Everything besides the catalog that a plan depends on.
+#[derive(Clone, Copy)]
+pub(super) struct StatementKey<'a> {
+    pub(super) source: &'a str,
+    pub(super) form: SourceForm,
+    pub(super) declared_types: &'a [SqlType],
+    pub(super) details: &'a [DeclaredType],
+    pub(super) path: SearchPath<'a>,
+}
+
+impl<'a> StatementKey<'a> {
+    pub(super) fn new(
+        source: &'a str,
+        declared_types: &'a [SqlType],
+        path: SearchPath<'a>,
+    ) -> Self {
+        Self { source, form: SourceForm::Written, declared_types, details: &[], path }
+    }
+}
+
 /// Prepared statements by source, declared parameter types and search path.
 #[derive(Debug, Default)]
 pub(crate) struct StatementCache(RwLock<CacheContents>);
@@ -31,6 +60,7 @@ struct CacheContents {
 #[derive(Debug)]
 struct CacheEntry {
     source: Arc<str>,
+    form: SourceForm,
     declared_types: Vec<SqlType>,
     /// What `declared_types` omit. It is empty unless the plan depends on that.
     details: Vec<DeclaredType>,
@@ -40,15 +70,11 @@ struct CacheEntry {
 }
 
 impl CacheEntry {
-    fn matches(
-        &self,
-        declared_types: &[SqlType],
-        details: &[DeclaredType],
-        path: SearchPath<'_>,
-    ) -> bool {
-        self.declared_types == declared_types
-            && self.details == details
-            && self.prepared.search_path.as_deref() == path
+    fn matches(&self, key: StatementKey<'_>) -> bool {
+        self.form == key.form
+            && self.declared_types == key.declared_types
+            && self.details == key.details
+            && self.prepared.plan.search_path.as_deref() == key.path
     }
 }
 
@@ -63,7 +89,7 @@ impl CacheContents {
                 self.queue.push_back(entry);
                 continue;
             }
-            self.bytes -= entry.prepared.bytes;
+            self.bytes -= entry.prepared.plan.bytes;
             if let Some(variants) = self.variants.get_mut(&entry.source) {
                 variants.retain(|other| !Arc::ptr_eq(other, &entry));
                 if variants.is_empty() {
@@ -77,19 +103,9 @@ impl CacheContents {
 }
 
 impl StatementCache {
-    pub(super) fn find(
-        &self,
-        source: &str,
-        declared_types: &[SqlType],
-        details: &[DeclaredType],
-        path: SearchPath<'_>,
-    ) -> Option<Arc<PreparedStatement>> {
+    pub(super) fn find(&self, key: StatementKey<'_>) -> Option<Arc<PreparedStatement>> {
         let contents = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        let entry = contents
-            .variants
-            .get(source)?
-            .iter()
-            .find(|it| it.matches(declared_types, details, path))?;
+        let entry = contents.variants.get(key.source)?.iter().find(|it| it.matches(key))?;
         entry.is_referenced.store(true, Ordering::Relaxed);
         Some(entry.prepared.clone())
     }
@@ -100,34 +116,26 @@ impl StatementCache {
         Some(contents.variants.get(source)?.first()?.prepared.clone())
     }
 
-    pub(super) fn insert(
-        &self,
-        source: &str,
-        declared_types: &[SqlType],
-        details: &[DeclaredType],
-        prepared: &Arc<PreparedStatement>,
-    ) {
-        if prepared.bytes > STATEMENT_BYTES_MAX {
+    pub(super) fn insert(&self, key: StatementKey<'_>, prepared: &Arc<PreparedStatement>) {
+        if prepared.plan.bytes > STATEMENT_BYTES_MAX {
             return;
         }
         let entry = Arc::new(CacheEntry {
-            source: source.into(),
-            declared_types: declared_types.to_vec(),
-            details: details.to_vec(),
+            source: key.source.into(),
+            form: key.form,
+            declared_types: key.declared_types.to_vec(),
+            details: key.details.to_vec(),
             prepared: prepared.clone(),
             is_referenced: AtomicBool::new(false),
         });
-        let path = prepared.search_path.as_deref();
         let mut contents = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let variants = contents.variants.entry(entry.source.clone()).or_default();
-        if variants.len() == VARIANTS_MAX
-            || variants.iter().any(|it| it.matches(declared_types, details, path))
-        {
+        if variants.len() == VARIANTS_MAX || variants.iter().any(|it| it.matches(key)) {
             return;
         }
         variants.push(entry.clone());
         contents.queue.push_back(entry);
-        contents.bytes += prepared.bytes;
+        contents.bytes += prepared.plan.bytes;
         let evicted = contents.evict_to_limit();
         // Release the lock first, so that lookups do not wait while plans are freed.
         drop(contents);

@@ -11,7 +11,7 @@ use crate::limits::{LIST_ITEMS_MAX, SOURCE_BYTES_MAX, SYNTAX_TREE_BYTES_MAX, too
 use crate::{MemoryLease, SqlResult};
 
 /// SQL up to this size is not measured.
-pub(super) const SMALL_SOURCE_BYTES_MAX: usize = 4 << 10;
+pub(crate) const SMALL_SOURCE_BYTES_MAX: usize = 4 << 10;
 /// A query with up to this many tokens is not measured.
 pub(super) const SMALL_QUERY_TOKENS_MAX: usize = 2_000;
 

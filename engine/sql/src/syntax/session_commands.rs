@@ -3,8 +3,9 @@
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::memory::reserve_parsing;
+use super::memory::{SMALL_SOURCE_BYTES_MAX, reserve_parsing};
 use super::tokens::{TokenCursor, map_statements, tokenize_at};
+use crate::lexer::{LexemeKind, take_lexeme};
 use crate::names::quote_string;
 use crate::value::time::SECOND;
 use crate::{SettingLifetime, SourcePosition, SqlResult};
@@ -136,12 +137,48 @@ pub enum DiscardTarget {
 
 /// Splits a query string into its statements.
 pub fn parse_session_script(script: &str) -> SqlResult<Vec<(&str, SessionCommand)>> {
+    if let Some(query) = recognize_plain_query(script) {
+        return Ok(vec![query]);
+    }
     crate::contain_panics(|| {
         let _memory = reserve_parsing(script)?;
         map_statements(script, |text, tokens| {
             read_command(&mut TokenCursor::new(tokens), text).map(|command| (text, command))
         })
     })
+}
+
+/// Recognizes a script of one short query without `sqlparser`'s tokenizer, which allocates for each
+/// token. Returns `None` for anything that the tokenizer could split, trim or reject.
+fn recognize_plain_query(script: &str) -> Option<(&str, SessionCommand)> {
+    if script.len() > SMALL_SOURCE_BYTES_MAX {
+        return None;
+    }
+    let text = script.trim_ascii().trim_end_matches(';').trim_ascii_end();
+    let mut rest = text;
+    let mut previous = take_lexeme(&mut rest)?;
+    let (_, tag) = *QUERY_TAGS.iter().find(|(verb, _)| verb.eq_ignore_ascii_case(previous.text))?;
+    while let Some(lexeme) = take_lexeme(&mut rest) {
+        let is_plain = match (lexeme.kind, lexeme.text.as_bytes()) {
+            (LexemeKind::Space, [space]) => space.is_ascii_whitespace(),
+            (LexemeKind::Word, digits @ [b'0'..=b'9', ..]) => digits.iter().all(u8::is_ascii_digit),
+            (LexemeKind::Word, word @ [b'a'..=b'z' | b'A'..=b'Z', ..]) => {
+                word.is_ascii() && !word.eq_ignore_ascii_case(b"pgmq")
+            }
+            // A prefix, as in `X'..'`, changes how a string is read.
+            (LexemeKind::String | LexemeKind::QuotedName, _) => {
+                !lexeme.is_unterminated && previous.kind != LexemeKind::Word
+            }
+            (LexemeKind::Symbol, [b'$']) => rest.starts_with(|next: char| next.is_ascii_digit()),
+            (LexemeKind::Symbol, [symbol]) => b"(),.=<>!+-*/:".contains(symbol),
+            _ => false,
+        };
+        if !is_plain {
+            return None;
+        }
+        previous = lexeme;
+    }
+    Some((text, SessionCommand::Query(tag)))
 }
 
 fn read_command(cursor: &mut TokenCursor<'_>, text: &str) -> SqlResult<SessionCommand> {

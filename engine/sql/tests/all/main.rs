@@ -9,6 +9,7 @@ mod limits;
 mod manual;
 mod planning;
 mod prepared;
+mod shared_plans;
 #[path = "../../../../cluster-tests/src/skip.rs"]
 #[allow(unreachable_pub)]
 mod skip;

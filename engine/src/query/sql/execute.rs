@@ -360,7 +360,7 @@ impl RequestExecution<'_> {
         let prepared = if self.is_generated {
             catalog.prepare_generated(source, &types, None)?
         } else {
-            catalog.prepare_with_tables(source, &types, &details, None, &Default::default())?
+            catalog.prepare_as_written(source, &types, &details, None, &Default::default())?
         };
         for parameter in self.parameters {
             let mut value = match (&parameter.text, prepared.parameter_types().get(values.len())) {

@@ -1,0 +1,164 @@
+//! Decides whether parameters can stand for the literals of a statement, so that one plan serves
+//! all their values.
+//!
+//! That is so only where neither the binder nor the optimizer reads the value: in a comparison with
+//! a column, and in a value that is written to one. Scans choose their indexes when they run.
+
+use std::collections::BTreeSet;
+
+use super::QueryBinder;
+use crate::catalog::SearchPath;
+use crate::limits::with_stack;
+use crate::plan::{ExprKind, PlanNode};
+use crate::syntax::program::ProgramSyntax;
+use crate::syntax::tree::{ChangeSyntax, ModifyAction, QueryBody, QuerySyntax, SyntaxExpr};
+use crate::value::types::TypeCategory;
+use crate::{SqlCatalog, SqlType};
+
+/// Returns the type to which each literal must be converted, or `None` if the plan could depend on
+/// a value. The parameters of `program` replace literals of the `written` types.
+pub(crate) fn infer_literal_types(
+    catalog: &SqlCatalog,
+    path: SearchPath<'_>,
+    program: &ProgramSyntax,
+    written: &[SqlType],
+) -> Option<Vec<SqlType>> {
+    let (query, _scope) = program.queries.first()?;
+    let mut safe = SafeParameters { written, numbers: BTreeSet::new() };
+    safe.add_statement(query);
+    if program.positional.len() != written.len() || safe.numbers.len() != written.len() {
+        return None;
+    }
+
+    let mut binder = QueryBinder::new(catalog, path, program, written);
+    binder.inferred_parameters = vec![None; written.len()];
+    let output = binder.bind_statement(query, true).ok()?;
+    // A comparison with a `name` depends on the length of the literal. A view can rename `ctid`.
+    let has_names = binder.needs_declared_types || !binder.inferred_strings.is_empty();
+    if has_names || !binder.views.is_empty() || casts_to_dynamic(&output.plan) {
+        return None;
+    }
+    let types = written.iter().zip(&binder.inferred_parameters).map(|(own, inferred)| {
+        if *own != SqlType::Unknown {
+            return Some(own.clone());
+        }
+        choose_string_target(inferred.as_ref()?.get()?)
+    });
+    types.collect()
+}
+
+/// The type of the parameter for a string that is converted to `inferred`. It keeps its length or
+/// precision, so that a value that exceeds them fails before the statement runs.
+fn choose_string_target(inferred: &SqlType) -> Option<SqlType> {
+    use SqlType::*;
+    match inferred {
+        // This stands for `varchar` without a limit.
+        Varchar(u32::MAX) => Some(Text),
+        Bool | Bytea | Uuid | Time | Json | Jsonb | Enum(_) => Some(inferred.clone()),
+        // Numbers, strings, dates and timestamps.
+        _ if inferred.category().0 != TypeCategory::Other => Some(inferred.clone()),
+        _ => None,
+    }
+}
+
+/// Whether a value meets a schemaless field, which reads a parameter differently from a literal.
+fn casts_to_dynamic(plan: &PlanNode) -> bool {
+    let mut is_cast = |kind: &ExprKind| matches!(kind, ExprKind::Cast(_, SqlType::Dynamic));
+    plan.list_exprs().into_iter().any(|expr| expr.any(&mut is_cast))
+        || with_stack(|| plan.list_inputs().into_iter().any(casts_to_dynamic))
+}
+
+/// Whether `expr` is a column. The binder inspects the literals that are compared with `ctid`.
+fn is_column(expr: &SyntaxExpr) -> bool {
+    matches!(expr, SyntaxExpr::Name(path, _) if path.last().is_some_and(|name| name != "ctid"))
+}
+
+/// Collects the parameters in positions where they mean the same as a literal.
+struct SafeParameters<'a> {
+    written: &'a [SqlType],
+    numbers: BTreeSet<usize>,
+}
+
+impl SafeParameters<'_> {
+    fn add_statement(&mut self, query: &QuerySyntax) {
+        match &query.body {
+            QueryBody::Select(select) => self.add_conditions(select.filter.as_slice()),
+            QueryBody::Modify(modify) => match &modify.action {
+                ModifyAction::Change { change, .. } => self.add_change(change),
+                ModifyAction::Insert { source: Some(source), conflict, .. } => {
+                    self.add_inserted_rows(source);
+                    if let Some(change) = conflict.as_ref().and_then(|it| it.update.as_ref()) {
+                        self.add_change(change);
+                    }
+                }
+                _ => {}
+            },
+            _ => {}
+        }
+    }
+
+    fn add_inserted_rows(&mut self, source: &QuerySyntax) {
+        if let QuerySyntax { body: QueryBody::Values(rows), limit: None, offset: None, .. } = source
+            && source.ctes.is_empty()
+            && source.order.is_empty()
+        {
+            rows.iter().flatten().for_each(|value| self.add_value(value));
+        }
+    }
+
+    fn add_change(&mut self, change: &ChangeSyntax) {
+        for (_, value) in &change.assignments {
+            if let SyntaxExpr::Operator(symbol, operands, _) = value
+                && matches!(symbol.as_str(), "+" | "-")
+                && let [column, amount @ SyntaxExpr::Parameter(_)] = &operands[..]
+                && is_column(column)
+                && !self.is_string(amount)
+            {
+                self.add_value(amount);
+            } else {
+                self.add_value(value);
+            }
+        }
+        self.add_conditions(change.filter.as_slice());
+    }
+
+    /// `OR` is not entered, because the optimizer factors equal terms out of its branches.
+    fn add_conditions(&mut self, conditions: &[SyntaxExpr]) {
+        for condition in conditions {
+            let SyntaxExpr::Operator(symbol, operands, _) = condition else { continue };
+            match (symbol.as_str(), &operands[..]) {
+                ("and" | "not", _) => with_stack(|| self.add_conditions(operands)),
+                ("=" | "<>" | "<" | "<=" | ">" | ">=" | "between", [column, values @ ..])
+                    if is_column(column) =>
+                {
+                    values.iter().for_each(|value| self.add_value(value));
+                }
+                // The common type of a mixed list could change once its strings have types.
+                ("in", [column, values @ ..])
+                    if is_column(column)
+                        && (values.iter().all(|it| self.is_string(it))
+                            || !values.iter().any(|it| self.is_string(it))) =>
+                {
+                    values.iter().for_each(|value| self.add_value(value));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn add_value(&mut self, value: &SyntaxExpr) {
+        match value {
+            SyntaxExpr::Parameter(number) => {
+                self.numbers.insert(*number);
+            }
+            // A number is not safe here: its parameter includes a sign, but the cast comes first.
+            SyntaxExpr::Cast(operand, _) if self.is_string(operand) => self.add_value(operand),
+            _ => {}
+        }
+    }
+
+    fn is_string(&self, expr: &SyntaxExpr) -> bool {
+        let SyntaxExpr::Parameter(number) = expr else { return false };
+        self.written.get(number - 1) == Some(&SqlType::Unknown)
+    }
+}

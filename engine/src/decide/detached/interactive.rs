@@ -137,6 +137,12 @@ impl OpenTransaction {
         let TransactionOptions { owner, isolation, now_ms, secret } = options;
         let mut run = OpenRun::begin(engine, engine.view()?, now_ms, Arc::default());
         run.set_secret(secret);
+        // The other levels rely on locks and row versions alone.
+        if isolation != IsolationLevel::Serializable
+            && let Some(state) = &mut run.overlay().detached
+        {
+            state.snapshot = Arc::new(state.snapshot.without_recording());
+        }
         let allowed = run.overlay().require_level(FEATURE_LEVEL_10, "An interactive transaction");
         let registered = allowed.and_then(|()| TransactionLocks::register(table, owner, isolation));
         Ok(registered.map(|locks| {

@@ -17,7 +17,6 @@ use aerodb_proto::{
 };
 
 use super::open_run::OpenRun;
-use super::read_set::RecordingSnapshot;
 use super::staged_catalog::restamp_staged;
 use crate::catalog::policy::SettingScope;
 use crate::decide::error::{DecideError, refuse_concurrent};
@@ -47,8 +46,7 @@ impl OpenRun {
         }
         if let Some(state) = &mut overlay.detached {
             // Switch snapshots, but keep the record of earlier reads for validation at commit.
-            let next = RecordingSnapshot::new(snapshot, meta.revision, is_cancelled);
-            next.set_reads(state.snapshot.take_reads());
+            let next = state.snapshot.followed_by(snapshot, meta.revision, is_cancelled);
             state.snapshot = Arc::new(next);
             state.view = view.clone();
         }

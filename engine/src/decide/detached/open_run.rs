@@ -377,6 +377,9 @@ fn collect_reads(
     overlay: &Overlay,
     catalog: Option<&StagedCatalog>,
 ) -> ReadSet {
+    if !snapshot.is_recording() {
+        return ReadSet::default();
+    }
     let mut reads = snapshot.take_reads();
     for table in catalog.into_iter().flat_map(StagedCatalog::list_tables) {
         reads.add_collection(table);

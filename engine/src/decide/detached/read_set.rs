@@ -165,7 +165,8 @@ impl ReadSet {
 pub(in crate::decide) struct RecordingSnapshot {
     inner: Arc<dyn KvSnapshot>,
     revision: u64,
-    reads: Arc<Mutex<ReadSet>>,
+    /// `None` if no commit will validate the reads.
+    reads: Option<Arc<Mutex<ReadSet>>>,
     is_cancelled: Arc<AtomicBool>,
     /// The latest range that was found to have no entries, by the key prefix of its index.
     index_gaps: Mutex<HashMap<Vec<u8>, kv::KeyRange>>,
@@ -189,7 +190,35 @@ impl RecordingSnapshot {
         revision: u64,
         is_cancelled: Arc<AtomicBool>,
     ) -> Self {
-        Self { inner, revision, reads: Arc::default(), is_cancelled, index_gaps: Mutex::default() }
+        let reads = Some(Arc::default());
+        Self { inner, revision, reads, is_cancelled, index_gaps: Mutex::default() }
+    }
+
+    /// A copy that records nothing, and neither do the snapshots that are derived from it.
+    pub(super) fn without_recording(&self) -> Self {
+        Self { reads: None, ..self.with_inner(self.inner.clone()) }
+    }
+
+    /// The snapshot of a transaction's next step, which adds to the same read set.
+    pub(super) fn followed_by(
+        &self,
+        inner: Arc<dyn KvSnapshot>,
+        revision: u64,
+        is_cancelled: Arc<AtomicBool>,
+    ) -> Self {
+        let reads = self.reads.clone();
+        Self { inner, revision, reads, is_cancelled, index_gaps: Mutex::default() }
+    }
+
+    pub(super) fn is_recording(&self) -> bool {
+        self.reads.is_some()
+    }
+
+    /// Calls `change` with the read set, if there is one.
+    fn record(&self, change: impl FnOnce(&mut ReadSet)) {
+        if let Some(reads) = &self.reads {
+            change(&mut reads.lock());
+        }
     }
 
     /// A snapshot that reads `inner`, and adds to the same read set.
@@ -208,11 +237,11 @@ impl RecordingSnapshot {
     }
 
     pub(super) fn take_reads(&self) -> ReadSet {
-        std::mem::take(&mut self.reads.lock())
+        self.reads.as_ref().map(|reads| std::mem::take(&mut *reads.lock())).unwrap_or_default()
     }
 
     pub(super) fn set_reads(&self, reads: ReadSet) {
-        *self.reads.lock() = reads;
+        self.record(|current| *current = reads);
     }
 
     /// Calls `read` without recording its reads. No result of the run may depend on them.
@@ -222,13 +251,13 @@ impl RecordingSnapshot {
     }
 
     pub(super) fn measure_reads(&self) -> usize {
-        self.reads.lock().bytes
+        self.reads.as_ref().map_or(0, |reads| reads.lock().bytes)
     }
 
     /// Records that the run depends on which documents of `collection` match `filter`.
     pub(in crate::decide) fn record_filter(&self, collection: u32, filter: &Filter) {
         if !planted!("range-not-recorded") {
-            self.reads.lock().filter = Some((collection, filter.clone()));
+            self.record(|reads| reads.filter = Some((collection, filter.clone())));
         }
     }
 
@@ -260,7 +289,7 @@ impl RecordingSnapshot {
         to: &[u8],
     ) -> kv::Result<Option<Vec<u8>>> {
         self.check_cancelled()?;
-        self.reads.lock().add_stored(INDEX, from, to);
+        self.record(|reads| reads.add_stored(INDEX, from, to));
         let prefix = &from[..from.len() - keys::index_parts(from).len()];
         let mut gaps = self.index_gaps.lock();
         if let Some((gap_start, gap_end)) = gaps.get(prefix)
@@ -281,17 +310,18 @@ impl RecordingSnapshot {
     }
 
     fn record_key(&self, family: Cf, key: &[u8]) {
-        self.reads.lock().add_stored(family, key, &[key, &[0]].concat());
+        self.record(|reads| reads.add_stored(family, key, &[key, &[0]].concat()));
     }
 
     /// Records that the run relies on the index having no entries of certain roles. Its plan omits
     /// the ranges for those roles, so adding such an entry is a conflict.
     fn record_absent_roles(&self, (collection, index): (u32, u32), counts: &[u8]) {
+        let Some(reads) = &self.reads else { return };
         // Ignore a decoding error here, because the code that requested the record reports it.
         let roles = EntryRoles::at(&IndexCounts::decode(counts).unwrap_or_default(), self.revision);
         for role in PLANNED_ROLES.into_iter().filter(|role| !roles.may_contain(*role)) {
             let key = role_key(index, role);
-            let mut reads = self.reads.lock();
+            let mut reads = reads.lock();
             if !reads.intersects((META, collection), &[&key]) {
                 reads.add_key((META, collection), &key);
             }
@@ -317,11 +347,13 @@ impl KvSnapshot for RecordingSnapshot {
     }
 
     fn scan<'a>(&'a self, cf: Cf, from: &[u8], to: &[u8], reverse: bool) -> Box<dyn KvScan + 'a> {
+        let range =
+            if self.is_recording() { (from.to_vec(), to.to_vec()) } else { Default::default() };
         Box::new(RecordingScan {
             inner: self.inner.scan(cf, from, to, reverse),
             snapshot: self,
             family: cf,
-            range: (from.to_vec(), to.to_vec()),
+            range,
             is_reversed: reverse,
             last: Vec::new(),
             is_finished: false,
@@ -350,6 +382,7 @@ impl KvScan for RecordingScan<'_> {
         self.snapshot.check_cancelled()?;
         let pair = self.inner.next()?;
         match pair {
+            Some(_) if !self.snapshot.is_recording() => {}
             Some((key, _)) => key.clone_into(&mut self.last),
             None => self.is_finished = true,
         }
@@ -371,7 +404,7 @@ impl Drop for RecordingScan<'_> {
             (from, &self.last)
         };
         if !planted!("range-not-recorded") {
-            self.snapshot.reads.lock().add_stored(self.family, from, to);
+            self.snapshot.record(|reads| reads.add_stored(self.family, from, to));
         }
     }
 }

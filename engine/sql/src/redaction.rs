@@ -27,7 +27,7 @@ pub fn redact_literals(sql: &str, values: RedactedValues) -> String {
 
 /// A dollar-quoted string after one of `words_before_bodies` is treated as code.
 fn redact_code(mut sql: &str, values: RedactedValues, words_before_bodies: &[&str]) -> String {
-    let mut redacted = String::new();
+    let mut redacted = String::with_capacity(sql.len());
     let mut previous = "";
     let mut scanner = BareValueScanner::default();
     while let Some(lexeme) = take_lexeme(&mut sql) {

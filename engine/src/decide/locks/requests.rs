@@ -29,6 +29,8 @@ const SESSION_LOCKS_MAX: usize = 1_000;
 /// A blocked statement with more requests than this acquires them all before it runs again.
 /// Otherwise a large update would run once for each row that is locked.
 pub(super) const CHEAP_RERUN_LOCKS_MAX: usize = 256;
+/// The capacity for requests that a transaction keeps for its next statement.
+const SPARE_REQUESTS_MAX: usize = 16;
 
 /// How an overlay takes part in locking.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -391,7 +393,9 @@ impl CommandLocks {
             state.set_session_count(self.owner, &request, count);
         }
         self.release_surplus(&mut state, LockPurpose::Explicit);
-        self.requests.take();
+        let requests = self.requests.get_mut();
+        requests.clear();
+        requests.shrink_to(SPARE_REQUESTS_MAX);
         if let Some(usage) = &mut state.owner_mut(self.owner).transaction {
             usage.earlier_written_rows = usage.written_rows;
         }

@@ -5,7 +5,7 @@
 //! administrators; those with the owner or developer role own the SQL objects. A *scoped key* is an
 //! API key with limited permissions.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use aerodb_proto::{SQLSTATE_UNAVAILABLE, SqlClosedAccess};
 use aerodb_sql::{
@@ -35,6 +35,12 @@ const SCOPED_KEY_ROLE: &str = "scoped_key";
 /// The role and JWT claims of `who`. Claims come from the stored user and session, as policy
 /// variables do, so a change takes effect before the token is refreshed.
 pub fn describe_caller(who: &Principal) -> SqlCaller {
+    // Each statement of a connection needs this one.
+    static SERVICE: LazyLock<SqlCaller> = LazyLock::new(|| build_caller(&Principal::Service));
+    if matches!(who, Principal::Service) { SqlCaller::clone(&SERVICE) } else { build_caller(who) }
+}
+
+fn build_caller(who: &Principal) -> SqlCaller {
     if let Some(owner) = who.function_owner() {
         return owner.caller.clone();
     }

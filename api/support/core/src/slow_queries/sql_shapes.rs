@@ -82,16 +82,20 @@ pub(super) fn describe_origin(origin: SqlOrigin<'_>) -> String {
 
 /// Reads only the start of a long script, which bounds the cost for the decide task.
 fn redact_statements(statements: &[String]) -> String {
-    let (mut redacted, mut bytes_left) = (Vec::new(), 4 * SHAPE_BYTES_MAX);
-    for statement in statements {
+    let mut redacted = String::new();
+    let mut bytes_left = 4 * SHAPE_BYTES_MAX;
+    for (position, statement) in statements.iter().enumerate() {
+        if position > 0 {
+            redacted.push_str("; ");
+        }
         let start = &statement[..statement.floor_char_boundary(bytes_left)];
-        redacted.push(redact_literals(start, RedactedValues::All).trim().to_owned());
+        redacted.push_str(redact_literals(start, RedactedValues::All).trim());
         bytes_left = bytes_left.saturating_sub(statement.len());
         if bytes_left == 0 {
             break;
         }
     }
-    redacted.join("; ")
+    redacted
 }
 
 /// Summarizes how each table was read.

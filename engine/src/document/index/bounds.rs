@@ -31,6 +31,24 @@ impl KeyBound {
         if self.is_after { prefix_end(&key).unwrap_or(key) } else { key }
     }
 
+    /// Whether the [`Self::key`] of this position is less than that of `other`.
+    fn precedes(&self, other: &Self) -> bool {
+        let (own, own_last) = self.split_key();
+        let (others, others_last) = other.split_key();
+        let shared = own.len().min(others.len());
+        let own_rest = own[shared..].iter().copied().chain(own_last);
+        let others_rest = others[shared..].iter().copied().chain(others_last);
+        own[..shared].cmp(&others[..shared]).then_with(|| own_rest.cmp(others_rest)).is_lt()
+    }
+
+    /// The bytes that [`Self::key`] copies, and the last one if it increments that.
+    fn split_key(&self) -> (&[u8], Option<u8>) {
+        match self.bytes.iter().rposition(|byte| *byte != u8::MAX) {
+            Some(last) if self.is_after => (&self.bytes[..last], Some(self.bytes[last] + 1)),
+            _ => (self.bytes.as_slice(), None),
+        }
+    }
+
     /// Converts a bound on encoded strings to a bound on document IDs, which are stored without a
     /// type tag or terminator. A bound without a terminator stands for a string prefix. Appending
     /// `AFTER_ID` to an ID gives the first key after that ID.
@@ -103,14 +121,9 @@ impl KeyInterval {
     }
 
     fn intersect(&self, other: &Self) -> Option<Self> {
-        let later = |a: &KeyBound, b: &KeyBound| {
-            if a.key(&[]) >= b.key(&[]) { a.clone() } else { b.clone() }
-        };
-        let earlier = |a: &KeyBound, b: &KeyBound| {
-            if a.key(&[]) <= b.key(&[]) { a.clone() } else { b.clone() }
-        };
-        let both = Self { from: later(&self.from, &other.from), to: earlier(&self.to, &other.to) };
-        (both.from.key(&[]) < both.to.key(&[])).then_some(both)
+        let from = if self.from.precedes(&other.from) { &other.from } else { &self.from };
+        let to = if other.to.precedes(&self.to) { &other.to } else { &self.to };
+        from.precedes(to).then(|| Self { from: from.clone(), to: to.clone() })
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::cmp::Ordering;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use super::Value;
 use crate::base::work::{Metering, Unmetered};
@@ -121,6 +121,12 @@ impl FieldPath {
     pub(crate) fn id() -> Self {
         let segments = vec![PathSegment { name: "id".to_owned(), index: None }];
         Self { segments, is_date_time: false, string_order: None, needs_verbatim: false }
+    }
+
+    /// Like [`Self::id`], without an allocation.
+    pub(crate) fn shared_id() -> &'static Self {
+        static ID: LazyLock<FieldPath> = LazyLock::new(FieldPath::id);
+        &ID
     }
 
     /// The segments, of which there is at least one.

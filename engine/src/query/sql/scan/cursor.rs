@@ -266,7 +266,7 @@ impl TableScan {
 fn remove_id_lookups(filter: &Filter) -> Filter {
     let is_lookup = |condition: &FilterCondition| match condition {
         FilterCondition::Field { path, tests } => {
-            matches!(tests[..], [FieldTest::Eq(Value::String(_))]) && *path == FieldPath::id()
+            matches!(tests[..], [FieldTest::Eq(Value::String(_))]) && path == FieldPath::shared_id()
         }
         _ => false,
     };

@@ -4,7 +4,7 @@
 use crate::document::filter::{FieldTest, Filter, FilterCondition};
 use crate::document::index::EntryRange;
 use crate::document::index::bounds::{self, KeyInterval};
-use crate::document::json::FieldPath;
+use crate::document::json::{FieldPath, Value};
 use crate::document::order::{SortDirection, SortOrder};
 use crate::storage::state::keys;
 
@@ -26,18 +26,24 @@ pub(crate) struct IdRangeScan {
 impl IdRangeScan {
     /// The scan of the ids that `filter` allows.
     pub(crate) fn bounded(filter: Option<&Filter>, order: &SortOrder) -> Self {
-        let tests =
-            filter.map(|filter| bounds::tests_of(filter, &FieldPath::id())).unwrap_or_default();
-        let intervals = bounds::intervals(&tests, true);
-        let ranges = intervals
-            .map(|intervals| intervals.iter().filter_map(KeyInterval::ids).collect::<Vec<_>>());
+        let tests = filter
+            .map(|filter| bounds::tests_of(filter, FieldPath::shared_id()))
+            .unwrap_or_default();
+        let ranges = match tests.as_slice() {
+            // The range of one ID needs no index encoding.
+            [FieldTest::Eq(Value::String(id))] if !id.contains('\0') => {
+                Some(vec![(id.as_bytes().to_vec(), [id.as_bytes(), &[keys::AFTER_ID]].concat())])
+            }
+            _ => bounds::intervals(&tests, true)
+                .map(|intervals| intervals.iter().filter_map(KeyInterval::ids).collect::<Vec<_>>()),
+        };
         let (ordered, reverse) = match order.by_id() {
             Some(direction) => (true, direction == SortDirection::Descending),
             None => (false, false),
         };
         let bounded = ranges.is_some();
-        let (id, mut covers_filter) = (FieldPath::id(), bounded);
-        filter.iter().for_each(|filter| filter.each_path(&mut |path| covers_filter &= *path == id));
+        let (id, mut covers_filter) = (FieldPath::shared_id(), bounded);
+        filter.iter().for_each(|filter| filter.each_path(&mut |path| covers_filter &= path == id));
         let ranges = ranges.unwrap_or_else(|| vec![keys::ids_after(None)]);
         Self { ranges, reverse, ordered, bounded, covers_filter }
     }
@@ -73,7 +79,7 @@ impl IdRangeScan {
 
 /// The conditions of `filter` that bound ids, each as a filter of its own.
 pub(super) fn bounds(filter: &Filter) -> Vec<Filter> {
-    let tests = bounds::used(&bounds::tests_of(filter, &FieldPath::id()), true);
+    let tests = bounds::used(&bounds::tests_of(filter, FieldPath::shared_id()), true);
     let to_condition = |test: &&FieldTest| FilterCondition::Field {
         path: FieldPath::id(),
         tests: vec![(*test).clone()],

@@ -1,10 +1,12 @@
 //! A database in memory, for tests and fuzzing. It is also the reference for [`crate::SqlHost`].
 
 mod built_ins;
+mod disks;
 mod host;
 mod schema;
 
 pub use built_ins::{BuiltInOverload, cast_value};
+pub use disks::{FullDisk, MemoryDisk};
 pub use host::{MemoryHost, RowPolicy};
 
 use crate::{

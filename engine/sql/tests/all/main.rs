@@ -13,6 +13,7 @@ mod shared_plans;
 #[path = "../../../../cluster-tests/src/skip.rs"]
 #[allow(unreachable_pub)]
 mod skip;
+mod sorter;
 mod streaming;
 mod views;
 

@@ -1,13 +1,10 @@
 //! Under streaming limits, the memory of a write does not depend on the number of its rows.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use aerodb_sql::testing::MemoryDatabase;
+use aerodb_sql::testing::{FullDisk, MemoryDatabase, MemoryDisk};
 use aerodb_sql::wire::{pack_values, unpack_values};
-use aerodb_sql::{
-    JsonValue, SpoolDisk, SpoolFile, SpoolTarget, SpooledList, SqlError, SqlLimits, SqlResult,
-    SqlValue, sqlstate,
-};
+use aerodb_sql::{JsonValue, SpoolTarget, SpooledList, SqlLimits, SqlValue};
 
 use crate::{check, set_up};
 
@@ -93,31 +90,6 @@ fn rows_that_triggers_need_count_as_memory_without_a_disk() {
     }
 }
 
-struct MemoryDisk;
-
-struct MemoryFile(Mutex<Vec<u8>>);
-
-impl SpoolDisk for MemoryDisk {
-    fn create_file(&self) -> SqlResult<Arc<dyn SpoolFile>> {
-        Ok(Arc::new(MemoryFile(Mutex::default())))
-    }
-}
-
-impl SpoolFile for MemoryFile {
-    fn write(&self, offset: u64, bytes: &[u8]) -> SqlResult<()> {
-        let mut content = self.0.lock().expect("no thread panics");
-        assert_eq!(offset, content.len() as u64, "a list only appends");
-        content.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    fn read(&self, offset: u64, buffer: &mut [u8]) -> SqlResult<()> {
-        let content = self.0.lock().expect("no thread panics");
-        buffer.copy_from_slice(&content[offset as usize..][..buffer.len()]);
-        Ok(())
-    }
-}
-
 #[test]
 fn rows_that_triggers_need_overflow_to_a_disk() {
     let by_row = "values (old.n, old.body = repeat('x', 10000) || old.n)";
@@ -176,14 +148,6 @@ fn packed_jsonb_keeps_nul() {
     let mut bytes = Vec::new();
     pack_values(&values, &mut bytes);
     assert_eq!(unpack_values(&bytes).unwrap(), values);
-}
-
-struct FullDisk;
-
-impl SpoolDisk for FullDisk {
-    fn create_file(&self) -> SqlResult<Arc<dyn SpoolFile>> {
-        Err(SqlError::new(sqlstate::DISK_FULL, "the disk is full"))
-    }
 }
 
 #[test]

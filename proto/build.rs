@@ -32,6 +32,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config = config.boxed("aerodb.v1.Command.cron_run").boxed("aerodb.v1.ChangeSettings.columns");
     config = config.boxed("aerodb.v1.Refusal.reason");
     for record in [
+        "BuildIndex.sorted",
         "RunSql.connection",
         "SqlFailure.connection_state",
         "SqlResultSet.connection",

@@ -24,7 +24,7 @@ use aerodb_engine::decide::CommandVerdict;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json::FieldPath;
 use aerodb_engine::order::SortOrder;
-use aerodb_engine::view::{Aggregate, CountMode, Grouping, ListQuery};
+use aerodb_engine::view::{Aggregate, CountMode, Grouping, IndexBuilder, ListQuery};
 use aerodb_engine::{Limits, StateView, prepare};
 use aerodb_proto as proto;
 use leader::{BenchLeader, command};
@@ -86,7 +86,8 @@ impl EngineBench {
         let index = json!({"name": name, "fields": fields}).to_string();
         let index = Some(prepare::index(index.as_bytes(), &Limits::default()).unwrap());
         self.submit(Op::CreateIndex(proto::CreateIndex { collection: "c".into(), index }));
-        while let Some(step) = self.view().build_step(1_000).unwrap() {
+        let mut builder = IndexBuilder::default();
+        while let Some(step) = builder.prepare_next(&self.view(), 1_000).unwrap() {
             self.submit_internal(Op::BuildIndex(step));
         }
     }

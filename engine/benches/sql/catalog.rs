@@ -14,6 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use aerodb_engine::kv::rocks::RocksEnv;
+use aerodb_engine::view::IndexBuilder;
 use aerodb_engine::{Engine, Limits, StateView};
 use aerodb_proto as proto;
 use prost::Message;
@@ -45,7 +46,8 @@ fn replay(leader: &mut Leader, mut catalog: ChangeCatalog) -> Result<()> {
         }
     }
     leader.submit(Op::ChangeCatalog(catalog))?;
-    while let Some(step) = leader.engine.view()?.build_step(usize::MAX)? {
+    let mut builder = IndexBuilder::default();
+    while let Some(step) = builder.prepare_next(&*leader.engine.view()?, usize::MAX)? {
         leader.submit(Op::BuildIndex(step))?;
     }
     Ok(())

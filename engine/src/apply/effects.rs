@@ -529,37 +529,11 @@ impl<'a> EffectWriter<'a> {
     /// records the progress.
     fn apply_index_step(&mut self, step: proto::IndexStep) -> Result<(), Error> {
         let (collection, index) = (step.collection_id, step.index_id);
-        self.add_index_entries(collection, index, step.documents)?;
+        self.indexes.add_step(&step, self.meta.revision)?;
         let key = keys::walk_progress(collection, index);
         match step.progress {
             Some(progress) => self.batch.put(META, key, progress.encode_to_vec()),
             None => self.batch.delete(META, key),
-        }
-        Ok(())
-    }
-
-    pub(super) fn add_index_entries(
-        &mut self,
-        collection: u32,
-        index: u32,
-        documents: Vec<proto::IndexedDocument>,
-    ) -> Result<(), Error> {
-        for document in documents {
-            let change = proto::IndexChange {
-                index_id: index,
-                removed: Vec::new(),
-                added: document.added,
-                building: true,
-            };
-            // A step skips the documents that changed since the index was created, and a build
-            // never revisits a document, so these entries are new.
-            self.indexes.change(
-                self.store,
-                self.meta.revision,
-                (collection, &document.id),
-                &[change],
-                true,
-            )?;
         }
         Ok(())
     }

@@ -13,10 +13,10 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::effects::EffectWriter;
-use super::indexes::split_entry;
 use crate::storage::before_mark::FormerPair;
 use crate::storage::error::Error;
 use crate::storage::kv::{Cf, EmptyScan, KvScan, KvSnapshot};
+use crate::storage::state::entry_run::{split_entry, visit_step_keys};
 use crate::storage::state::marks::{decode_marks, read_counters};
 use crate::storage::state::record::{ChangeRecord, IndexEntry};
 use crate::storage::state::{
@@ -150,7 +150,7 @@ impl EffectWriter<'_> {
                 Some(Kind::IndexStep(step))
                     if step.collection_id == collection && step.progress.is_none() =>
                 {
-                    self.add_index_entries(collection, step.index_id, step.documents)?;
+                    self.indexes.add_step(&step, self.meta.revision)?;
                 }
                 _ => return Err(mark_error(collection, "has an irreversible hidden effect")),
             }
@@ -318,24 +318,19 @@ impl EffectWriter<'_> {
 /// The keys that `effects` add to `index`, sorted.
 fn list_added_index_keys(collection: u32, effects: &[Effect]) -> Result<Vec<Bytes>, Error> {
     let mut added: Vec<Bytes> = Vec::new();
-    let mut add = |index: u32, id: &[u8], entries: &[Bytes]| -> Result<(), Error> {
-        for entry in entries {
-            added.push(keys::index_entry(collection, index, split_entry(entry)?.1, id).into());
-        }
-        Ok(())
-    };
     for effect in effects {
         match &effect.kind {
             Some(Kind::PutDoc(put)) => {
                 for change in &put.indexes {
-                    add(change.index_id, &put.id, &change.added)?;
+                    for entry in &change.added {
+                        let (_, values) = split_entry(entry)?;
+                        added.push(
+                            keys::index_entry(collection, change.index_id, values, &put.id).into(),
+                        );
+                    }
                 }
             }
-            Some(Kind::IndexStep(step)) => {
-                for document in &step.documents {
-                    add(step.index_id, &document.id, &document.added)?;
-                }
-            }
+            Some(Kind::IndexStep(step)) => visit_step_keys(step, |key, _| added.push(key.into()))?,
             _ => {}
         }
     }

@@ -14,10 +14,11 @@ use crate::base::hash_maps::HashMap;
 use crate::document::index::EntryRole;
 use crate::storage::error::Error;
 use crate::storage::kv::{KvStore, WriteBatch};
+use crate::storage::state::entry_run::{split_entry, visit_step_keys};
 use crate::storage::state::record::IndexEntry;
 use crate::storage::state::{self, INDEX, INDEX_HISTORY, META, keys};
 use aerodb_proto::effect::Kind;
-use aerodb_proto::{Effect, IndexChange, IndexCounts};
+use aerodb_proto::{Effect, IndexChange, IndexCounts, IndexStep};
 
 /// The number of entries that a command must remove for them to be read in batches.
 const PREFETCHED_ENTRIES_MIN: usize = 64;
@@ -227,6 +228,16 @@ impl IndexWrites {
         Ok(historical)
     }
 
+    /// Adds the entries of a build step. They are new, because a build skips the documents that
+    /// have changed since the index was created, and never repeats an entry.
+    pub(super) fn add_step(&mut self, step: &IndexStep, revision: u64) -> Result<(), Error> {
+        let delta = self.counts.entry((step.collection_id, step.index_id)).or_default();
+        visit_step_keys(step, |key, role| {
+            self.fresh.push((key, IndexEntry { revision, role }));
+            delta.add(role, self.counts_roles);
+        })
+    }
+
     /// Moves the current `entry` at `key` to history, and returns its key there.
     #[inline]
     pub(super) fn remove(
@@ -359,11 +370,4 @@ fn duplicate_entry_error(key: &[u8]) -> Error {
         number(4),
         number(0)
     ))
-}
-
-/// Splits an entry in its log format into role and values.
-pub(super) fn split_entry(entry: &[u8]) -> Result<(EntryRole, &[u8]), Error> {
-    let parts =
-        entry.split_first().and_then(|(role, values)| Some((EntryRole::from_byte(*role)?, values)));
-    parts.ok_or_else(|| Error::UnknownOperation("an index entry with an unknown role".into()))
 }

@@ -15,6 +15,7 @@
 //! After a conflict, the run can be retried under a *hold* ([`WriteHold`]), which makes conflicting
 //! writes wait. A run can be dropped at any time. The proposer in `raft` schedules the runs.
 
+mod build_errors;
 mod builds;
 mod commit;
 mod definitions;

@@ -1,29 +1,31 @@
 //! Creates and drops indexes, and decides the steps of online index builds.
 //!
 //! An index is built while writes continue. Every write maintains it from its creation on, and the
-//! leader proposes steps that add the older documents in ID order. A step has the entries of
-//! documents as of some revision. Documents that have changed since are skipped, because their
-//! writes have updated the index. Progress is part of the replicated state, so a new leader resumes
-//! the build.
+//! leader proposes steps that add the older documents, in key order or in ID order. A step has the
+//! entries of documents as of some revision. Documents that have changed since are skipped, because
+//! their writes have updated the index. Progress is part of the replicated state, so a new leader
+//! resumes the build.
+
+mod document_order;
+mod key_order;
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
 use aerodb_proto as proto;
-use bytes::Bytes;
 use proto::{Collection, Effect, IndexState, effect::Kind, outcome};
 
 use super::error::DecideError;
 use super::overlay::Overlay;
 use super::target::TargetCollection;
 use super::writer::CommitStamp;
-use super::{OperationDecision, index_rebuilds, recent_changes, references, refusal};
+use super::{OperationDecision, index_rebuilds, recent_changes, refusal};
 use crate::base::limits::Limits;
 use crate::catalog::index_replacements;
 use crate::document::index::CompiledIndex;
-use crate::planted;
 use crate::storage::error::Error;
 use crate::storage::state::keys;
+pub(super) use key_order::SortedReferenceCheck;
 
 /// The maximum number of change events that are scanned to find the documents written after a build
 /// step was prepared. If there are more, the step is refused and prepared again.
@@ -149,7 +151,8 @@ pub(super) fn build(
         .cloned();
     let Some(index) = found else { return Ok(noop) };
     let progress = overlay.walk_progress(collection.id, index.definition.id)?;
-    if progress.after != step.after {
+    let after_entry = step.sorted.as_ref().map(|range| range.after.clone()).unwrap_or_default();
+    if progress.after != step.after || progress.after_entry != after_entry {
         // The step is out of date: its leader did not know how far the build had progressed.
         return Ok(noop);
     }
@@ -164,36 +167,32 @@ pub(super) fn build(
         step.read_revision,
         EVENTS_MAX,
     )?);
-    let mut batch = IndexBuildStep { progress, ..IndexBuildStep::default() };
-    let mut processed = 0;
-    for document in &step.documents {
-        // `planted!` enables a deliberate bug, with which tests verify their own checks.
-        let skipped =
-            planted!("build-loses-a-document") && processed == 0 && !step.after.is_empty();
-        if !skipped && !rewritten.contains(&document.id) {
-            if batch.lookups > limits.reference_lookups_max {
-                break;
-            }
-            if let Err(failure) = batch.add(overlay, &collection, &index, document)? {
-                return fail_build(overlay, &collection, &index, stamp, failure);
-            }
-        }
-        processed += 1;
-        batch.progress.after.clone_from(&document.id);
-    }
-    let is_step_complete = processed == step.documents.len();
-    if is_step_complete {
-        batch.progress.after.clone_from(&step.up_to);
-    }
-    let ready = step.last && is_step_complete;
-    let effect = proto::IndexStep {
+    let mut effect = proto::IndexStep {
         collection_id: collection.id,
         index_id: index.definition.id,
-        documents: batch.documents,
-        progress: (!ready).then(|| batch.progress.clone()),
+        documents: Vec::new(),
+        run: Default::default(),
+        progress: Some(progress),
     };
+    let check = if let Some(range) = &step.sorted {
+        overlay.require_level(proto::FEATURE_LEVEL_11, "An index build in key order")?;
+        key_order::check_step(overlay, &index, step, range, &rewritten, limits, &mut effect)?
+    } else {
+        document_order::check_step(overlay, &index, step, &rewritten, limits, &mut effect)?
+    };
+    let ready = match check {
+        StepCheck::Complete => step.last,
+        StepCheck::Partial => false,
+        StepCheck::Violation(failure) => {
+            return fail_build(overlay, &collection, &index, stamp, failure);
+        }
+    };
+    if ready {
+        effect.progress = None;
+    }
+    let progress = effect.progress.clone().unwrap_or_default();
+    overlay.stage_progress(collection.id, index.definition.id, progress);
     let effect = Effect { kind: Some(Kind::IndexStep(effect)) };
-    overlay.stage_progress(collection.id, index.definition.id, batch.progress);
     if !ready {
         return Ok(OperationDecision::Internal {
             effects: vec![effect],
@@ -213,63 +212,21 @@ pub(super) fn build(
     )
 }
 
-/// A build step that is being decided.
-#[derive(Default)]
-struct IndexBuildStep {
-    documents: Vec<proto::IndexedDocument>,
-    progress: proto::WalkProgress,
-    /// The number of referenced documents that were looked up.
-    lookups: usize,
+/// The result of checking a build step against the constraints of its index.
+enum StepCheck {
+    Complete,
+    /// The step has reached the limit of reference lookups, and the next one resumes there.
+    Partial,
+    /// Why the index cannot be built.
+    Violation(String),
 }
 
-impl IndexBuildStep {
-    /// Adds a document that is unchanged since it was read. The inner error says why it cannot be
-    /// indexed.
-    fn add(
-        &mut self,
-        overlay: &mut Overlay,
-        collection: &Collection,
-        index: &CompiledIndex,
-        document: &proto::IndexableDocument,
-    ) -> Result<Result<(), String>, DecideError> {
-        if let Some(violation) = references::reference_violation(
-            overlay,
-            (collection.id, index),
-            &document.id,
-            &mut self.lookups,
-        )? {
-            return Ok(Err(violation));
-        }
-        // `unfit` holds the error message if computing the document's entries failed.
-        if !document.unfit.is_empty() {
-            return Ok(Err(format!("{} (document {:?})", document.unfit, document.id)));
-        }
-        if index.definition.unique {
-            // The first byte of an entry is its kind, and the rest encodes the indexed values.
-            let values = document.entries.iter().filter_map(|entry| entry.get(1..));
-            // `claims` skips values that a null exempts from the constraint. The owner of a key is
-            // the document that already has those values.
-            for values in values.filter(|values| index.claims(values)) {
-                let key = keys::index_entry(collection.id, index.definition.id, values, &[]);
-                match overlay.owner(&key)? {
-                    Some(owner) if owner != document.id => {
-                        return Ok(Err(format!(
-                            "documents {owner:?} and {:?} have duplicate values",
-                            document.id
-                        )));
-                    }
-                    _ => overlay.stage_owner(key, Some(document.id.clone())),
-                }
-            }
-        }
-        self.progress.documents += 1;
-        if !document.entries.is_empty() {
-            overlay.stage_built_references(collection.id, index, &document.id, &document.entries);
-            let id = Bytes::copy_from_slice(document.id.as_bytes());
-            self.documents.push(proto::IndexedDocument { id, added: document.entries.clone() });
-        }
-        Ok(Ok(()))
-    }
+fn describe_duplicate(first: &str, second: &str) -> String {
+    format!("documents {first:?} and {second:?} have duplicate values")
+}
+
+fn describe_unindexable(document: &proto::IndexableDocument) -> String {
+    format!("{} (document {:?})", document.unfit, document.id)
 }
 
 /// Marks the index as failed with a reason. Writes no longer maintain it.

@@ -311,6 +311,11 @@ impl Overlay {
         self.staged_owners.insert(key, owner);
     }
 
+    /// Whether a staged or pending write has claimed or released the unique value at `key`.
+    pub(super) fn has_unapplied_owner(&self, key: &[u8]) -> bool {
+        self.staged_owners.contains_key(key) || self.owners.contains_key(key)
+    }
+
     /// Stages the removal of an index. The owners from earlier commands are kept until this command
     /// is accepted.
     pub(super) fn forget_owners(&mut self, prefix: Vec<u8>) {

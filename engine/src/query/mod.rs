@@ -2,6 +2,7 @@
 
 pub(crate) mod derived_cache;
 pub(crate) mod engine_state;
+pub(crate) mod entry_sorter;
 pub(crate) mod index_usage;
 pub(crate) mod predicates;
 pub(crate) mod scan_threads;

@@ -13,7 +13,7 @@ use crate::decide::{CommandNumber, CommandVerdict, Decider, DetachedRun, WriteHo
 use crate::document::filter::Filter;
 use crate::document::json;
 use crate::prepare;
-use crate::query::view::RestoreWork;
+use crate::query::view::{IndexBuilder, RestoreWork};
 
 /// Start of the leader's clock, in milliseconds since the epoch.
 pub(crate) const START_MS: u64 = 1_700_000_000_000;
@@ -27,6 +27,7 @@ pub(crate) struct TestLeader {
     pub(crate) log: Vec<ApplyEntry>,
     pub(crate) term: u64,
     pub(crate) clock_ms: u64,
+    pub(crate) builder: IndexBuilder,
 }
 
 impl TestLeader {
@@ -48,7 +49,14 @@ impl TestLeader {
     fn begin(limits: Limits, feature_level: u32) -> Self {
         let node = TestEngine::with(limits);
         let decider = Decider::begin(node.engine().clone(), 0).unwrap();
-        let mut leader = Self { decider, node, log: Vec::new(), term: 0, clock_ms: START_MS };
+        let mut leader = Self {
+            decider,
+            node,
+            log: Vec::new(),
+            term: 0,
+            clock_ms: START_MS,
+            builder: IndexBuilder::default(),
+        };
         leader.new_term();
         leader.submit(&bootstrap(feature_level));
         leader.submit(&create("c"));
@@ -152,7 +160,7 @@ impl TestLeader {
     /// Proposes the next step of the build that is under way, of up to `limit` documents; `None`
     /// when there is none.
     pub(crate) fn build_step(&mut self, limit: usize) -> Option<CommandVerdict> {
-        let step = self.node.view().build_step(limit).unwrap()?;
+        let step = self.builder.prepare_next(&self.node.view(), limit).unwrap()?;
         Some(self.decide(&super::command(proto::command::Op::BuildIndex(step))))
     }
 

@@ -1,5 +1,5 @@
-//! Temporary files for the data of `COPY`. They have no name, so a crash frees their space. An
-//! error fails only the statement, because they hold no replicated state.
+//! Temporary files for `COPY` and for sorts. They have no name, so a crash frees their space. An
+//! error does not fence the node, because they hold no replicated state.
 
 use std::fs::File;
 use std::io;

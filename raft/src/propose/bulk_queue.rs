@@ -23,6 +23,8 @@ use crate::time::min_latency::MinLatency;
 const BULK_WEIGHT_MIN: usize = 64 << 10;
 /// The weight of a document in addition to its size.
 const DOCUMENT_WEIGHT: usize = 256;
+/// The same for an index entry of a build in key order.
+const SORTED_ENTRY_WEIGHT: usize = 64;
 /// The weight that can be in flight while other requests arrive. One command is always allowed.
 const WINDOW_WEIGHT_MIN: usize = 256 << 10;
 /// With high latency, the window grows to hold one round trip at this rate.
@@ -39,7 +41,10 @@ pub(super) fn bulk_weight(task: &PendingCommand) -> usize {
     let documents = match &task.command.op {
         Some(Op::Insert(insert) | Op::Upsert(insert)) => insert.documents.len(),
         // Every build step is bulk, even an empty one, so that it cannot overtake its predecessor.
-        Some(Op::BuildIndex(step)) => return 1 + weight(step.documents.len()),
+        Some(Op::BuildIndex(step)) => {
+            let entry_count = step.sorted.as_ref().map_or(0, |range| range.entry_count as usize);
+            return 1 + weight(step.documents.len()) + entry_count * SORTED_ENTRY_WEIGHT;
+        }
         Some(Op::RestoreStep(step)) => step.documents.len(),
         Some(Op::RestoreDocuments(restore)) => restore.documents.len(),
         Some(Op::Expire(step)) => step.documents.len(),

@@ -4,16 +4,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use aerodb_engine::view::QueryError;
+use aerodb_engine::view::{BuildPosition, IndexBuilder, QueryError};
 use aerodb_engine::{Engine, StateView};
 use aerodb_proto as proto;
 use futures::StreamExt;
 use futures::stream::FuturesOrdered;
+use parking_lot::Mutex;
 use proto::command::Op;
 use proto::{BuildIndex, ChangeSettings, Command, outcome};
 use tokio::time::{Instant, sleep};
 
 use super::COMMAND_TIMEOUT;
+use crate::connections::SpoolDirectory;
 use crate::node::{NodeConsensus, NodeStorage, RaftNode};
 use crate::runtime::spawn::run_blocking;
 
@@ -28,13 +30,18 @@ const TRANSIENT_ERROR_CODES: [&str; 2] = ["prepared_too_early", "restoring"];
 /// The delay before retrying a failed step.
 const BUILD_PAUSE: Duration = Duration::from_millis(200);
 
+/// Locked only on blocking threads. Take the view after the lock, so that views never get older.
+type SharedBuilder = Arc<Mutex<IndexBuilder>>;
+
 /// On the leader, proposes the steps of index builds and schema validations, resuming where the
 /// previous leader stopped.
 pub(super) async fn build_indexes(node: Arc<RaftNode>) {
     let (mut catalog, mut leadership) =
         (node.storage.catalog.clone(), node.consensus.leadership.clone());
+    let disk = SpoolDirectory::new(node.options.data_dir.clone(), node.upkeep.process.machine());
+    let builder = Arc::new(Mutex::new(IndexBuilder::new(Arc::new(disk))));
     loop {
-        if node.consensus.is_leader() && !run_pending_steps(&node).await {
+        if node.consensus.is_leader() && !run_pending_steps(&node, &builder).await {
             // A proposal may be decided but not applied yet, or the leader may be changing.
             tokio::select! {
                 () = node.upkeep.stop.cancelled() => return,
@@ -43,6 +50,9 @@ pub(super) async fn build_indexes(node: Arc<RaftNode>) {
             continue;
         }
         if !node.consensus.is_leader() {
+            let builder = builder.clone();
+            let discard = move || builder.lock().discard_sorts();
+            run_blocking(node.storage.spawner.as_ref(), discard).await;
             request_index_rebuild(&node).await;
         }
         let changed = tokio::select! {
@@ -57,14 +67,15 @@ pub(super) async fn build_indexes(node: Arc<RaftNode>) {
 }
 
 /// Runs all pending steps. Returns true if none is left or another node leads.
-pub(super) async fn run_pending_steps(node: &Arc<RaftNode>) -> bool {
+async fn run_pending_steps(node: &Arc<RaftNode>, builder: &SharedBuilder) -> bool {
     while node.consensus.is_leader() {
         let engine = node.storage.engine.clone();
         let documents_max = node.options.build_step_documents_max;
-        let next = move || next_step(&engine, documents_max);
+        let shared = builder.clone();
+        let next = move || next_step(&engine, &mut shared.lock(), documents_max);
         let step: Result<_, QueryError> = run_blocking(node.storage.spawner.as_ref(), next).await;
         let succeeded = match step {
-            Ok(Some(Op::BuildIndex(step))) => build_index(node, step).await,
+            Ok(Some(Op::BuildIndex(step))) => build_index(node, builder, step).await,
             Ok(Some(op)) => submit(&node.consensus, op).await,
             Ok(None) => return true,
             Err(error) => {
@@ -81,9 +92,13 @@ pub(super) async fn run_pending_steps(node: &Arc<RaftNode>) -> bool {
 
 /// Finds the next command to propose: an index build step, a schema validation step, or the start
 /// of an index rebuild, in that order of priority.
-fn next_step(engine: &Engine, documents_max: usize) -> Result<Option<Op>, QueryError> {
+fn next_step(
+    engine: &Engine,
+    builder: &mut IndexBuilder,
+    documents_max: usize,
+) -> Result<Option<Op>, QueryError> {
     let view = engine.view()?;
-    if let Some(step) = view.build_step(documents_max)? {
+    if let Some(step) = builder.prepare_next(&view, documents_max)? {
         return Ok(Some(Op::BuildIndex(step)));
     }
     if let Some(step) = view.schema_step(CHECK_DOCUMENTS_PER_STEP, CHECK_BYTES_PER_STEP)? {
@@ -108,13 +123,14 @@ fn find_due_rebuild(view: &StateView) -> Result<Option<ChangeSettings>, QueryErr
     Ok(due)
 }
 
-/// On a follower, requests a rebuild of indexes that lack entries only on this node.
-async fn request_index_rebuild(node: &Arc<RaftNode>) {
+/// Starts a pending index rebuild, whose catalog change wakes [`build_indexes`] on the leader. A
+/// follower requests one only for indexes that lack entries on this node.
+pub(super) async fn request_index_rebuild(node: &Arc<RaftNode>) {
     let engine = node.storage.engine.clone();
     let find = move || find_due_rebuild(&*engine.view()?);
     let due = run_blocking(node.storage.spawner.as_ref(), find).await;
     if let Ok(Some(change)) = due
-        && !change.lacking_indexes.is_empty()
+        && (node.consensus.is_leader() || !change.lacking_indexes.is_empty())
     {
         submit(&node.consensus, Op::ChangeSettings(change)).await;
     }
@@ -123,11 +139,16 @@ async fn request_index_rebuild(node: &Arc<RaftNode>) {
 /// Runs an index build starting at `step`. Returns false if a step fails. The next step is read
 /// while earlier ones replicate. If a step is decided only in part, the leader skips the steps
 /// after it, and the caller resumes from the progress recorded in the state.
-async fn build_index(node: &Arc<RaftNode>, mut step: BuildIndex) -> bool {
+async fn build_index(node: &Arc<RaftNode>, builder: &SharedBuilder, mut step: BuildIndex) -> bool {
     let mut in_flight = FuturesOrdered::new();
     loop {
-        let reading =
-            read_following_step(&node.storage, node.options.build_step_documents_max, &step);
+        let reading = read_following_step(
+            &node.storage,
+            builder.clone(),
+            node.options.build_step_documents_max,
+            &step,
+        );
+        let was_sorted = step.sorted.is_some();
         in_flight.push_back(submit(&node.consensus, Op::BuildIndex(step)));
         tokio::pin!(reading);
         let next = loop {
@@ -141,6 +162,16 @@ async fn build_index(node: &Arc<RaftNode>, mut step: BuildIndex) -> bool {
                 next = &mut reading => break next,
             }
         };
+        let next = match next {
+            Ok(next) => next,
+            Err(error) => {
+                tracing::warn!(%error, "an index build cannot continue");
+                return false;
+            }
+        };
+        if was_sorted && next.as_ref().is_some_and(|next| next.sorted.is_none()) {
+            tracing::warn!("an index build cannot use temporary files and will be slower");
+        }
         // Wait until the pipeline has a free slot, or after the last step until it is empty.
         let pending_max = if next.is_some() { STEPS_IN_FLIGHT_MAX - 1 } else { 0 };
         while in_flight.len() > pending_max {
@@ -155,24 +186,22 @@ async fn build_index(node: &Arc<RaftNode>, mut step: BuildIndex) -> bool {
     }
 }
 
-/// Reads the step after `step`. Returns `None` if there is none or the read fails; the caller then
-/// consults the state again.
+/// Reads the step after `step`, if there is one.
 fn read_following_step(
     storage: &NodeStorage,
+    builder: SharedBuilder,
     documents_max: usize,
     step: &BuildIndex,
-) -> impl Future<Output = Option<BuildIndex>> + use<> {
-    let start = (!step.last).then(|| BuildIndex {
-        collection_id: step.collection_id,
-        index_id: step.index_id,
-        after: step.up_to.clone(),
-        ..BuildIndex::default()
-    });
+) -> impl Future<Output = Result<Option<BuildIndex>, QueryError>> + use<> {
+    let start = BuildPosition::following(step);
     let (engine, spawner) = (storage.engine.clone(), storage.spawner.clone());
     async move {
-        let start = start?;
-        let read = move || engine.view()?.build_step_at(start, documents_max);
-        run_blocking(spawner.as_ref(), read).await.ok().flatten()
+        let Some(start) = start else { return Ok(None) };
+        let read = move || -> Result<_, QueryError> {
+            let mut builder = builder.lock();
+            builder.prepare_at(&*engine.view()?, start, documents_max)
+        };
+        run_blocking(spawner.as_ref(), read).await
     }
 }
 

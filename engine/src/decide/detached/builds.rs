@@ -14,9 +14,10 @@ use std::sync::Arc;
 
 use aerodb_proto::effect::Kind;
 use aerodb_proto::{Collection, Effect, IndexState, IndexStep, IndexedDocument};
-use aerodb_sql::{SqlError, SqlState, sqlstate};
+use aerodb_sql::{SqlError, sqlstate};
 use bytes::Bytes;
 
+use super::build_errors::{check_cancelled, refuse_dangling, refuse_duplicate, refuse_unindexable};
 use super::hidden_builds;
 use crate::catalog::is_system;
 use crate::catalog::sql::to_refusal;
@@ -142,18 +143,20 @@ fn complete_table(
             RowSource::Memory => overlay.load_rows(&table)?,
             RowSource::Storage => {
                 overlay.request_definition_locks();
-                for index in &building {
-                    if !overlay.hidden.has_marked(id) {
-                        overlay.lock_and_mark(id)?;
-                    }
-                    hidden_builds::store_entries(overlay, &table, index)?;
+                if !building.is_empty() && !overlay.hidden.has_marked(id) {
+                    overlay.lock_and_mark(id)?;
                 }
             }
         }
         if has_new_schema {
             validate_schema(overlay, &table, source)?;
         }
-        building.iter().try_for_each(|index| validate_index(overlay, &table, index, source))?;
+        for index in &building {
+            let row_by_key = validate_rows_in_memory(overlay, &table, index)?;
+            if source == RowSource::Storage {
+                hidden_builds::store_entries(overlay, &table, index, &row_by_key)?;
+            }
+        }
     }
 
     let mut table = Collection::clone(&table);
@@ -208,53 +211,33 @@ fn validate_schema(
     })
 }
 
-/// Fails if a row of `table` violates the foreign key or the uniqueness of `index`.
-fn validate_index(
+/// Fails if a row in memory violates the foreign key or the uniqueness of `index`. Returns the IDs
+/// of those rows by their unique keys.
+fn validate_rows_in_memory(
     overlay: &Overlay,
     table: &Collection,
     index: &CompiledIndex,
-    source: RowSource,
-) -> Result<(), DecideError> {
-    let refuse = |code: SqlState, kind: &str, reason: String| {
-        let native = index.definition.name.as_str();
-        let mapped = overlay.catalog().sql().table(table.id);
-        let name = mapped.map_or(native, |mapped| mapped.constraint_name(native));
-        let message = format!("could not create {kind} \"{name}\" of {:?}: {reason}", table.name);
-        Err(to_refusal(&SqlError::new(code, message).with_constraint(name)).into())
-    };
-    let refuse_duplicate = |first: &str, second: &str| {
-        let reason = format!("rows {first:?} and {second:?} have duplicate values");
-        refuse(sqlstate::UNIQUE_VIOLATION, "unique index", reason)
-    };
-    // The keys of the rows in memory.
+) -> Result<BTreeMap<Vec<u8>, String>, DecideError> {
     let mut row_by_key = BTreeMap::<Vec<u8>, String>::new();
     let mut lookup_count = 0;
-    visit_rows(overlay, table, source, |id, row| {
+    visit_rows(overlay, table, RowSource::Memory, |id, row| {
         if let Some(reason) =
             references::reference_violation(overlay, (table.id, index), id, &mut lookup_count)?
         {
-            return refuse(sqlstate::FOREIGN_KEY_VIOLATION, "foreign key", reason);
+            return Err(refuse_dangling(overlay, table, index, &reason));
         }
         for values in compute_entries(index, id, row)?.keys() {
             // `claims` is false for a key that is exempt from uniqueness because it has a null.
             if index.definition.unique
                 && index.claims(values)
-                && overlay.is_changed(table.id, id)
                 && let Some(owner) = row_by_key.insert(values.clone(), id.to_owned())
             {
-                return refuse_duplicate(&owner, id);
+                return Err(refuse_duplicate(overlay, table, index, &owner, id));
             }
         }
         Ok(())
     })?;
-    if source == RowSource::Storage && index.definition.unique {
-        let find_in_memory = |values: &[u8]| row_by_key.get(values).cloned();
-        let found = hidden_builds::find_stored_duplicate(overlay, table.id, index, find_in_memory)?;
-        if let Some([first, second]) = found {
-            return refuse_duplicate(&first, &second);
-        }
-    }
-    Ok(())
+    Ok(row_by_key)
 }
 
 fn compute_entries(
@@ -263,20 +246,8 @@ fn compute_entries(
     row: &DocumentRecord,
 ) -> Result<IndexEntries, DecideError> {
     let members = parse_members(row, &index.members)?;
-    index.check_comparable(&members).and_then(|()| index.entries(&members)).map_err(|error| {
-        let name = &index.definition.name;
-        let detail = format!("could not build index {name:?}: {error} (row {id:?})");
-        refusal("index_entry_too_large", detail).into()
-    })
-}
-
-/// Fails if the transaction was cancelled. Storage reads check this themselves, but loops over
-/// loaded rows make none.
-fn check_cancelled(overlay: &Overlay) -> Result<(), DecideError> {
-    if overlay.detached.as_ref().is_some_and(|state| state.snapshot.is_cancelled()) {
-        return Err(refusal("conflict", "the transaction was cancelled").into());
-    }
-    Ok(())
+    let entries = index.check_comparable(&members).and_then(|()| index.entries(&members));
+    entries.map_err(|error| refuse_unindexable(index, id, &error))
 }
 
 /// Returns the effects that add a table's unchanged rows to the transaction's new indexes. Also
@@ -306,7 +277,13 @@ pub(super) fn stage_entries(overlay: &mut Overlay) -> Result<Vec<Effect>, Decide
             }
             if !documents.is_empty() {
                 let index_id = index.definition.id;
-                let step = IndexStep { collection_id: table, index_id, documents, progress: None };
+                let step = IndexStep {
+                    collection_id: table,
+                    index_id,
+                    documents,
+                    run: Bytes::new(),
+                    progress: None,
+                };
                 effects.push(Effect { kind: Some(Kind::IndexStep(step)) });
             }
         }

@@ -1,23 +1,32 @@
 //! Builds a transaction's new index on a table that does not fit into memory, as
-//! [hidden steps](crate::decide::hidden).
+//! [hidden steps](crate::decide::hidden) in key order.
 //!
 //! The build adds the *stored* version of each row. If the transaction has a newer one in memory,
 //! that later replaces these entries as in any other index.
 
-use aerodb_proto::effect::Kind;
-use aerodb_proto::{Collection, Effect, IndexStep, IndexedDocument};
-use prost::Message;
+use std::collections::BTreeMap;
 
+use aerodb_proto::effect::Kind;
+use aerodb_proto::{Collection, Effect, IndexStep};
+use aerodb_sql::SortSpace;
+
+use super::build_errors::{check_cancelled, refuse_dangling, refuse_duplicate, refuse_unindexable};
 use crate::catalog::column_changes::upgrade_record;
+use crate::catalog::sql::to_refusal;
 use crate::decide::error::DecideError;
-use crate::decide::hidden::{STEP_BYTES, STEP_ROWS_MAX};
+use crate::decide::indexes::SortedReferenceCheck;
 use crate::decide::overlay::{Overlay, StepSummary};
-use crate::decide::stored::parse_members;
+use crate::document::body::BodyReader;
 use crate::document::index::CompiledIndex;
+use crate::query::entry_sorter::{EntrySorter, SORT_MEMORY_BYTES, SortError, SortedEntries};
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
+use crate::storage::state::entry_run::RunEntries;
 use crate::storage::state::record::DocumentRecord;
-use crate::storage::state::{DOC, INDEX, keys};
+use crate::storage::state::{DOC, keys};
+
+/// The maximum number of entries in a step.
+const STEP_ENTRIES_MAX: usize = 4_000;
 
 fn parse_id(id: &[u8]) -> Result<&str, Error> {
     std::str::from_utf8(id).map_err(|error| Error::malformed("a document ID", error))
@@ -39,74 +48,109 @@ pub(super) fn visit_stored_rows(
     Ok(())
 }
 
-/// Stores the entries of a marked table in `index`, except those of loaded rows.
+/// Sorts the entries of the stored rows, except those of loaded rows.
+fn sort_entries(
+    overlay: &Overlay,
+    table: &Collection,
+    index: &CompiledIndex,
+) -> Result<SortedEntries, DecideError> {
+    let disk = overlay.spill.disk.clone();
+    let space = disk.map(|disk| SortSpace { disk, memory_bytes: SORT_MEMORY_BYTES });
+    let mut sorter = EntrySorter::new(space);
+    let mut reader = BodyReader::new(index.members.clone());
+    visit_stored_rows(&*overlay.snapshot(), table, |id, row| {
+        if overlay.is_pending(table.id, id) {
+            return Ok(());
+        }
+        match sorter.add_row(index, &mut reader, id.as_bytes(), &row.body) {
+            Ok(Err(error)) if !overlay.is_changed(table.id, id) => {
+                Err(refuse_unindexable(index, id, &error))
+            }
+            Ok(_) => Ok(()),
+            Err(SortError::TemporaryFile(error)) => Err(to_refusal(&error).into()),
+            Err(SortError::Storage(error)) => Err(error.into()),
+        }
+    })?;
+    let is_cancelled = || overlay.detached.as_ref().is_some_and(|it| it.snapshot.is_cancelled());
+    sorter.finish(&is_cancelled).map_err(|error| to_refusal(&error).into())
+}
+
+/// Stores the entries of a marked table in `index`, and validates the rows that are only in
+/// storage. `row_by_key` has the unique keys of the rows in memory.
 pub(super) fn store_entries(
     overlay: &mut Overlay,
     table: &Collection,
     index: &CompiledIndex,
+    row_by_key: &BTreeMap<Vec<u8>, String>,
 ) -> Result<(), DecideError> {
-    let queue = |overlay: &mut Overlay, documents: Vec<IndexedDocument>| {
-        let index_id = index.definition.id;
-        let step = IndexStep { collection_id: table.id, index_id, documents, progress: None };
+    let mut entries = sort_entries(overlay, table, index)?;
+    let mut validator = RunValidator {
+        table,
+        index,
+        row_by_key,
+        reference: SortedReferenceCheck::default(),
+        previous_values: Vec::new(),
+        previous_id: String::new(),
+    };
+    while !entries.is_exhausted() {
+        // The previous step is applied while this run is merged.
+        let run = entries.take_run(STEP_ENTRIES_MAX);
+        overlay.read_own_steps()?;
+        let run = run.map_err(|error| to_refusal(&error))?.finish();
+        check_cancelled(overlay)?;
+        // The DDL locks this table and those that it references, so the reads need no validation.
+        match &overlay.detached {
+            Some(state) => state.snapshot.read_unrecorded(|| validator.validate(overlay, &run))?,
+            None => validator.validate(overlay, &run)?,
+        }
+        let step = IndexStep {
+            collection_id: table.id,
+            index_id: index.definition.id,
+            documents: Vec::new(),
+            run: run.into(),
+            progress: None,
+        };
         let summary = StepSummary { collection: table.id, ..StepSummary::default() };
         overlay.queue_writes(vec![Effect { kind: Some(Kind::IndexStep(step)) }], summary);
-    };
-    let mut documents = Vec::new();
-    let mut bytes = 0;
-    visit_stored_rows(&*overlay.snapshot(), table, |id, row| {
-        // Validation reports a row that cannot be indexed.
-        let entries = index.entries(&parse_members(row, &index.members)?).unwrap_or_default();
-        if entries.is_empty() || overlay.is_pending(table.id, id) {
-            return Ok(());
-        }
-        let added = entries.iter().map(|(values, role)| role.entry(values)).collect();
-        let document = IndexedDocument { id: id.to_owned().into(), added };
-        bytes += document.encoded_len();
-        documents.push(document);
-        if bytes >= STEP_BYTES || documents.len() == STEP_ROWS_MAX {
-            // The previous step was applied while this one was computed.
-            overlay.read_own_steps()?;
-            queue(overlay, std::mem::take(&mut documents));
-            bytes = 0;
-        }
-        Ok(())
-    })?;
-    if !documents.is_empty() {
-        queue(overlay, documents);
     }
     overlay.read_own_steps()
 }
 
-/// Returns the IDs of two rows that share a key of the unique `index`, at least one of which is
-/// only in storage. `find_in_memory` returns the row in memory that has a key.
-pub(super) fn find_stored_duplicate(
-    overlay: &Overlay,
-    table: u32,
-    index: &CompiledIndex,
-    find_in_memory: impl Fn(&[u8]) -> Option<String>,
-) -> Result<Option<[String; 2]>, Error> {
-    let snapshot = overlay.snapshot();
-    let from = keys::index_prefix(table, index.definition.id);
-    let mut scan = snapshot.scan(INDEX, &from, &keys::index_end(table, index.definition.id), false);
-    let mut previous_values = Vec::new();
-    let mut previous_id = String::new();
-    while let Some((key, _)) = scan.next()? {
-        let entry = keys::index_parts(key);
-        let parts = index.values_length(entry).and_then(|length| entry.split_at_checked(length));
-        let (values, id) =
-            parts.ok_or_else(|| Error::malformed("an index entry", "corrupt key"))?;
-        let id = parse_id(id)?;
-        if overlay.is_changed(table, id) || !index.claims(values) {
-            continue;
+/// Checks the foreign key and the uniqueness of an index on its successive runs.
+struct RunValidator<'a> {
+    table: &'a Collection,
+    index: &'a CompiledIndex,
+    row_by_key: &'a BTreeMap<Vec<u8>, String>,
+    reference: SortedReferenceCheck,
+    /// The last entry whose row is only in storage.
+    previous_values: Vec<u8>,
+    previous_id: String,
+}
+
+impl RunValidator<'_> {
+    fn validate(&mut self, overlay: &Overlay, run: &[u8]) -> Result<(), DecideError> {
+        let table = self.table;
+        let index = self.index;
+        let mut entries = RunEntries::new(run);
+        while let Some(entry) = entries.read_next()? {
+            if overlay.is_changed(table.id, entry.id) {
+                continue;
+            }
+            if let Some(reason) = self.reference.find_violation(overlay, table.id, index, entry)? {
+                return Err(refuse_dangling(overlay, table, index, &reason));
+            }
+            if !index.definition.unique {
+                continue;
+            }
+            if self.previous_values == entry.values && index.claims(entry.values) {
+                return Err(refuse_duplicate(overlay, table, index, &self.previous_id, entry.id));
+            }
+            if let Some(other) = self.row_by_key.get(entry.values) {
+                return Err(refuse_duplicate(overlay, table, index, entry.id, other));
+            }
+            entry.values.clone_into(&mut self.previous_values);
+            entry.id.clone_into(&mut self.previous_id);
         }
-        if values == previous_values {
-            return Ok(Some([previous_id, id.to_owned()]));
-        }
-        if let Some(other) = find_in_memory(values) {
-            return Ok(Some([id.to_owned(), other]));
-        }
-        values.clone_into(&mut previous_values);
-        id.clone_into(&mut previous_id);
+        Ok(())
     }
-    Ok(None)
 }

@@ -14,6 +14,7 @@ use crate::base::work::WorkMeter;
 use crate::decide::error::DecideError;
 use crate::document::matcher::FilterMatcher;
 use crate::storage::error::Error;
+use crate::storage::state::entry_run::visit_step_keys;
 use crate::storage::state::{DOC, INDEX, META, keys};
 
 /// The maximum size of a journal. If it overflows, the run conflicts.
@@ -125,8 +126,15 @@ impl WriteJournal {
                 }
                 Kind::IndexStep(step) => {
                     let index = (step.collection_id, step.index_id);
-                    for document in &step.documents {
-                        self.record_entries(index, document.id.as_ref(), &document.added, revision);
+                    let recorded = visit_step_keys(step, |key, role| {
+                        self.record_key((INDEX, step.collection_id), key, revision);
+                        if PLANNED_ROLES.contains(&role) {
+                            let key = role_key(index, role);
+                            self.record_key((META, step.collection_id), key, revision);
+                        }
+                    });
+                    if recorded.is_err() {
+                        self.record_barrier(revision);
                     }
                 }
                 Kind::CreateCollection(_)

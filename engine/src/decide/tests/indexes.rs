@@ -56,7 +56,11 @@ fn index_build_step_skips_changed_documents() {
         apply                                   => [Effective]
         "#,
     );
-    let step = leader.node.view().build_step(10).unwrap().expect("an index is being built");
+    let step = leader
+        .builder
+        .prepare_next(&leader.node.view(), 10)
+        .unwrap()
+        .expect("an index is being built");
     for (id, other) in [("a", "b"), ("d", "e")] {
         leader.append();
         leader.apply();

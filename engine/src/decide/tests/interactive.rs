@@ -10,6 +10,7 @@ mod hermitage;
 pub(super) mod hidden;
 mod hidden_commits;
 mod locking;
+mod sorted_builds;
 mod truncation;
 
 use std::collections::BTreeMap;

@@ -484,7 +484,7 @@ fn reference_build_steps_count_before_they_are_applied() {
         "#,
     );
     leader.submit(&relate("p", r#"[{"field":"by","collection":"c"}]"#));
-    let step = leader.node.view().build_step(10).unwrap().unwrap();
+    let step = leader.builder.prepare_next(&leader.node.view(), 10).unwrap().unwrap();
     leader.decide(&command(Op::BuildIndex(step)));
     assert_eq!(show(&leader.decide(&delete("c", "a"))), "reference_violation a after 5");
 }

@@ -50,8 +50,8 @@ pub use index_advice::{ADVISED_ROWS_MIN, IndexAdvice};
 pub use initial_grants::InitialGrants;
 pub use list::{CountMode, DocumentPage, ListQuery, QueryCost, QueryPlan};
 pub use maintenance::{
-    EngineDigest, ExpirySearch, IndexBuildProgress, IndexInfo, TRIGGER_POSITIONS, UnreadChanges,
-    VacuumRetention,
+    BuildPosition, EngineDigest, ExpirySearch, IndexBuildProgress, IndexBuilder, IndexInfo,
+    TRIGGER_POSITIONS, UnreadChanges, VacuumRetention,
 };
 use marked::{MarkedCollections, MarkedRead};
 pub use notifications::ReadNotifications;

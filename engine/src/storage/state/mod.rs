@@ -1,6 +1,7 @@
 //! Format of the state on disk: column families, keys and values.
 
 pub(crate) mod entry_role;
+pub(crate) mod entry_run;
 pub(crate) mod keys;
 pub(crate) mod marks;
 pub(crate) mod record;

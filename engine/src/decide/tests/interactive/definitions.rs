@@ -13,7 +13,7 @@ const UNIQUE: &str = r#"{"name":"u","fields":["n"],"unique":true}"#;
 
 impl TestClients {
     /// Runs `commands` as one DDL step of the connection whose letter is `owner`.
-    fn define(&mut self, owner: u8, commands: &[Command]) -> String {
+    pub(super) fn define(&mut self, owner: u8, commands: &[Command]) -> String {
         let Some(Op::SqlTransaction(steps)) = join(&self.leader, commands).op else { panic!() };
         self.run(owner.into(), Action::Define(steps))
     }

@@ -36,6 +36,7 @@ pub(in crate::decide::tests) fn apply_hidden_steps(leader: &mut TestLeader, spac
 pub(in crate::decide::tests) fn take_over(former: &TestLeader, length: usize) -> TestLeader {
     let node = TestEngine::new();
     let mut leader = TestLeader {
+        builder: Default::default(),
         decider: Decider::begin(node.engine().clone(), 0).unwrap(),
         node,
         log: former.log[..length].to_vec(),

@@ -1,90 +1,24 @@
-//! Prepares online index builds. A build reads the documents in ID order, in batches called
-//! *steps*. The leader proposes each step as a command with the entries for the IDs in `(after,
-//! up_to]`.
+//! Prepares online index builds. A build adds the documents that predate the index in batches
+//! called *steps*, each of which the leader proposes as a command.
+
+mod builder;
+mod changed_rows;
+mod document_order;
+mod key_order;
 
 use std::sync::Arc;
 
-use aerodb_proto::{BuildIndex, ChangeSettings, Collection, IndexableDocument, WalkProgress};
-use bytes::Bytes;
+use aerodb_proto::{ChangeSettings, Collection, WalkProgress};
 use prost::Message;
 
 use crate::catalog::index_replacements;
-use crate::document::body::BodyReader;
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
 use crate::storage::state::{META, keys};
-
-/// The approximate size of the entries in one build step.
-const STEP_BYTES_MAX: usize = 1 << 20;
+pub use builder::{BuildPosition, IndexBuilder};
 
 impl StateView {
-    /// The next step of a running build, with up to `limit` documents and about 1 MiB of entries.
-    /// Returns `None` if no index is being built.
-    ///
-    /// # Errors
-    /// When the storage fails.
-    pub fn build_step(&self, limit: usize) -> Result<Option<BuildIndex>, QueryError> {
-        let Some((collection_id, index)) = self.catalog.building() else { return Ok(None) };
-        let (index_id, after) =
-            (index.definition.id, self.walk_progress(collection_id, index.definition.id)?.after);
-        self.build_step_at(
-            BuildIndex { collection_id, index_id, after, ..BuildIndex::default() },
-            limit,
-        )
-    }
-
-    /// Adds the entries of the documents after `step.after` to `step`. That position can be ahead
-    /// of the build's applied progress. Returns `None` if the index has been dropped.
-    ///
-    /// # Errors
-    /// When the storage fails.
-    pub fn build_step_at(
-        &self,
-        mut step: BuildIndex,
-        limit: usize,
-    ) -> Result<Option<BuildIndex>, QueryError> {
-        let indexes = self.catalog.indexes(step.collection_id);
-        let Some(index) = indexes.iter().find(|index| index.definition.id == step.index_id) else {
-            return Ok(None);
-        };
-        let after = Some(step.after.as_str()).filter(|after| !after.is_empty());
-        let ids = keys::ids_after(after);
-        let mut found = self.documents_at(step.collection_id, self.revision(), &ids, false);
-        (step.read_revision, step.last) = (self.revision(), true);
-        let (mut visited, mut bytes) = (0, 0);
-        let mut reader = BodyReader::new(index.members.clone());
-        let mut entry = Vec::new();
-        while let Some(document) = found.next()? {
-            // A step cannot end at the empty ID, which also stands for the start.
-            if (visited >= limit || bytes > STEP_BYTES_MAX) && !step.up_to.is_empty() {
-                step.last = false;
-                break;
-            }
-            visited += 1;
-            let id = String::from_utf8(document.id.to_vec())
-                .map_err(|e| Error::malformed("an id", e))?;
-            step.up_to.clone_from(&id);
-            // Skip documents written since the index was created: those writes added their own
-            // entries.
-            if document.revision < index.definition.created_revision {
-                let read = reader.read(document.body);
-                let read = read.map_err(|e| Error::malformed("a document", e))?;
-                // `unfit` says why the document cannot be indexed, and is empty if it can.
-                let (entries, unfit) = match index
-                    .check_comparable(read)
-                    .and_then(|()| index.new_entries(read, &mut entry))
-                {
-                    Ok(entries) => (entries, String::new()),
-                    Err(unfit) => (Vec::new(), unfit.to_string()),
-                };
-                bytes += id.len() + entries.iter().map(Bytes::len).sum::<usize>();
-                step.documents.push(IndexableDocument { id, entries, unfit });
-            }
-        }
-        Ok(Some(step))
-    }
-
     /// The command that starts replacing indexes, or `None` if none needs it. An index is replaced
     /// if this node has found entries missing, or if an older version indexed `date-time` fields as
     /// plain strings.

@@ -16,6 +16,7 @@ mod verify;
 
 pub use digest::EngineDigest;
 pub use expiry::ExpirySearch;
+pub use index_builds::{BuildPosition, IndexBuilder};
 pub use indexes::{IndexBuildProgress, IndexInfo};
 pub use trigger_history::{TRIGGER_POSITIONS, UnreadChanges};
 pub use vacuum::VacuumRetention;

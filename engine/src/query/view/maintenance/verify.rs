@@ -10,6 +10,7 @@ use crate::document::index::{CompiledIndex, EntryRole, EntryRoles};
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
+use crate::storage::state::entry_run::encode_record;
 use crate::storage::state::record::IndexEntry;
 use crate::storage::state::{self, INDEX, META, keys};
 
@@ -138,26 +139,29 @@ impl StateView {
         if !index.is_kept() {
             return Ok(expected);
         }
-        let after = match index.is_building() {
-            true => {
-                Some(self.walk_progress(collection.id, index.definition.id)?.after.into_bytes())
-            }
-            false => None,
-        };
+        let progress = self.walk_progress(collection.id, index.definition.id)?;
+        let mut record = Vec::<u8>::new();
         let mut documents =
             self.documents_at(collection.id, self.revision(), &keys::ids_after(None), false);
         while let Some(document) = documents.next()? {
-            let is_indexed = |after: &Vec<u8>| {
-                (!after.is_empty() && document.id <= after.as_slice())
-                    || document.revision >= index.definition.created_revision
-            };
-            if !after.as_ref().is_none_or(is_indexed) {
+            let is_indexed = !index.is_building()
+                || (!progress.after.is_empty() && document.id <= progress.after.as_bytes())
+                || document.revision >= index.definition.created_revision;
+            if !is_indexed && progress.after_entry.is_empty() {
                 continue;
             }
             let value = body::read(document.body, &index.members)
                 .map_err(|e| Error::malformed("a document", e))?;
-            let entries =
+            let mut entries =
                 index.entries(&value).map_err(|e| Error::malformed("an indexed document", e))?;
+            if !is_indexed {
+                for (values, role) in std::mem::take(&mut entries) {
+                    encode_record(&values, document.id, role, &mut record)?;
+                    if record[..] <= progress.after_entry[..] {
+                        entries.insert(values, role);
+                    }
+                }
+            }
             expected.extend(
                 entries
                     .into_iter()

@@ -1,0 +1,254 @@
+//! Index builds in key order, online and inside a transaction.
+
+use aerodb_sql::testing::{FullDisk, MemoryDisk};
+use aerodb_sql::{SortSpace, SpoolDisk};
+use proto::IndexState;
+
+use super::*;
+use crate::query::view::{BuildPosition, IndexBuilder};
+use crate::testing::{create_index, delete, drop_index, relate};
+
+const PLAIN: &str = r#"{"name":"by_n","fields":["n"]}"#;
+const UNIQUE: &str = r#"{"name":"by_n","fields":["n"],"unique":true}"#;
+
+/// The table `c` has 80 rows with distinct values of `n`, which are not in the order of their IDs.
+fn start_with_rows() -> TestClients {
+    let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+    clients.play(
+        "a insert into c select g::text, 100 + g * 37 % 101, g from generate_series(3, 80) g
+         a commit",
+    );
+    clients.replace_builder(Arc::new(MemoryDisk));
+    clients
+}
+
+impl TestClients {
+    /// Loses the sort, as a failover does. The next one overflows after a few rows.
+    fn replace_builder(&mut self, disk: Arc<dyn SpoolDisk>) {
+        self.leader.builder = IndexBuilder::with_space(SortSpace { disk, memory_bytes: 256 });
+    }
+
+    fn prepare_build_step(&mut self) -> Option<proto::BuildIndex> {
+        let view = self.leader.node.view();
+        self.leader.builder.prepare_next(&view, 1).unwrap()
+    }
+
+    /// Builds until the table is sorted and the first run is applied.
+    fn add_first_run(&mut self) {
+        loop {
+            let step = self.prepare_build_step().unwrap();
+            let entry_count = step.sorted.as_ref().unwrap().entry_count;
+            self.leader.submit(&command(Op::BuildIndex(step)));
+            if entry_count > 0 {
+                return;
+            }
+        }
+    }
+
+    /// Completes the build, and compares the index with the entries that its rows should have.
+    #[track_caller]
+    fn finish_build(mut self, expected: IndexState) {
+        self.leader.build(1);
+        let table = self.leader.node.view().collection("c").unwrap();
+        let index = table.indexes.last().unwrap();
+        assert_eq!((index.state(), index.lacks_entries), (expected, false), "{index:?}");
+        self.finish();
+    }
+}
+
+#[test]
+fn an_index_built_during_writes_and_failovers_equals_a_fresh_one() {
+    for (seed, definition) in [(1, PLAIN), (2, UNIQUE)] {
+        let mut random = SeededRandom::new(seed);
+        let mut clients = start_with_rows();
+        clients.leader.submit(&create_index("c", definition));
+        let mut unused_value = 1_000;
+        let mut reported = 0;
+        while let Some(step) = clients.prepare_build_step() {
+            assert!(step.sorted.is_some());
+            let view = clients.leader.node.view();
+            let table = view.collection("c").unwrap();
+            assert_eq!(view.index_problems(&table).unwrap(), [""; 0]);
+            let built = view.indexes(&table).unwrap().last().unwrap().built_documents.unwrap();
+            assert!(built >= reported);
+            reported = built;
+
+            let following = BuildPosition::following(&step).and_then(|position| {
+                clients.leader.builder.prepare_at(&view, position, 1).unwrap()
+            });
+            for step in std::iter::once(step).chain(following) {
+                unused_value += 1;
+                let id = random.below(90);
+                let write = match random.below(4) {
+                    0 => format!("delete from c where id = '{id}'"),
+                    1 => format!("insert into c (id, n) values ('{id}', {unused_value})"),
+                    2 => format!("update c set n = {unused_value} where id = '{id}'"),
+                    _ => format!("update c set code = {unused_value} where id = '{id}'"),
+                };
+                clients.leader.decide(&script(&[write.as_str()]));
+                if random.once_in(2) {
+                    clients.apply();
+                }
+                // Some steps are lost.
+                if !random.once_in(6) {
+                    clients.leader.decide(&command(Op::BuildIndex(step)));
+                }
+            }
+            clients.apply();
+            if random.once_in(6) {
+                clients.leader.new_term();
+                clients.replace_builder(Arc::new(MemoryDisk));
+            }
+        }
+        assert!(reported > 0);
+        clients.finish_build(IndexState::Ready);
+    }
+}
+
+#[test]
+fn uniqueness_is_decided_by_the_current_rows() {
+    // Row 4 has this value.
+    let duplicate = "http insert into c (id, n) values ('x', 147)";
+    for (before_sort, after_sort, expected) in [
+        (duplicate, "", IndexState::Failed),
+        ("", duplicate, IndexState::Failed),
+        (duplicate, "http delete from c where id = '4'", IndexState::Ready),
+    ] {
+        let mut clients = start_with_rows();
+        clients.play(before_sort);
+        clients.leader.submit(&create_index("c", UNIQUE));
+        clients.add_first_run();
+        assert!(clients.act("http", "update c set n = 10 where id = '5'").starts_with("error"));
+        clients.play(after_sort);
+        clients.finish_build(expected);
+    }
+}
+
+#[test]
+fn steps_without_effect_do_not_accumulate() {
+    let mut clients = start_with_rows();
+    clients.leader.submit(&create_index("c", PLAIN));
+    clients.add_first_run();
+    let view = clients.leader.node.view();
+    let mut next = clients.prepare_build_step();
+    while let Some(step) = next {
+        let position = BuildPosition::following(&step).expect("the builder stops before the end");
+        next = clients.leader.builder.prepare_at(&view, position, 1).unwrap();
+    }
+    drop(view);
+    clients.finish_build(IndexState::Ready);
+}
+
+/// A leader whose table `c` has a text column `r`. Its row `x` has `value`, and the others have IDs
+/// of rows.
+fn start_with_text_column(value: &str) -> TestLeader {
+    let mut leader = TestLeader::with(Limits { reference_lookups_max: 1, ..Limits::default() });
+    for (id, r) in [("a", "d"), ("b", "a"), ("d", "b"), ("e", "a"), ("x", value)] {
+        leader.submit(&put("c", id, &format!(r#"{{"r":"{r}"}}"#)));
+    }
+    let mut table = describe_table(&["r"]);
+    table.columns[1].sql_type = "text".to_owned();
+    let table =
+        proto::ChangeSqlTable { collection: "c".into(), table: Some(table), ..Default::default() };
+    let change = proto::catalog_change::Change::ChangeSql(proto::ChangeSql {
+        catalog_revision: leader.node.view().catalog_revision(),
+        definitions: Some(proto::SqlDefinitions::default()),
+        tables: vec![table],
+        ..Default::default()
+    });
+    let changes = vec![proto::CatalogChange { change: Some(change) }];
+    leader.submit(&command(Op::ChangeCatalog(proto::ChangeCatalog { changes, documents: None })));
+    leader
+}
+
+#[test]
+fn an_invalid_row_fails_the_build_unless_it_is_deleted_first() {
+    let reference = relate("c", r#"[{"field":"r","collection":"c"}]"#);
+    let index = create_index("c", r#"{"name":"by_r","fields":["r"]}"#);
+    for (definition, value) in [(reference, "missing".to_owned()), (index, "long".repeat(500))] {
+        for expected in [IndexState::Failed, IndexState::Ready] {
+            let mut leader = start_with_text_column(&value);
+            leader.submit(&definition);
+            let step = leader.builder.prepare_next(&leader.node.view(), 10).unwrap().unwrap();
+            assert!(step.sorted.is_some());
+            if expected == IndexState::Ready {
+                leader.submit(&delete("c", "x"));
+            }
+            leader.submit(&command(Op::BuildIndex(step)));
+            leader.build(10);
+            let view = leader.node.view();
+            let table = view.collection("c").unwrap();
+            assert_eq!(table.indexes[0].state(), expected);
+            assert_eq!(view.index_problems(&table).unwrap(), [""; 0]);
+        }
+    }
+}
+
+#[test]
+fn a_build_skips_changed_rows_whose_events_have_expired() {
+    let mut clients = start_with_rows();
+    clients.leader.submit(&create_index("c", PLAIN));
+    clients.add_first_run();
+    clients.play("http delete from c where id = '4'");
+    let watermarks =
+        clients.leader.node.view().watermarks_due(2 * crate::testing::START_MS).unwrap();
+    clients.leader.submit(&command(Op::AdvanceWatermarks(proto::AdvanceWatermarks { watermarks })));
+    while clients.leader.node.engine().collect_step().unwrap() {}
+    clients.finish_build(IndexState::Ready);
+}
+
+#[test]
+fn a_build_without_disk_space_uses_document_order_and_keeps_it() {
+    let mut clients = start_with_rows();
+    clients.leader.submit(&create_index("c", UNIQUE));
+    let sorted_step = clients.prepare_build_step().unwrap();
+    clients.replace_builder(Arc::new(FullDisk));
+    clients.leader.build_step(1);
+    clients.apply();
+    let verdict = clients.leader.decide(&command(Op::BuildIndex(sorted_step)));
+    assert!(matches!(verdict, CommandVerdict::Read { .. }));
+    clients.replace_builder(Arc::new(MemoryDisk));
+    assert!(clients.prepare_build_step().unwrap().sorted.is_none());
+    clients.finish_build(IndexState::Ready);
+}
+
+#[test]
+fn dropping_the_index_ends_its_sort() {
+    let mut clients = start_with_rows();
+    let disk = Arc::new(MemoryDisk);
+    clients.replace_builder(disk.clone());
+    let idle_count = Arc::strong_count(&disk);
+    clients.leader.submit(&create_index("c", PLAIN));
+    clients.leader.build_step(1);
+    assert!(Arc::strong_count(&disk) > idle_count);
+    clients.leader.submit(&drop_index("c", "by_n"));
+    assert!(clients.prepare_build_step().is_none());
+    assert_eq!(Arc::strong_count(&disk), idle_count);
+    clients.finish();
+}
+
+#[test]
+fn a_transaction_checks_stored_rows_and_rows_in_memory() {
+    let dangling = relate("c", r#"[{"field":"n","collection":"loose"}]"#);
+    let unique = create_index("c", UNIQUE);
+    for (writes, definition, expected) in [
+        ("http insert into c (id, n) values ('x', 147)", &unique, "error 23505"),
+        ("a insert into c (id, n) values ('x', 147)", &unique, "error 23505"),
+        ("", &dangling, "error 23503"),
+        (
+            "http insert into c (id, n) values ('x', 147)
+             a update c set n = 0 where id = '4'",
+            &unique,
+            "ok",
+        ),
+    ] {
+        let mut clients = start_with_rows();
+        clients.play(writes);
+        assert_eq!(clients.define(b'a', std::slice::from_ref(definition)), expected, "{writes}");
+        if expected == "ok" {
+            assert!(clients.leader.node.engine().has_hidden_writes());
+            clients.play("a commit");
+            clients.finish_build(IndexState::Ready);
+        }
+    }
+}

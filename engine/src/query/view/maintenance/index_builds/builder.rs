@@ -1,0 +1,157 @@
+//! Chooses the order of each online build, and keeps its sort between steps.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use aerodb_proto::{BuildIndex, FEATURE_LEVEL_11, SortedRange};
+use aerodb_sql::{SortSpace, SpoolDisk};
+use bytes::Bytes;
+
+use super::key_order::SortedBuild;
+use crate::document::index::CompiledIndex;
+use crate::document::query_error::QueryError;
+use crate::query::entry_sorter::SORT_MEMORY_BYTES;
+use crate::query::view::StateView;
+use crate::storage::error::Error;
+
+/// The number of sorts that are kept. One build runs at a time, but a newer one can interrupt it.
+const SORTS_MAX: usize = 3;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct BuildId {
+    collection: u32,
+    index: u32,
+}
+
+impl BuildId {
+    /// The index, unless its build has ended.
+    fn find_index(self, view: &StateView) -> Option<&Arc<CompiledIndex>> {
+        let mut indexes = view.catalog.indexes(self.collection).iter();
+        indexes.find(|index| index.definition.id == self.index && index.is_building())
+    }
+}
+
+/// Where a step of a build starts.
+pub struct BuildPosition {
+    build: BuildId,
+    /// The last document ID, or the last record of a build in key order. At most one is set.
+    after_id: String,
+    after_entry: Bytes,
+}
+
+impl BuildPosition {
+    /// The position after `step`, unless that is the last one or will probably fail the build.
+    pub fn following(step: &BuildIndex) -> Option<Self> {
+        let is_valid = step.documents.iter().all(|document| document.unfit.is_empty());
+        (is_valid && !step.last).then(|| Self {
+            build: BuildId { collection: step.collection_id, index: step.index_id },
+            after_id: step.up_to.clone(),
+            after_entry: step.sorted.as_ref().map(|range| range.up_to.clone()).unwrap_or_default(),
+        })
+    }
+
+    /// A build keeps the order in which it has added its first entries.
+    fn is_in_key_order(&self, view: &StateView, index: &CompiledIndex) -> bool {
+        if !self.after_entry.is_empty() {
+            return true;
+        }
+        let table = view.catalog.by_id(self.build.collection).and_then(|it| it.sql_table.as_ref());
+        self.after_id.is_empty()
+            && view.feature_level() >= FEATURE_LEVEL_11
+            && index.search.is_none()
+            && table.is_some_and(|table| !table.columns.is_empty())
+    }
+}
+
+/// Prepares the steps of online index builds on the leader. Each call needs a view that is at least
+/// as new as the previous one. The default sorts in memory.
+#[derive(Default)]
+pub struct IndexBuilder {
+    space: Option<SortSpace>,
+    sorts: BTreeMap<BuildId, SortedBuild>,
+}
+
+impl IndexBuilder {
+    /// Creates a builder whose sorts overflow to `disk`.
+    pub fn new(disk: Arc<dyn SpoolDisk>) -> Self {
+        Self::with_space(SortSpace { disk, memory_bytes: SORT_MEMORY_BYTES })
+    }
+
+    pub(crate) fn with_space(space: SortSpace) -> Self {
+        Self { space: Some(space), sorts: BTreeMap::new() }
+    }
+
+    /// Frees the memory and the files of all sorts.
+    pub fn discard_sorts(&mut self) {
+        self.sorts.clear();
+    }
+
+    fn discard_ended_sorts(&mut self, view: &StateView) {
+        self.sorts.retain(|build, _| build.find_index(view).is_some());
+    }
+
+    /// The step after the applied progress of a running build, with about the work of `limit`
+    /// documents. Returns `None` if no build can proceed.
+    ///
+    /// # Errors
+    /// When the storage or a temporary file fails.
+    pub fn prepare_next(
+        &mut self,
+        view: &StateView,
+        limit: usize,
+    ) -> Result<Option<BuildIndex>, QueryError> {
+        let Some((collection, index)) = view.catalog.building() else {
+            self.discard_ended_sorts(view);
+            return Ok(None);
+        };
+        let build = BuildId { collection, index: index.definition.id };
+        let progress = view.walk_progress(collection, build.index)?;
+        let position =
+            BuildPosition { build, after_id: progress.after, after_entry: progress.after_entry };
+        self.prepare_at(view, position, limit)
+    }
+
+    /// The step at `position`, which can be ahead of the applied progress. Returns `None` if the
+    /// build has ended, or must resume with [`Self::prepare_next`].
+    ///
+    /// # Errors
+    /// When the storage or a temporary file fails.
+    pub fn prepare_at(
+        &mut self,
+        view: &StateView,
+        position: BuildPosition,
+        limit: usize,
+    ) -> Result<Option<BuildIndex>, QueryError> {
+        self.discard_ended_sorts(view);
+        let build = position.build;
+        let Some(index) = build.find_index(view) else { return Ok(None) };
+        let start = BuildIndex {
+            collection_id: build.collection,
+            index_id: build.index,
+            after: position.after_id.clone(),
+            ..BuildIndex::default()
+        };
+        if position.is_in_key_order(view, index) {
+            let known = self.sorts.remove(&build);
+            if self.sorts.len() >= SORTS_MAX {
+                self.sorts.pop_last();
+            }
+            let mut sort = known
+                .unwrap_or_else(|| SortedBuild::new(view, build.collection, self.space.clone()));
+            let range =
+                SortedRange { after: position.after_entry.clone(), ..SortedRange::default() };
+            let step = BuildIndex { sorted: Some(Box::new(range)), ..start.clone() };
+            match sort.prepare_step(view, index, step, limit) {
+                Ok(step) => {
+                    self.sorts.insert(build, sort);
+                    return Ok(step);
+                }
+                // A build in document order needs no space for temporary files.
+                Err(QueryError::Storage(Error::Files { .. }))
+                    if position.after_entry.is_empty() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        view.read_build_documents(index, start, limit).map(Some)
+    }
+}

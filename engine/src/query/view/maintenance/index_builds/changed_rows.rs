@@ -1,0 +1,87 @@
+//! Tells a build which rows have changed since it scanned them, in constant memory.
+//!
+//! A Bloom filter with one hash function collects the IDs of the table's change events. Only the
+//! rows that it matches are read again.
+
+use std::hash::BuildHasher;
+
+use hashbrown::DefaultHashBuilder;
+
+use crate::query::view::StateView;
+use crate::storage::error::Error;
+use crate::storage::state::record::ChangeRecord;
+use crate::storage::state::{self, CHANGE, keys};
+
+const FILTER_BYTES: usize = 1 << 20;
+/// With more new events than this, every row is read again instead.
+const EVENTS_MAX: usize = 1_000_000;
+
+pub(super) struct ChangedRows {
+    table: u32,
+    /// The filter has the events up to this revision.
+    revision: u64,
+    hasher: DefaultHashBuilder,
+    filter: Vec<u8>,
+}
+
+/// The revision up to which `view` has all events of `table`. Those of an open transaction appear
+/// at its commit, with earlier revisions.
+fn find_visible_revision(view: &StateView, table: u32) -> u64 {
+    view.catalog.marks().find_open(table).unwrap_or(view.revision())
+}
+
+impl ChangedRows {
+    /// Tracks the changes that follow `view`.
+    pub(super) fn new(view: &StateView, table: u32) -> Self {
+        let revision = find_visible_revision(view, table);
+        let hasher = DefaultHashBuilder::default();
+        Self { table, revision, hasher, filter: vec![0; FILTER_BYTES] }
+    }
+
+    /// The position and the mask of the bit for `id`.
+    fn locate(&self, id: &[u8]) -> (usize, u8) {
+        let hash = self.hasher.hash_one(id) as usize;
+        ((hash / 8) % FILTER_BYTES, 1 << (hash % 8))
+    }
+
+    /// Adds the changes up to `view`.
+    pub(super) fn catch_up(&mut self, view: &StateView) -> Result<(), Error> {
+        if !self.add_events(view)? {
+            self.filter.fill(u8::MAX);
+        }
+        self.revision = find_visible_revision(view, self.table);
+        Ok(())
+    }
+
+    /// Returns false if events have been compacted or are too many.
+    fn add_events(&mut self, view: &StateView) -> Result<bool, Error> {
+        if self.revision < state::watermark(&*view.snapshot, self.table)? {
+            return Ok(false);
+        }
+        let from = keys::change(self.table, self.revision + 1, 0);
+        let mut events =
+            view.snapshot.scan(CHANGE, &from, &keys::collection_end(self.table), false);
+        for _ in 0..EVENTS_MAX {
+            let Some((_, event)) = events.next()? else { return Ok(true) };
+            let (position, mask) = self.locate(&ChangeRecord::decode(event)?.id);
+            self.filter[position] |= mask;
+        }
+        Ok(false)
+    }
+
+    /// Whether a row that was older than `revision` when it was scanned has been written or deleted
+    /// since. `view` must be that of the last [`Self::catch_up`].
+    pub(super) fn contains(
+        &self,
+        view: &StateView,
+        id: &str,
+        revision: u64,
+    ) -> Result<bool, Error> {
+        let (position, mask) = self.locate(id.as_bytes());
+        if self.filter[position] & mask == 0 {
+            return Ok(false);
+        }
+        let stored = view.read_stored_document(&keys::doc(self.table, id.as_bytes()))?;
+        Ok(stored.is_none_or(|row| row.revision >= revision))
+    }
+}

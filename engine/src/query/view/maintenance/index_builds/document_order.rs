@@ -1,0 +1,62 @@
+//! Prepares the steps of a build in ID order, each with the entries for the IDs in `(after,
+//! up_to]`. This serves collections and search indexes. Other indexes of SQL tables use it only if
+//! their build started below feature level 11 or without space for temporary files.
+
+use aerodb_proto::{BuildIndex, IndexableDocument};
+use bytes::Bytes;
+
+use crate::document::body::BodyReader;
+use crate::document::index::CompiledIndex;
+use crate::document::query_error::QueryError;
+use crate::query::view::StateView;
+use crate::storage::error::Error;
+use crate::storage::state::keys;
+
+/// The approximate size of the entries in one build step.
+const STEP_BYTES_MAX: usize = 1 << 20;
+
+impl StateView {
+    /// Adds the entries of up to `limit` documents after `step.after` to `step`.
+    pub(super) fn read_build_documents(
+        &self,
+        index: &CompiledIndex,
+        mut step: BuildIndex,
+        limit: usize,
+    ) -> Result<BuildIndex, QueryError> {
+        let after = Some(step.after.as_str()).filter(|after| !after.is_empty());
+        let ids = keys::ids_after(after);
+        let mut found = self.documents_at(step.collection_id, self.revision(), &ids, false);
+        (step.read_revision, step.last) = (self.revision(), true);
+        let (mut visited, mut bytes) = (0, 0);
+        let mut reader = BodyReader::new(index.members.clone());
+        let mut entry = Vec::new();
+        while let Some(document) = found.next()? {
+            // A step cannot end at the empty ID, which also stands for the start.
+            if (visited >= limit || bytes > STEP_BYTES_MAX) && !step.up_to.is_empty() {
+                step.last = false;
+                break;
+            }
+            visited += 1;
+            let id = String::from_utf8(document.id.to_vec())
+                .map_err(|e| Error::malformed("an id", e))?;
+            step.up_to.clone_from(&id);
+            // Skip documents written since the index was created: those writes added their own
+            // entries.
+            if document.revision < index.definition.created_revision {
+                let read = reader.read(document.body);
+                let read = read.map_err(|e| Error::malformed("a document", e))?;
+                // `unfit` says why the document cannot be indexed, and is empty if it can.
+                let (entries, unfit) = match index
+                    .check_comparable(read)
+                    .and_then(|()| index.new_entries(read, &mut entry))
+                {
+                    Ok(entries) => (entries, String::new()),
+                    Err(unfit) => (Vec::new(), unfit.to_string()),
+                };
+                bytes += id.len() + entries.iter().map(Bytes::len).sum::<usize>();
+                step.documents.push(IndexableDocument { id, entries, unfit });
+            }
+        }
+        Ok(step)
+    }
+}

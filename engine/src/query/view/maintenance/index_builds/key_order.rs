@@ -1,0 +1,206 @@
+//! Prepares the steps of a build in key order: scans the table, sorts its entries, and cuts them
+//! into runs. The steps during the scan have no entries, and only report progress.
+//!
+//! The build adds exactly the rows that are older than the index. That set only shrinks, so each
+//! part of the scan can use a newer snapshot, and a new leader can sort again and resume after the
+//! last entry.
+
+use std::collections::VecDeque;
+
+use aerodb_proto::{BuildIndex, IndexableDocument, SortedRange};
+use aerodb_sql::{PrefixEncoder, SortSpace, SqlError};
+
+use super::changed_rows::ChangedRows;
+use crate::document::body::BodyReader;
+use crate::document::index::CompiledIndex;
+use crate::document::query_error::QueryError;
+use crate::query::entry_sorter::{EntrySorter, SortError, SortedEntries};
+use crate::query::view::StateView;
+use crate::storage::error::Error;
+use crate::storage::state::entry_run::RunEntries;
+use crate::storage::state::keys;
+
+/// The rows that a step scans, and the entries that it adds, for each document that a step in
+/// document order could have.
+const SCANNED_ROWS_FACTOR: usize = 32;
+const ENTRIES_FACTOR: usize = 4;
+/// A step stops scanning after rows of this size.
+const SCANNED_BYTES_MAX: usize = 32 << 20;
+/// A step is prepared at most this many runs ahead of the applied progress. It is further ahead
+/// only if an earlier step had no effect.
+const RUNS_AHEAD_MAX: usize = 8;
+
+fn report_file_error(error: SqlError) -> Error {
+    Error::Files { what: "sorting index entries", detail: error.to_string() }
+}
+
+/// The scan of the table.
+struct TableScan {
+    sorter: EntrySorter,
+    /// The lower bound of the IDs that remain.
+    next_id: Vec<u8>,
+    row_count: u64,
+}
+
+enum ScanStop {
+    StepFull,
+    /// The scan stays at this row until it has changed or has failed the build.
+    Unindexable(IndexableDocument),
+    TableEnd,
+}
+
+impl TableScan {
+    fn resume(
+        &mut self,
+        view: &StateView,
+        table: u32,
+        index: &CompiledIndex,
+        rows_max: usize,
+    ) -> Result<ScanStop, QueryError> {
+        let ids = (self.next_id.clone(), keys::ids_end());
+        let mut rows = view.documents_at(table, view.revision(), &ids, false);
+        let mut reader = BodyReader::new(index.members.clone());
+        let mut count = 0;
+        let mut bytes = 0;
+        while let Some(row) = rows.next()? {
+            row.id.clone_into(&mut self.next_id);
+            if count >= rows_max || bytes >= SCANNED_BYTES_MAX {
+                return Ok(ScanStop::StepFull);
+            }
+            if row.revision < index.definition.created_revision {
+                match self.sorter.add_row(index, &mut reader, row.id, row.body) {
+                    Ok(Ok(())) => {}
+                    Ok(Err(unfit)) => {
+                        return Ok(ScanStop::Unindexable(IndexableDocument {
+                            id: String::from_utf8_lossy(row.id).into_owned(),
+                            entries: Vec::new(),
+                            unfit: unfit.to_string(),
+                        }));
+                    }
+                    Err(SortError::Storage(error)) => return Err(error.into()),
+                    Err(SortError::TemporaryFile(error)) => {
+                        return Err(report_file_error(error).into());
+                    }
+                }
+            }
+            count += 1;
+            bytes += row.body.len();
+            self.row_count += 1;
+        }
+        Ok(ScanStop::TableEnd)
+    }
+}
+
+/// The result of the sort.
+struct RunQueue {
+    entries: SortedEntries,
+    /// The runs that are taken but not applied, from which a refused step is prepared again.
+    unapplied: VecDeque<PrefixEncoder>,
+    row_count: u64,
+}
+
+impl RunQueue {
+    /// Takes runs until one has a record above `after`, and drops those up to `applied`.
+    fn advance(&mut self, applied: &[u8], after: &[u8], entries_max: usize) -> Result<(), Error> {
+        loop {
+            self.unapplied.retain(|run| run.last_record() > applied);
+            if self.find_run(after).is_some() || self.entries.is_exhausted() {
+                return Ok(());
+            }
+            let run = self.entries.take_run(entries_max).map_err(report_file_error)?;
+            self.unapplied.push_back(run);
+        }
+    }
+
+    fn find_run(&self, after: &[u8]) -> Option<&PrefixEncoder> {
+        self.unapplied.iter().find(|run| run.last_record() > after)
+    }
+}
+
+enum BuildPhase {
+    Scanning(Box<TableScan>),
+    Adding(Box<RunQueue>),
+}
+
+/// The leader's local state of one build. It must be dropped after an error.
+pub(super) struct SortedBuild {
+    changed: ChangedRows,
+    phase: BuildPhase,
+}
+
+impl SortedBuild {
+    pub(super) fn new(view: &StateView, table: u32, space: Option<SortSpace>) -> Self {
+        let scan = TableScan { sorter: EntrySorter::new(space), next_id: Vec::new(), row_count: 0 };
+        Self { changed: ChangedRows::new(view, table), phase: BuildPhase::Scanning(Box::new(scan)) }
+    }
+
+    /// Completes `step`, which has only its index and its start. Returns `None` if that start is
+    /// behind the applied progress or too far ahead of it.
+    pub(super) fn prepare_step(
+        &mut self,
+        view: &StateView,
+        index: &CompiledIndex,
+        mut step: BuildIndex,
+        limit: usize,
+    ) -> Result<Option<BuildIndex>, QueryError> {
+        self.changed.catch_up(view)?;
+        step.read_revision = view.revision();
+        let mut range = step.sorted.take().unwrap_or_default();
+        range.up_to = range.after.clone();
+        if let BuildPhase::Scanning(scan) = &mut self.phase {
+            let rows_max = limit.saturating_mul(SCANNED_ROWS_FACTOR);
+            let stop = scan.resume(view, step.collection_id, index, rows_max)?;
+            let row_count = scan.row_count;
+            range.documents = row_count / 2;
+            match stop {
+                ScanStop::StepFull => {}
+                ScanStop::Unindexable(row) => step.documents.push(row),
+                ScanStop::TableEnd => {
+                    let sorter = std::mem::replace(&mut scan.sorter, EntrySorter::new(None));
+                    let entries = sorter.finish(&|| false).map_err(report_file_error)?;
+                    let queue = RunQueue { entries, unapplied: VecDeque::new(), row_count };
+                    self.phase = BuildPhase::Adding(Box::new(queue));
+                }
+            }
+        }
+        if let BuildPhase::Adding(queue) = &mut self.phase {
+            // Decide may have to read two rows for each entry of a reference.
+            let factor = if index.reference().is_some() { 1 } else { ENTRIES_FACTOR };
+            let applied = view.walk_progress(step.collection_id, step.index_id)?.after_entry;
+            queue.advance(&applied, &range.after, limit.saturating_mul(factor))?;
+            let runs_ahead =
+                queue.unapplied.partition_point(|run| *run.last_record() <= *range.after);
+            if applied > range.after || runs_ahead > RUNS_AHEAD_MAX {
+                return Ok(None);
+            }
+            if let Some(run) = queue.find_run(&range.after) {
+                fill_range(&mut range, run, |id| {
+                    self.changed.contains(view, id, index.definition.created_revision)
+                })?;
+            }
+            let share = 0.5 + queue.entries.measure_progress() / 2.0;
+            range.documents = (queue.row_count as f64 * share) as u64;
+            step.last = queue.entries.is_exhausted() && queue.find_run(&range.up_to).is_none();
+        }
+        Ok(Some(BuildIndex { sorted: Some(range), ..step }))
+    }
+}
+
+/// Extends `range` to the end of `run`, without the entries of changed rows.
+fn fill_range(
+    range: &mut SortedRange,
+    run: &PrefixEncoder,
+    is_changed: impl Fn(&str) -> Result<bool, Error>,
+) -> Result<(), Error> {
+    let mut kept = PrefixEncoder::default();
+    let mut entries = RunEntries::new(run.block());
+    while let Some(entry) = entries.read_next()? {
+        if *entry.record > *range.after && !is_changed(entry.id)? {
+            kept.push(entry.record);
+            range.entry_count += 1;
+        }
+    }
+    range.run = kept.finish().into();
+    range.up_to = run.last_record().to_vec().into();
+    Ok(())
+}

@@ -4,8 +4,8 @@
 //! command in flight before it. While such requests arrive, few bulk commands are in flight, and
 //! small commands overtake the queued ones. Otherwise nothing is held back.
 //!
-//! Bulk commands also pause while compaction is behind. Otherwise RocksDB would eventually stall
-//! all writes for the duration of a large compaction.
+//! Bulk commands also pause when compaction is so far behind that RocksDB would soon stall all
+//! writes.
 //!
 //! A command's *weight* estimates its work in bytes. The *window* is the total weight that may be
 //! in flight while small writes or reads are arriving.
@@ -33,6 +33,9 @@ const WINDOW_WEIGHT_PER_SECOND: f64 = 32e6;
 const WINDOW_HOLDS_FOR: Duration = Duration::from_secs(1);
 /// The maximum time that a command is held. Its node would resend it after two seconds.
 const HOLD_MAX: Duration = Duration::from_secs(1);
+/// The largest compaction backlog that causes no pause. It means 14 files in L0, and RocksDB
+/// delays writes from 20 on.
+const UNPACED_BACKLOG_MAX: u32 = 8;
 
 /// The work of a bulk command in bytes, or 0 for other commands. Transactions and writes by filter
 /// never count as bulk, because commands that overtake them would make them fail more often.
@@ -113,12 +116,14 @@ impl BulkQueue {
         self.round_trip_weight = (round_trip * WINDOW_WEIGHT_PER_SECOND) as usize;
     }
 
-    /// Records that an entry with bulk commands, sent at `began`, is applied. Bulk commands then
-    /// pause for half of that entry's latency per SST file in the compaction `backlog`.
+    /// Records that an entry with bulk commands, sent at `began`, is applied. Near a write stall,
+    /// bulk commands then pause for a multiple of that entry's latency, which grows quadratically
+    /// with the compaction `backlog`.
     pub(super) fn record_bulk_entry(&mut self, began: Instant, backlog: u32) {
-        if backlog > 0 {
+        let excess = backlog.saturating_sub(UNPACED_BACKLOG_MAX);
+        if excess > 0 {
             let now = Instant::now();
-            let pause = (now.duration_since(began) * backlog / 2).min(HOLD_MAX);
+            let pause = (now.duration_since(began) * excess.saturating_pow(2) / 2).min(HOLD_MAX);
             self.paused_until = Some(now + pause);
             self.window_until = Some(now + pause + WINDOW_HOLDS_FOR);
         }

@@ -369,13 +369,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn bulk_commands_pause_for_compactions() {
-        for (backlog, pause) in [(0, Duration::ZERO), (2, TOOK), (6, TOOK * 3)] {
+        for (backlog, pause) in [(8, Duration::ZERO), (10, TOOK * 2), (12, TOOK * 8)] {
             let (_entrance, mut intake) = intake_with(&[BATCH, BATCH]);
             let began = Instant::now();
             intake.bulk.record_bulk_entry(began - TOOK, backlog);
             assert!(intake.recv(0).await.is_some());
             assert_eq!(began.elapsed(), pause);
-            assert_eq!(intake.try_recv(BATCH).is_some(), backlog == 0);
+            assert_eq!(intake.try_recv(BATCH).is_some(), pause.is_zero());
         }
     }
 

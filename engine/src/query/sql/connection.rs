@@ -90,8 +90,17 @@ fn encode_late_reads(session: &mut SqlSession<'_>) -> Vec<SqlLateRead> {
 
 /// The form of `state` that a request carries.
 pub fn encode_connection_state(state: &ConnectionState) -> SqlConnectionState {
+    encode_state_after(state, None)
+}
+
+/// Encodes `state`, without its settings if they equal the `known` ones.
+fn encode_state_after(
+    state: &ConnectionState,
+    known: Option<&SqlConnectionSettings>,
+) -> SqlConnectionState {
+    let are_known = known.is_some_and(|known| state.settings.equals_map(&known.values));
     SqlConnectionState {
-        settings: Some(SqlConnectionSettings { values: state.settings.to_map() }),
+        settings: (!are_known).then(|| SqlConnectionSettings { values: state.settings.to_map() }),
         sequence_values: state.sequence_values.clone(),
         latest_sequence: state.latest_sequence.clone(),
         random_state: state.random_state.map(Vec::from).unwrap_or_default(),
@@ -335,7 +344,10 @@ impl ConnectionStatement<'_> {
             tables,
         )?;
         let columns = prepared.describe()?;
-        if let Some(expected) = unpack_columns(&self.call.row_type)?.map(SqlType::Row)
+        // Packing is cheaper than unpacking, and the columns have rarely changed.
+        let row_type = columns.as_ref().map(pack_columns).unwrap_or_default();
+        if row_type != self.call.row_type
+            && let Some(expected) = unpack_columns(&self.call.row_type)?.map(SqlType::Row)
             && !columns.clone().is_some_and(|it| is_same_wire_type(&expected, &SqlType::Row(it)))
         {
             let message = "cached plan must not change result type";
@@ -378,11 +390,11 @@ impl ConnectionStatement<'_> {
         } else {
             session.execute_prepared(&prepared, &values)?
         };
-        if let Some(columns) = &columns {
+        if columns.is_some() {
             let mut rows = Vec::new();
             pack_rows(&returned.rows, &mut rows);
             result.rows = rows.into();
-            result.row_type = pack_columns(columns);
+            result.row_type = row_type;
         }
         Ok(returned.row_count)
     }
@@ -390,11 +402,9 @@ impl ConnectionStatement<'_> {
     /// Returns the parts of `state` that the statement has changed. The rest is omitted, because
     /// the result of an autocommit write is stored in the log.
     fn list_changes(&self, state: &ConnectionState) -> SqlConnectionState {
-        let mut changes = encode_connection_state(state);
+        let known = self.call.state.as_ref().and_then(|sent| sent.settings.as_ref());
+        let mut changes = encode_state_after(state, known);
         if let Some(sent) = &self.call.state {
-            if changes.settings == sent.settings {
-                changes.settings = None;
-            }
             if changes.temporary_tables == sent.temporary_tables {
                 changes.temporary_tables = None;
             } else {

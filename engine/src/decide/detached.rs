@@ -95,6 +95,8 @@ pub(super) struct DetachedState {
     pub(super) effect_bytes: usize,
     /// In a [`DryRun`], receives the requested document when its policies are checked.
     pub(super) checked_document: Option<OnceCell<Vec<u8>>>,
+    /// Whether the attempt runs on an async task, so that it must fail instead of blocking.
+    pub(super) is_inline: bool,
 }
 
 /// The result of running a command on the worker.
@@ -420,7 +422,7 @@ impl OverlayWriter<'_> {
     /// On the worker, raises the work limit in proportion to the number of written `documents`.
     #[inline]
     pub(super) fn allow_work_for(&self, documents: usize) {
-        if self.overlay.detached.is_some() {
+        if self.overlay.detached.is_some() && !self.overlay.is_inline() {
             let added = DOCUMENT_STEPS * documents as u64;
             self.meter.raise_limit(self.limits.command_steps_max.saturating_add(added));
         }

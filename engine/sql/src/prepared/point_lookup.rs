@@ -1,12 +1,13 @@
 //! Recognizes point lookups: queries that copy columns from the one row with a given unique key,
 //! such as `SELECT name FROM users WHERE id = $1`. They call no functions, so their cost is small
-//! and predictable.
+//! and predictable. Also recognizes the writes of one row.
 
 use super::PreparedStatement;
 use crate::plan::{
     AccessClass, BoundExpr, ConditionPlan, ExprKind, PlanNode, ScanPlan, ValueComparison,
 };
 use crate::system::SYSTEM_SCHEMAS;
+use crate::{IndexDefinition, IndexKind, RowOperation, SqlCatalog};
 
 impl PreparedStatement {
     /// Whether the statement only copies columns from one row, which it finds by a unique key.
@@ -14,9 +15,45 @@ impl PreparedStatement {
         self.find_bound_query().is_some_and(|query| {
             query.views.is_empty()
                 && query.outputs.iter().all(is_trivial)
-                && find_plain_scan(&query.plan).is_some_and(is_unique_lookup)
+                && find_plain_scan(&query.plan).is_some_and(|scan| {
+                    // A scan's purpose is the write for which it reads rows.
+                    scan.purpose.is_none() && is_unique_lookup(scan)
+                })
         })
     }
+
+    /// Whether the statement inserts one row, or updates one by a unique key, without triggers,
+    /// cascades, subqueries or calls of user-defined functions.
+    pub fn is_point_write(&self, catalog: &SqlCatalog) -> bool {
+        let Some(query) = self.find_bound_query() else { return false };
+        let PlanNode::Modify(modify) = &query.plan else { return false };
+        let [assignments] = modify.rows.as_slice() else { return false };
+        let changes_key = |index: &IndexDefinition| {
+            matches!(index.kind, IndexKind::Primary | IndexKind::Unique)
+                && assignments.iter().any(|(field, _)| index.fields.contains(field))
+        };
+        let has_one_row = match modify.operation {
+            RowOperation::Insert => matches!(modify.input, PlanNode::Unit),
+            RowOperation::Update => {
+                find_plain_scan(&modify.input).is_some_and(is_unique_lookup)
+                    && !modify.table.definition.indexes.iter().any(changes_key)
+            }
+            RowOperation::Delete => false,
+        };
+        let values = assignments.iter().filter_map(|(_, value)| value.as_ref());
+        has_one_row
+            && modify.conflict.is_none()
+            && !modify.table.is_temporary
+            && query.views.is_empty()
+            && catalog.triggers(&modify.table).is_empty()
+            && !values.chain(&query.outputs).any(runs_other_sql)
+    }
+}
+
+fn runs_other_sql(expr: &BoundExpr) -> bool {
+    expr.any(&mut |kind| {
+        matches!(kind, ExprKind::Call(..) | ExprKind::Subquery(_) | ExprKind::Exists(_))
+    })
 }
 
 /// Returns the scan of a plan that otherwise has only trivial filters, projections and limits.
@@ -40,17 +77,14 @@ fn find_plain_scan(mut plan: &PlanNode) -> Option<&ScanPlan> {
     }
 }
 
-/// Whether `scan` reads a stored table by a unique key, without locking the row.
+/// Whether `scan` reads a stored table by a unique key.
 fn is_unique_lookup(scan: &ScanPlan) -> bool {
     let is_trivial_test = |condition: &ConditionPlan| match condition {
         ConditionPlan::Test(test) => is_trivial(&test.value),
         _ => false,
     };
-    // A scan's purpose is the write for which it reads rows.
-    let is_plain_read = scan.purpose.is_none();
     let is_text_or_vector_search = scan.search.is_some();
-    is_plain_read
-        && !is_text_or_vector_search
+    !is_text_or_vector_search
         && !SYSTEM_SCHEMAS.contains(&scan.table.definition.schema.as_str())
         && scan.conditions.iter().all(is_trivial_test)
         && scan.rate_access(&scan.conditions) == AccessClass::Unique

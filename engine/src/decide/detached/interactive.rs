@@ -39,6 +39,11 @@ use crate::decide::{refusal, sql};
 use crate::engine::Engine;
 use crate::storage::error::Error;
 
+/// The maximum number of rows in a [small](OpenTransaction::is_small) transaction.
+const SMALL_ROWS_MAX: usize = 256;
+/// The maximum memory of those rows.
+const SMALL_BYTES_MAX: usize = 256 << 10;
+
 /// The input of [`OpenTransaction::begin`].
 pub struct TransactionOptions {
     /// The connection, as the [`LockTable`] knows it.
@@ -85,6 +90,8 @@ struct ActiveTransaction {
 struct CurrentStep {
     /// Restored after a `LOCK`, which does not fix the snapshot.
     was_snapshot_fixed: bool,
+    /// Whether an inline attempt has failed.
+    needs_thread: bool,
 }
 
 /// What a step does.
@@ -209,6 +216,35 @@ impl OpenTransaction {
         !overlay.hidden.is_empty() || overlay.measure_large_commit().is_some()
     }
 
+    /// Whether the transaction has changes to rows or definitions that are not rolled back.
+    pub fn has_writes(&self) -> bool {
+        let Some(active) = &self.0 else { return false };
+        let overlay = &active.run.context.decider.overlay;
+        overlay.staged_count() > 0 || !overlay.hidden.is_empty() || overlay.has_staged_catalog()
+    }
+
+    /// Whether the latest statement has asked for an advisory lock, even without getting it.
+    pub fn has_advisory_call(&self) -> bool {
+        self.0.as_ref().is_some_and(|it| it.run.context.decider.overlay.locks.has_advisory_call)
+    }
+
+    /// Whether the transaction has few changes, all in memory, and no DDL or deferred checks.
+    /// Unless it [needs hidden steps](Self::needs_hidden_steps), its commit needs no thread.
+    pub fn is_small(&self) -> bool {
+        let Some(active) = &self.0 else { return false };
+        let overlay = &active.run.context.decider.overlay;
+        active.is_in_memory()
+            && overlay.staged_count() <= SMALL_ROWS_MAX
+            && overlay.measure_memory() <= SMALL_BYTES_MAX
+            && !overlay.sql.deferred.has_checks()
+    }
+
+    /// Whether the next attempt at `step` is short and never blocks, so that an async task can make
+    /// it. If it needs the disk or more work, or fails, it is undone and reported as blocked.
+    pub fn can_step_inline(&self, step: &TransactionStep) -> bool {
+        self.0.as_ref().is_some_and(|active| active.can_step_inline(step))
+    }
+
     /// Whether the blocked step can continue only after [`Self::set_xmin`].
     pub fn needs_xmin(&self) -> bool {
         let Some(active) = &self.0 else { return false };
@@ -305,6 +341,20 @@ impl OpenTransaction {
 }
 
 impl ActiveTransaction {
+    /// Whether the transaction has no DDL, and no hidden steps to write or await.
+    fn is_in_memory(&self) -> bool {
+        let overlay = &self.run.context.decider.overlay;
+        self.run.definitions.is_none() && !overlay.is_spilling() && !overlay.has_spilled()
+    }
+
+    fn can_step_inline(&self, step: &TransactionStep) -> bool {
+        step.is_point
+            && step.savepoints.is_empty()
+            && matches!(step.action, Some(Action::Run(_)))
+            && self.current_step.is_none_or(|current| !current.needs_thread)
+            && self.is_in_memory()
+    }
+
     /// Applies the client's savepoint commands, and creates the step's own savepoint.
     fn begin_step(&mut self, work: StepWork<'_>) -> Result<(), Refusal> {
         if let StepWork::Client(step) = work {
@@ -318,7 +368,8 @@ impl ActiveTransaction {
         }
         self.savepoints.create(&mut self.run, self.locks.count_held());
         self.run.overlay().locks.earlier_count = self.savepoints.count_locks();
-        self.current_step = Some(CurrentStep { was_snapshot_fixed: self.is_snapshot_fixed });
+        self.current_step =
+            Some(CurrentStep { was_snapshot_fixed: self.is_snapshot_fixed, needs_thread: false });
         Ok(())
     }
 
@@ -372,7 +423,18 @@ impl ActiveTransaction {
         }
 
         self.take_snapshot(work, now_ms, is_cancelled)?;
+        if matches!(work, StepWork::Client(step) if self.can_step_inline(step)) {
+            self.run.restrict_to_memory();
+        }
         let result = self.run_work(work);
+        if let Err(error) = &result
+            && self.may_be_inline_failure(error)
+        {
+            self.check_fatal_conflict()?;
+            self.current_step =
+                self.current_step.map(|it| CurrentStep { needs_thread: true, ..it });
+            return Ok(None);
+        }
         if let Err(failed @ DecideError::Failed(_)) = result {
             return Err(failed);
         }
@@ -390,6 +452,13 @@ impl ActiveTransaction {
             return Ok(None);
         }
         result.map(Some)
+    }
+
+    /// Whether the limits of an inline attempt can have caused `error`.
+    fn may_be_inline_failure(&self, error: &DecideError) -> bool {
+        let overlay = &self.run.context.decider.overlay;
+        overlay.is_inline()
+            && (overlay.locks.conflict.is_none() || matches!(error, DecideError::Failed(_)))
     }
 
     /// Chooses the snapshot of an attempt: the fixed one if there is one, or else the latest state.

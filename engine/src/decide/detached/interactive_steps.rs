@@ -20,8 +20,16 @@ use super::open_run::OpenRun;
 use super::staged_catalog::restamp_staged;
 use crate::catalog::policy::SettingScope;
 use crate::decide::error::{DecideError, refuse_concurrent};
+use crate::decide::overlay::Overlay;
 use crate::decide::sql;
 use crate::query::view::StateView;
+
+impl Overlay {
+    /// Whether the attempt runs on an async task. If it fails, it is repeated on a thread.
+    pub(in crate::decide) fn is_inline(&self) -> bool {
+        self.detached.as_ref().is_some_and(|state| state.is_inline)
+    }
+}
 
 impl OpenRun {
     /// Continues on `view`, which can be the current one. The staged writes stay valid, because
@@ -49,11 +57,20 @@ impl OpenRun {
             let next = state.snapshot.followed_by(snapshot, meta.revision, is_cancelled);
             state.snapshot = Arc::new(next);
             state.view = view.clone();
+            state.is_inline = false;
         }
         overlay.sql.begin_step(now_ms);
         context.now_ms = now_ms;
         context.view = view;
         Ok(())
+    }
+
+    /// Limits the next attempt to little work on data in memory, until [`Self::move_to`].
+    pub(super) fn restrict_to_memory(&mut self) {
+        let Some(state) = &mut self.overlay().detached else { return };
+        state.view = state.view.in_memory().clone();
+        state.snapshot = Arc::new(state.snapshot.with_inner(state.view.share_state().2));
+        state.is_inline = true;
     }
 
     /// Authorizes the caller of `step`, and runs its statement, DDL or request for the catalog

@@ -44,6 +44,8 @@ use crate::storage::error::Error;
 const UNUSED_TERM: u64 = 0;
 /// The work limit of a transaction that only its client's timeouts can end.
 const UNLIMITED_WORK: u64 = u64::MAX / 4;
+/// The work limit of an attempt on an async task.
+const INLINE_WORK_MAX: u64 = 1_000_000;
 
 /// A run that has begun and not finished.
 pub(super) struct OpenRun {
@@ -74,7 +76,9 @@ pub(super) struct StepContext {
 impl StepContext {
     /// Calls `run` with a writer that has a fresh work budget.
     pub(super) fn write<T>(&mut self, run: impl FnOnce(&mut OverlayWriter<'_>) -> T) -> T {
-        let work_max = if self.decider.overlay.spill.is_allowed {
+        let work_max = if self.decider.overlay.is_inline() {
+            INLINE_WORK_MAX
+        } else if self.decider.overlay.spill.is_allowed {
             UNLIMITED_WORK
         } else {
             self.decider.limits.command_steps_max
@@ -140,6 +144,7 @@ impl OpenRun {
             loaded_bytes: 0,
             effect_bytes: 0,
             checked_document: None,
+            is_inline: false,
         }));
         decider.overlay.locks.role = LockRole::Detached;
         let time_ms = decider.times.command_time_ms(now_ms, decider.feature_level());

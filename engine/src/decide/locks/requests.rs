@@ -99,6 +99,8 @@ pub(in crate::decide) struct CommandLocks {
     session_counts: BTreeMap<LockRequest, u64>,
     /// Whether the SQL of a command has asked for a lock, which counts even without a write.
     pub(in crate::decide) has_explicit_request: bool,
+    /// Whether the latest attempt has asked for an advisory lock.
+    pub(in crate::decide) has_advisory_call: bool,
     /// Whether the attempt has scanned a table.
     pub(in crate::decide) has_scanned: bool,
     /// The running statement validates, rewrites or deletes all rows of a table for a definition.
@@ -122,6 +124,7 @@ impl CommandLocks {
             conflict: None,
             session_counts: BTreeMap::new(),
             has_explicit_request: false,
+            has_advisory_call: false,
             has_scanned: false,
             locks_scanned_tables: false,
             sequences: SequenceDraws::default(),
@@ -380,6 +383,7 @@ impl CommandLocks {
         self.snapshot = snapshot;
         self.conflict = None;
         self.session_counts.clear();
+        self.has_advisory_call = false;
         self.has_scanned = false;
         self.locks_scanned_tables = false;
         self.sequences.begin_attempt();

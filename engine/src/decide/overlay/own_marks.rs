@@ -192,8 +192,17 @@ impl Overlay {
         large.into_iter().try_for_each(|table| self.mark(table))
     }
 
+    /// Whether the transaction has ever queued a step, even one that it has rolled back.
+    pub(in crate::decide) fn has_spilled(&self) -> bool {
+        !self.hidden.is_empty() || self.spill.is_view_outdated || self.spill.last_revision.is_some()
+    }
+
     /// Acquires the requested locks, and marks `collection`.
     fn mark(&mut self, collection: u32) -> Result<(), DecideError> {
+        // Marking blocks the thread. The client never sees this error.
+        if self.is_inline() {
+            return Err(refuse_lost_transaction().into());
+        }
         self.locks.acquire_requested();
         if self.locks.conflict.is_some() {
             return Err(self.locks.stop().into());

@@ -78,6 +78,7 @@ impl OverlayHost<'_, '_> {
             }
             LockCall::Table(table, mode, policy) => return self.lock_table(table, mode, policy),
             LockCall::Advisory(key, mode, scope, policy) => {
+                locks.has_advisory_call = true;
                 let request = LockTarget::Advisory(key).in_mode(mode);
                 if is_transaction && scope == LockScope::Session {
                     locks.take_for_session(request, policy)

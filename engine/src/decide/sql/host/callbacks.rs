@@ -80,7 +80,12 @@ impl SqlHost for OverlayHost<'_, '_> {
     fn check_interrupt(&self) -> SqlResult<()> {
         let overlay = &*self.writer.overlay;
         let is_cancelled = overlay.detached.as_ref().is_some_and(|it| it.snapshot.is_cancelled());
-        if is_cancelled || overlay.locks.must_stop() || self.failure.is_some() {
+        // Only long work gets here, and that needs a thread.
+        if is_cancelled
+            || overlay.is_inline()
+            || overlay.locks.must_stop()
+            || self.failure.is_some()
+        {
             return Err(SqlError::new(sqlstate::QUERY_CANCELED, "the call was cancelled")
                 .with_kind(ErrorKind::Host));
         }

@@ -158,7 +158,7 @@ impl PeerHandler for Handler {
                                 acknowledged,
                                 reply,
                             };
-                            node.consensus.proposer.submit(task);
+                            crate::connections::submit_forwarded(&node, task);
                         }
                         Err(error) => {
                             tracing::error!(%error, "cannot decode a forwarded command");

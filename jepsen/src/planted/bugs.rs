@@ -38,6 +38,15 @@ const fn hidden(name: &'static str, models: &'static str) -> PlantedBug {
     }
 }
 
+const fn deposed(name: &'static str, models: &'static str) -> PlantedBug {
+    PlantedBug {
+        name,
+        models,
+        caught_by: BugTrap::Simulation { from: 1, corruption: false, workload: Some("deposed") },
+        within_s: 300,
+    }
+}
+
 const fn run(
     name: &'static str,
     models: &'static str,
@@ -155,6 +164,11 @@ pub const BUGS: &[PlantedBug] = &[
     locking("release-not-journaled", "a statement keeps a snapshot that is older than its lock"),
     locking("commit-unchecked", "a write passes a lock, and the commit does not notice"),
     locking("outbox-id-shared", "transactions on one snapshot give their jobs the same IDs"),
+    deposed("step-read-without-round", "a read before a transaction's first write is stale"),
+    deposed("step-error-without-round", "a deposed leader reports a stale constraint violation"),
+    deposed("empty-commit-without-round", "a deposed leader commits a stale UPDATE of no rows"),
+    deposed("advisory-lock-without-round", "a deposed leader grants an advisory lock to a writer"),
+    deposed("step-before-applied", "a statement misses a commit that a follower has shown"),
     hidden("mark-unlocked", "a command writes a marked table without waiting for the mark"),
     hidden("hidden-write-counts-as-read", "validation uses a step's revision, not the commit's"),
     hidden("hidden-rows-visible", "readers see the rows of an open transaction"),

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_engine::sql::HeldAdvisoryLocks;
@@ -26,7 +27,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::claims::{LockClaim, LockWatch};
 use super::error::TransactionError;
-use super::lease::{ConnectionLease, LeaderLink, build_request};
+use super::hosted::LeaderReply;
+use super::lease::{ConnectionLease, IdleLease, LeaderLink, build_request};
 use super::limits::{COMMIT_TIMEOUT, LEADER_WAIT_MAX, RETRY_DELAY, TimeLimits};
 use crate::error::Error;
 use crate::handle::Handle;
@@ -97,6 +99,17 @@ enum TransactionStage {
     Aborted,
 }
 
+/// How a commit reaches the leader.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CommitRoute {
+    /// A request prepares it, and a command commits it. The lease is not reused.
+    Prepared,
+    /// The same requests for a small transaction on the leader, which keeps its lease.
+    Local,
+    /// One command with this ticket prepares, commits and ends it.
+    Offered(u64),
+}
+
 /// A database connection's transaction and session-level locks on the leader. Dropping it releases
 /// both. It must be dropped if the future of a step, commit or rollback is.
 pub struct LeaderConnection {
@@ -104,6 +117,11 @@ pub struct LeaderConnection {
     process_id: u32,
     /// Present while the leader has state for this connection.
     lease: Option<ConnectionLease>,
+    /// The lease of the previous transaction, if the next one can reuse it.
+    idle_lease: Option<IdleLease>,
+    /// The fields with these names in the leader's last response.
+    offered_ticket: Option<u64>,
+    catalog_revision: Option<u64>,
     stage: TransactionStage,
     /// The limits of the next transaction.
     time_limits: TimeLimits,
@@ -123,6 +141,9 @@ impl Handle {
             handle: self.clone(),
             process_id,
             lease: None,
+            idle_lease: None,
+            offered_ticket: None,
+            catalog_revision: None,
             stage: TransactionStage::Idle,
             time_limits: TimeLimits::DEFAULT,
             lock_scope: None,
@@ -186,6 +207,19 @@ impl LeaderConnection {
     /// Whether a transaction is open on the leader, as of its last response.
     pub fn is_in_transaction(&self) -> bool {
         self.stage == TransactionStage::Open
+    }
+
+    /// Whether this node can describe a statement without a linearizable read: it is a leader that
+    /// has recently heard from a quorum, or it has the catalog that the latest statement of a
+    /// writing transaction saw. This proves nothing, so the execution must check the description.
+    pub fn has_recent_catalog(&self) -> bool {
+        let node = self.handle.node();
+        if self.is_in_transaction()
+            && let Some(revision) = self.catalog_revision
+        {
+            return node.storage.local_view().is_ok_and(|view| view.catalog_revision() >= revision);
+        }
+        node.quorum_age().is_some_and(|age| age < node.options.election_min)
     }
 
     /// Whether the connection has acquired session-level locks and not released them.
@@ -260,9 +294,9 @@ impl LeaderConnection {
         let result = if self.stage == TransactionStage::Idle {
             request.begin = Some(isolation.into());
             request.lifts_time_limits = self.time_limits == TimeLimits::LIFTED;
-            self.begin(&mut request, &interrupt).await
+            self.begin(&mut Arc::new(request), &interrupt).await
         } else {
-            self.send_step(&mut request, &interrupt).await
+            self.send_step(&mut Arc::new(request), &interrupt).await
         };
         self.drop_unused_lease();
         result
@@ -278,16 +312,40 @@ impl LeaderConnection {
         command: Command,
         control: &StatementControl,
     ) -> Result<Outcome, TransactionError> {
+        let route = self.choose_commit_route(&command, control);
         self.give_up_transaction_locks();
-        let result = self.prepare_and_commit(command, &control.start()).await;
-        if self.holds_session_locks() {
-            // Dropping the lease normally ends the transaction on the leader. Session locks keep
-            // the lease alive, so end the transaction explicitly.
-            self.end_transaction(TransactionEnd::default()).await;
+        let result = if let CommitRoute::Offered(ticket) = route {
+            self.submit_commit(command, ticket).await
+        } else {
+            self.prepare_and_commit(command, &control.start()).await
+        };
+        // Dropping the lease ends the transaction on the leader. If the lease stays, the
+        // transaction must end explicitly.
+        if self.holds_session_locks() || route == CommitRoute::Local {
+            self.send_end(TransactionEnd::default()).await;
+        }
+        if route != CommitRoute::Prepared && result.as_ref().is_ok_and(|outcome| outcome.changed) {
+            self.idle_lease = self.lease.take().map(IdleLease::new);
         }
         self.stage = TransactionStage::Idle;
         self.drop_unused_lease();
         result
+    }
+
+    fn choose_commit_route(&self, command: &Command, control: &StatementControl) -> CommitRoute {
+        let (Some(lease), Some(ticket)) = (&self.lease, self.offered_ticket) else {
+            return CommitRoute::Prepared;
+        };
+        if lease.ended.is_cancelled() || self.lock_scope.is_some() || command.audit.is_some() {
+            CommitRoute::Prepared
+        } else if lease.link.is_local() {
+            CommitRoute::Local
+        } else if control.lock_timeout.is_some() {
+            // A command cannot carry this limit.
+            CommitRoute::Prepared
+        } else {
+            CommitRoute::Offered(ticket)
+        }
     }
 
     /// Rolls back the transaction, if there is one.
@@ -307,14 +365,16 @@ impl LeaderConnection {
     /// yet, so the transaction starts again on the next leader.
     async fn begin(
         &mut self,
-        request: &mut ConnectionRequest,
+        request: &mut Arc<ConnectionRequest>,
         interrupt: &StatementInterrupt,
     ) -> Result<Outcome, TransactionError> {
         let mut time_left = LEADER_WAIT_MAX;
         loop {
             self.handle.node().check_fence()?;
             if !self.holds_session_locks() {
-                self.lease = LeaderLink::find(self.handle.node()).map(ConnectionLease::start);
+                let resumed = self.idle_lease.take().and_then(IdleLease::resume);
+                let node = self.handle.node();
+                self.lease = resumed.or_else(|| LeaderLink::find(node).map(ConnectionLease::start));
             }
             let began = Instant::now();
             let result = self.send_step(request, interrupt).await;
@@ -337,11 +397,11 @@ impl LeaderConnection {
 
     async fn send_step(
         &mut self,
-        request: &mut ConnectionRequest,
+        request: &mut Arc<ConnectionRequest>,
         interrupt: &StatementInterrupt,
     ) -> Result<Outcome, TransactionError> {
-        let response = self.exchange(request, interrupt).await?;
-        self.read_outcome(response).await
+        let reply = self.exchange(request, interrupt).await?;
+        self.read_outcome(reply).await
     }
 
     /// Has the leader check the transaction, and submits the returned ticket as a write. There is
@@ -352,9 +412,19 @@ impl LeaderConnection {
         interrupt: &StatementInterrupt,
     ) -> Result<Outcome, TransactionError> {
         let preparation = CommitPreparation { audit: command.audit.take() };
-        let mut request = build_request(Action::PrepareCommit(preparation));
-        let response = self.exchange(&mut request, interrupt).await?;
-        let Some(ticket) = response.commit_ticket else { return self.read_outcome(response).await };
+        let mut request = Arc::new(build_request(Action::PrepareCommit(preparation)));
+        let reply = self.exchange(&mut request, interrupt).await?;
+        match reply.response.commit_ticket {
+            Some(ticket) => self.submit_commit(command, ticket).await,
+            None => self.read_outcome(reply).await,
+        }
+    }
+
+    async fn submit_commit(
+        &mut self,
+        mut command: Command,
+        ticket: u64,
+    ) -> Result<Outcome, TransactionError> {
         command.op = Some(Op::CommitTransaction(ticket));
         self.set_committing(true);
         let node = self.handle.node();
@@ -375,23 +445,28 @@ impl LeaderConnection {
 
     /// Waits for the leader, so that the locks are free when the client continues.
     async fn end_transaction(&mut self, end: TransactionEnd) {
-        self.give_up_transaction_locks();
-        self.stage = TransactionStage::Idle;
-        let mut request = build_request(Action::EndTransaction(end));
-        // A failure ends the lease, which rolls back too.
-        drop(self.exchange(&mut request, &StatementInterrupt::default()).await);
+        self.send_end(end).await;
         self.drop_unused_lease();
     }
 
-    /// Fetches the remaining pages of the outcome that `response` starts.
-    async fn read_outcome(
-        &mut self,
-        mut response: ConnectionResponse,
-    ) -> Result<Outcome, TransactionError> {
+    async fn send_end(&mut self, end: TransactionEnd) {
+        self.give_up_transaction_locks();
+        self.stage = TransactionStage::Idle;
+        let mut request = Arc::new(build_request(Action::EndTransaction(end)));
+        // A failure ends the lease, which rolls back too.
+        drop(self.exchange(&mut request, &StatementInterrupt::default()).await);
+    }
+
+    /// Returns the outcome of `reply`. If it is encoded, fetches its remaining pages first.
+    async fn read_outcome(&mut self, reply: LeaderReply) -> Result<Outcome, TransactionError> {
+        if let Some(outcome) = reply.outcome {
+            return Ok(outcome);
+        }
+        let mut response = reply.response;
         let mut encoded = response.page.to_vec();
         while response.has_more_pages {
-            let mut request = build_request(Action::FetchPage(true));
-            response = self.exchange(&mut request, &StatementInterrupt::default()).await?;
+            let mut request = Arc::new(build_request(Action::FetchPage(true)));
+            response = self.exchange(&mut request, &StatementInterrupt::default()).await?.response;
             encoded.extend_from_slice(&response.page);
         }
         Outcome::decode(Bytes::from(encoded))
@@ -401,11 +476,14 @@ impl LeaderConnection {
     /// Sends the next ordered request, and adopts the state that the leader reports.
     async fn exchange(
         &mut self,
-        request: &mut ConnectionRequest,
+        request: &mut Arc<ConnectionRequest>,
         interrupt: &StatementInterrupt,
-    ) -> Result<ConnectionResponse, TransactionError> {
-        let response = self.ask(request, interrupt).await;
-        let response = response.map_err(|error| self.abandon_lease(error))?;
+    ) -> Result<LeaderReply, TransactionError> {
+        let reply = self.ask(request, interrupt).await;
+        let reply = reply.map_err(|error| self.abandon_lease(error))?;
+        let response = &reply.response;
+        self.offered_ticket = response.offered_ticket;
+        self.catalog_revision = response.catalog_revision;
         let failure = TransactionError::from_wire(response.failure);
         if failure == Some(TransactionError::Lost) {
             return Err(self.abandon_lease(TransactionError::Lost));
@@ -431,7 +509,7 @@ impl LeaderConnection {
             self.drawn_serials = changes.serial_values;
         }
         match failure {
-            None => Ok(response),
+            None => Ok(reply),
             Some(TransactionError::Cancelled) => Err(interrupt.to_error()),
             Some(error) => Err(error),
         }
@@ -440,20 +518,21 @@ impl LeaderConnection {
     /// Numbers and sends `request`, and forwards any interrupt while it awaits the response.
     async fn ask(
         &mut self,
-        request: &mut ConnectionRequest,
+        request: &mut Arc<ConnectionRequest>,
         interrupt: &StatementInterrupt,
-    ) -> Result<ConnectionResponse, TransactionError> {
+    ) -> Result<LeaderReply, TransactionError> {
         let lease = self.lease.as_mut().ok_or(TransactionError::Lost)?;
         lease.number += 1;
         let lease = &*lease;
-        request.number = lease.number;
-        request.process_id = self.process_id;
-        request.lock_timeout_ms = interrupt.lock_timeout_ms;
-        let body = lease.link.encode(request);
+        let header = Arc::make_mut(request);
+        header.number = lease.number;
+        header.process_id = self.process_id;
+        header.lock_timeout_ms = interrupt.lock_timeout_ms;
+        lease.link.address(header);
         tokio::select! {
             biased;
             () = lease.ended.cancelled() => Err(TransactionError::Lost),
-            response = lease.link.ask(body) => response,
+            reply = lease.link.ask_ordered(request) => reply,
             never = interrupt.forward(lease) => match never {},
         }
     }

@@ -1,56 +1,51 @@
-//! The leader's task for one connection. It runs the connection's requests in order, and uses a
-//! thread only while a statement executes.
+//! The leader's state of one connection. Its requests run in order, each on the task that has
+//! received it. Only a statement that can block uses a worker thread.
 //!
-//! A step first waits until the applied state is linearizable. It then alternates between an
-//! attempt on a worker thread and a wait for a lock, until it has an outcome. A large outcome is
-//! returned in pages. Each open transaction occupies a *slot*, which limits their number.
+//! A *step* is a request that runs a statement. It alternates between an attempt and a wait for a
+//! lock, until it has an outcome. Another node receives a large outcome in pages. Each open
+//! transaction occupies a *slot*, which limits their number.
 //!
-//! A *step* is a request that runs a statement. The client's node renews a *lease* to keep this
-//! task alive. To commit, that node has the transaction *prepared*, receives a *ticket* that
-//! identifies it, and submits the ticket as an ordinary write.
+//! A *round* confirms with a quorum that this node still leads. A commit in the same term proves
+//! that too, so steps need no round from the transaction's first write on. One remains for each
+//! result that no commit will confirm: an earlier read, an error, an advisory lock, and a commit
+//! without writes.
 
-use std::pin::pin;
+mod attempts;
+mod commit;
+
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use aerodb_engine::decide::{LockWait, OpenTransaction, StepProgress, TransactionOptions};
-use aerodb_proto::command::Op;
+use aerodb_engine::decide::{OpenTransaction, TransactionOptions};
+use aerodb_engine::planted;
 use aerodb_proto::connection_request::Action;
 use aerodb_proto::outcome::Result as CommandResult;
 use aerodb_proto::{
-    Command, CommitPreparation, ConnectionFailure, ConnectionRequest, ConnectionResponse,
-    IsolationLevel, Outcome, Refusal, SqlConnectionState, SqlResults, TransactionStep,
+    ConnectionFailure, ConnectionRequest, ConnectionResponse, IsolationLevel, Outcome, Refusal,
+    TransactionStep,
 };
 use bytes::Bytes;
 use prost::Message;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::sync::{Mutex, OwnedSemaphorePermit};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::limits::{
-    PAGE_BYTES_MAX, RETRY_DELAY, SLOT_WAIT_MAX, STEP_INTERVAL_MAX, THREAD_SLOT_TIME_MAX, TimeLimits,
-};
-use super::registry::{ConnectionRegistry, HostedRequest, LeaseKey};
+use super::limits::{PAGE_BYTES_MAX, RETRY_DELAY, SLOT_WAIT_MAX, STEP_INTERVAL_MAX, TimeLimits};
+use super::registry::{ConnectionRegistry, LeaseKey};
 use super::spool_directory::SpoolDirectory;
 use crate::node::RaftNode;
 use crate::read::read_index::ReadPoint;
-use crate::runtime::spawn::run_transaction_work;
 use crate::time::clock::Clock;
-use crate::time::sleep_until_deadline;
+pub(crate) use commit::submit_forwarded;
 
 type RequestResult<T> = Result<T, ConnectionFailure>;
 
-/// One attempt at a step or a commit. It gets the cluster time and the cancellation flag.
-type TransactionWork<T> = Arc<
-    dyn Fn(
-            &mut OpenTransaction,
-            u64,
-            Arc<AtomicBool>,
-        ) -> Result<StepProgress<T>, aerodb_engine::Error>
-        + Send
-        + Sync,
->;
+/// The leader's response to an ordered request.
+pub(super) struct LeaderReply {
+    pub(super) response: ConnectionResponse,
+    /// Replaces the pages of `response` for a client on the leader.
+    pub(super) outcome: Option<Outcome>,
+}
 
 /// What the tasks of one lease share.
 #[derive(Clone)]
@@ -82,9 +77,11 @@ impl LeaseContext {
         Err(ConnectionFailure::Lost)
     }
 
-    /// Waits until a snapshot of the applied state is linearizable.
-    async fn catch_up(&self, supported_term: u64) -> RequestResult<()> {
-        let index = self.confirm_leadership(supported_term).await?.index;
+    /// Waits until the entry `index` is applied.
+    async fn wait_for_applied(&self, index: u64) -> RequestResult<()> {
+        if self.node.storage.applied.borrow().index >= index {
+            return Ok(());
+        }
         let deadline = Instant::now() + STEP_INTERVAL_MAX;
         let applying = self.node.storage.wait_for_applied(deadline, |now| now.index >= index);
         let applied = self.ended.run_until_cancelled(applying).await;
@@ -128,6 +125,10 @@ pub(super) struct HostedConnection {
     slot: Option<OwnedSemaphorePermit>,
     /// The ticket of the prepared transaction.
     ticket: Option<u64>,
+    /// The ticket with which the node can commit the transaction without having it prepared.
+    offered_ticket: Option<u64>,
+    /// When the latest request ended.
+    idle_since: Instant,
     /// The part of the last outcome that the node has not fetched yet.
     unsent: Bytes,
 }
@@ -143,29 +144,67 @@ impl HostedConnection {
             time_limits: TimeLimits::DEFAULT,
             slot: None,
             ticket: None,
+            offered_ticket: None,
+            idle_since: Instant::now(),
             unsent,
         }
     }
 
-    /// Serves `requests` until the lease ends, and then releases all locks. A running statement is
-    /// awaited first, because it could still acquire one.
-    pub(super) async fn serve(mut self, mut requests: mpsc::Receiver<HostedRequest>) {
-        let ended = self.context.ended.clone();
-        loop {
-            let interval = self.time_limits.step_interval;
-            let deadline = self.deadline.map(|end| end.min(Instant::now() + interval));
-            tokio::select! {
-                biased;
-                () = ended.cancelled() => break,
-                () = sleep_until_deadline(deadline) => self.expire_transaction().await,
-                Some(next) = requests.recv() => {
-                    let result = self.handle(next.request, next.cancel).await;
-                    next.message.answer(self.build_response(result).encode_to_vec());
-                }
+    /// Enforces the time limits between requests until the lease ends, and then releases all
+    /// locks. A running statement is awaited first, because it could still acquire one.
+    pub(super) async fn supervise(shared: &Mutex<Self>, ended: &CancellationToken) {
+        // No request sets a deadline that is nearer than this, so none has to wake this task.
+        let mut next_check = Instant::now() + STEP_INTERVAL_MAX;
+        while ended.run_until_cancelled(sleep_until(next_check)).await.is_some() {
+            let mut connection = shared.lock().await;
+            let now = Instant::now();
+            next_check = now + STEP_INTERVAL_MAX;
+            let idle_end = connection.idle_since + connection.time_limits.step_interval;
+            match connection.deadline.map(|end| end.min(idle_end)) {
+                Some(end) if end <= now => connection.expire_transaction().await,
+                Some(end) => next_check = next_check.min(end),
+                None => {}
             }
         }
-        self.end_transaction();
-        self.context.registry.locks.release_session(self.owner);
+        let mut connection = shared.lock().await;
+        connection.end_transaction();
+        connection.context.registry.locks.release_session(connection.owner);
+    }
+
+    /// Runs a request of this node.
+    pub(super) async fn serve(
+        &mut self,
+        request: &ConnectionRequest,
+        cancel: CancellationToken,
+    ) -> LeaderReply {
+        match self.handle(request, cancel).await {
+            Ok(outcome) => LeaderReply { response: self.build_response(Ok(())), outcome },
+            Err(failure) => {
+                LeaderReply { response: self.build_response(Err(failure)), outcome: None }
+            }
+        }
+    }
+
+    /// Runs a request that has arrived as a message, and encodes its response.
+    pub(super) async fn serve_message(
+        &mut self,
+        request: &ConnectionRequest,
+        cancel: CancellationToken,
+    ) -> Vec<u8> {
+        let result = self.handle(request, cancel).await;
+        if let Ok(Some(outcome)) = &result {
+            self.unsent = outcome.encode_to_vec().into();
+        }
+        let mut response = self.build_response(result.map(drop));
+        if self.has_writes() {
+            let view = self.context.node.storage.local_view().ok();
+            response.catalog_revision = view.map(|view| view.catalog_revision());
+        }
+        response.encode_to_vec()
+    }
+
+    fn has_writes(&self) -> bool {
+        self.transaction.as_ref().is_some_and(|transaction| transaction.has_writes())
     }
 
     /// Rolls back a transaction that has exceeded a time limit between two steps. If it has
@@ -179,54 +218,40 @@ impl HostedConnection {
         self.end_transaction();
     }
 
-    /// Runs one request, and leaves its encoded outcome in `unsent`.
+    /// Runs one request, and returns its outcome if it has one.
     async fn handle(
         &mut self,
-        request: ConnectionRequest,
+        request: &ConnectionRequest,
         cancel: CancellationToken,
-    ) -> RequestResult<()> {
+    ) -> RequestResult<Option<Outcome>> {
+        // Nothing would release the locks of a later statement.
+        if self.context.ended.is_cancelled() {
+            return Err(ConnectionFailure::Lost);
+        }
         let lock_timeout = request.lock_timeout_ms.map(Duration::from_millis);
         let interrupt = RequestInterrupt { cancel, lock_timeout };
         if request.begin.is_some() {
+            self.end_transaction();
             self.time_limits =
                 if request.lifts_time_limits { TimeLimits::LIFTED } else { TimeLimits::DEFAULT };
         }
-        let outcome = match request.action {
-            Some(Action::Step(step)) => {
-                self.context.catch_up(request.supported_term).await?;
-                if let Some(isolation) = request.begin
-                    && let Err(refusal) = self.begin(isolation, &interrupt).await?
-                {
-                    build_outcome(CommandResult::Refusal(refusal))
-                } else {
-                    self.run_step(step, &interrupt).await?
-                }
-            }
+        match &request.action {
+            Some(Action::Step(step)) => self.run_step(request, step, &interrupt).await.map(Some),
             Some(Action::PrepareCommit(preparation)) => {
-                let locks = &self.context.registry.locks;
-                let has_advisory_locks = locks.holds_session_locks(self.owner)
-                    || locks.holds_transaction_locks(self.owner);
-                let prepared = self.prepare_commit(preparation, &interrupt).await;
-                self.transaction = None;
-                // Without a write, nothing else would show that the locks were still valid.
-                if has_advisory_locks && self.ticket.is_none() {
-                    self.context.confirm_leadership(request.supported_term).await?;
-                }
-                build_outcome(prepared?)
+                self.withdraw_offer();
+                self.prepare_commit(preparation, request.supported_term, &interrupt).await.map(Some)
             }
             Some(Action::EndTransaction(end)) => {
                 self.end_transaction();
                 if end.releases_session_locks {
                     self.context.registry.locks.release_session(self.owner);
                 }
-                return Ok(());
+                Ok(None)
             }
             // `build_response` takes the next page from `unsent`.
-            Some(Action::FetchPage(_)) => return Ok(()),
-            _ => return Err(ConnectionFailure::Lost),
-        };
-        self.unsent = outcome.encode_to_vec().into();
-        Ok(())
+            Some(Action::FetchPage(_)) => Ok(None),
+            _ => Err(ConnectionFailure::Lost),
+        }
     }
 
     /// Builds a response with the connection's state and the next page of the outcome.
@@ -240,12 +265,14 @@ impl HostedConnection {
         if failure == ConnectionFailure::TimeLimit {
             self.end_transaction();
         }
+        self.idle_since = Instant::now();
         let page = self.unsent.split_to(self.unsent.len().min(PAGE_BYTES_MAX));
         ConnectionResponse {
             failure: failure.into(),
             page,
             has_more_pages: !self.unsent.is_empty(),
             commit_ticket: self.ticket,
+            offered_ticket: self.offer_ticket(),
             is_in_transaction: self.transaction.is_some(),
             holds_session_locks: self.context.registry.locks.holds_session_locks(self.owner),
             holds_transaction_locks: self
@@ -263,7 +290,6 @@ impl HostedConnection {
         isolation: i32,
         interrupt: &RequestInterrupt,
     ) -> RequestResult<Result<(), Refusal>> {
-        self.end_transaction();
         let isolation = IsolationLevel::try_from(isolation).map_err(|_| ConnectionFailure::Lost)?;
         let LeaseContext { node, registry, .. } = &self.context;
         let slot = take_slot(registry, self.owner, &interrupt.cancel).await?;
@@ -294,148 +320,55 @@ impl HostedConnection {
         if let Some(ticket) = self.ticket.take() {
             drop(self.context.registry.take_commit(ticket));
         }
+        self.withdraw_offer();
         self.slot = None;
         if self.deadline.take().is_some() {
             self.context.node.upkeep.metrics.transactions.open.dec();
         }
     }
 
+    /// Runs `step`, which is the action of `request`, with at most one round.
     async fn run_step(
         &mut self,
-        step: TransactionStep,
+        request: &ConnectionRequest,
+        step: &TransactionStep,
         interrupt: &RequestInterrupt,
     ) -> RequestResult<Outcome> {
-        let host = self.context.node.consensus.proposer.host().clone();
-        let work: TransactionWork<Outcome> =
-            Arc::new(move |transaction: &mut OpenTransaction, now_ms, is_cancelled| {
-                transaction.step(&step, now_ms, is_cancelled)
-            });
-        let outcome = self.run_to_end(&host.step_threads, work, interrupt).await?;
+        // An empty step asks whether the transaction's locks are still valid.
+        let is_empty = step.action.is_none() && step.savepoints.is_empty();
+        let is_writing = step.is_write || self.has_writes() || planted!("step-read-without-round");
+        let starts_with_round = is_empty || !is_writing;
+        let index = if starts_with_round {
+            self.context.confirm_leadership(request.supported_term).await?.index
+        } else if planted!("step-before-applied") {
+            0
+        } else {
+            // A follower may have shown a committed entry that this node has not applied yet.
+            self.context.node.consensus.committed_index()
+        };
+        self.context.wait_for_applied(index).await?;
+
+        let outcome = if let Some(isolation) = request.begin
+            && let Err(refusal) = self.begin(isolation, interrupt).await?
+        {
+            build_outcome(CommandResult::Refusal(refusal))
+        } else {
+            self.run_to_end(step, interrupt).await?
+        };
         let is_refused = matches!(outcome.result, Some(CommandResult::Refusal(_)));
         if is_refused && interrupt.cancel.is_cancelled() {
             return Err(ConnectionFailure::Cancelled);
         }
+        let needs_round = if is_refused {
+            !planted!("step-error-without-round")
+        } else {
+            self.transaction.as_ref().is_some_and(|transaction| transaction.has_advisory_call())
+                && !planted!("advisory-lock-without-round")
+        };
+        if needs_round && !starts_with_round {
+            self.context.confirm_leadership(request.supported_term).await?;
+        }
         Ok(outcome)
-    }
-
-    /// Checks the transaction, and registers it under a ticket if it has writes.
-    async fn prepare_commit(
-        &mut self,
-        preparation: CommitPreparation,
-        interrupt: &RequestInterrupt,
-    ) -> RequestResult<CommandResult> {
-        let host = self.context.node.consensus.proposer.host().clone();
-        let work: TransactionWork<_> =
-            Arc::new(move |transaction: &mut OpenTransaction, now_ms, is_cancelled| {
-                transaction.prepare_commit(preparation.audit.as_ref(), now_ms, is_cancelled)
-            });
-        let commit = match self.run_to_end(&host.commit_threads, work, interrupt).await? {
-            Ok(commit) => commit,
-            Err(refusal) => return Ok(CommandResult::Refusal(refusal)),
-        };
-        if commit.has_writes() {
-            let ticket = host.allocate_ticket(self.context.registry.term);
-            self.context.registry.commits.lock().insert(ticket, commit);
-            self.ticket = Some(ticket);
-        }
-        Ok(CommandResult::Sql(SqlResults::default()))
-    }
-
-    /// Repeats `work` until no lock blocks it. It runs at least once even if it is cancelled,
-    /// because the node assumes that a step has made its savepoints.
-    async fn run_to_end<T: Send + 'static>(
-        &mut self,
-        threads: &Semaphore,
-        work: TransactionWork<T>,
-        interrupt: &RequestInterrupt,
-    ) -> RequestResult<T> {
-        // Only a time limit ends a transaction without the knowledge of its node.
-        let deadline = self.deadline.ok_or(ConnectionFailure::TimeLimit)?;
-        loop {
-            let thread = self.context.ended.run_until_cancelled(threads.acquire()).await;
-            let thread = thread.ok_or(ConnectionFailure::Lost)?;
-            let interrupted = async {
-                let early = timeout(THREAD_SLOT_TIME_MAX, interrupt.wait(deadline)).await;
-                drop(thread);
-                match early {
-                    Ok(failure) => failure,
-                    Err(_) => interrupt.wait(deadline).await,
-                }
-            };
-            let progress = self.run_on_thread(work.clone(), interrupted).await?;
-            let wait = match progress {
-                _ if Instant::now() >= deadline => return Err(ConnectionFailure::TimeLimit),
-                StepProgress::Done(result) => return Ok(result),
-                StepProgress::Blocked(wait) => wait,
-            };
-            let mut waited = wait_for_lock(&self.context.node, wait, interrupt, deadline).await;
-            if waited.is_ok() {
-                waited = self.reserve_xmin(interrupt, deadline).await;
-            }
-            if waited.is_err()
-                && let Some(transaction) = &mut self.transaction
-            {
-                // The page of a failure holds the serial values that the step has used up.
-                let serial_values = transaction.list_drawn_serials();
-                let changes = SqlConnectionState { serial_values, ..Default::default() };
-                self.unsent = changes.encode_to_vec().into();
-                transaction.cancel_step();
-            }
-            waited?;
-        }
-    }
-
-    /// Reserves a revision as the transaction's `xmin`, if its blocked step needs one.
-    async fn reserve_xmin(
-        &mut self,
-        interrupt: &RequestInterrupt,
-        deadline: Instant,
-    ) -> RequestResult<()> {
-        let Some(transaction) = self.transaction.as_mut().filter(|it| it.needs_xmin()) else {
-            return Ok(());
-        };
-        let command = Command { op: Some(Op::ReserveRevision(true)), ..Command::default() };
-        let submitter = &self.context.node.consensus.submitter;
-        // Few transactions get here, so keep this future out of every connection's task.
-        let reserving = Box::pin(submitter.submit_internal(command, deadline));
-        let reserved = tokio::select! {
-            biased;
-            failure = interrupt.wait(deadline) => return Err(failure),
-            () = self.context.ended.cancelled() => None,
-            result = reserving => result.ok(),
-        };
-        let outcome = reserved.filter(|it| it.changed).ok_or(ConnectionFailure::Lost)?;
-        transaction.set_xmin(outcome.revision);
-        Ok(())
-    }
-
-    /// Runs `work` once on a worker thread. If `interrupted` completes first, cancels the work and
-    /// waits for it to stop.
-    async fn run_on_thread<T: Send + 'static>(
-        &mut self,
-        work: TransactionWork<T>,
-        interrupted: impl Future<Output = ConnectionFailure>,
-    ) -> RequestResult<StepProgress<T>> {
-        let mut transaction = self.transaction.take().ok_or(ConnectionFailure::Lost)?;
-        let node = &self.context.node;
-        let now_ms = node.upkeep.time.now_ms();
-        let is_cancelled = Arc::<AtomicBool>::default();
-        let flag = is_cancelled.clone();
-        let mut running = pin!(run_transaction_work(node.storage.spawner.as_ref(), move || {
-            let progress = work(&mut transaction, now_ms, flag);
-            (transaction, progress)
-        }));
-        let (transaction, progress) = tokio::select! {
-            biased;
-            _ = interrupted => {
-                is_cancelled.store(true, Ordering::Relaxed);
-                running.await
-            }
-            finished = &mut running => finished,
-        };
-        let progress = progress.map_err(|error| self.context.fence(&error))?;
-        self.transaction = Some(transaction);
-        Ok(progress)
     }
 }
 
@@ -456,32 +389,6 @@ async fn take_slot(
         slot = slots.acquire_owned() => Ok(slot.ok()),
         () = sleep(SLOT_WAIT_MAX) => Err(ConnectionFailure::TooManyTransactions),
     }
-}
-
-async fn wait_for_lock(
-    node: &RaftNode,
-    wait: LockWait,
-    interrupt: &RequestInterrupt,
-    deadline: Instant,
-) -> RequestResult<()> {
-    let metrics = &node.upkeep.metrics.transactions;
-    let began = Instant::now();
-    let timeout = interrupt.lock_timeout.and_then(|time| began.checked_add(time));
-    let timed_out = async {
-        sleep_until_deadline(timeout).await;
-        // The timeout does not cover a wait for a commit to be applied.
-        wait.is_queued()
-    };
-    metrics.lock_waiters.inc();
-    let result = tokio::select! {
-        biased;
-        failure = interrupt.wait(deadline) => Err(failure),
-        () = wait.clone() => Ok(()),
-        true = timed_out => Err(ConnectionFailure::LockTimeout),
-    };
-    metrics.lock_waiters.dec();
-    metrics.lock_wait_seconds.observe(began.elapsed().as_secs_f64());
-    result
 }
 
 fn build_outcome(result: CommandResult) -> Outcome {

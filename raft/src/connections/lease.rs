@@ -1,10 +1,11 @@
 //! A node's lease on the state that the leader keeps for one connection.
 //!
 //! The node stops relying on its locks before the leader releases them. A quorum confirms each
-//! renewal, so no lease outlasts the waiting period of a later leader. A short transaction ends
-//! before its first renewal.
+//! renewal, so no lease outlasts the waiting period of a later leader. Consecutive transactions
+//! share a lease, which ends if it is idle when a renewal is due.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use aerodb_engine::sql::interpreter::LockScope;
 use aerodb_proto::connection_request::Action;
@@ -16,10 +17,12 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::claims::LockClaim;
 use super::error::TransactionError;
+use super::hosted::LeaderReply;
 use super::limits::{
     LEADER_WAIT_MAX, LEASE_DURATION, RENEWAL_INTERVAL, RETRY_DELAY, SMALL_REQUEST_BYTES_MAX,
     UNLIMITED_TIME,
 };
+use super::local::LocalRequest;
 use super::{LARGE_REQUEST_TOPIC, REQUEST_TOPIC};
 use crate::error::Error;
 use crate::messages::MessageError;
@@ -50,14 +53,39 @@ impl LeaderLink {
         })
     }
 
-    /// Addresses and serializes `request`.
-    pub(super) fn encode(&self, request: &mut ConnectionRequest) -> Bytes {
+    /// Whether this node is the leader.
+    pub(super) fn is_local(&self) -> bool {
+        self.leader == self.node.options.node_id
+    }
+
+    pub(super) fn address(&self, request: &mut ConnectionRequest) {
         request.lease_id = self.lease_id;
         request.term = self.term;
+        if !self.is_local() {
+            // This node's vote helps the leader to confirm that it still has a quorum.
+            request.supported_term = self.node.consensus.voter.find_supported_term(self.leader);
+        }
+    }
 
-        // Report this node's vote, which helps the leader to confirm that it still has a quorum.
-        request.supported_term = self.node.consensus.voter.find_supported_term(self.leader);
+    /// Addresses and serializes `request`.
+    pub(super) fn encode(&self, request: &mut ConnectionRequest) -> Bytes {
+        self.address(request);
         request.encode_to_vec().into()
+    }
+
+    /// Like [`Self::ask`], for an ordered request that has its address. A large one is a message
+    /// even on the leader, so that the same limits on size and memory apply on all nodes.
+    pub(super) async fn ask_ordered(
+        &self,
+        request: &Arc<ConnectionRequest>,
+    ) -> Result<LeaderReply, TransactionError> {
+        let bytes = ConnectionRequest::encoded_len(request);
+        if self.is_local() && bytes <= SMALL_REQUEST_BYTES_MAX {
+            return Ok(LocalRequest::new(&self.node, request.clone()).await);
+        }
+        // Boxed, so that a local request does not copy the large future of the transport.
+        let response = Box::pin(self.ask(ConnectionRequest::encode_to_vec(request).into())).await?;
+        Ok(LeaderReply { response, outcome: None })
     }
 
     /// Delivers a request at most once, and waits for its response. A statement can take any time,
@@ -93,16 +121,22 @@ impl LeaderLink {
     }
 
     /// Renews a lease that began at `renewed`, until it expires or the leader denies it.
-    async fn keep_renewing(&self, mut renewed: Instant) {
-        while let Ok(Some(sent)) = timeout_at(renewed + LEASE_DURATION, self.renew(renewed)).await {
+    async fn keep_renewing(&self, mut renewed: Instant, usage: &LeaseUsage) {
+        while let Ok(Some(sent)) =
+            timeout_at(renewed + LEASE_DURATION, self.renew(renewed, usage)).await
+        {
             renewed = sent;
         }
     }
 
     /// Returns when the next successful renewal was sent, or `None` if the lease has ended.
-    async fn renew(&self, mut sent: Instant) -> Option<Instant> {
+    async fn renew(&self, mut sent: Instant, usage: &LeaseUsage) -> Option<Instant> {
         loop {
             sleep_until(sent + RENEWAL_INTERVAL).await;
+            if usage.take_idle() {
+                usage.released.cancel();
+                return None;
+            }
             sent = Instant::now();
             let body = self.encode(&mut build_request(Action::RenewLease(true)));
             if let Ok(response) = self.ask(body).await {
@@ -118,6 +152,36 @@ impl LeaderLink {
     }
 }
 
+/// What a lease shares with the task that renews it.
+struct LeaseUsage {
+    is_idle: AtomicBool,
+    /// Cancelled once the leader may release everything.
+    released: CancellationToken,
+}
+
+impl LeaseUsage {
+    /// Takes an idle lease, to reuse or release it. Only one caller succeeds.
+    fn take_idle(&self) -> bool {
+        self.is_idle.swap(false, Ordering::AcqRel)
+    }
+}
+
+/// A lease without a transaction or locks.
+pub(super) struct IdleLease(ConnectionLease);
+
+impl IdleLease {
+    pub(super) fn new(lease: ConnectionLease) -> Self {
+        lease.usage.is_idle.store(true, Ordering::Release);
+        Self(lease)
+    }
+
+    /// Returns the lease for another transaction, unless it has ended.
+    pub(super) fn resume(self) -> Option<ConnectionLease> {
+        let lease = self.0;
+        (lease.usage.take_idle() && !lease.ended.is_cancelled()).then_some(lease)
+    }
+}
+
 /// A lease that a background task renews. Dropping it releases everything on the leader.
 pub(super) struct ConnectionLease {
     pub(super) link: LeaderLink,
@@ -125,6 +189,7 @@ pub(super) struct ConnectionLease {
     pub(super) number: u64,
     /// Cancelled when the lease is lost or dropped.
     pub(super) ended: CancellationToken,
+    usage: Arc<LeaseUsage>,
     _release: DropGuard,
 }
 
@@ -134,22 +199,24 @@ impl ConnectionLease {
         let began = Instant::now();
         let released = link.node.upkeep.stop.child_token();
         let ended = released.child_token();
+        let usage = Arc::new(LeaseUsage { is_idle: AtomicBool::new(false), released });
         let lease = Self {
             link: link.clone(),
             number: 0,
             ended: ended.clone(),
-            _release: released.clone().drop_guard(),
+            usage: usage.clone(),
+            _release: usage.released.clone().drop_guard(),
         };
         tokio::spawn(async move {
             tokio::select! {
                 biased;
                 () = ended.cancelled() => {}
                 () = link.wait_for_next_term() => {}
-                () = link.keep_renewing(began) => {}
+                () = link.keep_renewing(began, &usage) => {}
             }
             ended.cancel();
             // The client must learn of the loss before the leader grants its locks to others.
-            released.cancelled().await;
+            usage.released.cancelled().await;
             link.tell(build_request(Action::EndLease(true)));
         });
         lease

@@ -1,13 +1,14 @@
 //! Interactive transactions and session-level locks, for database connections on any node.
 //!
-//! A connection's [`LeaderConnection`] sends each *step* of a transaction to the leader, where one
-//! task ([`hosted`]) runs it on a worker thread and waits for its locks. Steps are never resent, so
-//! a lost message aborts the transaction. The leader's state belongs to its epoch ([`registry`]),
-//! and lasts only while the connection's node renews a [`lease`].
+//! A connection's [`LeaderConnection`] sends each *step* of a transaction to the leader, which runs
+//! it and waits for its locks ([`hosted`]). On the leader itself, that is a call ([`local`]). Steps
+//! are never resent, so a lost message aborts the transaction. The leader's state belongs to its
+//! epoch ([`registry`]), and lasts only while the connection's node renews a [`lease`].
 //!
 //! A commit has two parts. The leader first prepares it, and keeps the result under a *ticket*. An
 //! ordinary numbered command then names that ticket, so it can be resent: any leader finds the
-//! command's outcome, commits the ticket, or knows that no leader ever will.
+//! command's outcome, commits the ticket, or knows that no leader ever will. For a small
+//! transaction, a follower sends only the command.
 
 mod claims;
 mod client;
@@ -15,6 +16,7 @@ mod error;
 mod hosted;
 mod lease;
 mod limits;
+mod local;
 mod metrics;
 mod registry;
 mod revocation;
@@ -24,6 +26,7 @@ mod spool_directory;
 pub use claims::LockWatch;
 pub use client::{LeaderConnection, StatementControl};
 pub use error::TransactionError;
+pub(crate) use hosted::submit_forwarded;
 pub use limits::{TRANSACTION_IDLE_MAX, TRANSACTION_TIME_MAX, UNLIMITED_TIME};
 pub(crate) use metrics::TransactionMetrics;
 pub(crate) use registry::{ConnectionHost, ConnectionRegistry};

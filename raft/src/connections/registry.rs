@@ -4,26 +4,28 @@
 //! keeps a connection's transaction and locks alive while its node renews it. A *ticket* is the
 //! number by which a commit command names its prepared transaction.
 
+use std::any::Any;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use aerodb_engine::decide::{Decider, LockTable, PreparedCommit};
 use aerodb_proto::{
-    ConnectionLock, ConnectionRequest, ConnectionResponse, EarlierLocks, FEATURE_LEVEL_10,
-    LeaseHolders, LockDescription,
+    ConnectionLock, ConnectionResponse, EarlierLocks, FEATURE_LEVEL_10, LeaseHolders,
+    LockDescription,
 };
 use futures::future::maybe_done;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::runtime::Handle;
+use tokio::sync::{Mutex as AsyncMutex, Semaphore, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::claims::LockClaims;
+use super::hosted::HostedConnection;
 use super::limits::{
     COMMIT_THREADS_MAX, DRAIN_TIME_MAX, LISTED_LOCKS_MAX, STEP_THREADS_MAX, TRANSACTIONS_MAX,
 };
-use crate::messages::Message;
 
 /// The low bits of a ticket are a counter, and the others are the term. A term has one leader
 /// process, so a resent commit cannot match a ticket of another leader.
@@ -46,6 +48,8 @@ pub(crate) struct ConnectionHost {
     last_id: AtomicU64,
     pub(super) step_threads: Semaphore,
     pub(super) commit_threads: Semaphore,
+    /// Provides the tasks and worker threads of all requests, wherever those arrive.
+    pub(super) runtime: Handle,
 }
 
 impl ConnectionHost {
@@ -57,6 +61,7 @@ impl ConnectionHost {
             last_id: AtomicU64::new(0),
             step_threads: Semaphore::new(STEP_THREADS_MAX),
             commit_threads: Semaphore::new(COMMIT_THREADS_MAX),
+            runtime: Handle::current(),
         }
     }
 
@@ -82,6 +87,7 @@ impl ConnectionHost {
             slots: Arc::new(Semaphore::new(TRANSACTIONS_MAX as usize)),
             leases: Mutex::default(),
             commits: Mutex::default(),
+            offers: Mutex::default(),
             ended: CancellationToken::new(),
         });
         self.current.send_replace(Some(registry.clone()));
@@ -132,21 +138,14 @@ pub(super) struct LeaseKey {
     pub(super) lease_id: u64,
 }
 
-/// An ordered request on its way to the connection's task.
-pub(super) struct HostedRequest {
-    pub(super) request: ConnectionRequest,
-    /// Takes the response.
-    pub(super) message: Message,
-    /// Cancelled by the client, or with the lease.
-    pub(super) cancel: CancellationToken,
-}
-
 /// The leader's record of a lease.
 pub(super) struct GrantedLease {
     /// Identifies the connection in the lock table.
     pub(super) owner: u64,
     pub(super) process_id: u32,
-    pub(super) requests: mpsc::Sender<HostedRequest>,
+    /// The task that supervises the lease owns it. Its type is erased, or every check that a node
+    /// is `Send` would recurse through a whole transaction and back to the node.
+    pub(super) connection: Weak<dyn Any + Send + Sync>,
     /// The number of the last ordered request.
     pub(super) number: u64,
     /// Cancels that request.
@@ -158,6 +157,12 @@ pub(super) struct GrantedLease {
     pub(super) ended: CancellationToken,
 }
 
+impl GrantedLease {
+    pub(super) fn find_connection(&self) -> Option<Arc<AsyncMutex<HostedConnection>>> {
+        self.connection.upgrade()?.downcast().ok()
+    }
+}
+
 /// The state of one epoch.
 pub(crate) struct ConnectionRegistry {
     pub(super) term: u64,
@@ -167,6 +172,8 @@ pub(crate) struct ConnectionRegistry {
     pub(super) leases: Mutex<BTreeMap<LeaseKey, GrantedLease>>,
     /// The prepared commits, by ticket.
     pub(super) commits: Mutex<BTreeMap<u64, PreparedCommit>>,
+    /// The tickets that were offered for open transactions.
+    pub(super) offers: Mutex<BTreeMap<u64, LeaseKey>>,
     /// Cancelled with the epoch.
     pub(super) ended: CancellationToken,
 }
@@ -184,6 +191,14 @@ impl ConnectionRegistry {
     /// Removes a prepared commit, to decide it or to roll it back.
     pub(crate) fn take_commit(&self, ticket: u64) -> Option<PreparedCommit> {
         self.commits.lock().remove(&ticket)
+    }
+
+    pub(super) fn find_offering_connection(
+        &self,
+        ticket: u64,
+    ) -> Option<Arc<AsyncMutex<HostedConnection>>> {
+        let key = *self.offers.lock().get(&ticket)?;
+        self.leases.lock().get(&key)?.find_connection()
     }
 
     /// Reports the locks and the progress of all connections.

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use aerodb_proto::connection_request::Action;
 use aerodb_proto::{ConnectionFailure, ConnectionRequest, ConnectionResponse};
 use prost::Message as _;
-use tokio::sync::mpsc;
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::hosted::{HostedConnection, LeaseContext};
 use super::limits::{LEASE_EXPIRY, LEASES_MAX};
-use super::registry::{GrantedLease, HostedRequest, LeaseKey};
+use super::registry::{GrantedLease, LeaseKey};
 use super::{LARGE_REQUEST_TOPIC, REQUEST_TOPIC};
 use crate::messages::Message;
 use crate::node::RaftNode;
@@ -34,9 +34,7 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     }
 }
 
-/// Routes a request to its lease, which the first step creates. Cancellations and the messages
-/// about a lease are handled here. The others are *ordered*: they go to the connection's task, and
-/// must have consecutive numbers.
+/// Handles cancellations and the messages about a lease. Each other request gets a task.
 fn dispatch(node: &Arc<RaftNode>, message: Message) {
     let Ok(request) = ConnectionRequest::decode(message.body.clone()) else {
         return respond(message, ConnectionFailure::Lost);
@@ -50,18 +48,21 @@ fn dispatch(node: &Arc<RaftNode>, message: Message) {
         }));
     }
     let key = LeaseKey { node_id: message.from, lease_id: request.lease_id };
-    let build_context =
-        |ended| LeaseContext { node: node.clone(), registry: registry.clone(), key, ended };
-    let mut leases = registry.leases.lock();
-
-    // The first request of a connection creates its lease.
-    if request.number == 1 && request.begin.is_some() {
-        if leases.len() >= LEASES_MAX {
-            return respond(message, ConnectionFailure::TooManyTransactions);
-        }
-        let context = build_context(registry.ended.child_token());
-        leases.entry(key).or_insert_with(|| grant_lease(context, request.process_id));
+    if !matches!(
+        request.action,
+        Some(Action::Cancel(_) | Action::EndLease(_) | Action::RenewLease(_))
+    ) {
+        let AdmittedRequest { connection, cancel } = match admit(node, message.from, &request) {
+            Ok(admitted) => admitted,
+            Err(failure) => return respond(message, failure),
+        };
+        tokio::spawn(async move {
+            let response = connection.lock().await.serve_message(&request, cancel).await;
+            message.answer(response);
+        });
+        return;
     }
+    let mut leases = registry.leases.lock();
     let Some(lease) = leases.get_mut(&key).filter(|lease| !lease.ended.is_cancelled()) else {
         return respond(message, ConnectionFailure::Lost);
     };
@@ -75,19 +76,49 @@ fn dispatch(node: &Arc<RaftNode>, message: Message) {
         }
         Some(Action::RenewLease(_)) => {
             lease.expires = Instant::now() + LEASE_EXPIRY;
-            let context = build_context(lease.ended.clone());
+            let ended = lease.ended.clone();
+            let context =
+                LeaseContext { node: node.clone(), registry: registry.clone(), key, ended };
             tokio::spawn(confirm_renewal(context, request.supported_term, message));
-        }
-        _ if request.number == lease.number + 1 => {
-            lease.number = request.number;
-            lease.cancel = lease.ended.child_token();
-            let cancel = lease.cancel.clone();
-            // If the task cannot take the request, it gets no response, and its node abandons the
-            // lease.
-            drop(lease.requests.try_send(HostedRequest { request, message, cancel }));
         }
         _ => respond(message, ConnectionFailure::Lost),
     }
+}
+
+/// An ordered request that may run.
+pub(super) struct AdmittedRequest {
+    pub(super) connection: Arc<Mutex<HostedConnection>>,
+    /// Cancelled by the client, or with the lease.
+    pub(super) cancel: CancellationToken,
+}
+
+/// Finds the connection of an *ordered* request from `node_id`. Such requests must have consecutive
+/// numbers, and the first one creates the lease.
+pub(super) fn admit(
+    node: &Arc<RaftNode>,
+    node_id: u64,
+    request: &ConnectionRequest,
+) -> Result<AdmittedRequest, ConnectionFailure> {
+    let host = node.consensus.proposer.host();
+    let registry = host.find_registry(request.term).ok_or(ConnectionFailure::Lost)?;
+    let key = LeaseKey { node_id, lease_id: request.lease_id };
+    let mut leases = registry.leases.lock();
+    if request.number == 1 && request.begin.is_some() {
+        if leases.len() >= LEASES_MAX {
+            return Err(ConnectionFailure::TooManyTransactions);
+        }
+        let ended = registry.ended.child_token();
+        let context = LeaseContext { node: node.clone(), registry: registry.clone(), key, ended };
+        leases.entry(key).or_insert_with(|| grant_lease(context, request.process_id));
+    }
+    let lease = leases.get_mut(&key).ok_or(ConnectionFailure::Lost)?;
+    if lease.ended.is_cancelled() || request.number != lease.number + 1 {
+        return Err(ConnectionFailure::Lost);
+    }
+    lease.number = request.number;
+    lease.cancel = lease.ended.child_token();
+    let connection = lease.find_connection().ok_or(ConnectionFailure::Lost)?;
+    Ok(AdmittedRequest { connection, cancel: lease.cancel.clone() })
 }
 
 fn respond(message: Message, failure: ConnectionFailure) {
@@ -95,23 +126,24 @@ fn respond(message: Message, failure: ConnectionFailure) {
     message.answer(response.encode_to_vec());
 }
 
-/// Starts the task of a connection.
+/// Creates the state of a connection, and starts the task that supervises it.
 fn grant_lease(context: LeaseContext, process_id: u32) -> GrantedLease {
     let owner = context.node.consensus.proposer.host().allocate_id();
-    let (requests, receiver) = mpsc::channel(1);
+    let shared = Arc::new(Mutex::new(HostedConnection::new(context.clone(), owner)));
+    let connection = Arc::downgrade(&shared);
     let ended = context.ended.clone();
     let expires = Instant::now() + LEASE_EXPIRY;
     tokio::spawn(async move {
-        let serving = HostedConnection::new(context.clone(), owner).serve(receiver);
+        let supervising = HostedConnection::supervise(&shared, &context.ended);
         let expiring = context.ended.run_until_cancelled(expire_lease(&context, expires));
-        tokio::join!(serving, expiring);
+        tokio::join!(supervising, expiring);
         context.registry.leases.lock().remove(&context.key);
     });
     let cancel = CancellationToken::new();
     GrantedLease {
         owner,
         process_id,
-        requests,
+        connection,
         number: 0,
         cancel,
         expires,

@@ -55,7 +55,14 @@ async fn run_with(
     control: &StatementControl,
 ) -> Result<String, TransactionError> {
     let action = Some(proto::transaction_step::Action::Run(build_run(sql)));
-    let step = proto::TransactionStep { caller: build_caller(), action, ..Default::default() };
+    let is_write = sql.starts_with("update");
+    let step = proto::TransactionStep {
+        caller: build_caller(),
+        action,
+        is_write,
+        is_point: is_write,
+        ..Default::default()
+    };
     connection.step(step, proto::IsolationLevel::ReadCommitted, control).await.map(describe)
 }
 
@@ -258,4 +265,57 @@ async fn a_holder_cannot_commit_on_a_leader_without_a_quorum() {
     let (read, written) = tokio::join!(reader.commit(command.clone(), &control), writing);
     assert_eq!(read, Err(TransactionError::Lost));
     assert_eq!(written, TransactionError::OutcomeUnknown);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_isolated_leader_returns_only_results_that_a_commit_must_confirm() {
+    let group = start_group(3, |_| {}).await;
+    let id = group.leader().await.leader.unwrap();
+    let [mut reader, mut failing, mut locker, mut empty] =
+        [1, 2, 3, 4].map(|process_id| group.node(id).handle.open_connection(process_id));
+    for connection in [&mut reader, &mut failing, &mut locker, &mut empty] {
+        run(connection, "select 1").await.unwrap();
+    }
+
+    group.isolate(id);
+    assert_eq!(run(&mut locker, INCREMENT).await.unwrap(), "[[2]]");
+    assert_eq!(run(&mut locker, "select n from notes").await.unwrap(), "[[2]]");
+    let update = "update notes set n = 0 where id = 'b' returning n";
+    assert_eq!(run(&mut empty, update).await.unwrap(), "[]");
+
+    let command = proto::Command { caller: build_caller(), ..Default::default() };
+    let control = StatementControl::default();
+    let (read, failed, locked, committed) = tokio::join!(
+        run(&mut reader, "select n from notes"),
+        run(&mut failing, "update missing set n = 0"),
+        run(&mut locker, "select pg_advisory_xact_lock(1)"),
+        empty.commit(command, &control),
+    );
+    for result in [read, failed, locked, committed.map(describe)] {
+        assert_eq!(result, Err(TransactionError::Lost));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_frees_its_slot_although_the_lease_stays() {
+    let group = start_group(3, |_| {}).await;
+    let id = group.leader().await.leader.unwrap();
+    let open = &group.node(id).node.upkeep.metrics.transactions.open;
+    for (node_id, values) in [(id, 2..4), (id % 3 + 1, 4..6)] {
+        let mut connection = group.node(node_id).handle.open_connection(1);
+        for value in values {
+            assert_eq!(run(&mut connection, INCREMENT).await.unwrap(), format!("[[{value}]]"));
+            commit(&mut connection).await;
+            assert_eq!(open.get(), 0);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_point_statement_that_needs_a_thread_takes_effect_once() {
+    let group = start_group(1, |_| {}).await;
+    let mut connection = group.node(1).handle.open_connection(1);
+    let slow = format!("{INCREMENT}, (select count(*) from generate_series(1, 100000))");
+    assert_eq!(run(&mut connection, &slow).await.unwrap(), "[[2,100000]]");
+    assert_eq!(run(&mut connection, INCREMENT).await.unwrap(), "[[3]]");
 }

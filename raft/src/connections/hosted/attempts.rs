@@ -1,0 +1,219 @@
+//! Repeats a step or the preparation of a commit until no lock blocks it. A short attempt runs
+//! *inline*, on the current task, because waking a worker thread would take longer.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use aerodb_engine::decide::{LockWait, OpenTransaction, PreparedCommit, StepProgress};
+use aerodb_proto::command::Op;
+use aerodb_proto::{
+    Command, CommitPreparation, ConnectionFailure, Outcome, Refusal, SqlConnectionState,
+    TransactionStep,
+};
+use prost::Message;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
+
+use super::{HostedConnection, RequestInterrupt, RequestResult};
+use crate::connections::ConnectionHost;
+use crate::connections::limits::THREAD_SLOT_TIME_MAX;
+use crate::node::RaftNode;
+use crate::runtime::spawn::run_transaction_work;
+use crate::time::clock::Clock;
+use crate::time::sleep_until_deadline;
+
+/// A request that the engine runs in a transaction.
+pub(super) trait TransactionWork: Clone + Send + Sync + 'static {
+    type Output: Send + 'static;
+
+    /// Limits the worker threads for this kind of work.
+    fn choose_threads(host: &ConnectionHost) -> &Semaphore;
+
+    fn can_run_inline(&self, transaction: &OpenTransaction) -> bool;
+
+    fn attempt(
+        &self,
+        transaction: &mut OpenTransaction,
+        now_ms: u64,
+        is_cancelled: Arc<AtomicBool>,
+    ) -> Result<StepProgress<Self::Output>, aerodb_engine::Error>;
+}
+
+impl TransactionWork for TransactionStep {
+    type Output = Outcome;
+
+    fn choose_threads(host: &ConnectionHost) -> &Semaphore {
+        &host.step_threads
+    }
+
+    fn can_run_inline(&self, transaction: &OpenTransaction) -> bool {
+        transaction.can_step_inline(self)
+    }
+
+    fn attempt(
+        &self,
+        transaction: &mut OpenTransaction,
+        now_ms: u64,
+        is_cancelled: Arc<AtomicBool>,
+    ) -> Result<StepProgress<Self::Output>, aerodb_engine::Error> {
+        transaction.step(self, now_ms, is_cancelled)
+    }
+}
+
+impl TransactionWork for CommitPreparation {
+    type Output = Result<PreparedCommit, Refusal>;
+
+    fn choose_threads(host: &ConnectionHost) -> &Semaphore {
+        &host.commit_threads
+    }
+
+    fn can_run_inline(&self, transaction: &OpenTransaction) -> bool {
+        self.audit.is_none() && transaction.is_small() && !transaction.needs_hidden_steps()
+    }
+
+    fn attempt(
+        &self,
+        transaction: &mut OpenTransaction,
+        now_ms: u64,
+        is_cancelled: Arc<AtomicBool>,
+    ) -> Result<StepProgress<Self::Output>, aerodb_engine::Error> {
+        transaction.prepare_commit(self.audit.as_ref(), now_ms, is_cancelled)
+    }
+}
+
+impl HostedConnection {
+    /// Repeats `work` until no lock blocks it. It runs at least once even if it is cancelled,
+    /// because the node assumes that a step has made its savepoints.
+    pub(super) async fn run_to_end<W: TransactionWork>(
+        &mut self,
+        work: &W,
+        interrupt: &RequestInterrupt,
+    ) -> RequestResult<W::Output> {
+        // Only a time limit ends a transaction without the knowledge of its node.
+        let deadline = self.deadline.ok_or(ConnectionFailure::TimeLimit)?;
+        loop {
+            let transaction = self.transaction.as_deref_mut().ok_or(ConnectionFailure::Lost)?;
+            let progress = if work.can_run_inline(transaction) {
+                // A long pipeline might otherwise never yield to other tasks.
+                tokio::task::coop::consume_budget().await;
+                let now_ms = self.context.node.upkeep.time.now_ms();
+                let attempted = work.attempt(transaction, now_ms, Arc::default());
+                attempted.map_err(|error| self.context.fence(&error))?
+            } else {
+                self.run_on_thread(work.clone(), interrupt, deadline).await?
+            };
+            let wait = match progress {
+                _ if Instant::now() >= deadline => return Err(ConnectionFailure::TimeLimit),
+                StepProgress::Done(result) => return Ok(result),
+                StepProgress::Blocked(wait) => wait,
+            };
+            let mut waited = wait_for_lock(&self.context.node, wait, interrupt, deadline).await;
+            if waited.is_ok() {
+                waited = self.reserve_xmin(interrupt, deadline).await;
+            }
+            if waited.is_err()
+                && let Some(transaction) = &mut self.transaction
+            {
+                // The page of a failure holds the serial values that the step has used up.
+                let serial_values = transaction.list_drawn_serials();
+                let changes = SqlConnectionState { serial_values, ..Default::default() };
+                self.unsent = changes.encode_to_vec().into();
+                transaction.cancel_step();
+            }
+            waited?;
+        }
+    }
+
+    /// Reserves a revision as the transaction's `xmin`, if its blocked step needs one.
+    async fn reserve_xmin(
+        &mut self,
+        interrupt: &RequestInterrupt,
+        deadline: Instant,
+    ) -> RequestResult<()> {
+        let Some(transaction) = self.transaction.as_mut().filter(|it| it.needs_xmin()) else {
+            return Ok(());
+        };
+        let command = Command { op: Some(Op::ReserveRevision(true)), ..Command::default() };
+        let submitter = &self.context.node.consensus.submitter;
+        // Few transactions get here, so keep this future out of every request.
+        let reserving = Box::pin(submitter.submit_internal(command, deadline));
+        let reserved = tokio::select! {
+            biased;
+            failure = interrupt.wait(deadline) => return Err(failure),
+            () = self.context.ended.cancelled() => None,
+            result = reserving => result.ok(),
+        };
+        let outcome = reserved.filter(|it| it.changed).ok_or(ConnectionFailure::Lost)?;
+        transaction.set_xmin(outcome.revision);
+        Ok(())
+    }
+
+    /// Runs `work` once on a worker thread. After an interrupt, cancels the work and waits for it
+    /// to stop.
+    async fn run_on_thread<W: TransactionWork>(
+        &mut self,
+        work: W,
+        interrupt: &RequestInterrupt,
+        deadline: Instant,
+    ) -> RequestResult<StepProgress<W::Output>> {
+        let host = self.context.node.consensus.proposer.host().clone();
+        let threads = W::choose_threads(&host);
+        let thread = self.context.ended.run_until_cancelled(threads.acquire()).await;
+        let thread = thread.ok_or(ConnectionFailure::Lost)?;
+        let interrupted = async {
+            let early = timeout(THREAD_SLOT_TIME_MAX, interrupt.wait(deadline)).await;
+            drop(thread);
+            match early {
+                Ok(failure) => failure,
+                Err(_) => interrupt.wait(deadline).await,
+            }
+        };
+        let mut transaction = self.transaction.take().ok_or(ConnectionFailure::Lost)?;
+        let node = &self.context.node;
+        let now_ms = node.upkeep.time.now_ms();
+        let is_cancelled = Arc::<AtomicBool>::default();
+        let flag = is_cancelled.clone();
+        let mut running = pin!(run_transaction_work(node.storage.spawner.as_ref(), move || {
+            let progress = work.attempt(&mut transaction, now_ms, flag);
+            (transaction, progress)
+        }));
+        let (transaction, progress) = tokio::select! {
+            biased;
+            _ = interrupted => {
+                is_cancelled.store(true, Ordering::Relaxed);
+                running.await
+            }
+            finished = &mut running => finished,
+        };
+        let progress = progress.map_err(|error| self.context.fence(&error))?;
+        self.transaction = Some(transaction);
+        Ok(progress)
+    }
+}
+
+async fn wait_for_lock(
+    node: &RaftNode,
+    wait: LockWait,
+    interrupt: &RequestInterrupt,
+    deadline: Instant,
+) -> RequestResult<()> {
+    let metrics = &node.upkeep.metrics.transactions;
+    let began = Instant::now();
+    let timeout = interrupt.lock_timeout.and_then(|time| began.checked_add(time));
+    let timed_out = async {
+        sleep_until_deadline(timeout).await;
+        // The timeout does not cover a wait for a commit to be applied.
+        wait.is_queued()
+    };
+    metrics.lock_waiters.inc();
+    let result = tokio::select! {
+        biased;
+        failure = interrupt.wait(deadline) => Err(failure),
+        () = wait.clone() => Ok(()),
+        true = timed_out => Err(ConnectionFailure::LockTimeout),
+    };
+    metrics.lock_waiters.dec();
+    metrics.lock_wait_seconds.observe(began.elapsed().as_secs_f64());
+    result
+}

@@ -210,7 +210,6 @@ impl ClientConnection<'_> {
         if !source.can_run_after_failure() && self.session.status() != TransactionStatus::Failed {
             self.portals.values().try_for_each(ClientPortal::check_local_effects)?;
         }
-        let cancel = self.cancel.child_token();
         let run = StatementRun {
             statement: source,
             copy: statement.copy.as_ref(),
@@ -219,7 +218,7 @@ impl ClientConnection<'_> {
             is_last: input.is_last,
             rows_max: input.rows_max,
             fetch: input.fetch,
-            cancel: &cancel,
+            cancel: &self.cancel,
         };
         let sink = SpoolingSink::new(&self.storage, input.output);
         let transport = &mut *self.transport;

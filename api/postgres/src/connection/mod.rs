@@ -181,6 +181,9 @@ impl<'a> ClientConnection<'a> {
 
     /// Waits for a message, and delivers notifications in the meantime.
     async fn receive(&mut self) -> ConnectionResult<MessageFrame> {
+        if !self.transport.has_buffered_frame() {
+            self.session.require_catch_up();
+        }
         let is_idle = self.phase == ExchangePhase::Ready && !self.is_in_block();
         loop {
             self.transport.flush_if_full().await?;

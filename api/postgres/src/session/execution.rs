@@ -146,6 +146,7 @@ impl DatabaseSession {
         // Boxed, so that an idle connection does not hold the memory of this future.
         // Erasing its type also keeps its callers within the compiler's recursion limit.
         let mut result = self.execute_in_transaction(&run, sink).boxed().await;
+        self.require_catch_up();
         result = self.claim_locks().and(result);
         self.interrupt = StatementInterrupt::default();
         if result.as_ref().is_err_and(|error| error.code == sqlstate::QUERY_CANCELED) {
@@ -196,7 +197,7 @@ impl DatabaseSession {
                 self.refuse_in_transaction("VACUUM")?;
                 if *is_full {
                     self.authorize_definition("VACUUM")?;
-                    self.run_without_transaction(run.statement.text()).await?;
+                    Box::pin(self.run_without_transaction(run.statement.text())).await?;
                 }
                 StatementOutcome { sink, tag: "VACUUM".to_owned(), row_count: 0 }
             }
@@ -224,7 +225,8 @@ impl DatabaseSession {
             SessionCommand::Explain { is_analyzed, query_offset } => {
                 let text = &run.statement.text()[*query_offset..];
                 let query = BoundQuery { text, columns: None, ..BoundQuery::new("EXPLAIN", run) };
-                return self.explain(&query, choose_explain_mode(*is_analyzed), sink).await;
+                let mode = choose_explain_mode(*is_analyzed);
+                return Box::pin(self.explain(&query, mode, sink)).await;
             }
             SessionCommand::Transaction(command) => self.control_transaction(command).await?,
             SessionCommand::Set(changes) => self.run_set(changes).await.map(|()| "SET")?,
@@ -236,8 +238,10 @@ impl DatabaseSession {
                 row_count = send_rows(&mut sink, &describe_show(name.as_deref())?, &rows)?;
                 "SHOW"
             }
-            SessionCommand::Discard(target) => self.discard(*target).await?,
-            SessionCommand::Listen(channel) => self.listen(channel).await.map(|()| "LISTEN")?,
+            SessionCommand::Discard(target) => Box::pin(self.discard(*target)).await?,
+            SessionCommand::Listen(channel) => {
+                Box::pin(self.listen(channel)).await.map(|()| "LISTEN")?
+            }
             SessionCommand::Unlisten(channel) => {
                 self.unlisten(channel.as_deref());
                 "UNLISTEN"

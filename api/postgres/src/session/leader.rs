@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use aerodb_api_core::sql::read_sql_outcome;
 use aerodb_api_http::error::Problem;
+use aerodb_api_http::panics;
 use aerodb_proto::savepoint_change::Change;
 use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{Command, Outcome, SavepointChange, SqlResults, TransactionStep};
@@ -69,18 +70,26 @@ impl DatabaseSession {
         &mut self,
         action: Action,
     ) -> SqlResult<Result<SqlResults, Problem>> {
-        self.send_action(action).await.map_err(|error| self.report_leader_error(&error))
+        let step = TransactionStep { action: Some(action), ..TransactionStep::default() };
+        self.send_action(step).await.map_err(|error| self.report_leader_error(&error))
     }
 
     /// Like [`Self::attempt_step`], but returns both kinds of failure as a SQL error.
     pub(super) async fn run_step(&mut self, action: Action) -> SqlResult<SqlResults> {
-        self.attempt_step(action).await?.map_err(|problem| self.report_problem(&problem))
+        self.run_hinted_step(TransactionStep { action: Some(action), ..Default::default() }).await
     }
 
-    /// Sends the savepoints that were created or released since the last step, and then `action`.
+    /// Like [`Self::run_step`], for a step that also says what kind of statement it has.
+    pub(super) async fn run_hinted_step(&mut self, step: TransactionStep) -> SqlResult<SqlResults> {
+        let sent =
+            self.send_action(step).await.map_err(|error| self.report_leader_error(&error))?;
+        sent.map_err(|problem| self.report_problem(&problem))
+    }
+
+    /// Sends the savepoints that were created or released since the last step, and then `step`.
     async fn send_action(
         &mut self,
-        action: Action,
+        step: TransactionStep,
     ) -> Result<Result<SqlResults, Problem>, TransactionError> {
         let depth = self.transaction.savepoints.len();
         let leader = self.transaction.leader.as_ref();
@@ -99,7 +108,6 @@ impl DatabaseSession {
         {
             return Ok(Err(problem));
         }
-        let step = TransactionStep { action: Some(action), ..TransactionStep::default() };
         let control = self.build_control();
         self.send_step(step, &control).await
     }
@@ -135,7 +143,8 @@ impl DatabaseSession {
     ) -> Result<Result<SqlResults, Problem>, TransactionError> {
         let step = TransactionStep { caller: Some(self.caller.identity()), ..step };
         let isolation = self.isolation();
-        let result = self.leader.step(step, isolation, control).await;
+        // On the leader, this task changes the shared lock table, so a panic must stop the node.
+        let result = panics::of_cluster(self.leader.step(step, isolation, control)).await;
         let last_step = Instant::now();
         let begun = LeaderTransaction { sent_savepoints: 0, kept_savepoints: 0, last_step };
         if self.leader.is_in_transaction() {
@@ -223,7 +232,7 @@ impl DatabaseSession {
             ..Command::default()
         };
         let control = self.build_control();
-        let committed = self.leader.commit(command, &control).await;
+        let committed = panics::of_cluster(self.leader.commit(command, &control)).await;
         let outcome = committed.map_err(|error| self.report_leader_error(&error))?;
         let revision = outcome.revision;
         self.read_outcome(outcome).map_err(|problem| self.report_problem(&problem))?;
@@ -240,7 +249,7 @@ impl DatabaseSession {
 
     pub(super) async fn roll_back_on_leader(&mut self) {
         if self.transaction.leader.take().is_some() {
-            self.leader.roll_back().await;
+            Box::pin(panics::of_cluster(self.leader.roll_back())).await;
         }
     }
 

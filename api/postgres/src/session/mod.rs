@@ -102,6 +102,9 @@ pub struct DatabaseSession {
     restored_savepoint: Option<u64>,
     /// Whether the leader has committed something since the latest statement began.
     has_committed: bool,
+    /// Whether a linearizable read has begun after the current message arrived and the previous
+    /// statement ended. This node's state is then current enough for that message.
+    is_caught_up: bool,
     /// The cancellation token and the deadline of the running statement.
     interrupt: StatementInterrupt,
     listener: NotificationListener,
@@ -134,6 +137,7 @@ impl DatabaseSession {
             created_savepoints: 0,
             restored_savepoint: None,
             has_committed: false,
+            is_caught_up: false,
             interrupt: StatementInterrupt::default(),
             listener: NotificationListener::default(),
             notices: Vec::new(),
@@ -146,6 +150,11 @@ impl DatabaseSession {
         }
         session.apply_startup_settings(parameters).await?;
         Ok(session)
+    }
+
+    /// Must precede a wait for a message, which has to see all commits before its arrival.
+    pub(crate) fn require_catch_up(&mut self) {
+        self.is_caught_up = false;
     }
 
     /// Whether the last error has ended the session, so that it is fatal.

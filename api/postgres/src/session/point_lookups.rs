@@ -41,6 +41,14 @@ impl aerodb_sql::ResultSink for SmallRowSink<'_> {
 }
 
 impl DatabaseSession {
+    /// Whether the role and the size of `query` allow it to run on an async task.
+    pub(super) fn can_run_inline(&self, query: &BoundQuery<'_>) -> bool {
+        // After `SET ROLE`, row-level security policies can run arbitrary SQL.
+        self.variables.settings.assumed_role().is_none()
+            && query.text.len() <= INLINE_SOURCE_BYTES_MAX
+            && SqlValue::count_bytes(query.values) <= INLINE_VALUE_BYTES_MAX
+    }
+
     /// Attempts a point lookup without blocking. Returns `None` if it fails for any reason. The
     /// caller must then use [`Self::run_read`], which reports the error if there is a real one.
     pub(super) fn try_point_lookup(
@@ -49,11 +57,7 @@ impl DatabaseSession {
         query: &BoundQuery<'_>,
         sink: &mut dyn ResultSink,
     ) -> Option<SqlResults> {
-        // After `SET ROLE`, row-level security policies can run arbitrary SQL.
-        if self.variables.settings.assumed_role().is_some()
-            || query.text.len() > INLINE_SOURCE_BYTES_MAX
-            || SqlValue::count_bytes(query.values) > INLINE_VALUE_BYTES_MAX
-        {
+        if !self.can_run_inline(query) {
             return None;
         }
 

@@ -20,6 +20,7 @@ use aerodb_proto::command::Op;
 use aerodb_proto::transaction_step::Action;
 use aerodb_proto::{
     IsolationLevel, RunSql, SqlConnectionCall, SqlPortalFetch, SqlResultSet, SqlResults,
+    TransactionStep,
 };
 use aerodb_sql::wire::{pack_parameter_types, pack_values, unpack_rows};
 use aerodb_sql::{
@@ -146,6 +147,30 @@ impl DatabaseSession {
         self.run_on_thread(prepare).await
     }
 
+    /// Prepares a statement in order to describe it. The local catalog is enough if it is recent
+    /// and the statement binds. Otherwise this node catches up, which the execution can rely on.
+    async fn prepare_description(
+        &mut self,
+        text: &str,
+        types: &[SqlType],
+        details: &[DeclaredType],
+    ) -> SqlResult<Arc<PreparedStatement>> {
+        if self.is_caught_up
+            || self.transaction.view().is_some()
+            || self.leader.has_recent_catalog()
+        {
+            let view = self.view()?;
+            if let Ok(prepared) = self.prepare(&view, text, types, details).await
+                && prepared.describe().is_ok()
+            {
+                return Ok(prepared);
+            }
+        }
+        let view = Box::pin(self.read_session_view()).await?;
+        self.is_caught_up = true;
+        self.prepare(&view, text, types, details).await
+    }
+
     /// Returns the parameter and column types of a query under the current schema.
     pub(super) async fn describe_query(
         &mut self,
@@ -155,8 +180,7 @@ impl DatabaseSession {
     ) -> SqlResult<StatementDescription> {
         let types = declared.iter().map(|it| it.clone().unwrap_or(SqlType::Unknown));
         let types: Vec<_> = types.collect();
-        let view = Box::pin(self.read_session_view()).await?;
-        let prepared = self.prepare(&view, text, &types, details).await?;
+        let prepared = self.prepare_description(text, &types, details).await?;
         let columns = prepared.describe()?;
         let declared_parameters = (0..prepared.parameter_types().len()).map(|index| {
             let is_declared = declared.get(index).is_some_and(Option::is_some);
@@ -250,7 +274,7 @@ impl DatabaseSession {
         let has_pending_writes = self.transaction.effects.has_written && !self.is_read_only();
         // Whether a `SELECT` can write depends on the functions that it calls, so routing it needs
         // the current schema. A statement that goes to the leader anyway can skip that wait.
-        let view = if has_pending_writes || WRITE_VERBS.contains(&query.verb) {
+        let view = if self.is_caught_up || has_pending_writes || WRITE_VERBS.contains(&query.verb) {
             self.view()?
         } else {
             self.read_session_view().await?
@@ -287,7 +311,8 @@ impl DatabaseSession {
                 return Ok(query.complete(sink, result.row_count));
             }
             let explain_mode = None;
-            let (mut sink, result) = self.run_read(view, query, explain_mode, sink).await?;
+            let (mut sink, result) =
+                Box::pin(self.run_read(view, query, explain_mode, sink)).await?;
             if runs_ahead && let Some(wire_result) = &result.connection {
                 sink.set_last_writing_row(wire_result.last_writing_row);
                 sink.mark_local_effects();
@@ -323,7 +348,8 @@ impl DatabaseSession {
     ) -> SqlResult<SqlResultSet> {
         if !self.commits_alone() {
             self.transaction.effects.has_written |= effect == QueryEffect::Write;
-            return self.run_in_transaction(query).await;
+            let is_point = self.is_point_statement(query, effect).await;
+            return self.run_in_transaction(query, is_point).await;
         }
         if query.verb == "LOCK TABLE" && self.transaction.is_autocommit {
             let message = "LOCK TABLE can only be used in transaction blocks";
@@ -335,7 +361,7 @@ impl DatabaseSession {
             && query.copy.is_none()
             && !self.leader.holds_session_locks()
         {
-            match self.submit_autocommit(query).await {
+            match Box::pin(self.submit_autocommit(query)).await {
                 // With this code, the statement needs a transaction instead: it has to wait, or
                 // is too large for a single command.
                 Err(error) if error.code == sqlstate::NO_ACTIVE_SQL_TRANSACTION => {}
@@ -348,12 +374,27 @@ impl DatabaseSession {
         let mut retries = FailoverRetries::default();
         loop {
             self.notices.truncate(notice_count);
-            match self.run_as_transaction(query).await {
+            match Box::pin(self.run_as_transaction(query)).await {
                 Ok(result) => return Ok(result),
                 Err(error) => self.prepare_retry(error, &mut retries).await?,
             }
             self.variables = variables.clone();
         }
+    }
+
+    /// Whether the leader should try `query` without a worker thread.
+    async fn is_point_statement(&self, query: &BoundQuery<'_>, effect: QueryEffect) -> bool {
+        if query.copy.is_some() || query.fetch.is_some() || !self.can_run_inline(query) {
+            return false;
+        }
+        if matches!(query.verb, "INSERT" | "UPDATE")
+            && let Ok(view) = self.view()
+        {
+            // The leader reports any error, because this node's catalog can lag.
+            let prepared = self.prepare(&view, query.text, query.types, query.details).await;
+            return prepared.is_ok_and(|it| it.is_point_write(view.sql_schema().catalog()));
+        }
+        effect == QueryEffect::PointLookup
     }
 
     /// Submits a write as one command. The cluster resends it across a failover, exactly once.
@@ -384,17 +425,28 @@ impl DatabaseSession {
 
     /// Runs an autocommit statement in a transaction of its own, and commits it.
     async fn run_as_transaction(&mut self, query: &BoundQuery<'_>) -> SqlResult<SqlResultSet> {
-        let result = self.run_in_transaction(query).await?;
+        let is_point = false;
+        let result = self.run_in_transaction(query, is_point).await?;
         self.commit_on_leader().await.map(|()| result)
     }
 
     /// Runs a statement in the leader's transaction. Large parameters are sent ahead in parts.
-    async fn run_in_transaction(&mut self, query: &BoundQuery<'_>) -> SqlResult<SqlResultSet> {
+    async fn run_in_transaction(
+        &mut self,
+        query: &BoundQuery<'_>,
+        is_point: bool,
+    ) -> SqlResult<SqlResultSet> {
         let mut request = self.build_request(query);
         if let Some(call) = &mut request.connection {
             self.send_leading_parts(call, query.copy).await?;
         }
-        let results = self.run_step(Action::Run(request)).await?;
+        let step = TransactionStep {
+            action: Some(Action::Run(request)),
+            is_write: WRITE_VERBS.contains(&query.verb),
+            is_point,
+            ..TransactionStep::default()
+        };
+        let results = self.run_hinted_step(step).await?;
         self.accept_results(results).await
     }
 

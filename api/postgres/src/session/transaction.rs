@@ -190,6 +190,7 @@ impl DatabaseSession {
 
     /// Ends an implicit transaction. Call it before every `ReadyForQuery`.
     pub async fn sync(&mut self) -> SqlResult<()> {
+        self.require_catch_up();
         let transaction = &self.transaction;
         let mut result = Ok(());
         if transaction.is_block && transaction.is_failed && transaction.savepoints.is_empty() {
@@ -312,7 +313,7 @@ impl DatabaseSession {
                 Ok("RELEASE")
             }
             TransactionCommand::RollBackTo(name) => {
-                self.roll_back_to(name).await.map(|()| "ROLLBACK")
+                Box::pin(self.roll_back_to(name)).await.map(|()| "ROLLBACK")
             }
         }
     }

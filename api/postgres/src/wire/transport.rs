@@ -150,6 +150,12 @@ impl ClientTransport {
         Ok(MessageFrame { tag, body: self.read_body(1).await? })
     }
 
+    /// Whether [`Self::read_frame`] can return a message without reading from the client.
+    pub(crate) fn has_buffered_frame(&self) -> bool {
+        let Some(&[_, a, b, c, d]) = self.input.first_chunk::<HEADER_BYTES>() else { return false };
+        self.input.len() > u32::from_be_bytes([a, b, c, d]) as usize
+    }
+
     /// Whether the next buffered message, apart from `Flush` and `Close`, is `Sync`. The current
     /// statement then ends its implicit transaction, and can commit without another round trip.
     pub(crate) fn is_sync_next(&self) -> bool {

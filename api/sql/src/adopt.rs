@@ -17,7 +17,8 @@ use serde_json::json;
 use utoipa::ToSchema;
 
 use super::errors::{convert_error, sql_problem};
-use super::{changes, run_planner, stored};
+use super::planned_change::DefinitionPlanner;
+use super::{changes, online, run_planner, stored};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::JsonBody;
 use aerodb_api_core::request::params::NoQuery;
@@ -168,12 +169,9 @@ pub(crate) async fn adopt(
     let was_installed =
         run_planner(&state, &caller, move || checked.check(&planning, &view)).await?;
     if !was_installed && !adoption.dry_run {
-        let entry = ("sql_adopted", json!({ "tables": adoption.collections }));
-        let plan = move |catalog: &StoredCatalog| adoption.plan(catalog);
-        revision =
-            changes::apply(&state, &caller, changes::DefinitionSource::Generated, plan, entry)
-                .await?
-                .revision;
+        let detail = json!({ "tables": adoption.collections });
+        let planner = DefinitionPlanner::new(move |catalog| adoption.plan(catalog));
+        revision = online::reinstate(&state, &caller, planner, "sql_adopted", detail).await?;
     }
     let response = serialized(StatusCode::OK, &SqlAdoptionResult { was_installed, revision })?;
     Ok(ReadRevision::revision(revision).add_to(response))

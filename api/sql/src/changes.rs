@@ -1,192 +1,26 @@
 //! Turns planned definitions into one atomic catalog change. Indexes, references, policies and
 //! settings that SQL did not define are left as they are.
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use aerodb_ddl::{CollectionChange, DefinitionPlan, StoredCatalog};
 use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::sqlstate;
-use aerodb_engine::view::QueryError;
 use aerodb_proto as proto;
-use aerodb_raft::ReadConsistency;
-use futures::FutureExt;
 use proto::catalog_change::Change;
-use serde_json::Value;
-use tokio_util::sync::CancellationToken;
 
-use super::builds::{StartedBuilds, list_unenforced, starts_build};
 use super::columns::{RemappedTable, ReplacedNames};
 use super::errors::{OBJECT, sql_problem};
+use super::online::undo::DefinitionUndo;
 pub(crate) use super::ownership::OBJECTS;
 use super::ownership::{changes_file_policies, list_native_policies};
-use super::transaction::PlannedTransaction;
-use super::undo::DefinitionUndo;
-use super::{interactive, run_planner, stored};
+use super::stored;
 use crate::dependencies::get_dependencies;
-use aerodb_api_core::audit::with_audit_entry;
-use aerodb_api_core::caller::Caller;
 use aerodb_api_core::catalog_change::collections::CollectionDefinition;
 use aerodb_api_core::catalog_change::policies::{self, find_collection, list_policy_changes};
 use aerodb_api_core::catalog_change::settle::find_reference_failure;
-use aerodb_api_core::catalog_change::{CatalogChangeSet, change_catalog};
 use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::convert::refusal_problem;
-use aerodb_api_http::error::{Code, Problem};
-
-/// How often definitions are planned while other requests change the catalog.
-pub(super) const ATTEMPTS_MAX: u32 = 20;
-/// The pause before the next attempt grows by this much, so that index builds can finish.
-pub(super) const RETRY_STEP: Duration = Duration::from_millis(20);
-
-/// Definitions that have been committed.
-pub(super) struct AppliedDefinitions {
-    pub(super) revision: u64,
-    pub(super) notices: Vec<proto::SqlNotice>,
-    pub(super) builds: StartedBuilds,
-    pub(super) undo: DefinitionUndo,
-}
-
-/// The warnings about unfinished builds, or the failure of one with the result of the undo.
-pub(super) type BuildOutcome =
-    Result<Vec<proto::SqlNotice>, (Problem, Option<Result<(), Problem>>)>;
-
-impl AppliedDefinitions {
-    /// Waits until the new constraints are enforced, and undoes the definitions if rows violate
-    /// one or `cancel` is triggered. This continues if the request ends first.
-    pub(super) async fn settle(
-        self,
-        state: &ApiState,
-        caller: &Caller,
-        cancel: CancellationToken,
-    ) -> BuildOutcome {
-        let state = state.clone();
-        let caller = caller.clone();
-        let task = tokio::spawn(async move {
-            let built = cancel.run_until_cancelled(self.builds.wait(&state, self.revision)).await;
-            let Some(built) = built else {
-                if let Err(failure) = self.undo.apply(&state, &caller).await {
-                    let detail = format!("the build could not be stopped: {}", failure.detail());
-                    return Err((Problem::new(Code::OutcomeUnknown, detail), None));
-                }
-                let problem = sql_problem(sqlstate::QUERY_CANCELED, "the build was cancelled");
-                return Err((problem, Some(Ok(()))));
-            };
-            match built {
-                Ok(pending) => Ok(pending),
-                Err(problem) if problem.status().is_server_error() => Err((problem, None)),
-                Err(problem) => Err((problem, Some(self.undo.apply(&state, &caller).await))),
-            }
-        });
-        task.await.unwrap_or_else(|error| Err((Problem::internal(error), None)))
-    }
-}
-
-/// Where the definitions of a catalog change come from.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum DefinitionSource {
-    /// A client's statements. They run as a transaction, unless they start an online build.
-    Script,
-    /// An undo, a restore or an adoption, which is always one command.
-    Generated,
-}
-
-/// Plans definitions on the current catalog and commits them with an audit entry.
-pub(super) async fn apply(
-    state: &ApiState,
-    caller: &Caller,
-    source: DefinitionSource,
-    plan: impl Fn(&StoredCatalog) -> Result<DefinitionPlan, Problem> + Clone + Send + 'static,
-    (action, detail): (&str, Value),
-) -> Result<AppliedDefinitions, Problem> {
-    let mut attempts = 0;
-    loop {
-        attempts += 1;
-        let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
-        super::migrations::check_idle(&view)?;
-        let revision = view.revision();
-        let planning = state.clone();
-        let plan = plan.clone();
-        let author = caller.clone();
-        let base = view.clone();
-        let (changes, undo, notices) = run_planner(state, caller, move || {
-            let catalog = stored::read_catalog_for(&view, author.login());
-            let plan = plan(&catalog)?;
-            check_plan(&planning, &view, &catalog, &plan)?;
-            let changes = list_changes(&planning, &view, &plan)?;
-            let undo = DefinitionUndo::new(&catalog, &plan, revision);
-            Ok((changes, undo, [plan.notices, list_unenforced(&view)].concat()))
-        })
-        .await?;
-        let builds = StartedBuilds::of(&changes);
-        let applied = AppliedDefinitions { revision, notices, builds, undo };
-        if changes.is_empty() {
-            return Ok(applied);
-        }
-        let names: Vec<Option<String>> = changes.iter().map(name_collection).collect();
-        let mut documents = SystemWrite::new();
-        if changes.iter().any(references_users) {
-            documents = documents.create(&USERS)?;
-        }
-        let set = CatalogChangeSet { changes, documents };
-        let is_transaction = source == DefinitionSource::Script
-            && base.feature_level() >= proto::FEATURE_LEVEL_11
-            && !set.changes.iter().any(|change| starts_build(&set.changes, change));
-        let committed = if is_transaction {
-            let record =
-                with_audit_entry(SystemWrite::new(), caller, action, "sql", detail.clone())?;
-            commit_transaction(state, caller, base, set, record).boxed().await
-        } else {
-            let entry = (action, "sql", detail.clone());
-            change_catalog(state, caller, None, set, entry).await.map(|outcome| outcome.revision)
-        };
-        match committed {
-            Ok(revision) => return Ok(AppliedDefinitions { revision, ..applied }),
-            Err(problem) if problem.code() == Code::Conflict && attempts < ATTEMPTS_MAX => {
-                tokio::time::sleep(RETRY_STEP * (attempts - 1)).await;
-            }
-            Err(problem) => {
-                let index = problem.member("index").and_then(Value::as_u64);
-                let name = index.and_then(|index| names.get(usize::try_from(index).ok()?)?.clone());
-                // The index is that of a change, not of a statement.
-                return Err(problem.with("index", Value::Null).with(OBJECT, name));
-            }
-        }
-    }
-}
-
-/// Commits `set`, which was planned on `view`, as a transaction of one step. Returns the revision.
-/// An error's `index` identifies the change.
-async fn commit_transaction(
-    state: &ApiState,
-    caller: &Caller,
-    view: Arc<StateView>,
-    set: CatalogChangeSet,
-    record: SystemWrite,
-) -> Result<u64, Problem> {
-    let changes =
-        set.changes.into_iter().map(|it| proto::CatalogChange { change: Some(it) }).collect();
-    let change = proto::ChangeCatalog { changes, documents: Some(set.documents.message()) };
-    let mut planned = PlannedTransaction::of_change(&view, change.clone());
-    let committed = interactive::commit_steps(state, caller, &mut planned, record.message());
-    let problem = match committed.await {
-        Err(problem) if problem.member("index").is_some() => problem,
-        result => return result.map(|(revision, _)| revision),
-    };
-    // The leader names only the step. A preview finds the change that it has refused.
-    let planning = state.clone();
-    run_planner(state, caller, move || {
-        let revision = view.revision();
-        let mut preview = planning.handle().preview_catalog(view);
-        match preview.apply(&change).map_err(QueryError::from)? {
-            Ok(()) => Err(problem.with("index", Value::Null)),
-            Err(refusal) => Err(refusal_problem(refusal, revision)),
-        }
-    })
-    .await
-}
+use aerodb_api_http::error::Problem;
 
 /// Checks a transaction of definitions, which has no snapshot to return to.
 pub(super) fn check_plan(
@@ -393,19 +227,20 @@ fn attribute(problem: Problem, table: &str) -> Problem {
     problem.prefixed(&format!("table \"{table}\": ")).with(OBJECT, table)
 }
 
-fn name_collection(change: &Change) -> Option<String> {
-    match change {
-        Change::CreateCollection(create) => Some(create.name.clone()),
-        Change::DropCollection(drop) => Some(drop.name.clone()),
-        Change::ChangeSettings(change) => Some(change.collection.clone()),
-        Change::CreateIndex(create) => Some(create.collection.clone()),
-        Change::DropIndex(drop) => Some(drop.collection.clone()),
-        Change::ChangePolicies(change) => Some(change.collection.clone()),
-        Change::ChangeSql(_) | Change::RenameCollections(_) => None,
+/// The command that commits `changes` together with `documents`.
+pub(super) fn build_command(
+    changes: Vec<Change>,
+    mut documents: SystemWrite,
+) -> Result<proto::ChangeCatalog, Problem> {
+    if changes.iter().any(references_users) {
+        // A foreign key to `auth.users` needs that collection, which is created on demand.
+        documents = documents.create(&USERS)?;
     }
+    let changes = changes.into_iter().map(|change| proto::CatalogChange { change: Some(change) });
+    Ok(proto::ChangeCatalog { changes: changes.collect(), documents: Some(documents.message()) })
 }
 
-pub(super) fn references_users(change: &Change) -> bool {
+fn references_users(change: &Change) -> bool {
     let references = match change {
         Change::CreateCollection(create) => &create.references,
         Change::ChangeSettings(proto::ChangeSettings { references: Some(new), .. }) => {

@@ -14,7 +14,6 @@ use aerodb_ddl::{
 use aerodb_engine::StateView;
 use aerodb_engine::decide::CatalogPreview;
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_engine::sql::SqlInspection;
 use aerodb_engine::sql::interpreter::{SessionZone, sqlstate};
 use aerodb_engine::view::QueryError;
 use aerodb_proto as proto;
@@ -26,13 +25,14 @@ use proto::sql_transaction_step::Action;
 use tokio_util::sync::CancellationToken;
 
 use super::block::{BlockPlan, BlockScript};
-use super::errors::{convert_error, ensure_sqlstate, sql_problem};
+use super::definitions::run_definitions;
+use super::errors::{ScriptFailure, convert_error, ensure_sqlstate, sql_problem};
 use super::script::{self, CheckedScript, OwnedStatement, STATEMENTS_MAX, TransactionKind};
 use super::transaction::{PlannedTransaction, wait_for_indexes};
-use super::{ScriptRunner, SqlScriptResults, migrations, run_planner, stored};
+use super::vacuum::run_vacuum;
+use super::{migrations, run_planner, stored};
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::sql::SqlMode;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::error::convert::refusal_problem;
@@ -235,7 +235,8 @@ impl DefinitionService for ConnectionDefinitions {
         cancel: CancellationToken,
     ) -> BoxFuture<'a, Result<Vec<SqlNotice>, Problem>> {
         // The change must not stop halfway if the client disconnects.
-        let task = tokio::spawn(run_alone(state.clone(), caller.clone(), statement, cancel));
+        let task =
+            tokio::spawn(dispatch_statement(state.clone(), caller.clone(), statement, cancel));
         Box::pin(async { task.await.map_err(Problem::from_join_error)?.map_err(ensure_sqlstate) })
     }
 }
@@ -256,9 +257,9 @@ async fn rewrite_rows(
     Err(sql_problem(sqlstate::PROGRAM_LIMIT_EXCEEDED, message))
 }
 
-/// Runs `statement` outside a transaction, so that existing rows are validated in the
-/// background. Falls back to [`rewrite_rows`] if it also has to write rows.
-async fn run_alone(
+/// Passes `statement` to [`run_definitions`] or [`run_vacuum`], or to [`rewrite_rows`] if it also
+/// has to write rows.
+async fn dispatch_statement(
     state: ApiState,
     caller: Caller,
     statement: OnlineStatement,
@@ -285,41 +286,35 @@ async fn run_alone(
     let planner_caller = caller.clone();
     let source = text.clone();
     let is_read_only = false;
-    let check = move || -> Result<CheckedScript, Problem> {
-        let (script, _) =
-            CheckedScript::check(&source, is_read_only, &planner_state, &planner_caller, &view)?;
-        script.check_no_rewrite(&view)?;
-        Ok(script)
-    };
+    let check =
+        move || CheckedScript::check(&source, is_read_only, &planner_state, &planner_caller, &view);
     let script = match run_planner(&state, &caller, check).await {
-        Ok(script) => Arc::new(script),
+        Ok((script, _)) => Arc::new(script),
         Err(problem) if problem.sql().is_none() => return Err(problem),
         // The script planner refuses DDL that rewrites rows, which a migration supports.
         Err(_) => return rewrite_rows(&state, &caller, &text, &time_zone, mode).await,
     };
-    // These kinds of transaction are atomic, and block writers.
-    let transaction = match &script.transactions[..] {
-        [only] if !matches!(only.kind, TransactionKind::Steps | TransactionKind::Rewrite) => only,
-        _ => return rewrite_rows(&state, &caller, &text, &time_zone, mode).await,
+    let [transaction] = &script.transactions[..] else {
+        return rewrite_rows(&state, &caller, &text, &time_zone, mode).await;
     };
-
-    // Undoing any other statement could lose data.
-    let can_cancel = script.statements.iter().all(|it| it.command == "CREATE INDEX");
-    let runner = ScriptRunner {
-        state: &state,
-        caller: &caller,
-        script: &script,
-        parameters: Vec::new(),
-        mode: SqlMode::Inferred,
-        key: None,
-        inspection: SqlInspection::default(),
-        cancel: if can_cancel { cancel } else { CancellationToken::new() },
-    };
-    // DDL returns no rows, so these result sets are discarded.
-    let mut sets = vec![proto::SqlResultSet::default(); script.statements.len()];
-    let mut response = SqlScriptResults::default();
-    let result = runner.run_transaction(transaction, &mut sets, &mut response).await;
-    result.map_err(|failure| failure.into_problem(&script.statements))?;
-    let notices = response.notices.into_iter();
-    Ok(notices.map(|it| SqlNotice { level: it.level, message: it.message }).collect())
+    match &transaction.kind {
+        TransactionKind::Definitions => {
+            // Undoing any other statement could lose data.
+            let can_cancel = script.statements.iter().all(|it| it.command == "CREATE INDEX");
+            let cancel = if can_cancel { cancel } else { CancellationToken::new() };
+            match run_definitions(&state, &caller, &script, transaction, cancel).await {
+                Ok(committed) => return Ok(committed.notices),
+                Err(failure) if failure.needs_rewrite(transaction) => {}
+                Err(failure) => return Err(failure.into_problem(&script.statements)),
+            }
+        }
+        TransactionKind::Vacuum(vacuum) => {
+            let ran = run_vacuum(&state, &caller, vacuum).await;
+            return ran.map(|(_, notices)| notices).map_err(|problem| {
+                ScriptFailure::of_data(problem, transaction).into_problem(&script.statements)
+            });
+        }
+        TransactionKind::Data | TransactionKind::Steps | TransactionKind::Rewrite => {}
+    }
+    rewrite_rows(&state, &caller, &text, &time_zone, mode).await
 }

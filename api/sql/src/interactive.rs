@@ -13,8 +13,8 @@ use aerodb_telemetry::stages::RequestStage;
 use proto::transaction_step::Action;
 use proto::{IsolationLevel, SqlTransactionMode};
 
-use super::changes::RETRY_STEP;
 use super::errors::has_sqlstate;
+use super::retries::RETRY_STEP;
 use super::spool::RecordSpool;
 use super::transaction::PlannedTransaction;
 use aerodb_api_core::caller::Caller;

@@ -1,8 +1,8 @@
 //! `/admin/sql`: runs SQL scripts and lists the SQL definitions.
 //!
 //! A script is checked as a whole, and then runs as a series of transactions (`script`).
-//! Definitions become one catalog change (`changes`); data statements run in the interpreter. A
-//! `BEGIN` block can have both (`block`, `transaction`).
+//! Definitions commit as a `PlannedTransaction` (`transaction`), or `online` if they must not block
+//! writers. Data statements run in the interpreter. A `BEGIN` block can have both (`block`).
 
 // This crate is not part of the replicated state machine, so it may read the clock and generate
 // random names.
@@ -15,6 +15,7 @@ mod builds;
 mod changes;
 mod columns;
 mod connections;
+mod definitions;
 mod dependencies;
 mod dump;
 mod errors;
@@ -23,17 +24,19 @@ mod inspection;
 mod interactive;
 mod listing;
 mod migrations;
+mod online;
 mod ownership;
 mod parameters;
+mod planned_change;
 mod replay;
 mod restore;
+mod retries;
 mod script;
 mod secrets;
 mod snapshot_tables;
 mod spool;
 pub mod stored;
 mod transaction;
-mod undo;
 mod upgrade;
 mod vacuum;
 mod vacuum_requests;
@@ -71,8 +74,10 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
 use block::BlockScript;
+use definitions::run_definitions;
 use errors::{ScriptFailure, has_sqlstate};
 use replay::KeyedScript;
+use retries::retry_conflicts;
 use script::{CheckedScript, OwnedStatement, ScriptTransaction, TransactionKind};
 use transaction::{CommittedTransaction, PlannedTransaction};
 
@@ -317,7 +322,6 @@ async fn run_script(
             mode,
             key,
             inspection,
-            cancel: CancellationToken::new(),
         };
         for transaction in &script.transactions {
             let ran = runner.run_transaction(transaction, &mut sets, &mut response).await;
@@ -363,8 +367,6 @@ struct ScriptRunner<'a> {
     mode: SqlMode,
     key: Option<proto::IdempotencyKey>,
     inspection: SqlInspection,
-    /// Stops an online build, and undoes its definitions.
-    cancel: CancellationToken,
 }
 
 impl ScriptRunner<'_> {
@@ -386,8 +388,12 @@ impl ScriptRunner<'_> {
                 };
             }
             TransactionKind::Vacuum(statement) => {
-                let ran = vacuum::run_vacuum(self.state, self.caller, statement, response).await;
-                return ran.map_err(|problem| ScriptFailure::of_data(problem, transaction));
+                let ran = vacuum::run_vacuum(self.state, self.caller, statement).await;
+                let (revision, notices) =
+                    ran.map_err(|problem| ScriptFailure::of_data(problem, transaction))?;
+                response.revision = response.revision.max(revision);
+                response.add_notices(notices);
+                return Ok(());
             }
             TransactionKind::Steps => return self.run_block(transaction, sets, response).await,
             TransactionKind::Rewrite => return self.run_rewrite(transaction, sets, response).await,
@@ -486,18 +492,7 @@ impl ScriptRunner<'_> {
     ) -> Result<(), Problem> {
         let range = transaction.statements.clone();
         let block = Arc::new(self.script.render_block(range.clone()));
-        let mut attempts = 0;
-        let committed = loop {
-            attempts += 1;
-            match self.commit_block(&block, transaction).await {
-                Err(problem)
-                    if problem.code() == Code::Conflict && attempts < changes::ATTEMPTS_MAX =>
-                {
-                    tokio::time::sleep(changes::RETRY_STEP * (attempts - 1)).await;
-                }
-                result => break result?,
-            }
-        };
+        let committed = retry_conflicts(|| self.commit_block(&block, transaction)).boxed().await?;
         response.add_transaction(committed.revision, committed.sql, &mut sets[range]);
         response.add_notices(committed.build_warnings);
         Ok(())
@@ -560,37 +555,11 @@ impl ScriptRunner<'_> {
         transaction: &ScriptTransaction,
         response: &mut SqlScriptResults,
     ) -> Result<(), ScriptFailure> {
-        let script = self.script.clone();
-        let range = transaction.statements.clone();
-        let plan = move |stored: &_| script.plan_definitions(stored, range.clone());
-        let entry = ("sql_defined", transaction.audit_detail.clone());
-        let mut applied =
-            changes::apply(self.state, self.caller, changes::DefinitionSource::Script, plan, entry)
-                .await
-                .map_err(|problem| {
-                    ScriptFailure::of_definitions(problem, transaction, &self.script.statements)
-                })?;
-        response.revision = response.revision.max(applied.revision);
-        response.add_notices(std::mem::take(&mut applied.notices));
-        let (problem, undone) =
-            match applied.settle(self.state, self.caller, self.cancel.clone()).await {
-                Ok(pending) => {
-                    response.add_notices(pending);
-                    return Ok(());
-                }
-                Err((problem, None)) => return Err(ScriptFailure::after(problem, transaction)),
-                Err((problem, Some(undone))) => (problem, undone),
-            };
-        Err(match undone {
-            Ok(()) => ScriptFailure::of_definitions(problem, transaction, &self.script.statements),
-            Err(failure) => {
-                let advice = format!(
-                    "the definitions could not be undone ({}), so the constraint is defined but \
-                     not enforced; drop it, fix the rows and create it again",
-                    failure.detail()
-                );
-                ScriptFailure::after(problem.advising(&advice), transaction)
-            }
-        })
+        let cancel = CancellationToken::new();
+        let committed =
+            run_definitions(self.state, self.caller, self.script, transaction, cancel).await?;
+        response.revision = response.revision.max(committed.revision);
+        response.add_notices(committed.notices);
+        Ok(())
     }
 }

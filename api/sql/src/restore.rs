@@ -16,8 +16,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::ToSchema;
 
-use super::changes;
 use super::errors::convert_error;
+use super::online;
+use super::planned_change::DefinitionPlanner;
 use super::stored::{self, DEFINITIONS_FILE, SqlScripts};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::JsonBody;
@@ -161,7 +162,6 @@ pub(crate) async fn restore(
 ) -> Result<Response, Problem> {
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     stored::check_feature_level(&view)?;
-    let entry = ("sql_restored", json!({ "tables": scripts.tables.keys().collect::<Vec<_>>() }));
     let revision = if scripts.tables.is_empty() {
         for (name, layout) in &mut scripts.layouts {
             if let Some(current) = view.collection(name) {
@@ -174,10 +174,9 @@ pub(crate) async fn restore(
         check_layouts(&scripts.layouts, &stored::read_catalog(&view))?;
         view.revision()
     } else {
-        let plan = move |catalog: &StoredCatalog| scripts.plan(catalog);
-        changes::apply(&state, &caller, changes::DefinitionSource::Generated, plan, entry)
-            .await?
-            .revision
+        let detail = json!({ "tables": scripts.tables.keys().collect::<Vec<_>>() });
+        let planner = DefinitionPlanner::new(move |catalog| scripts.plan(catalog));
+        online::reinstate(&state, &caller, planner, "sql_restored", detail).await?
     };
     let response = serialized(StatusCode::OK, &RestoredSqlDefinitions { revision })?;
     Ok(ReadRevision::revision(revision).add_to(response))

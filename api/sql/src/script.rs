@@ -20,7 +20,6 @@ use super::errors::{
     STATEMENT, ScriptFailure, convert_error, needs_rewrite, refer_to_migration, sql_problem,
 };
 use super::redaction::{RedactedValues, redact_literals};
-use super::undo::DefinitionUndo;
 use super::{changes, stored};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
@@ -157,17 +156,6 @@ impl CheckedScript {
             .and_then(|()| script.plan_all_definitions(state, caller, view))
             .map_err(|failure| failure.into_problem(&script.statements))?;
         Ok((script, notices))
-    }
-
-    /// Fails if the script is one transaction whose definitions need a rewrite of existing rows.
-    pub(super) fn check_no_rewrite(&self, view: &StateView) -> Result<(), Problem> {
-        match &self.checked_plan {
-            Some((_, plan)) => {
-                DefinitionUndo::check_dropped_columns(view, plan)?;
-                changes::check_all_empty(view, plan)
-            }
-            None => Ok(()),
-        }
     }
 
     /// Warns if a lock ends before the script does, although no `COMMIT` asks for that.

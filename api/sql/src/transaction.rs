@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use aerodb_ddl::{MigrationStep, RowSelection, StepAction, TemporaryColumn};
 use aerodb_engine::StateView;
-use aerodb_engine::credential::USERS;
 use aerodb_engine::decide::CatalogPreview;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::{SessionZone, SqlState, sqlstate};
@@ -191,22 +190,12 @@ impl<'a> TransactionBuilder<'a> {
             return Ok(());
         }
 
-        let mut documents = SystemWrite::new();
-        if catalog_changes.iter().any(changes::references_users) {
-            // A foreign key to `auth.users` needs that collection, which is created on demand.
-            documents = documents.create(&USERS)?;
-        }
         let plain_indexes = catalog_changes.iter().filter(|change| {
             matches!(change, Change::CreateIndex(proto::CreateIndex { index: Some(index), .. })
                 if !index.unique)
         });
         self.planned.plain_indexes.extend(plain_indexes.cloned());
-        let catalog_changes =
-            catalog_changes.into_iter().map(|change| proto::CatalogChange { change: Some(change) });
-        let change = proto::ChangeCatalog {
-            changes: catalog_changes.collect(),
-            documents: Some(documents.message()),
-        };
+        let change = changes::build_command(catalog_changes, SystemWrite::new())?;
 
         let reasons: Vec<_> =
             plan.collections.iter().filter_map(|it| it.requires_empty.as_deref()).collect();

@@ -9,7 +9,6 @@ use aerodb_proto::SqlNotice;
 use aerodb_raft::ReadConsistency;
 use tokio::time::{Instant, sleep};
 
-use super::SqlScriptResults;
 use super::errors::sql_problem;
 use super::vacuum_requests::{read_progress, request_vacuum};
 use aerodb_api_core::caller::Caller;
@@ -20,23 +19,23 @@ use aerodb_api_http::error::Problem;
 const WAIT_TIME_MAX: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Requests the vacuum, and waits for the reachable nodes. Warns of those that have not finished.
+/// Requests the vacuum, and waits for the reachable nodes. Returns the revision, and warnings about
+/// the nodes that have not finished.
 pub(super) async fn run_vacuum(
     state: &ApiState,
     caller: &Caller,
     vacuum: &FullVacuum,
-    response: &mut SqlScriptResults,
-) -> Result<(), Problem> {
+) -> Result<(u64, Vec<SqlNotice>), Problem> {
     let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
     let collections = resolve_tables(&view, vacuum)?;
+    let revision = view.revision();
     // The vacuum waits until earlier views are closed.
     drop(view);
     // The named tables store nothing, and an empty list would vacuum the whole database.
     if collections.is_empty() && !vacuum.tables.is_empty() {
-        return Ok(());
+        return Ok((revision, Vec::new()));
     }
     let started = request_vacuum(state, caller, &collections).await?;
-    response.revision = response.revision.max(started.revision);
     let deadline = Instant::now() + WAIT_TIME_MAX;
     let progress = loop {
         sleep(POLL_INTERVAL).await;
@@ -56,8 +55,7 @@ pub(super) async fn run_vacuum(
         level: "warning".to_owned(),
         message: format!("{node}; check with `aerodb vacuum --status`"),
     });
-    response.add_notices(notices.chain(warnings).collect());
-    Ok(())
+    Ok((started.revision, notices.chain(warnings).collect()))
 }
 
 /// The collections that store the tables. A table such as `auth.users` has none until its first

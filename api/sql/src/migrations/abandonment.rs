@@ -10,11 +10,11 @@ use aerodb_engine::sql::quote_always;
 use aerodb_proto as proto;
 use proto::{SqlColumn, SqlColumnSource};
 
-use super::super::builds::StartedBuilds;
+use super::super::online::OnlineChange;
 use super::super::{changes, run_planner, stored};
 use super::definitions;
 use super::records::MigrationPhase;
-use super::runner::{CurrentMigration, MigrationRunner};
+use super::runner::{CurrentMigration, MigrationRunner, describe_for_audit};
 use aerodb_api_http::error::{Code, Problem};
 
 /// How often the rows are examined while clients keep writing to them.
@@ -93,10 +93,10 @@ impl MigrationRunner<'_> {
             checked_revision: if examines_rows { view.revision() } else { plan.start_revision },
             ..Default::default()
         };
-        let started = StartedBuilds::of(&list);
-        let change = (list, run.remove()?);
-        let revision = self.commit(change, conditions, "sql_migration_reverted", &run.progress);
-        self.wait_for_constraints(&started, revision.await?).await
+        let change = OnlineChange { changes: list, record: run.remove()?, additions: conditions };
+        let detail = describe_for_audit(&run.progress);
+        let reverted = change.commit(self.state, self.caller, "sql_migration_reverted", detail);
+        self.wait_for_constraints(&reverted.await?).await
     }
 }
 

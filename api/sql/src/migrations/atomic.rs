@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use aerodb_ddl::StepAction;
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::sqlstate;
@@ -12,7 +11,7 @@ use utoipa::ToSchema;
 
 use super::super::errors::has_sqlstate;
 use super::super::transaction::PlannedTransaction;
-use super::super::{builds, run_planner, stored};
+use super::super::{builds, run_planner};
 use super::below_level_11::{self, SimpleFile};
 use super::records::{MigrationLedger, MigrationPlan, MigrationProgress, RunState};
 use super::runner::{MigrationRunner, describe_for_audit, exceeds_limit, is_too_slow};
@@ -70,13 +69,6 @@ pub(super) fn check_contents(view: &StateView, plan: &MigrationPlan) -> Result<(
     Ok(())
 }
 
-/// Whether the file has data statements, or changes a table that it does not create.
-fn may_touch_rows(plan: &MigrationPlan) -> bool {
-    let mut originals = plan.originals.iter();
-    plan.script.steps.iter().any(|step| !matches!(step.action, StepAction::Define { .. }))
-        || originals.any(|(name, script)| name != stored::DEFINITIONS_FILE && script.is_some())
-}
-
 /// Fails if the file needs a higher feature level, or if one of its tables has an earlier build.
 /// Steps wait for that build, and report its failure.
 pub(super) fn check_settled(view: &StateView, plan: &MigrationPlan) -> Result<(), String> {
@@ -99,14 +91,7 @@ pub(super) fn describe_atomicity(
 ) -> MigrationAtomicity {
     let contents = check_contents(view, plan);
     let (is_atomic, remark) = match check_settled(view, plan).and(contents) {
-        Ok(()) if may_touch_rows(plan) && view.feature_level() < proto::FEATURE_LEVEL_10 => {
-            let remark = "if it writes few rows, and indexes or validates no existing table";
-            (true, Some(remark.to_owned()))
-        }
-        Ok(()) if may_touch_rows(plan) && view.feature_level() < proto::FEATURE_LEVEL_11 => {
-            (true, Some("if its rows fit into one transaction".to_owned()))
-        }
-        Ok(()) => (true, None),
+        Ok(()) => (true, below_level_11::describe_condition(view, plan).map(str::to_owned)),
         Err(reason) if plan.script.locks_tables => {
             (false, Some(format!("{reason}. {LOCK_WARNING}")))
         }

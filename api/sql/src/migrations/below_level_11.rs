@@ -7,16 +7,18 @@ use std::sync::Arc;
 use aerodb_ddl::{MigrationStep, StepAction};
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
+use aerodb_engine::sql::interpreter::sqlstate;
 use aerodb_proto as proto;
 use serde_json::Value;
 
 use super::super::builds::starts_build;
-use super::super::errors::{STATEMENT, STEP_LINE};
-use super::super::{changes, run_planner};
+use super::super::errors::{STATEMENT, STEP_LINE, sql_problem};
+use super::super::online::OnlineChange;
+use super::super::{changes, run_planner, stored};
 use super::DefinitionStep;
 use super::atomic::AtomicOutcome;
 use super::records::{MigrationPlan, MigrationProgress};
-use super::runner::MigrationRunner;
+use super::runner::{MigrationRunner, describe_for_audit};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::read_sql_outcome;
 use aerodb_api_core::state::ApiState;
@@ -24,6 +26,37 @@ use aerodb_api_http::error::Problem;
 
 /// The size of the data statements of an atomic file.
 const STATEMENTS_BYTES_MAX: usize = 1 << 20;
+
+/// Whether all definitions outside a block commit online, and not only those that start a build.
+pub(crate) fn defines_online(view: &StateView) -> bool {
+    view.feature_level() < proto::FEATURE_LEVEL_11
+}
+
+/// Fails with `message` if definitions outside a block cannot validate rows before their commit.
+pub(crate) fn check_can_validate_first(view: &StateView, message: &str) -> Result<(), Problem> {
+    if defines_online(view) {
+        return Err(sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message));
+    }
+    Ok(())
+}
+
+/// The condition under which a file is atomic, if that depends on its rows.
+pub(super) fn describe_condition(view: &StateView, plan: &MigrationPlan) -> Option<&'static str> {
+    if view.feature_level() >= proto::FEATURE_LEVEL_11 || !may_touch_rows(plan) {
+        None
+    } else if view.feature_level() >= proto::FEATURE_LEVEL_10 {
+        Some("if its rows fit into one transaction")
+    } else {
+        Some("if it writes few rows, and indexes or validates no existing table")
+    }
+}
+
+/// Whether the file has data statements, or changes a table that it does not create.
+fn may_touch_rows(plan: &MigrationPlan) -> bool {
+    let mut originals = plan.originals.iter();
+    plan.script.steps.iter().any(|step| !matches!(step.action, StepAction::Define { .. }))
+        || originals.any(|(name, script)| name != stored::DEFINITIONS_FILE && script.is_some())
+}
 
 /// Fails with the reason why a file is too long to be atomic.
 pub(super) fn check_file_size(steps: &[MigrationStep]) -> Result<(), String> {
@@ -133,8 +166,9 @@ impl MigrationRunner<'_> {
             self.state.acquire_write()?;
         }
 
-        let migration = proto::ApplyMigration { statements, copy_positions, ..Default::default() };
-        self.commit((catalog_changes, record), migration, "sql_migration_applied", progress)
+        let additions = proto::ApplyMigration { statements, copy_positions, ..Default::default() };
+        OnlineChange { changes: catalog_changes, record, additions }
+            .commit(self.state, self.caller, "sql_migration_applied", describe_for_audit(progress))
             .await
             .map_err(|problem| {
                 // Convert the index of the failing statement to its line in the file.

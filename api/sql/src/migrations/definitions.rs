@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_ddl::{
-    CollectionChange, DefinitionPlan, SqlFile, StoredCatalog, TemporaryColumn, classify_script,
-    plan_earlier_files, plan_statements,
+    CollectionChange, DefinitionPlan, StoredCatalog, TemporaryColumn, classify_script,
+    plan_statements,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::decide::read_last_id;
@@ -21,6 +21,7 @@ use proto::sql_sequence_location::Kind;
 use serde_json::Value;
 
 use super::super::errors::convert_error;
+use super::super::online::undo::plan_originals;
 use super::super::stored;
 use super::records::{MigrationPlan, RunState, compute_checksum};
 use aerodb_api_core::access::TypedCollection;
@@ -369,18 +370,11 @@ pub(super) fn plan_revert(
     awaits_rows: bool,
 ) -> Result<DefinitionPlan, Problem> {
     let catalog = read_catalog(view, run);
-    let mut scripts = stored::render_scripts(&catalog);
-    for (name, original) in &migration.originals {
-        scripts.remove(name);
-        scripts.extend(original.clone().map(|script| (name.clone(), script)));
-    }
-    let files: Vec<_> = scripts.iter().map(|(name, content)| SqlFile { name, content }).collect();
     let find_origin = |(name, id): (&String, &u32)| {
         Some((name.clone(), view.collection_by_id(*id)?.name.clone()))
     };
     let origins = migration.collection_ids.iter().filter_map(find_origin).collect();
-    let mut plan = plan_earlier_files(&catalog, &files, &origins)
-        .map_err(|failure| convert_error(&failure.error))?;
+    let mut plan = plan_originals(&catalog, &migration.originals, &origins)?;
     complete_plan(&catalog, migration, &mut plan)?;
     plan.revert_columns(migration.start_revision);
     if run.progress.step < run.progress.step_count {

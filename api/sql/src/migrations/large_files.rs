@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use super::super::errors::{STEP_LINE, has_sqlstate};
 use super::super::spool::RecordSpool;
 use super::super::transaction::PlannedTransaction;
-use super::super::{changes, run_planner};
+use super::super::{retries, run_planner};
 use super::atomic::{check_contents, check_settled};
 use super::planning::SimulatedCluster;
 use super::records::{MigrationLedger, MigrationProgress, PART_PREFIX, RunState, compute_checksum};
@@ -184,7 +184,7 @@ impl MigrationRunner<'_> {
                 if is_too_large || is_blocked {
                     return Err(LargeFileFailure::NeedsParts(problem.detail().to_owned()));
                 }
-                if problem.code() != Code::Conflict || attempts == changes::ATTEMPTS_MAX {
+                if problem.code() != Code::Conflict || attempts == retries::ATTEMPTS_MAX {
                     return Err(problem.into());
                 }
             }
@@ -192,7 +192,7 @@ impl MigrationRunner<'_> {
                 Err(LargeFileFailure::Refused(problem)) => failure = Some(problem),
                 other => return other,
             }
-            tokio::time::sleep(changes::RETRY_STEP * attempts).await;
+            tokio::time::sleep(retries::RETRY_STEP * attempts).await;
             attempts += 1;
         }
     }

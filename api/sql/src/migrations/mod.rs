@@ -15,7 +15,7 @@ mod diff;
 mod history;
 mod large_files;
 mod local_files;
-mod online;
+mod online_request;
 mod planning;
 mod policy_bodies;
 mod records;

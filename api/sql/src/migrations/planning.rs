@@ -16,11 +16,11 @@ use aerodb_engine::sql::interpreter::{
 use serde_json::Value;
 
 use super::super::errors::{convert_error, sql_problem};
-use super::super::undo::DefinitionUndo;
+use super::super::online::undo::DefinitionUndo;
 use super::super::{builds, changes, stored};
 use super::atomic::describe_atomicity;
 use super::definitions::{compute_fingerprint, compute_view_fingerprint};
-use super::online::OnlineRequest;
+use super::online_request::OnlineRequest;
 use super::records::MigrationPlan;
 use super::waiting_writers::{describe_waits, list_locked};
 use super::{SqlMigrationFile, SqlMigrationStatus};

@@ -142,7 +142,7 @@ pub(super) struct MigrationPlan {
     pub(super) affected: BTreeSet<String>,
     /// Set if the file runs in steps even if it fits into one transaction.
     #[serde(skip)]
-    pub(super) online_request: Option<super::online::OnlineRequest>,
+    pub(super) online_request: Option<super::online_request::OnlineRequest>,
     /// The collections that its definitions lock if it runs as one transaction.
     #[serde(skip)]
     pub(super) altered: BTreeSet<String>,

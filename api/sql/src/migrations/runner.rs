@@ -1,29 +1,27 @@
-//! Runs the steps of the current migration.
+//! Runs the steps of the current migration: online changes, and batches of rows between them.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use aerodb_ddl::{DefinitionPlan, MigrationStep, RowSelection, StepAction};
-use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::interpreter::{SessionZone, SqlState, TriggerMode, sqlstate};
 use aerodb_engine::sql::{require_vault_key, to_failure};
 use aerodb_engine::{StateView, VaultKey};
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
-use proto::catalog_change::Change;
 use proto::command::Op;
 use serde_json::{Value, json};
 
-use super::super::builds::StartedBuilds;
 use super::super::errors::{STEP_LINE, sql_problem};
-use super::super::{builds, changes, run_planner};
+use super::super::online::{CommittedChange, OnlineChange};
+use super::super::{builds, changes, retries, run_planner};
 use super::atomic::{AtomicOutcome, LOCK_WARNING};
 use super::records::{
     MigrationLedger, MigrationPhase, MigrationPlan, MigrationProgress, RunState, compute_checksum,
 };
 use super::{SqlMigrationFile, definitions, planning, report_unfinished, vault_use};
-use aerodb_api_core::audit::{with_audit_entry, write_with_audit_entry};
+use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::{SqlMode, SqlRequest, run_sql};
 use aerodb_api_core::state::ApiState;
@@ -95,7 +93,7 @@ impl MigrationRunner<'_> {
         let mut failure: Option<Problem> = None;
         while !is_started(&view, &file.version, &checksum)? {
             if let Some(problem) = failure.take()
-                && (problem.code() != Code::Conflict || attempts == changes::ATTEMPTS_MAX)
+                && (problem.code() != Code::Conflict || attempts == retries::ATTEMPTS_MAX)
             {
                 return Err(problem);
             }
@@ -103,7 +101,7 @@ impl MigrationRunner<'_> {
                 Ok(warnings) => return Ok(warnings),
                 Err(problem) => failure = Some(problem),
             }
-            tokio::time::sleep(changes::RETRY_STEP * attempts).await;
+            tokio::time::sleep(retries::RETRY_STEP * attempts).await;
             attempts += 1;
             view = self.state.read(self.caller, ReadConsistency::Linearizable).await?.0;
         }
@@ -277,7 +275,7 @@ impl MigrationRunner<'_> {
     }
 
     /// Commits a catalog change together with the write that `plan` returns, and then
-    /// `statements`. Returns the builds that it starts, and its revision.
+    /// `statements`.
     async fn define(
         &self,
         current: &CurrentMigration,
@@ -286,44 +284,18 @@ impl MigrationRunner<'_> {
         plan: impl FnOnce(&CurrentMigration) -> Result<(DefinitionPlan, SystemWrite), Problem>
         + Send
         + 'static,
-    ) -> Result<(StartedBuilds, u64), Problem> {
+    ) -> Result<CommittedChange, Problem> {
         let state = self.state.clone();
         let planned = current.clone();
-        let (list, documents) = run_planner(self.state, self.caller, move || {
-            let (plan, documents) = plan(&planned)?;
-            Ok((changes::list_changes(&state, &planned.view, &plan)?, documents))
+        let change = run_planner(self.state, self.caller, move || {
+            let (plan, record) = plan(&planned)?;
+            let changes = changes::list_changes(&state, &planned.view, &plan)?;
+            let additions = proto::ApplyMigration { statements, ..Default::default() };
+            Ok(OnlineChange { changes, record, additions })
         })
         .await?;
-        let started = StartedBuilds::of(&list);
-        let progress = &current.run.progress;
-        let rest = proto::ApplyMigration { statements, ..Default::default() };
-        Ok((started, self.commit((list, documents), rest, action, progress).await?))
-    }
-
-    /// Commits catalog changes and documents, with the statements and conditions of `rest`, which
-    /// need feature level 9. Returns the revision.
-    pub(super) async fn commit(
-        &self,
-        (list, mut documents): (Vec<Change>, SystemWrite),
-        rest: proto::ApplyMigration,
-        action: &str,
-        progress: &MigrationProgress,
-    ) -> Result<u64, Problem> {
-        if list.iter().any(changes::references_users) {
-            documents = documents.create(&USERS)?;
-        }
-        let changes = list.into_iter().map(|change| proto::CatalogChange { change: Some(change) });
-        let catalog = proto::ChangeCatalog {
-            changes: changes.collect(),
-            documents: Some(documents.message()),
-        };
-        let op = if rest.statements.is_empty() && rest.unchanged_collections.is_empty() {
-            Op::ChangeCatalog(catalog)
-        } else {
-            Op::ApplyMigration(proto::ApplyMigration { catalog: Some(catalog), ..rest })
-        };
-        let entry = (action, "sql", describe_for_audit(progress));
-        Ok(write_with_audit_entry(self.state, self.caller, (None, op), entry).await?.revision)
+        let detail = describe_for_audit(&current.run.progress);
+        change.commit(self.state, self.caller, action, detail).await
     }
 
     /// Runs a step's statements in one transaction, or each alone if that exceeds a limit.
@@ -527,9 +499,8 @@ impl MigrationRunner<'_> {
         };
         let restores =
             definitions::list_sequence_restores(&current.view, &current.plan, &current.run)?;
-        let (started, revision) =
-            self.define(&current, "sql_defined", restores, plan_revert).await?;
-        started.wait(self.state, revision).await?;
+        let reverted = self.define(&current, "sql_defined", restores, plan_revert).await?;
+        reverted.wait(self.state).await?;
         Ok(current.plan.affected.iter().filter(|_| has_writes).cloned().collect())
     }
 
@@ -542,21 +513,20 @@ impl MigrationRunner<'_> {
             let CurrentMigration { view, run, plan } = current;
             Ok((definitions::plan_revert(view, plan, run, false)?, run.remove()?))
         };
-        let (started, revision) =
+        let reverted =
             self.define(&current, "sql_migration_reverted", Vec::new(), plan_revert).await?;
-        self.wait_for_constraints(&started, revision).await
+        self.wait_for_constraints(&reverted).await
     }
 
-    /// Waits until the constraints that a revert has restored at `revision` are enforced.
+    /// Waits until the constraints that a revert has restored are enforced.
     pub(super) async fn wait_for_constraints(
         &self,
-        started: &StartedBuilds,
-        revision: u64,
+        reverted: &CommittedChange,
     ) -> Result<(), Problem> {
         // Rows that were written while a constraint was missing can violate it.
         let advice = "the migration was reverted, but this constraint is not enforced; drop it, \
                       fix the rows and create it again";
-        started.wait(self.state, revision).await.map(drop).map_err(|it| it.advising(advice))
+        reverted.wait(self.state).await.map(drop).map_err(|it| it.advising(advice))
     }
 }
 

@@ -1,23 +1,24 @@
-//! Undoes a transaction of definitions whose constraint fails on existing rows. Constraints are
-//! validated in the background, after the transaction has committed.
+//! Returns to the definitions from before an online change or a migration in steps.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_ddl::{CollectionOrigins, DefinitionPlan, SqlFile, StoredCatalog, plan_earlier_files};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::sqlstate;
 use serde_json::json;
 
-use super::changes;
-use super::errors::{convert_error, sql_problem};
-use super::stored::{self, SqlScripts};
+use super::reinstate;
+use crate::changes;
+use crate::errors::{convert_error, sql_problem};
+use crate::migrations::below_level_11;
+use crate::planned_change::DefinitionPlanner;
+use crate::stored::{self, SqlScripts};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 
 /// The definitions that a transaction changes, before and after it.
-pub(super) struct DefinitionUndo {
+pub(crate) struct DefinitionUndo {
     before: SqlScripts,
     after: SqlScripts,
     /// The revision at which the transaction was planned.
@@ -28,7 +29,7 @@ pub(super) struct DefinitionUndo {
 
 impl DefinitionUndo {
     /// Refuses a plan that may have to be undone, but drops data that an undo cannot bring back.
-    pub(super) fn check_reversible(
+    pub(crate) fn check_reversible(
         view: &StateView,
         catalog: &StoredCatalog,
         plan: &DefinitionPlan,
@@ -62,16 +63,14 @@ impl DefinitionUndo {
              \"{constrained}\", because it could not be undone if they violate it; put the drop \
              between BEGIN and COMMIT"
         );
-        if view.feature_level() < aerodb_proto::FEATURE_LEVEL_11 {
-            return Err(sql_problem(sqlstate::FEATURE_NOT_SUPPORTED, message));
-        }
+        below_level_11::check_can_validate_first(view, &message)?;
         // This code makes a script validate the rows before its commit instead.
         Err(sql_problem(sqlstate::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
     }
 
     /// Refuses a plan that may have to be undone and drops a column. Rows that are written until
     /// then would lose their values.
-    pub(super) fn check_dropped_columns(
+    pub(crate) fn check_dropped_columns(
         view: &StateView,
         plan: &DefinitionPlan,
     ) -> Result<(), Problem> {
@@ -92,7 +91,7 @@ impl DefinitionUndo {
         Ok(())
     }
 
-    pub(super) fn new(catalog: &StoredCatalog, plan: &DefinitionPlan, revision: u64) -> Self {
+    pub(crate) fn new(catalog: &StoredCatalog, plan: &DefinitionPlan, revision: u64) -> Self {
         let names: BTreeSet<_> =
             plan.collections.iter().flat_map(|it| [it.name.as_str(), it.stored_name()]).collect();
         let collections = catalog.collections.iter().filter(|it| names.contains(it.name.as_str()));
@@ -109,15 +108,13 @@ impl DefinitionUndo {
     }
 
     /// Restores the earlier definitions, unless another request has changed the same ones since.
-    pub(super) async fn apply(self, state: &ApiState, caller: &Caller) -> Result<(), Problem> {
-        let undo = Arc::new(self);
-        let plan = move |catalog: &StoredCatalog| undo.plan(catalog);
-        let source = changes::DefinitionSource::Generated;
-        changes::apply(state, caller, source, plan, ("sql_undone", json!({}))).await.map(drop)
+    pub(crate) async fn apply(self, state: &ApiState, caller: &Caller) -> Result<(), Problem> {
+        let planner = DefinitionPlanner::new(move |catalog| self.plan(catalog));
+        reinstate(state, caller, planner, "sql_undone", json!({})).await.map(drop)
     }
 
     fn plan(&self, catalog: &StoredCatalog) -> Result<DefinitionPlan, Problem> {
-        let mut scripts = stored::render_scripts(catalog);
+        let scripts = stored::render_scripts(catalog);
         let names = self.before.keys().chain(self.after.keys());
         let changed: Vec<_> =
             names.filter(|name| self.before.get(*name) != self.after.get(*name)).collect();
@@ -127,16 +124,11 @@ impl DefinitionUndo {
                 "another request has changed the same definitions",
             ));
         }
-        for name in changed {
-            match self.before.get(name) {
-                Some(script) => scripts.insert(name.clone(), script.clone()),
-                None => scripts.remove(name),
-            };
-        }
-        let files: Vec<_> =
-            scripts.iter().map(|(name, content)| SqlFile { name, content }).collect();
-        let mut plan = plan_earlier_files(catalog, &files, &self.origins)
-            .map_err(|failure| convert_error(&failure.error))?;
+        let originals: BTreeMap<_, _> = changed
+            .into_iter()
+            .map(|name| (name.clone(), self.before.get(name).cloned()))
+            .collect();
+        let mut plan = plan_originals(catalog, &originals, &self.origins)?;
         // The rows satisfied the earlier definitions a moment ago.
         for change in plan.collections.iter_mut().filter(|change| !change.is_recreated) {
             change.requires_empty = None;
@@ -144,4 +136,22 @@ impl DefinitionUndo {
         plan.revert_columns(self.revision);
         Ok(plan)
     }
+}
+
+/// Plans the return to the scripts in `originals`, where `None` stands for one that did not exist.
+/// All other definitions of `catalog` stay.
+pub(crate) fn plan_originals(
+    catalog: &StoredCatalog,
+    originals: &BTreeMap<String, Option<String>>,
+    origins: &CollectionOrigins,
+) -> Result<DefinitionPlan, Problem> {
+    let mut scripts = stored::render_scripts(catalog);
+    for (name, original) in originals {
+        match original {
+            Some(script) => scripts.insert(name.clone(), script.clone()),
+            None => scripts.remove(name),
+        };
+    }
+    let files: Vec<_> = scripts.iter().map(|(name, content)| SqlFile { name, content }).collect();
+    plan_earlier_files(catalog, &files, origins).map_err(|failure| convert_error(&failure.error))
 }

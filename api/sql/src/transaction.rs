@@ -267,6 +267,15 @@ impl PlannedTransaction {
         }
     }
 
+    /// Keeps the rows that a file's statements return from adding up to `result_bytes_max`.
+    pub(super) fn discard_rows(&mut self) {
+        for step in &mut self.operation.steps {
+            if let Some(Action::Run(run)) = &mut step.action {
+                run.discards_rows = true;
+            }
+        }
+    }
+
     /// Builds steps that follow the changes of `preview`, and adds their own changes to it.
     pub(super) fn build_after(
         state: &ApiState,

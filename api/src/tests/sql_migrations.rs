@@ -109,3 +109,18 @@ async fn an_online_file_stays_atomic_on_small_tables_and_with_deferred_keys() {
     let status = api.send(Method::POST, PATH, &[], start.to_string()).await.json();
     assert_eq!(status["applied"][0]["version"], "1", "{status}");
 }
+
+async fn start_file(api: &TestApi, sql: &str) -> Value {
+    let file = json!({ "version": "1", "name": "change", "sql": sql });
+    let start = json!({ "action": "start", "file": file, "snapshot": "none" });
+    api.send(Method::POST, PATH, &[], start.to_string()).await.json()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_stays_atomic_if_its_results_together_exceed_the_limit() {
+    let api = TestApi::start().await;
+    let query = "select repeat('x', 900000) from generate_series(1, 10)";
+    let sql = format!("{query}; create table notes (id int primary key); {query}");
+    let status = start_file(&api, &sql).await;
+    assert_eq!(status["applied"][0]["version"], "1", "{status}");
+}

@@ -155,7 +155,9 @@ impl MigrationRunner<'_> {
         let view = view.clone();
         let plan = plan.clone();
         let build = move || {
-            PlannedTransaction::build(&state, &view, &plan.script.steps)?.split_if_large(&state)
+            let mut transaction = PlannedTransaction::build(&state, &view, &plan.script.steps)?;
+            transaction.discard_rows();
+            transaction.split_if_large(&state)
         };
         let transaction = run_planner(self.state, self.caller, build).await?;
         let committed = transaction.commit(self.state, self.caller, record).await?;

@@ -145,6 +145,7 @@ fn plan_parts(
             PlannedTransaction::build_after(state, preview, &plan.script.steps, zone, None)?;
         preview = next;
         plain_indexes.append(&mut part.plain_indexes);
+        part.discard_rows();
         part.move_steps_to(&mut earlier_parts)?;
     }
     let mut transaction = PlannedTransaction::build(state, view, &[])?;

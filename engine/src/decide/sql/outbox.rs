@@ -4,6 +4,8 @@
 use aerodb_sql::{ChannelMessage, ErrorKind, HttpRequest, JsonValue, SqlError, sqlstate};
 
 use super::host::{HostError, OverlayHost, stage_system_document};
+use super::staging::check_unspilled_memory;
+use crate::catalog::sql::to_refusal;
 use crate::decide::error::DecideError;
 use crate::decide::overlay::Overlay;
 use crate::decide::refusal;
@@ -190,6 +192,10 @@ impl OverlayHost<'_, '_> {
             state.request_count += 1;
             let fields = self.writer.overlay.seal_job(&id, fields)?;
             stage_system_document(self.writer, &target, (id, fields), None)?;
+        }
+        if self.writer.overlay.spill.is_allowed {
+            let checked = check_unspilled_memory(self.writer.overlay.measure_memory());
+            return checked.map_err(|error| to_refusal(&error).into());
         }
         // Limit the total here, because the triggers of one command run in many sessions, each with
         // its own memory limit. The factor of 2 allows for the old versions of staged rows.

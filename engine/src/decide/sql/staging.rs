@@ -44,7 +44,7 @@ pub(super) struct ProposedRow {
 }
 
 /// Fails if the changes that cannot leave memory exceed what all transactions may keep.
-fn check_unspilled_memory(bytes: usize) -> Result<(), SqlError> {
+pub(super) fn check_unspilled_memory(bytes: usize) -> Result<(), SqlError> {
     if bytes <= TRANSACTIONS_BYTES_MAX {
         return Ok(());
     }

@@ -92,9 +92,13 @@ impl StatementSteps {
         if step.is_query {
             report_statistics(writer.overlay, &request, &results);
         }
-        for result in results {
+        for mut result in results {
             if !step.violation_sqlstate.is_empty() && result.row_count > 0 {
                 return Err(report_violation(step, &result).with_index(self.position()));
+            }
+            if step.discards_rows {
+                result.columns = Vec::new();
+                result.json = Default::default();
             }
             self.result_bytes += result.encoded_len();
             self.results.push(result);

@@ -124,3 +124,15 @@ async fn a_file_stays_atomic_if_its_results_together_exceed_the_limit() {
     let status = start_file(&api, &sql).await;
     assert_eq!(status["applied"][0]["version"], "1", "{status}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_oversized_value_fails_a_file_without_starting_steps() {
+    let api = TestApi::start().await;
+    let sql = "create table notes (id int primary key, title text);
+        insert into notes values (1, 'a');
+        select title ~ repeat('[ab]', 1000) from notes";
+    let failed = start_file(&api, sql).await;
+    assert_eq!(failed["sql"]["sqlstate"], "54000", "{failed}");
+    assert_eq!(api.get(PATH).await.json()["current"], Value::Null);
+    assert_eq!(api.get("/admin/collections/notes").await.status, 404);
+}

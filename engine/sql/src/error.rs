@@ -48,6 +48,8 @@ pub enum ErrorCause {
     Raised,
     /// The limit with this name was exceeded.
     Limit(&'static str),
+    /// One value exceeds a limit that has no name.
+    OversizedValue,
     /// A REST request expected another number of rows. It reports this code of PostgREST.
     UnexpectedRowCount(&'static str),
     /// Anything else.
@@ -116,6 +118,22 @@ impl SqlError {
     #[must_use]
     pub fn restricted_if(self, succeeds_in_postgres: bool) -> Self {
         if succeeds_in_postgres { self.restricted() } else { self }
+    }
+
+    /// The error for one value that exceeds a limit.
+    pub fn oversized_value(message: String) -> Self {
+        let mut error = Self::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, message);
+        error.cause = ErrorCause::OversizedValue;
+        error
+    }
+
+    /// Whether one value exceeds a limit, as opposed to a statement or a transaction.
+    pub fn is_oversized_value(&self) -> bool {
+        matches!(
+            self.cause,
+            ErrorCause::OversizedValue
+                | ErrorCause::Limit("pattern_bytes_max" | "regex_bytes_max" | "bcrypt_cost_max")
+        )
     }
 
     /// Whether the error concerns only the failed expression or statement. If that was evaluated

@@ -133,7 +133,8 @@ impl MigrationRunner<'_> {
             {
                 Ok(AtomicOutcome::Prevented("one transaction did not finish in time".to_owned()))
             }
-            // Some rows cannot leave memory, such as those of system collections.
+            // From feature level 11, only work that stays in memory has such a limit, for example
+            // transition tables. Version 0.3.0 applied these files, so they cannot be refused.
             Err(problem) if exceeds_limit(&problem) => {
                 let reason = format!("it does not fit into one transaction ({})", problem.detail());
                 Ok(AtomicOutcome::Prevented(reason))

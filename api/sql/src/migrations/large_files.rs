@@ -179,10 +179,9 @@ impl MigrationRunner<'_> {
                 return Ok(Vec::new());
             }
             if let Some(problem) = failure.take() {
-                let is_too_large = exceeds_limit(&problem) && problem.code() != Code::QuotaExceeded;
                 let is_blocked = has_sqlstate(&problem, sqlstate::LOCK_NOT_AVAILABLE)
                     || has_sqlstate(&problem, sqlstate::DEADLOCK_DETECTED);
-                if is_too_large || is_blocked {
+                if exceeds_limit(&problem) || is_blocked {
                     return Err(LargeFileFailure::NeedsParts(problem.detail().to_owned()));
                 }
                 if problem.code() != Code::Conflict || attempts == retries::ATTEMPTS_MAX {

@@ -579,12 +579,13 @@ pub(super) fn is_started(view: &StateView, version: &str, checksum: &str) -> Res
     ))
 }
 
+/// Whether a statement or a transaction exceeds a limit that smaller ones can stay within. That
+/// excludes quotas, and the limits of one value, row or schema.
 pub(crate) fn exceeds_limit(problem: &Problem) -> bool {
-    problem.status() == 413
-        || problem.code() == Code::QueryTooExpensive
-        || problem.sql().is_some_and(|it| {
-            [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY]
-                .contains(&SqlState::decode(&it.sqlstate))
+    let states = [sqlstate::PROGRAM_LIMIT_EXCEEDED, sqlstate::OUT_OF_MEMORY];
+    matches!(problem.code(), Code::TooLarge | Code::QueryTooExpensive)
+        || problem.sql().is_some_and(|failure| {
+            states.contains(&SqlState::decode(&failure.sqlstate)) && !failure.is_oversized_value
         })
 }
 

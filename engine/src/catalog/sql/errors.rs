@@ -51,6 +51,7 @@ pub fn to_failure(error: &SqlError) -> SqlFailure {
         audited_collections: Vec::new(),
         may_quote_secret: false,
         is_restricted: matches!(error.kind, ErrorKind::Restricted | ErrorKind::Unsupported),
+        is_oversized_value: error.is_oversized_value(),
         notices: Vec::new(),
         connection_state: None,
         object_names: names.collect(),

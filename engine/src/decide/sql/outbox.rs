@@ -143,9 +143,10 @@ impl OverlayHost<'_, '_> {
             r#"{{"kind":"{kind}","data":{data},"created_ms":{now_ms},"due_ms":{now_ms},"attempts":0}}"#
         );
         if job.len() > REQUEST_BYTES_MAX {
-            return Err(exceed_limit(format!(
+            let message = format!(
                 "the HTTP request or message exceeds {REQUEST_BYTES_MAX} bytes: send an ID instead"
-            )));
+            );
+            return Err(SqlError::oversized_value(message).with_kind(ErrorKind::Limit).into());
         }
         let job = json::parse(job.as_bytes(), &prepare::json_limits(self.writer.limits));
         let invalid = |error| {

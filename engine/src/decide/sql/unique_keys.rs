@@ -270,9 +270,7 @@ impl OverlayHost<'_, '_> {
             // The document is refused with its native code when its entries are stored.
             Err(_) if is_native_request => return Ok(()),
             Err(error) => {
-                return Err(SqlError::new(sqlstate::PROGRAM_LIMIT_EXCEEDED, error.to_string())
-                    .restricted()
-                    .into());
+                return Err(SqlError::oversized_value(error.to_string()).restricted().into());
             }
         };
         let old_entries = before.and_then(|before| index.entries(&before).ok()).unwrap_or_default();

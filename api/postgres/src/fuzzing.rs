@@ -1,7 +1,7 @@
 //! The entry point of the fuzz target, for everything that parses a client's bytes.
 
 use aerodb_sql::protocol_commands::ProtocolCommand;
-use aerodb_sql::wire::copy::{CopyDirection, CopyFormat, CopyReader};
+use aerodb_sql::wire::copy::{CopyDirection, CopyFormat, CopyReader, CopyRow};
 use aerodb_sql::{RowType, SqlResult, SqlType};
 
 use crate::limits::MESSAGE_BYTES_MAX;
@@ -34,13 +34,14 @@ fn read_copy_data(
     let mut reader = CopyReader::new(format, MESSAGE_BYTES_MAX);
     let mut messages = data.chunks(message_bytes);
     let mut fields = Vec::new();
+    let mut row = CopyRow::default();
     while !reader.is_complete() {
         match messages.next() {
             Some(message) => reader.push(message)?,
             None => reader.mark_complete(),
         }
-        while let Some(row) = reader.read_row()? {
-            fields.extend(row);
+        while reader.read_row(&mut row)? {
+            fields.extend(row.fields().map(|field| field.map(<[u8]>::to_vec)));
         }
     }
     Ok(fields)

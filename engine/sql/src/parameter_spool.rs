@@ -1,13 +1,13 @@
 //! Holds the packed parameters of a statement, which for `COPY ... FROM` can exceed memory. On
 //! the leader, it also holds the result of `COPY ... TO`.
 //!
-//! The rows of `COPY` are a sequence of *batches*. Each is its length, and then its packed rows.
+//! The rows of `COPY` are a sequence of *batches*. Each is its length, and then a [`CopyBatch`].
 
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::wire::{pack_values, unpack_values};
-use crate::{SqlResult, SqlValue, sqlstate};
+use crate::wire::copy::CopyBatch;
+use crate::{SqlResult, sqlstate};
 
 /// A larger spool moves to a file.
 const MEMORY_BYTES_MAX: u64 = 8 << 20;
@@ -131,23 +131,21 @@ impl ParameterSpool {
         }
     }
 
-    /// Adds a batch of `rows`.
-    pub fn append_batch(&mut self, rows: &[SqlValue]) -> SqlResult<()> {
-        let mut batch = vec![0; LENGTH_BYTES];
-        pack_values(rows, &mut batch);
-        let Ok(length) = u32::try_from(batch.len() - LENGTH_BYTES) else {
+    /// Adds a batch of rows.
+    pub fn append_batch(&mut self, batch: &CopyBatch) -> SqlResult<()> {
+        let Ok(length) = u32::try_from(batch.as_bytes().len()) else {
             bail!(sqlstate::PROGRAM_LIMIT_EXCEEDED, "a batch of rows exceeds 4 GiB");
         };
-        batch[..LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
-        self.append(&batch)
+        self.append(&length.to_be_bytes())?;
+        self.append(batch.as_bytes())
     }
 
-    /// Returns the rows of the batch at `offset`, and advances `offset` to the next batch.
-    pub(crate) fn read_batch(&self, offset: &mut u64) -> SqlResult<Vec<SqlValue>> {
+    /// Returns the batch at `offset`, and advances `offset` to the next one.
+    pub(crate) fn read_batch(&self, offset: &mut u64) -> SqlResult<Vec<u8>> {
         let start = *offset + LENGTH_BYTES as u64;
         let mut length = [0; LENGTH_BYTES];
         length.copy_from_slice(&self.read(*offset..start)?);
         *offset = start + u64::from(u32::from_be_bytes(length));
-        unpack_values(&self.read(start..*offset)?)
+        self.read(start..*offset)
     }
 }

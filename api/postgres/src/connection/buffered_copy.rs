@@ -30,7 +30,8 @@ impl ClientConnection<'_> {
     ) -> ConnectionResult<u64> {
         let mut memory = self.storage.memory.open_lease();
         let mut rows = Vec::new();
-        while let Some(row) = self.receive_row(&mut copied).await.map_err(recommend_import)? {
+        while self.receive_row(&mut copied).await.map_err(recommend_import)? {
+            let row = copied.decode_row().map_err(|error| recommend_import(error.into()))?;
             memory.grow(SqlValue::count_bytes(std::slice::from_ref(&row)))?;
             rows.push(row);
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use aerodb_proto::FEATURE_LEVEL_11;
 use aerodb_sql::names::quote_always;
 use aerodb_sql::protocol_commands::{CopiedTable, CopyOption, CopySource};
-use aerodb_sql::wire::copy::{CopyDirection, CopyFormat, CopyReader};
+use aerodb_sql::wire::copy::{CopyBatch, CopyDirection, CopyFormat, CopyReader, CopyRow};
 use aerodb_sql::wire::{ValueDecoder, WireFormat};
 use aerodb_sql::{
     ParameterSpool, RowType, SqlError, SqlResult, SqlType, SqlValue, limit_conversion, sqlstate,
@@ -27,12 +27,14 @@ use crate::wire::errors::{ConnectionError, ConnectionResult, report_violation};
 use crate::wire::messages::ClientMessage;
 use crate::wire::rows::{FormatList, ResultColumns};
 
-/// The size of the decoded rows at which a batch of `COPY FROM` ends.
+/// The size of the packed rows at which a batch of `COPY FROM` ends.
 const BATCH_BYTES: usize = 1 << 20;
 
 /// Decodes the rows of `COPY FROM`.
 pub(super) struct CopiedRows {
     reader: CopyReader,
+    /// The row that was read last.
+    row: CopyRow,
     decoder: ValueDecoder,
     format: WireFormat,
     row_type: Arc<RowType>,
@@ -40,20 +42,44 @@ pub(super) struct CopiedRows {
 }
 
 impl CopiedRows {
-    /// Decodes the next row, if all of it has arrived.
-    fn decode_row(&mut self) -> SqlResult<Option<SqlValue>> {
+    /// Reads the next row. Returns false unless all of it has arrived.
+    fn read_row(&mut self) -> SqlResult<bool> {
         let number = self.row_count + 1;
         let locate = |error| add_location(error, format!("In row {number} of the data."));
-        let Some(fields) = self.reader.read_row().map_err(locate)? else { return Ok(None) };
-        let mut charge = limit_conversion();
-        let mut values = Vec::with_capacity(fields.len());
-        for ((name, value_type), field) in self.row_type.fields().iter().zip(fields) {
+        let has_row = self.reader.read_row(&mut self.row).map_err(locate)?;
+        self.row_count += u64::from(has_row);
+        Ok(has_row)
+    }
+
+    fn visit_fields(
+        &self,
+        mut visit: impl FnMut(Option<&[u8]>, &SqlType) -> SqlResult<()>,
+    ) -> SqlResult<()> {
+        let number = self.row_count;
+        for ((name, value_type), field) in self.row_type.fields().iter().zip(self.row.fields()) {
             let locate = |error| add_location(error, format!("In row {number}, column {name}."));
-            let value = self.decoder.decode(field.as_deref(), value_type, self.format, &mut charge);
-            values.push(value.map_err(locate)?);
+            visit(field, value_type).map_err(locate)?;
         }
-        self.row_count = number;
-        Ok(Some(SqlValue::row(&self.row_type, values)))
+        Ok(())
+    }
+
+    /// Decodes the row that was read last.
+    pub(super) fn decode_row(&self) -> SqlResult<SqlValue> {
+        let mut charge = limit_conversion();
+        let mut values = Vec::with_capacity(self.row_type.fields().len());
+        self.visit_fields(|field, value_type| {
+            values.push(self.decoder.decode(field, value_type, self.format, &mut charge)?);
+            Ok(())
+        })?;
+        Ok(SqlValue::row(&self.row_type, values))
+    }
+
+    /// Adds the row that was read last to `batch`.
+    fn pack_row(&self, batch: &mut CopyBatch) -> SqlResult<()> {
+        let mut charge = limit_conversion();
+        self.visit_fields(|field, value_type| {
+            batch.push_field(&self.decoder, field, value_type, self.format, &mut charge)
+        })
     }
 }
 
@@ -174,6 +200,7 @@ impl ClientConnection<'_> {
         let mut copied = CopiedRows {
             format: format.value_format(),
             reader: CopyReader::new(format, MESSAGE_BYTES_MAX),
+            row: CopyRow::default(),
             decoder: self.build_decoder(),
             row_type,
             row_count: 0,
@@ -186,17 +213,14 @@ impl ClientConnection<'_> {
         };
 
         let mut memory = self.storage.memory.open_lease();
-        let mut batch = Vec::new();
-        let mut batch_bytes = 0;
-        while let Some(row) = self.receive_row(&mut copied).await? {
-            let row_bytes = SqlValue::count_bytes(std::slice::from_ref(&row));
-            memory.grow(row_bytes)?;
-            batch_bytes += row_bytes;
-            batch.push(row);
-            if batch_bytes >= BATCH_BYTES {
+        let mut batch = CopyBatch::new(&copied.row_type);
+        while self.receive_row(&mut copied).await? {
+            let earlier_bytes = batch.as_bytes().len();
+            copied.pack_row(&mut batch)?;
+            memory.grow(batch.as_bytes().len() - earlier_bytes)?;
+            if batch.as_bytes().len() >= BATCH_BYTES {
                 block_in_place(|| spool.append_batch(&batch))?;
-                batch.clear();
-                batch_bytes = 0;
+                batch = CopyBatch::new(&copied.row_type);
                 memory.resize(spool.measure_memory())?;
             }
         }
@@ -207,6 +231,7 @@ impl ClientConnection<'_> {
             block_in_place(|| spool.append_batch(&batch))?;
         }
         drop(batch);
+        drop(copied);
         insert.copy = Some(CopyInput::Batches(spool));
         self.run_copy_insert(&insert, Vec::new(), is_last).await
     }
@@ -228,18 +253,15 @@ impl ClientConnection<'_> {
         Ok(self.run_in_session(insert, input).await?.row_count)
     }
 
-    /// Waits for the next row of `COPY FROM`. Returns `None` at the end of the data.
-    pub(super) async fn receive_row(
-        &mut self,
-        copied: &mut CopiedRows,
-    ) -> ConnectionResult<Option<SqlValue>> {
+    /// Waits for the next row of `COPY FROM`. Returns false at the end of the data.
+    pub(super) async fn receive_row(&mut self, copied: &mut CopiedRows) -> ConnectionResult<bool> {
         loop {
-            if let Some(row) = copied.decode_row()? {
-                return Ok(Some(row));
+            if copied.read_row()? {
+                return Ok(true);
             }
             self.entry.set_rows_received(copied.row_count);
             if copied.reader.is_complete() {
-                return Ok(None);
+                return Ok(false);
             }
             self.receive_copy_data(&mut copied.reader).await?;
         }

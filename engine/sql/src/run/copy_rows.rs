@@ -5,7 +5,8 @@
 
 use super::{QueryFrame, RowSink};
 use crate::plan::{BoundExpr, ExprKind, SetCall};
-use crate::{ParameterSpool, SqlResult, SqlSession, SqlType, SqlValue};
+use crate::wire::copy::CopyBatchReader;
+use crate::{ParameterSpool, SqlResult, SqlSession, SqlType, SqlValue, sqlstate};
 
 /// Whether `$1` is the only input of `expression`.
 fn reads_first_parameter(expression: &BoundExpr) -> bool {
@@ -41,15 +42,23 @@ impl<'a> SqlSession<'a> {
         let outer_computed_bytes = self.meter.computed_bytes;
         let mut offset = 0;
         let mut ordinal = 0;
+        let mut row = Vec::new();
         while offset < rows.len() {
             let batch = rows.read_batch(&mut offset)?;
-            self.meter.check_memory(SqlValue::count_bytes(&batch))?;
-            for row in batch {
-                let row = row.cast(&SqlType::Record, &call.call.result, &mut self.meter)?;
+            let (mut reader, source) = CopyBatchReader::open(&batch)?;
+            let target = match &call.call.result {
+                SqlType::Row(target) if target.fields.len() == source.fields.len() => target,
+                _ => bail!(sqlstate::INTERNAL_ERROR, "the rows of COPY do not match its columns"),
+            };
+            while reader.has_fields() {
+                for ((_, from), (_, to)) in source.fields.iter().zip(&target.fields) {
+                    row.push(reader.read_field()?.cast(from, to, &mut self.meter)?);
+                }
+                row = target.truncate_fields(row);
+                self.meter.check_memory(SqlValue::count_bytes(&row))?;
                 ordinal += 1;
                 frame.slots[ordinal_slot] = SqlValue::Int(ordinal);
-                let fields = row.items().iter().cloned();
-                if !self.emit_rows(frame, [fields], call.slots.clone(), sink)? {
+                if !self.emit_rows(frame, [row.drain(..)], call.slots.clone(), sink)? {
                     return Ok(false);
                 }
                 // The sink has counted the values that it keeps.

@@ -165,12 +165,20 @@ impl SqlSession<'_> {
             .old
             .as_ref()
             .map_or_else(|| vec![SqlValue::Null; table.width()], |old| old.values.clone());
-        let (mut needs_default, mut members) =
-            (vec![write.old.is_none(); columns.len()], Vec::new());
+        // Most writes use no default: an update, or an insert with a value for each column.
+        let has_all_values = fields.iter().all(|(_, value)| value.is_some())
+            && (write.old.is_some() || fields.iter().map(|it| it.0).eq(&table.column_fields));
+        let mut needs_default =
+            if has_all_values { Vec::new() } else { vec![write.old.is_none(); columns.len()] };
+        let mut members = Vec::new();
+        write.assigned.reserve_exact(fields.len());
         for (field, value) in fields {
             match field {
                 TableField::Column(at) => {
-                    (needs_default[*at], row[*at]) = (value.is_none(), value.unwrap_or_default())
+                    if let Some(is_needed) = needs_default.get_mut(*at) {
+                        *is_needed = value.is_none();
+                    }
+                    row[*at] = value.unwrap_or_default();
                 }
                 TableField::Undeclared(name) => {
                     members.push((name.as_str().into(), value.unwrap_or_default().to_json()?))
@@ -188,6 +196,7 @@ impl SqlSession<'_> {
     }
 
     /// Makes `row` the new row of `write`, with its defaults and without its generated values.
+    /// `needs_default` can be empty if no column needs one.
     fn complete_row(
         &mut self,
         write: &mut PendingWrite<'_>,
@@ -195,18 +204,19 @@ impl SqlSession<'_> {
         needs_default: &[bool],
     ) -> SqlResult<()> {
         let table = write.table;
+        let needs_default = |at: usize| needs_default.get(at) == Some(&true);
         let serial_key = table.definition.find_serial_key();
-        write.has_explicit_key = serial_key.is_some_and(|at| !needs_default[at]);
+        write.has_explicit_key = serial_key.is_some_and(|at| !needs_default(at));
         for (at, column) in table.definition.columns.iter().enumerate() {
             match (&column.source, &table.sources[at]) {
                 (ColumnSource::Generated(_), _) => row[at] = SqlValue::Null,
-                (_, None) if table.is_temporary && needs_default[at] => {
+                (_, None) if table.is_temporary && needs_default(at) => {
                     row[at] = self.draw_serial(table, at)?;
                 }
-                (_, None) if serial_key == Some(at) && needs_default[at] && write.old.is_some() => {
+                (_, None) if serial_key == Some(at) && needs_default(at) && write.old.is_some() => {
                     row[at] = self.draw_serial_key(table)?;
                 }
-                (_, Some(default)) if needs_default[at] => {
+                (_, Some(default)) if needs_default(at) => {
                     row[at] = self.evaluate_standalone(default, &[], &[], &column.column_type)?
                 }
                 _ => {}

@@ -17,14 +17,19 @@ static HEX_VALUES: [u8; 256] = {
     values
 };
 
-pub(super) fn parse_canonical(text: &[u8], target: &SqlType) -> Option<SqlValue> {
+pub(crate) fn parse_canonical(text: &[u8], target: &SqlType) -> Option<SqlValue> {
     match target {
         SqlType::Uuid => parse_uuid(text.try_into().ok()?).map(SqlValue::Uuid),
         SqlType::Date => parse_date(text).map(SqlValue::Date),
         SqlType::Time => parse_time(text).map(SqlValue::Time),
         SqlType::Timestamp => parse_timestamp(text).map(SqlValue::Timestamp),
         SqlType::TimestampTz => {
-            let local = text.strip_suffix(b"Z").or_else(|| text.strip_suffix(b"+00:00"))?;
+            let ([local @ .., b'Z']
+            | [local @ .., b'+', b'0', b'0']
+            | [local @ .., b'+', b'0', b'0', b':', b'0', b'0']) = text
+            else {
+                return None;
+            };
             parse_timestamp(local).map(SqlValue::TimestampTz)
         }
         _ => None,
@@ -94,6 +99,7 @@ mod tests {
             ("2024-02-29", SqlType::Date),
             ("1969-12-31T23:59:59", SqlType::Timestamp),
             ("2026-03-01T10:20:30.0456Z", SqlType::TimestampTz),
+            ("2026-03-01 10:20:30+00", SqlType::TimestampTz),
         ] {
             assert!(parse_canonical(text.as_bytes(), &target).is_some(), "{text}");
             for (at, other) in (0..text.len()).flat_map(|at| ["", "0", "9", "g"].map(|it| (at, it)))

@@ -6,7 +6,7 @@ use std::fmt::{self, Write};
 use std::sync::Arc;
 
 use super::{ITEM_BYTES, SharedList};
-use crate::limits::check_value_depth;
+use crate::limits::{check_value_depth, with_stack};
 use crate::{
     ConversionCharge, ErrorKind, ExactDecimal, JsonText, SqlError, SqlResult, limit_conversion,
     sqlstate,
@@ -72,6 +72,13 @@ impl JsonValue {
             JsonText::parse_within(text, charge)?;
         }
         parsed
+    }
+
+    /// Whether [`Self::parse`] accepts `text`, given enough memory. No value is built.
+    pub(crate) fn is_valid(text: &str) -> bool {
+        let mut charge = |_| Ok(());
+        let mut reader = JsonReader::new(text, &mut charge);
+        with_stack(|| reader.validate_value(0).is_ok() && reader.expect_end().is_ok())
     }
 
     /// The member names of a JSON object. Its values are neither built nor validated.
@@ -341,6 +348,23 @@ impl<'a> JsonReader<'a> {
         };
         (self.charge)(ITEM_BYTES + if value.is_scalar() { value.measure().0 } else { ITEM_BYTES })?;
         Ok(value)
+    }
+
+    fn validate_value(&mut self, depth: usize) -> SqlResult<()> {
+        check_value_depth(depth)?;
+        if self.skip_space().starts_with('"') {
+            self.read_string()?;
+        } else if self.eat("[") {
+            self.read_list("]", |reader| reader.validate_value(depth + 1))?;
+        } else if self.eat("{") {
+            self.read_list("}", |reader| {
+                reader.read_key()?;
+                reader.validate_value(depth + 1)
+            })?;
+        } else {
+            self.read_value(depth)?;
+        }
+        Ok(())
     }
 
     pub(super) fn read_number(&mut self) -> SqlResult<&'a str> {

@@ -2,7 +2,7 @@
 
 pub(crate) mod bytes;
 pub(crate) mod calendar;
-mod canonical;
+pub(crate) mod canonical;
 pub(crate) mod cast;
 pub(crate) mod collation;
 mod date_input;

@@ -20,6 +20,7 @@ pub use packed::{
 };
 pub use reader::{ByteReader, decode_utf8};
 
+use crate::value::canonical::parse_canonical;
 use crate::value::cast::charge_formatting;
 use crate::value::relative_times::replace_relative_words;
 use crate::value::types::CastContext;
@@ -160,6 +161,12 @@ impl ValueDecoder {
         charge: ConversionCharge<'_>,
     ) -> SqlResult<SqlValue> {
         let Some(bytes) = bytes else { return Ok(SqlValue::Null) };
+        // These forms depend on neither the time zone nor the time.
+        if format == WireFormat::Text
+            && let Some(value) = parse_canonical(bytes, value_type)
+        {
+            return Ok(value);
+        }
         contain_panics(|| {
             if format == WireFormat::Binary {
                 return binary_input::decode_binary(bytes, value_type, charge);

@@ -4,6 +4,10 @@
 //! Each value and type starts with a tag. The tags are part of the peer protocol, so they never
 //! change. An enum or row type is written once per message, and then referred to by its position.
 
+pub(super) mod copy_batch;
+
+use std::fmt::Display;
+use std::io::Write;
 use std::sync::Arc;
 
 use super::reader::{ByteReader, report_invalid_format};
@@ -147,6 +151,15 @@ impl ValuePacker<'_> {
         self.output.extend_from_slice(bytes);
     }
 
+    /// Like [`Self::write_bytes`], for the text form of `item`.
+    fn write_printed(&mut self, item: &dyn Display) {
+        let start = self.output.len();
+        self.write_count(0);
+        write!(self.output, "{item}").expect("writing to memory cannot fail");
+        let (length, text) = self.output[start..].split_at_mut(size_of::<u32>());
+        length.copy_from_slice(&(text.len() as u32).to_be_bytes());
+    }
+
     fn write_list<T>(&mut self, items: &[T], write: impl Fn(&mut Self, &T)) {
         self.write_count(items.len());
         for item in items {
@@ -216,7 +229,7 @@ impl ValuePacker<'_> {
         let value_type = value.natural_type();
         self.output.push(value_tag::LITERAL);
         self.write_type(&value_type);
-        self.write_bytes(value.to_string().as_bytes());
+        self.write_printed(value);
         if value_type.is_object_name() {
             self.output.extend(value.as_oid().unwrap_or(0).to_be_bytes());
         }
@@ -262,7 +275,7 @@ impl ValuePacker<'_> {
             }
             _ => {
                 self.output.push(type_tag::NAMED);
-                self.write_bytes(written.to_string().as_bytes());
+                self.write_printed(written);
                 let modifiers = list_modifiers(written);
                 self.write_list(&modifiers, |packer, it| packer.output.extend(it.to_be_bytes()));
             }

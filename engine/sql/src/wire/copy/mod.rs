@@ -7,7 +7,10 @@ mod writer;
 
 pub use fields::unescape;
 pub use format::{CopyDirection, CopyFormat};
-pub use reader::CopyReader;
+pub use reader::{CopyReader, CopyRow};
+
+pub use super::packed::copy_batch::CopyBatch;
+pub(crate) use super::packed::copy_batch::CopyBatchReader;
 
 /// The start of the binary format. Flags and the length of a header extension follow.
 const BINARY_SIGNATURE: &[u8] = b"PGCOPY\n\xff\r\n\0";

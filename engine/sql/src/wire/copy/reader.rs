@@ -1,18 +1,36 @@
 //! Splits the data of `COPY FROM` into rows and fields. Messages can end anywhere in a row.
 
-use std::borrow::Cow;
 use std::ops::Range;
+
+use memchr::{memchr2, memchr3};
 
 use super::format::{CopyFormat, CopySyntax, HeaderLine};
 use super::{BINARY_SIGNATURE, BINARY_TRAILER, END_MARKER};
 use crate::wire::ByteReader;
 use crate::{SqlError, SqlResult, sqlstate};
 
-/// The fields of a row, without quotes and escapes. `None` is a null.
-type CopyRow = Vec<Option<Vec<u8>>>;
+/// A reusable buffer for the fields of a row.
+#[derive(Default)]
+pub struct CopyRow {
+    bytes: Vec<u8>,
+    fields: Vec<Option<Range<usize>>>,
+}
+
+impl CopyRow {
+    /// The fields, without quotes and escapes. `None` is a null.
+    pub fn fields(&self) -> impl Iterator<Item = Option<&[u8]>> {
+        self.fields.iter().map(|range| range.clone().map(|range| &self.bytes[range]))
+    }
+
+    fn push(&mut self, field: Option<&[u8]>) {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(field.unwrap_or_default());
+        self.fields.push(field.map(|field| start..start + field.len()));
+    }
+}
 
 /// An incremental parser. After each [`Self::push`], call [`Self::read_row`] until it returns
-/// `None`.
+/// false.
 pub struct CopyReader {
     format: CopyFormat,
     row_bytes_max: usize,
@@ -81,18 +99,20 @@ impl CopyReader {
         self.is_complete
     }
 
-    /// The next row, if all of it has arrived.
-    pub fn read_row(&mut self) -> SqlResult<Option<CopyRow>> {
+    /// Reads the next row into `row`. Returns false unless all of it has arrived.
+    pub fn read_row(&mut self, row: &mut CopyRow) -> SqlResult<bool> {
+        row.bytes.clear();
+        row.fields.clear();
         if self.format.syntax == CopySyntax::Binary {
-            return self.read_binary_row();
+            return self.read_binary_row(row);
         }
         while !self.has_ended {
-            let Some(range) = self.read_line()? else { return Ok(None) };
+            let Some(range) = self.read_line()? else { return Ok(false) };
             let line = &self.buffer[range];
             if line == END_MARKER {
                 self.has_ended = true;
             } else if !std::mem::take(&mut self.expects_header) {
-                return self.split_line(line).map(Some);
+                return self.split_line(line, row).map(|()| true);
             } else if self.format.header == HeaderLine::Matching {
                 self.check_header(line)?;
             }
@@ -103,14 +123,28 @@ impl CopyReader {
             return Err(reject_data("received data after the end marker: quote the value \\."));
         }
         self.start = self.buffer.len();
-        Ok(None)
+        Ok(false)
+    }
+
+    /// Advances to the next byte that can affect where the line ends, and returns it.
+    fn skip_plain_bytes(&mut self) -> Option<u8> {
+        let CopyFormat { syntax, quote, escape, .. } = self.format;
+        let rest = self.input().get(self.scanned..)?;
+        let found = if self.is_in_quotes {
+            memchr2(quote, escape, rest)
+        } else {
+            memchr3(if syntax == CopySyntax::Csv { quote } else { b'\\' }, b'\n', b'\r', rest)
+        };
+        let plain_bytes = found.unwrap_or(rest.len());
+        self.scanned += plain_bytes;
+        self.input().get(self.scanned).copied()
     }
 
     /// Consumes the next complete line, and returns its range in the buffer. Escaped or quoted line
     /// breaks do not end it.
     fn read_line(&mut self) -> SqlResult<Option<Range<usize>>> {
         let CopyFormat { syntax, quote, escape, .. } = self.format;
-        while let Some(&byte) = self.input().get(self.scanned) {
+        while let Some(byte) = self.skip_plain_bytes() {
             let next = self.input().get(self.scanned + 1).copied();
             // Wait for one byte of lookahead, which escapes and `\r\n` need. Only `\n` needs none.
             if next.is_none() && byte != b'\n' && !self.is_complete {
@@ -156,8 +190,10 @@ impl CopyReader {
     }
 
     fn check_header(&self, line: &[u8]) -> SqlResult<()> {
-        for (field, column) in self.split_line(line)?.iter().zip(&self.format.columns) {
-            if field.as_deref() != Some(column.name.as_bytes()) {
+        let mut header = CopyRow::default();
+        self.split_line(line, &mut header)?;
+        for (field, column) in header.fields().zip(&self.format.columns) {
+            if field != Some(column.name.as_bytes()) {
                 let name = &column.name;
                 return Err(reject_data(format!(
                     "column name mismatch in header line: expected \"{name}\""
@@ -168,26 +204,25 @@ impl CopyReader {
     }
 
     /// Splits a text or CSV line into exactly one field for each column.
-    fn split_line(&self, line: &[u8]) -> SqlResult<CopyRow> {
+    fn split_line(&self, line: &[u8], row: &mut CopyRow) -> SqlResult<()> {
         let mut fields = self.format.read_fields(line);
-        let mut row = Vec::with_capacity(self.format.columns.len());
         for column in &self.format.columns {
             let missing = || reject_data(format!("missing data for column \"{}\"", column.name));
-            row.push(fields.next().ok_or_else(missing)?.map(Cow::into_owned));
+            row.push(fields.next().ok_or_else(missing)?.as_deref());
         }
         // An empty line is also the row of a table without columns.
         if !line.is_empty() && fields.next().is_some() {
             return Err(reject_data("extra data after last expected column"));
         }
-        Ok(row)
+        Ok(())
     }
 
-    /// Handles an incomplete binary row: returns `None`, or fails if no more data can arrive.
-    fn wait_for_data(&self) -> SqlResult<Option<CopyRow>> {
+    /// Handles an incomplete binary row: returns false, or fails if no more data can arrive.
+    fn wait_for_data(&self) -> SqlResult<bool> {
         if self.is_complete && (self.expects_header || !self.input().is_empty()) {
             return Err(reject_data("unexpected EOF in COPY data"));
         }
-        Ok(None)
+        Ok(false)
     }
 
     /// Validates and consumes the binary header. Returns false if it has not fully arrived.
@@ -206,7 +241,7 @@ impl CopyReader {
         Ok(true)
     }
 
-    fn read_binary_row(&mut self) -> SqlResult<Option<CopyRow>> {
+    fn read_binary_row(&mut self, row: &mut CopyRow) -> SqlResult<bool> {
         if self.expects_header && !self.skip_binary_header()? {
             return self.wait_for_data();
         }
@@ -215,7 +250,7 @@ impl CopyReader {
         match reader.read_u16() {
             Err(_) => return self.wait_for_data(),
             // The trailer stays in the input, so that later data is noticed.
-            Ok(BINARY_TRAILER) if reader.0.is_empty() => return Ok(None),
+            Ok(BINARY_TRAILER) if reader.0.is_empty() => return Ok(false),
             Ok(BINARY_TRAILER) => return Err(reject_data("received copy data after EOF marker")),
             Ok(count) if usize::from(count) != expected => {
                 return Err(reject_data(format!(
@@ -224,11 +259,16 @@ impl CopyReader {
             }
             Ok(_) => {}
         }
-        let fields: SqlResult<Vec<_>> = (0..expected).map(|_| reader.read_field()).collect();
-        let Ok(fields) = fields else { return self.wait_for_data() };
-        let row = fields.into_iter().map(|field| field.map(<[u8]>::to_vec)).collect();
+        // Copy nothing until the row is complete, because a large one arrives in many messages.
+        let mut ahead = reader.clone();
+        if (0..expected).any(|_| ahead.read_field().is_err()) {
+            return self.wait_for_data();
+        }
+        for _ in 0..expected {
+            row.push(reader.read_field()?);
+        }
         let length = self.input().len() - reader.0.len();
         self.start += length;
-        Ok(Some(row))
+        Ok(true)
     }
 }

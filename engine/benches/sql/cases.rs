@@ -11,6 +11,7 @@ pub(crate) enum Binding {
     #[default]
     Parameters,
     Literals,
+    CopyBatch,
 }
 
 /// A case, with the SQL of each section.
@@ -50,6 +51,10 @@ fn parse(block: &str) -> Result<Case> {
             "-- parameters:" => section = &mut case.parameters,
             "-- literals:" => {
                 case.binding = Binding::Literals;
+                section = &mut case.parameters;
+            }
+            "-- copy:" => {
+                case.binding = Binding::CopyBatch;
                 section = &mut case.parameters;
             }
             "-- setup:" => section = &mut case.setup,

@@ -2,6 +2,7 @@
 --
 --   parameters  A query with one row for each run. Its columns are $1, $2 and so on.
 --   literals    Like `parameters`, but the values are pasted into the SQL, as in a simple query.
+--   copy        A query for an array of rows, which reaches $1 as the data of `COPY FROM` does.
 --   setup       Statements that run once on the connection beforehand.
 --   measure     The statements of one run. Each must return or change a row. They commit one by
 --               one, unless `begin` and `commit` enclose them.
@@ -156,8 +157,8 @@ select set_config('role', 'authenticated', false);
 select status, count(*) from tasks group by status order by status;
 
 -- case: bulk_copy
--- The server runs `COPY FROM` as this statement, once it has decoded the rows.
--- parameters:
+-- The server runs `COPY FROM` as this statement, once it has packed the rows.
+-- copy:
 select array_agg(new_task) from (
   select md5('new' || n)::uuid as id, md5('project' || n % (:rows / 100))::uuid as project_id,
     md5('user0')::uuid as assignee_id, 'Task ' || n as title, 'open'::text as status,

@@ -35,6 +35,8 @@ pub(crate) struct Query<'a> {
     pub(crate) source: &'a str,
     pub(crate) types: &'a [SqlType],
     pub(crate) values: &'a [SqlValue],
+    /// The packed rows of `COPY FROM`, which replace `values`.
+    pub(crate) batches: Option<&'a [u8]>,
 }
 
 impl<'a> Connection<'a> {
@@ -45,7 +47,7 @@ impl<'a> Connection<'a> {
     /// Runs statements without parameters.
     pub(crate) fn run_script(&mut self, script: &str, sink: &mut dyn RowSink) -> Result<()> {
         for source in aerodb_sql::split_script(script)? {
-            self.execute(&Query { source, types: &[], values: &[] }, sink)?;
+            self.execute(&Query { source, types: &[], values: &[], batches: None }, sink)?;
         }
         Ok(())
     }
@@ -137,10 +139,14 @@ impl<'a> Connection<'a> {
         let mut types = Vec::new();
         pack_parameter_types(query.types, &[], &mut types);
         let mut values = Vec::new();
-        pack_values(query.values, &mut values);
+        match query.batches {
+            Some(batches) => values.extend_from_slice(batches),
+            None => pack_values(query.values, &mut values),
+        }
         let mut call = SqlConnectionCall {
             parameter_types: types.into(),
             parameters: values.into(),
+            has_row_batches: query.batches.is_some(),
             state: Some(encode_connection_state(&self.state)),
             row_type: columns.map(pack_columns).unwrap_or_default(),
             ..SqlConnectionCall::default()

@@ -2,7 +2,9 @@
 
 use std::ops::Range;
 
-use aerodb_sql::{SqlType, SqlValue};
+use aerodb_sql::wire::copy::CopyBatch;
+use aerodb_sql::wire::{ValueDecoder, WireFormat};
+use aerodb_sql::{ParameterSpool, SessionZone, SqlType, SqlValue};
 
 use crate::Result;
 use crate::cases::{Binding, Case};
@@ -21,6 +23,7 @@ struct Workload {
 struct Run {
     statements: Vec<String>,
     values: Vec<SqlValue>,
+    batches: Option<Vec<u8>>,
 }
 
 impl Workload {
@@ -30,12 +33,17 @@ impl Workload {
         Connection::open(leader).run_script(&case.parameters, &mut parameters)?;
         let sources = aerodb_sql::split_script(&case.measure)?;
         let statements: Vec<_> = sources.into_iter().map(str::to_owned).collect();
-        let runs = parameters
-            .rows
-            .into_iter()
-            .map(|values| Run { statements: statements.clone(), values });
+        let runs = parameters.rows.into_iter().map(|values| Run {
+            statements: statements.clone(),
+            values,
+            batches: None,
+        });
         Ok(match case.binding {
             Binding::Parameters => Self { types: parameters.types, runs: runs.collect() },
+            Binding::CopyBatch => Self {
+                types: parameters.types,
+                runs: runs.map(pack_batches).collect::<Result<_>>()?,
+            },
             Binding::Literals => {
                 Self { types: Vec::new(), runs: runs.map(paste_literals).collect::<Result<_>>()? }
             }
@@ -50,10 +58,11 @@ impl Workload {
         checksum: &mut Checksum,
     ) -> Result<u64> {
         let mut rows = 0;
-        for Run { statements, values } in &self.runs[runs] {
+        for Run { statements, values, batches } in &self.runs[runs] {
             for source in statements {
-                rows +=
-                    connection.execute(&Query { source, types: &self.types, values }, checksum)?;
+                let query =
+                    Query { source, types: &self.types, values, batches: batches.as_deref() };
+                rows += connection.execute(&query, checksum)?;
             }
         }
         Ok(rows)
@@ -70,7 +79,7 @@ impl Workload {
     }
 }
 
-fn paste_literals(Run { mut statements, values }: Run) -> Result<Run> {
+fn paste_literals(Run { mut statements, values, .. }: Run) -> Result<Run> {
     // In reverse, because `$1` is a prefix of `$10`.
     for (position, value) in values.iter().enumerate().rev() {
         let literal = match value {
@@ -82,7 +91,30 @@ fn paste_literals(Run { mut statements, values }: Run) -> Result<Run> {
             *statement = statement.replace(&format!("${}", position + 1), &literal);
         }
     }
-    Ok(Run { statements, values: Vec::new() })
+    Ok(Run { statements, values: Vec::new(), batches: None })
+}
+
+fn pack_batches(Run { statements, values, .. }: Run) -> Result<Run> {
+    let [SqlValue::Array(rows)] = &values[..] else { return Err("expected one array".into()) };
+    let decoder = ValueDecoder { zone: SessionZone::default(), now_micros: 0 };
+    let mut batch = None;
+    for row in rows.iter() {
+        let SqlValue::Row(row_type, fields) = row else { return Err("expected a row".into()) };
+        let batch = batch.get_or_insert_with(|| CopyBatch::new(row_type));
+        for ((_, value_type), value) in row_type.fields().iter().zip(fields.iter()) {
+            let text = (!value.is_null()).then(|| value.to_string().into_bytes());
+            batch.push_field(
+                &decoder,
+                text.as_deref(),
+                value_type,
+                WireFormat::Text,
+                &mut |_| Ok(()),
+            )?;
+        }
+    }
+    let mut spool = ParameterSpool::default();
+    spool.append_batch(&batch.ok_or("expected a row")?)?;
+    Ok(Run { statements, values: Vec::new(), batches: Some(spool.read(0..spool.len())?) })
 }
 
 fn connect<'a>(leader: &'a mut Leader, case: &Case) -> Result<Connection<'a>> {

@@ -159,7 +159,7 @@ impl SqlSession<'_> {
             has_explicit_key: false,
             cause: WriteCause::Statement,
         };
-        let Some(fields) = fields else { return Ok(write) };
+        let Some(mut fields) = fields else { return Ok(write) };
         let columns = &table.definition.columns;
         let mut row = write
             .old
@@ -171,9 +171,9 @@ impl SqlSession<'_> {
         let mut needs_default =
             if has_all_values { Vec::new() } else { vec![write.old.is_none(); columns.len()] };
         let mut members = Vec::new();
-        write.assigned.reserve_exact(fields.len());
-        for (field, value) in fields {
-            match field {
+        for (field, value) in &mut fields {
+            let value = value.take();
+            match *field {
                 TableField::Column(at) => {
                     if let Some(is_needed) = needs_default.get_mut(*at) {
                         *is_needed = value.is_none();
@@ -184,8 +184,9 @@ impl SqlSession<'_> {
                     members.push((name.as_str().into(), value.unwrap_or_default().to_json()?))
                 }
             }
-            write.assigned.push(field);
         }
+        // This reuses the memory of `fields`.
+        write.assigned = fields.into_iter().map(|(field, _)| field).collect();
         // A schemaless row has one more value: a JSON object with its undeclared fields.
         if let Some(rest) = row.get_mut(columns.len()) {
             members.splice(0..0, rest.to_json()?.members().iter().cloned());

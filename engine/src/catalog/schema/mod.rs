@@ -6,6 +6,7 @@
 //!
 //! Integer IDs are stored as strings, but a schema can declare a reference to them as an integer.
 
+mod column_rules;
 mod infinity;
 mod memoized;
 mod metered;
@@ -22,13 +23,16 @@ use std::fmt;
 use std::sync::OnceLock;
 
 use aerodb_proto::{self as proto, Validation, Violation};
+use aerodb_sql::SqlValue;
 use jsonschema::error::ValidationErrorKind;
 use jsonschema::{Draft, PatternOptions, ReferencingError, ValidationError};
 use serde_json::Value;
 
+use self::column_rules::ColumnRules;
 use self::infinity::DateFields;
 use self::validator::{BoundedValidator, ValidatorOptions};
 use crate::base::work::{WORK_STEPS_MAX, WorkExceeded, WorkMeter};
+use crate::catalog::sql::MappedTable;
 use crate::document::ids::parse_integer_id;
 use crate::document::input::SYSTEM_FIELDS;
 
@@ -81,6 +85,8 @@ pub struct Schema {
     /// Whether the schema belongs to a SQL table, whose `date_fields` can be infinite.
     is_sql_table: bool,
     date_fields: OnceLock<DateFields>,
+    /// Present if the schema only restates the types of columns.
+    column_rules: OnceLock<Option<ColumnRules>>,
     /// The validator, or the error message if the stored schema no longer compiles.
     compiled: OnceLock<Result<BoundedValidator, String>>,
 }
@@ -216,6 +222,7 @@ impl Schema {
             numbers: Vec::new(),
             is_sql_table: false,
             date_fields: OnceLock::new(),
+            column_rules: OnceLock::new(),
             compiled: OnceLock::new(),
         }
     }
@@ -235,6 +242,15 @@ impl Schema {
     /// Whether invalid documents are rejected.
     pub fn is_strict(&self) -> bool {
         self.definition.validation() == Validation::Strict
+    }
+
+    /// Whether the types of `values`, a storable row of `table`, show that its document is valid.
+    pub(crate) fn admits_row(&self, table: &MappedTable, values: &[SqlValue]) -> bool {
+        if !self.is_sql_table || table.table.definition.is_schemaless {
+            return false;
+        }
+        let rules = self.column_rules.get_or_init(|| ColumnRules::parse(&self.definition.json));
+        rules.as_ref().is_some_and(|rules| rules.admits(table, values, &self.numbers))
     }
 
     /// Validates `fields`, a JSON object, and returns its violations. Only the first is reported if

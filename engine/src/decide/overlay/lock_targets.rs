@@ -13,7 +13,7 @@ use aerodb_sql::LockMode;
 use super::Overlay;
 use crate::catalog::sql::SQL_COLLECTION;
 use crate::decide::locks::{LockPurpose, LockTarget};
-use crate::decide::stored::parse_members;
+use crate::decide::stored::{has_same_cells, parse_members};
 use crate::document::index::CompiledIndex;
 use crate::storage::state::record::DocumentRecord;
 
@@ -56,6 +56,9 @@ impl Overlay {
         let indexes = self.catalog().indexes(collection).iter();
         // Writes maintain (*keep*) every index except one whose build has failed.
         for index in indexes.filter(|index| index.definition.unique && index.is_kept()) {
+            if before.zip(after).is_some_and(|(a, b)| has_same_cells(a, b, &index.members)) {
+                continue;
+            }
             let mut keys = list_unique_values(index, after);
             keys.extend(list_unique_values(index, before));
             keys.sort_unstable();

@@ -18,9 +18,12 @@ use aerodb_proto::SqlKeyAction;
 use aerodb_sql::{CascadeAction, RowOperation, SpooledList, SqlMeter, SqlResult};
 
 use super::changes::{ChangeOrigin, DocumentChange, DocumentVersion};
-use super::foreign_keys::{ActionState, ForeignKey, KeyDirection, KeyTask, find_table};
+use super::foreign_keys::{ActionState, ForeignKey, FoundKeys, KeyDirection, KeyTask, find_table};
 use super::host::{HostError, OverlayHost};
 use crate::catalog::Catalog;
+
+/// After this many writes, a SQL statement looks up the rows that it references as it goes.
+const BULK_WRITES_MIN: usize = 32;
 
 /// One visit of the changes of a level.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -73,6 +76,7 @@ pub(super) struct ConstraintQueue {
     pub(super) scope: ConstraintScope,
     pub(super) write_count: usize,
     pub(super) actions: ActionState,
+    pub(super) found_keys: FoundKeys,
     /// The writes that can affect a key. Those of a native request never overflow.
     changes: SpooledList<Arc<DocumentChange>>,
     /// How many of `changes` belong to earlier operations of a native transaction.
@@ -121,12 +125,28 @@ impl ConstraintQueue {
         let is_replica = self.is_replica;
         let change =
             DocumentChange { collection, old, new, origin, is_action, is_replica, position };
+        if !self.found_keys.is_empty() && may_affect_keys(catalog, &change, KeyDirection::Incoming)
+        {
+            self.found_keys.clear();
+        }
         if (change.new.is_some()
             && catalog.indexes(collection).iter().any(|it| it.definition.unique))
             || KeyDirection::ALL.into_iter().any(|it| may_affect_keys(catalog, &change, it))
         {
             self.changes.push(Arc::new(change));
         }
+    }
+
+    /// The write that was counted last, if it is queued and no pass has reached it.
+    fn find_last_change(&self) -> Option<Arc<DocumentChange>> {
+        let last = self.changes.recent().last()?;
+        (self.changes.len() > self.level.end && last.position == self.write_count)
+            .then(|| last.clone())
+    }
+
+    fn drop_last_change(&mut self) {
+        self.changes.truncate(self.changes.len() - 1);
+        self.checked_early = self.checked_early.min(self.changes.len());
     }
 
     pub(super) fn has_unchecked_writes(&self) -> bool {
@@ -254,26 +274,52 @@ impl OverlayHost<'_, '_> {
         self.check_unique_keys(&change, meter)
     }
 
-    /// Forgets the row that was just stored if it satisfies all keys already, so that a large
-    /// statement does not keep its rows. A later write that breaks a key is checked itself.
-    pub(super) fn drop_satisfied_change(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
+    /// The tasks of `change`, without the lookups that the statement has already made.
+    fn list_open_tasks(
+        &mut self,
+        change: &Arc<DocumentChange>,
+        meter: &mut SqlMeter,
+    ) -> Result<Vec<KeyTask>, HostError> {
+        self.list_key_tasks(change, meter, |queue, key, direction| {
+            direction == KeyDirection::Incoming || !queue.found_keys.contains(change, key)
+        })
+    }
+
+    /// In a bulk statement, forgets the row that was just stored if all that it needs are
+    /// referenced rows, and those exist. A later write that breaks a key is checked itself.
+    pub(super) fn check_references_early(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
         let queue = &self.statement.constraints;
-        if queue.changes.len() <= queue.level.end {
+        if queue.write_count <= BULK_WRITES_MIN || queue.is_native || queue.is_cascading {
             return Ok(());
         }
-        let last = queue.changes.recent().last();
-        let Some(change) = last.filter(|it| it.position == queue.write_count).cloned() else {
+        let Some(change) = queue.find_last_change() else { return Ok(()) };
+        if change.vacates_id()
+            || (queue.checked_early < queue.changes.len() && self.may_add_unique_key(&change))
+        {
             return Ok(());
-        };
+        }
+        for task in self.list_open_tasks(&change, meter)? {
+            if !self.is_immediate_lookup(&task) || !self.try_complete_task(&task, meter)? {
+                return Ok(());
+            }
+        }
+        self.statement.constraints.drop_last_change();
+        Ok(())
+    }
+
+    /// Like [`Self::check_references_early`], for a statement that must not keep its rows in
+    /// memory. It tries every key, although a lookup that fails has to be repeated.
+    pub(super) fn drop_satisfied_change(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
+        let queue = &self.statement.constraints;
+        let Some(change) = queue.find_last_change() else { return Ok(()) };
         let mut is_satisfied =
             queue.checked_early == queue.changes.len() || self.has_unique_keys(&change, meter)?;
-        for task in self.list_key_tasks(&change, meter, |_, _, _| true)? {
+        for task in self.list_open_tasks(&change, meter)? {
             is_satisfied = is_satisfied && self.try_complete_task(&task, meter)?;
         }
         let queue = &mut self.statement.constraints;
         if is_satisfied {
-            queue.changes.truncate(queue.changes.len() - 1);
-            queue.checked_early = queue.checked_early.min(queue.changes.len());
+            queue.drop_last_change();
         } else {
             queue.changes.overflow(self.writer.overlay.find_spool())?;
             meter.check_memory(queue.changes.measure_memory())?;

@@ -6,6 +6,7 @@
 
 mod actions;
 mod definitions;
+mod found;
 mod sides;
 
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use aerodb_sql::{LockMode, RowOperation, SqlError, SqlMeter, sqlstate};
 
 pub(super) use actions::ActionState;
 pub(super) use definitions::{ForeignKey, KeyDirection, find_table};
+pub(super) use found::FoundKeys;
 use sides::KeyValue;
 
 use super::changes::{ChangeOrigin, DocumentChange};
@@ -50,6 +52,9 @@ impl KeyTask {
                 (&key.referencing, new, checked)
             }
         };
+        if having.zip(lacking).is_some_and(|(a, b)| side.is_unchanged(a, b)) {
+            return Ok(Vec::new());
+        }
         let unchanged = side.read_values(lacking, meter)?;
         // As in PostgreSQL, an action also runs if the referenced value changes to an equal one.
         let has_action = direction == KeyDirection::Incoming
@@ -155,7 +160,7 @@ impl OverlayHost<'_, '_> {
 
     /// Completes `task` before its turn, and returns true, if it needs no action and cannot fail.
     pub(super) fn try_complete_task(
-        &self,
+        &mut self,
         task: &KeyTask,
         meter: &mut SqlMeter,
     ) -> Result<bool, HostError> {
@@ -171,7 +176,14 @@ impl OverlayHost<'_, '_> {
             return Ok(false);
         };
         self.writer.overlay.request_key_share(key.referenced.collection(), &parent);
+        self.statement.constraints.found_keys.insert(task);
         Ok(true)
+    }
+
+    /// Whether `task` only has to find a referenced row before the statement ends.
+    pub(super) fn is_immediate_lookup(&self, task: &KeyTask) -> bool {
+        task.direction == KeyDirection::Outgoing
+            && !self.is_deferred(task.key.referencing.collection(), &task.key.name, None)
     }
 
     /// The error that a native request gets if the document `referrer` violates a native reference.

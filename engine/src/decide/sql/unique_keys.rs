@@ -18,7 +18,7 @@ use super::index_lookups::{LOOKUP_STEPS, READ_BYTES_PER_STEP};
 use crate::catalog::sql::MappedTable;
 use crate::decide::index_entries::refuse_duplicate;
 use crate::decide::locks::LockTarget;
-use crate::decide::stored::parse_members;
+use crate::decide::stored::{has_same_cells, parse_members};
 use crate::document::ids::parse_integer_id;
 use crate::document::index::{
     CompiledIndex, KeyFunction, apply_key_functions, split_key_functions,
@@ -49,6 +49,12 @@ fn has_json_null_key(index: &CompiledIndex, members: &Value) -> bool {
     }
     let entries = index.entries(&Value::Object(replaced)).unwrap_or_default();
     entries.keys().any(|values| index.claims(values))
+}
+
+/// Whether `change` is an update that certainly leaves the fields of `index` as they were.
+fn keeps_key(change: &DocumentChange, index: &CompiledIndex) -> bool {
+    let (Some(old), Some(new)) = (&change.old, &change.new) else { return false };
+    old.id == new.id && has_same_cells(&old.record, &new.record, &index.members)
 }
 
 impl OverlayHost<'_, '_> {
@@ -225,6 +231,12 @@ impl OverlayHost<'_, '_> {
         Ok(())
     }
 
+    /// False if `change` is known to add no value to a unique index.
+    pub(super) fn may_add_unique_key(&self, change: &DocumentChange) -> bool {
+        let mut indexes = self.writer.overlay.catalog().indexes(change.collection).iter();
+        indexes.any(|index| index.definition.unique && !keeps_key(change, index))
+    }
+
     /// Whether no other row has a unique value that `change` has added, even of a deferred key.
     pub(super) fn has_unique_keys(
         &self,
@@ -250,6 +262,9 @@ impl OverlayHost<'_, '_> {
         index: &Arc<CompiledIndex>,
         meter: &mut SqlMeter,
     ) -> Result<(), HostError> {
+        if keeps_key(change, index) {
+            return Ok(());
+        }
         let collection = change.collection;
         let Some(id) = change.new.as_ref().map(|new| new.id.as_str()) else { return Ok(()) };
         let Some(current_row) = self.writer.overlay.document(collection, id)? else {

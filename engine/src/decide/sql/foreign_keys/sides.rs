@@ -18,7 +18,7 @@ use crate::decide::references::{check_not_restoring, exists};
 use crate::decide::sql::changes::DocumentVersion;
 use crate::decide::sql::host::{HostError, OverlayHost};
 use crate::decide::sql::index_lookups::{LOOKUP_STEPS, READ_BYTES_PER_STEP};
-use crate::decide::stored::{parse_members, parse_stored};
+use crate::decide::stored::{has_same_cells, parse_members, parse_stored};
 use crate::document::index::CompiledIndex;
 use crate::document::json::MemberNames;
 use crate::query::sql;
@@ -80,6 +80,24 @@ impl KeySide {
             Self::DocumentId { collection } | Self::Reference { collection, .. } => *collection,
             Self::Columns { table, .. } => table.id(),
         }
+    }
+
+    /// The fields that store the key, unless its value depends on others too.
+    pub(super) fn members(&self) -> Option<&MemberNames> {
+        match self {
+            Self::Reference { index, .. } => Some(&index.members),
+            Self::Columns { table, members, .. } if table.kind == TableKind::Collection => {
+                Some(members)
+            }
+            Self::Columns { .. } | Self::DocumentId { .. } => None,
+        }
+    }
+
+    /// Whether two versions of a row are certain to have the same key.
+    pub(super) fn is_unchanged(&self, a: &DocumentVersion, b: &DocumentVersion) -> bool {
+        a.id == b.id
+            && (matches!(self, Self::DocumentId { .. })
+                || self.members().is_some_and(|it| has_same_cells(&a.record, &b.record, it)))
     }
 
     /// Reads the key values of the row `version`. An array of references can have several.

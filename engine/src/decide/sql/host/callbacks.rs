@@ -411,6 +411,8 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.writer.overlay.resume_statement(self.statement.outer_start);
         self.writer.overlay.replace_earlier_view(self.statement.outer_view.take());
         self.statement = self.outer_statements.pop().unwrap_or_default();
+        // The nested statement may have removed a referenced row.
+        self.statement.constraints.found_keys.clear();
     }
 
     // Each statement counts its own writes, so the position of its start is not needed.

@@ -1,0 +1,214 @@
+//! Shows from the typed values of a SQL row that it satisfies the table's JSON Schema.
+//!
+//! The schema that DDL derives only restates the columns' types. Few values can violate it, such as
+//! a `NaN`, which is stored as a string. Only those, and the rows under any other schema, need the
+//! validator.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::SqlValue;
+use serde_json::Value;
+
+use crate::base::hash_maps::HashMap;
+use crate::catalog::sql::MappedTable;
+use crate::catalog::sql::tables::ID_FIELD;
+use crate::document::sql_values::StoredForm;
+
+/// What a derived schema allows in a field, besides null.
+enum ValueRule {
+    Any,
+    Boolean,
+    Integer,
+    Number,
+    Text,
+    /// A string with at most this many characters.
+    ShortText(usize),
+    Uuid,
+    Date,
+    DateTime,
+    Label(BTreeSet<String>),
+    Array(Box<ValueRule>),
+}
+
+impl ValueRule {
+    /// Returns `None` unless `schema` has one of the derived forms.
+    fn parse(schema: &Value) -> Option<Self> {
+        let keywords = schema.as_object()?;
+        if keywords.is_empty() {
+            return Some(Self::Any);
+        }
+        let types = keywords.get("type")?.as_array()?;
+        if keywords.len() > 2 || !types.contains(&Value::from("null")) {
+            return None;
+        }
+        let mut others = keywords.iter().map(|(name, value)| (name.as_str(), value));
+        Some(match (types.first()?.as_str()?, others.find(|(name, _)| *name != "type")) {
+            ("boolean", None) => Self::Boolean,
+            ("integer", None) => Self::Integer,
+            ("number", None) => Self::Number,
+            ("string", None) => Self::Text,
+            ("string", Some(("maxLength", length))) => Self::ShortText(length.as_u64()? as usize),
+            ("string", Some(("format", format))) => match format.as_str()? {
+                "uuid" => Self::Uuid,
+                "date" => Self::Date,
+                "date-time" => Self::DateTime,
+                _ => return None,
+            },
+            ("string", Some(("enum", Value::Array(labels)))) if labels.contains(&Value::Null) => {
+                Self::Label(labels.iter().filter_map(Value::as_str).map(str::to_owned).collect())
+            }
+            ("array", Some(("items", items))) => Self::Array(Box::new(Self::parse(items)?)),
+            _ => return None,
+        })
+    }
+
+    /// Whether the plain stored form of `value` is certain to be valid.
+    fn admits(&self, value: &SqlValue) -> bool {
+        match (self, value) {
+            (Self::Any, _)
+            | (_, SqlValue::Null)
+            | (Self::Boolean, SqlValue::Bool(_))
+            | (Self::Integer | Self::Number, SqlValue::Int(_))
+            | (Self::Number, SqlValue::Numeric(_))
+            | (Self::Uuid | Self::Text, SqlValue::Uuid(_))
+            | (Self::Date, SqlValue::Date(_))
+            | (Self::DateTime, SqlValue::TimestampTz(_))
+            | (Self::Text, SqlValue::Text(_) | SqlValue::Citext(_) | SqlValue::Bytes(_))
+            | (Self::Text, SqlValue::Time(_) | SqlValue::Timestamp(_) | SqlValue::Interval(_))
+            | (Self::Text, SqlValue::Vector(_) | SqlValue::Structured(_)) => true,
+            (Self::Number, SqlValue::Float(number)) => number.is_finite(),
+            (Self::Number, SqlValue::Real(number)) => number.is_finite(),
+            (Self::ShortText(chars_max), SqlValue::Text(text)) => {
+                text.len() <= *chars_max || text.chars().count() <= *chars_max
+            }
+            (Self::ShortText(chars_max), SqlValue::Structured(_)) => {
+                value.to_string().chars().count() <= *chars_max
+            }
+            (Self::Label(labels), SqlValue::Enum(enum_type, at)) => {
+                labels.contains(&enum_type.labels[*at])
+            }
+            (Self::Array(rule), SqlValue::Array(items)) => items.iter().all(|it| rule.admits(it)),
+            _ => false,
+        }
+    }
+}
+
+/// A derived schema, by field.
+pub(super) struct ColumnRules(HashMap<String, ValueRule>);
+
+impl ColumnRules {
+    /// Returns `None` if the schema has any keyword that DDL does not derive.
+    pub(super) fn parse(json: &[u8]) -> Option<Self> {
+        let schema: Value = serde_json::from_slice(json).ok()?;
+        if schema.as_object()?.len() != 2 || schema["type"] != "object" {
+            return None;
+        }
+        let properties = schema["properties"].as_object()?.iter();
+        let rules = properties.map(|(name, it)| Some((name.clone(), ValueRule::parse(it)?)));
+        rules.collect::<Option<_>>().map(Self)
+    }
+
+    /// Whether the document that stores `values` is certain to be valid. The integer IDs in the
+    /// fields `numbers` are validated as numbers.
+    pub(super) fn admits(
+        &self,
+        table: &MappedTable,
+        values: &[SqlValue],
+        numbers: &[String],
+    ) -> bool {
+        let columns = table.layout.columns.iter().zip(values);
+        let admitted = columns.filter(|(storage, value)| {
+            let Some(rule) = self.0.get(&storage.field) else { return false };
+            match (storage.form, rule, value) {
+                _ if storage.field == ID_FIELD => true,
+                (StoredForm::Plain, ..)
+                | (_, _, SqlValue::Null)
+                | (StoredForm::TextId, _, SqlValue::Text(_) | SqlValue::Uuid(_)) => {
+                    rule.admits(value)
+                }
+                (StoredForm::IntegerId, ValueRule::Integer, SqlValue::Int(_)) => {
+                    numbers.contains(&storage.field)
+                }
+                (StoredForm::IntegerId, ValueRule::Text, SqlValue::Int(_)) => {
+                    !numbers.contains(&storage.field)
+                }
+                _ => false,
+            }
+        });
+        // A rule for a field that is no column may apply to a value that the old row has left.
+        admitted.count() == self.0.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aerodb_sql::SqlType;
+    use serde_json::json;
+
+    use super::*;
+    use crate::base::work::{WORK_STEPS_MAX, WorkMeter};
+    use crate::catalog::schema::Schema;
+    use crate::document::sql_values::write_value;
+
+    #[test]
+    fn the_validator_accepts_every_admitted_value() {
+        let values = [
+            ("true", SqlType::Bool),
+            ("7", SqlType::Int8),
+            ("1.50", SqlType::Numeric(None)),
+            ("1e300", SqlType::Float8),
+            ("NaN", SqlType::Float8),
+            ("Infinity", SqlType::Float4),
+            ("äö", SqlType::Text),
+            ("abc", SqlType::Text),
+            ("\\x00", SqlType::Bytea),
+            ("ffffffff-ffff-ffff-ffff-ffffffffffff", SqlType::Uuid),
+            ("0001-01-01", SqlType::Date),
+            ("9999-12-31 23:59:59.5+00", SqlType::TimestampTz),
+            ("infinity", SqlType::TimestampTz),
+            ("1 day", SqlType::Interval),
+            ("{1,NULL}", SqlType::Float8.to_array()),
+            ("{1,NaN}", SqlType::Float8.to_array()),
+        ];
+        for property in [
+            json!({ "type": ["boolean", "null"] }),
+            json!({ "type": ["integer", "null"] }),
+            json!({ "type": ["number", "null"] }),
+            json!({ "type": ["string", "null"] }),
+            json!({ "type": ["string", "null"], "maxLength": 2 }),
+            json!({ "type": ["string", "null"], "format": "uuid" }),
+            json!({ "type": ["string", "null"], "format": "date" }),
+            json!({ "type": ["string", "null"], "format": "date-time" }),
+            json!({ "type": ["array", "null"], "items": { "type": ["number", "null", "array"] } }),
+        ] {
+            let json = json!({ "type": "object", "properties": { "a": property } }).to_string();
+            let rules = ColumnRules::parse(json.as_bytes()).unwrap();
+            let definition = aerodb_proto::Schema { json: json.into(), ..Default::default() };
+            let schema = Schema { is_sql_table: true, ..Schema::new(definition) };
+            let mut admitted_count = 0;
+            for (text, column) in &values {
+                let value = SqlValue::parse(text, column).unwrap();
+                if rules.0["a"].admits(&value) {
+                    let stored = write_value(&value, column, StoredForm::Plain).unwrap();
+                    let fields = format!("{{\"a\":{stored}}}");
+                    let meter = WorkMeter::with_limit(WORK_STEPS_MAX);
+                    assert!(schema.is_satisfied_by(fields.as_bytes(), &meter), "{fields}");
+                    admitted_count += 1;
+                }
+            }
+            assert!(admitted_count > 0, "{property}");
+        }
+    }
+
+    #[test]
+    fn other_schemas_need_the_validator() {
+        for schema in [
+            json!({ "type": "object", "properties": {}, "required": ["a"] }),
+            json!({ "type": "object", "properties": { "a": { "type": ["string"] } } }),
+            json!({ "type": "object", "properties": { "a": { "minimum": 1 } } }),
+            json!({ "type": "object", "properties": { "a": false } }),
+        ] {
+            assert!(ColumnRules::parse(schema.to_string().as_bytes()).is_none(), "{schema}");
+        }
+    }
+}

@@ -46,5 +46,6 @@ pub use query::{sql, view};
 pub use storage::error::Error;
 pub use storage::kv;
 pub use storage::shared_dir::SharedDir;
+pub use storage::state::record::render_logged_document;
 
 pub use aerodb_search as search;

@@ -19,9 +19,7 @@ use crate::catalog;
 use crate::storage::document_cache::DocumentCache;
 use crate::storage::error::Error;
 use crate::storage::kv::{KvStore, WriteBatch};
-use crate::storage::state::record::{
-    self, ChangeKind, ChangeRecord, DocumentRecord, HistoryRecord,
-};
+use crate::storage::state::record::{self, ChangeKind, ChangeRecord, HistoryRecord, RecordView};
 use crate::storage::state::{self, CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys};
 
 /// Collects the writes of a run of entries.
@@ -283,13 +281,8 @@ impl<'a> EffectWriter<'a> {
         let (collection, revision) = (put.collection_id, self.meta.revision);
         let key = keys::doc(collection, &put.id);
         let replaced = self.copy_to_history(collection, &put.id, &key, put.previous_revision)?;
-        let document = DocumentRecord {
-            revision,
-            created_ms: put.created_ms,
-            reserved_xmin: put.reserved_xmin,
-            body: put.body,
-        };
-        let added_bytes = document.body.len();
+        let document = RecordView::from_put(&put, revision);
+        let added_bytes = document.measure_json()?;
         self.documents.insert(key, Some(document.encode().into()));
         let kind = if put.previous_revision == 0 { ChangeKind::Insert } else { ChangeKind::Update };
         // A document that did not exist has no index entries: its deletion removed them.
@@ -345,9 +338,9 @@ impl<'a> EffectWriter<'a> {
     ) -> Result<(), Error> {
         let collection = keys::doc_collection(key);
         let id = Bytes::copy_from_slice(keys::doc_id(key));
-        let document = DocumentRecord::decode(stored.to_vec())?;
+        let document = RecordView::parse(stored)?;
         let previous = document.revision;
-        let replaced = self.push_history(collection, &id, document);
+        let replaced = self.push_history(collection, &id, &document, stored)?;
         self.documents.insert(key.to_vec(), None);
         let event =
             ChangeRecord { kind: ChangeKind::Delete, previous, written: 0, id, former_entries };
@@ -356,17 +349,18 @@ impl<'a> EffectWriter<'a> {
 
     fn rewrite_doc(&mut self, rewrite: proto::RewriteDoc) -> Result<(), Error> {
         let key = keys::doc(rewrite.collection_id, &rewrite.id);
-        let stored = self.read_document(&key)?.map(DocumentRecord::decode).transpose()?;
+        let stored = self.read_document(&key)?;
+        let stored = stored.as_deref().map(RecordView::parse).transpose()?;
         let Some(stored) = stored.filter(|stored| stored.revision == rewrite.revision) else {
             return Err(Error::Inconsistent(format!(
                 "a log entry rewrites revision {} of a document, which is not its current version",
                 rewrite.revision
             )));
         };
+        let document = stored.rewrite(&rewrite);
         let counts = self.load_counts(rewrite.collection_id)?;
-        counts.bytes =
-            (counts.bytes + rewrite.body.len() as u64).saturating_sub(stored.body.len() as u64);
-        let document = DocumentRecord { body: rewrite.body, ..stored };
+        counts.bytes += document.measure_json()? as u64;
+        counts.bytes = counts.bytes.saturating_sub(stored.measure_json()? as u64);
         self.documents.insert(key, Some(document.encode().into()));
         Ok(())
     }
@@ -425,11 +419,8 @@ impl<'a> EffectWriter<'a> {
     ) -> Result<Option<HistoryRecordSize>, Error> {
         let is_absent =
             previous == 0 && self.absent.next() == Some(true) && !self.documents.contains_key(key);
-        let old = if is_absent {
-            None
-        } else {
-            self.read_document(key)?.map(DocumentRecord::decode).transpose()?
-        };
+        let stored = if is_absent { None } else { self.read_document(key)? };
+        let old = stored.as_deref().map(RecordView::parse).transpose()?;
         let found = old.as_ref().map_or(0, |document| document.revision);
         if found != previous || found == self.meta.revision {
             let problem = format!(
@@ -438,8 +429,8 @@ impl<'a> EffectWriter<'a> {
             );
             return Err(Error::Inconsistent(problem));
         }
-        let Some(document) = old else { return Ok(None) };
-        Ok(Some(self.push_history(collection, id, document)))
+        let (Some(document), Some(stored)) = (&old, &stored) else { return Ok(None) };
+        self.push_history(collection, id, document, stored).map(Some)
     }
 
     #[inline]
@@ -447,14 +438,15 @@ impl<'a> EffectWriter<'a> {
         &mut self,
         collection: u32,
         id: &[u8],
-        document: DocumentRecord,
-    ) -> HistoryRecordSize {
-        let body = document.body.len();
+        document: &RecordView<'_>,
+        encoded: &[u8],
+    ) -> Result<HistoryRecordSize, Error> {
+        let body = document.measure_json()?;
         let key = keys::history(collection, id, document.revision);
-        let past = HistoryRecord { to: self.meta.revision, document }.encode();
+        let past = HistoryRecord::encode(self.meta.revision, encoded);
         let history = key.len() + past.len();
         self.history.push((key, past));
-        HistoryRecordSize { body, history }
+        Ok(HistoryRecordSize { body, history })
     }
 
     fn create_collection(&mut self, collection: &proto::Collection) -> Result<(), Error> {

@@ -46,6 +46,8 @@ pub struct Limits {
     /// The changed rows that a transaction with full rights keeps in memory. Beyond that, it locks
     /// its largest tables and moves their rows to the log.
     pub transaction_memory_rows_max: usize,
+    /// The share of written SQL rows that are packed. Tests lower it to mix in JSON rows.
+    pub packed_rows_percent: u64,
     /// The total size of the index entries that one command adds and removes. Together with its
     /// documents, they must fit in a log entry.
     pub command_entries_bytes_max: usize,
@@ -170,6 +172,7 @@ impl Default for Limits {
             large_documents_max: 101_000,
             large_bytes_max: 48 << 20,
             transaction_memory_rows_max: 101_000,
+            packed_rows_percent: 100,
             command_entries_bytes_max: 6 << 20,
             command_entries_max: 50_000,
             command_substring_entries_max: 600_000,

@@ -2,6 +2,7 @@
 
 pub(crate) mod exact_sum;
 pub(crate) mod hash_maps;
+pub(crate) mod json_string;
 pub mod levels;
 pub(crate) mod limits;
 pub(crate) mod packed_keys;

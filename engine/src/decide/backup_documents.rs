@@ -88,7 +88,10 @@ fn stage_backup_document(
     let render =
         |revision: u64| body::render(&document, saved.created_ms, saved.updated_ms, revision);
     let existing = writer.overlay.document(target.id, &saved.id)?;
-    if existing.as_ref().is_some_and(|existing| existing.body == render(existing.revision)) {
+    if existing
+        .as_ref()
+        .is_some_and(|existing| existing.body.to_json() == render(existing.revision))
+    {
         return Ok(target.id);
     }
     let body = render(writer.stamp.revision);
@@ -131,7 +134,7 @@ fn omit_pending_references(
     let document = NewDocument { id: saved.id.clone(), fields: fields_of(value).to_bytes().into() };
     let (revision, created_ms) = (writer.stamp.revision, saved.created_ms);
     let body = body::render(&document, created_ms, saved.updated_ms, revision);
-    let incomplete = DocumentRecord { revision, created_ms, reserved_xmin: 0, body };
+    let incomplete = DocumentRecord { revision, created_ms, reserved_xmin: 0, body: body.into() };
     writer.overlay.stage_document(collection, &saved.id, Some(staged), Some(incomplete));
     Ok(())
 }

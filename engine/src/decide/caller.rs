@@ -58,7 +58,7 @@ pub(super) fn check(
             overlay.catalog().get(collection).map(|found| found.id)
         };
         let Some(collection) = collection else { return Ok::<_, Error>(None) };
-        Ok(overlay.document(collection, id)?.map(|document| document.body))
+        Ok(overlay.document(collection, id)?.map(|document| document.body.into_json()))
     };
     Ok(match identify(caller, now_ms, overlay.catalog().has_postgres_rules(), find)? {
         Err(invalid) => Err(refusal(invalid.code(), invalid.detail())),

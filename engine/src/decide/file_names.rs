@@ -25,6 +25,7 @@ use crate::document::filter::{FieldTest, Filter, FilterCondition};
 use crate::document::json::{FieldPath, MemberNames, Value};
 use crate::document::matcher::FilterMatcher;
 use crate::storage::error::Error;
+use crate::storage::state::body::BodyView;
 use crate::storage::state::record::DocumentRecord;
 
 /// The system collection with one document per stored file. It is indexed by bucket and name.
@@ -59,7 +60,7 @@ impl PolicyGuard<'_> {
         overlay: &Overlay,
         target: &TargetCollection,
         id: &str,
-        body: &[u8],
+        body: BodyView<'_>,
     ) -> Result<(), DecideError> {
         // Skip the check during a rolling upgrade, so that old and new leaders accept the same
         // writes.
@@ -68,7 +69,7 @@ impl PolicyGuard<'_> {
         }
         let Some(schemas) = overlay.catalog().schemas(target.id) else { return Ok(()) };
         for field in &schemas.file_fields {
-            let mut names = list_file_names(body, field)?;
+            let mut names = list_file_names(&body.to_json(), field)?;
             if names.is_empty() {
                 continue;
             }
@@ -163,7 +164,7 @@ impl PolicyGuard<'_> {
         self.file_names.examined.set(examined);
         for id in ids {
             if let Some(document) = overlay.base(target.id, &id)?
-                && matcher.matches_within::<DecideError>(&document.body, self.meter)?
+                && matcher.matches_view::<DecideError>(document.body.view(), self.meter)?
                 && self.admits(overlay, target, AccessOperation::Select, &document)?
             {
                 self.file_names.readable.borrow_mut().insert(cache_key);
@@ -181,7 +182,7 @@ impl PolicyGuard<'_> {
         document: &DocumentRecord,
     ) -> Result<bool, DecideError> {
         let outcome =
-            self.check(overlay, target, (operation, PolicySide::Before), &document.body)?;
+            self.check(overlay, target, (operation, PolicySide::Before), document.body.view())?;
         Ok(outcome == PolicyOutcome::Allowed)
     }
 }

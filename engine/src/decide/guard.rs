@@ -31,6 +31,7 @@ use crate::catalog::policy::{
 use crate::document::filter::Filter;
 use crate::document::matcher::FilterMatcher;
 use crate::storage::error::Error;
+use crate::storage::state::body::BodyView;
 use crate::storage::state::record::{DocumentRecord, HistoryRecord};
 use crate::storage::state::{DOC, HISTORY, keys};
 
@@ -226,7 +227,7 @@ impl<'w> PolicyGuard<'w> {
         overlay: &Overlay,
         target: &TargetCollection,
         (operation, side): (AccessOperation, PolicySide),
-        body: &[u8],
+        body: BodyView<'_>,
     ) -> Result<PolicyOutcome, DecideError> {
         check_document(operation, side, |checked| {
             let access = self.access(overlay, target, checked, side)?;
@@ -239,7 +240,7 @@ impl<'w> PolicyGuard<'w> {
         &self,
         overlay: &Overlay,
         access: &DocumentAccess,
-        body: &[u8],
+        body: BodyView<'_>,
     ) -> Result<bool, DecideError> {
         match access {
             DocumentAccess::Closed => Ok(false),
@@ -254,7 +255,7 @@ impl<'w> PolicyGuard<'w> {
                 lookup.with_predicate_run(|run| run.admits(filter, body, self.meter))
             }
             DocumentAccess::Where(filter) => {
-                FilterMatcher::new(filter).matches_within(body, self.meter)
+                FilterMatcher::new(filter).matches_view(body, self.meter)
             }
         }
     }
@@ -335,7 +336,7 @@ impl OverlayWriter<'_> {
     ) -> Result<bool, DecideError> {
         let Some(guard) = self.guard(target) else { return Ok(true) };
         let read = (AccessOperation::Select, PolicySide::Before);
-        Ok(guard.check(self.overlay, target, read, &document.body)? == PolicyOutcome::Allowed)
+        Ok(guard.check(self.overlay, target, read, document.body.view())? == PolicyOutcome::Allowed)
     }
 
     /// Rejects an operation that no policy allows for the caller.
@@ -367,7 +368,12 @@ impl OverlayWriter<'_> {
         let Some(existing) = existing else {
             return Err(document_not_found(&target.name, id).into());
         };
-        match guard.check(self.overlay, target, (operation, PolicySide::Before), &existing.body)? {
+        match guard.check(
+            self.overlay,
+            target,
+            (operation, PolicySide::Before),
+            existing.body.view(),
+        )? {
             PolicyOutcome::Allowed => return Ok(()),
             PolicyOutcome::Hidden => return Err(document_not_found(&target.name, id).into()),
             PolicyOutcome::Refused | PolicyOutcome::Closed => {}
@@ -423,14 +429,18 @@ impl OverlayWriter<'_> {
         if guard.access(self.overlay, target, operation, PolicySide::After)?.is_closed() {
             return Err(guard.refuse_operation(target, operation));
         }
-        let mut outcome =
-            guard.check(self.overlay, target, (operation, PolicySide::After), body)?;
+        let mut outcome = guard.check(
+            self.overlay,
+            target,
+            (operation, PolicySide::After),
+            BodyView::Json(body),
+        )?;
         if outcome == PolicyOutcome::Allowed && guard.is_read_back.get() {
             let read = (AccessOperation::Select, PolicySide::Before);
-            outcome = guard.check(self.overlay, target, read, body)?;
+            outcome = guard.check(self.overlay, target, read, BodyView::Json(body))?;
         }
         if outcome == PolicyOutcome::Allowed {
-            return guard.check_file_names(self.overlay, target, id, body);
+            return guard.check_file_names(self.overlay, target, id, BodyView::Json(body));
         }
         let what = if operation == AccessOperation::Insert { "insert" } else { "update" };
         let detail = format!(
@@ -479,7 +489,7 @@ impl OverlayWriter<'_> {
         let (checked, mut kept) = ((operation, PolicySide::Before), BTreeSet::new());
         for id in ids {
             if let Some(document) = self.overlay.document(target.id, &id)?
-                && guard.check(self.overlay, target, checked, &document.body)?
+                && guard.check(self.overlay, target, checked, document.body.view())?
                     == PolicyOutcome::Allowed
             {
                 guard.named.borrow_mut().insert(id.clone());
@@ -500,7 +510,7 @@ impl OverlayWriter<'_> {
         let guard = self.guard(target).filter(|_| self.overlay.catalog().has_postgres_rules());
         let Some(guard) = guard else { return Ok(true) };
         let access = guard.access(self.overlay, target, operation, PolicySide::Before)?;
-        Ok(!access.runs_sql() || guard.test_access(self.overlay, &access, &document.body)?)
+        Ok(!access.runs_sql() || guard.test_access(self.overlay, &access, document.body.view())?)
     }
 
     /// Whether the caller could read the document as it was at `revision`, or when it was deleted
@@ -524,7 +534,8 @@ impl OverlayWriter<'_> {
         let snapshot = self.overlay.snapshot();
         let applied =
             snapshot.get(DOC, &keys::doc(target.id, id.as_bytes())).map_err(Error::from)?;
-        let applied = applied.map(DocumentRecord::decode).transpose().map_err(Error::from)?;
+        let applied = applied.map(|bytes| DocumentRecord::decode(id.as_bytes(), bytes));
+        let applied = applied.transpose().map_err(Error::from)?;
         let applied = applied.filter(|applied| applied.revision <= revision);
         if let Some(applied) = self.overlay.catalog().upgrade_record(target.id, applied)? {
             return self.is_visible(target, &applied);
@@ -537,7 +548,7 @@ impl OverlayWriter<'_> {
         let former = scan
             .next()
             .map_err(Error::from)?
-            .map(|(_, value)| HistoryRecord::decode(value.to_vec()))
+            .map(|(_, value)| HistoryRecord::decode(id.as_bytes(), value.to_vec()))
             .transpose();
         let former = former.map_err(Error::from)?.map(|former| former.document);
         match self.overlay.catalog().upgrade_record(target.id, former)? {

@@ -19,7 +19,7 @@ use super::{Decider, OperationDecision};
 use crate::catalog::Catalog;
 use crate::document::body;
 use crate::storage::error::Error;
-use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::record::{DocumentRecord, RecordView};
 use crate::storage::state::{self, DOC, keys};
 
 /// A write whose effects are larger uses steps.
@@ -104,7 +104,11 @@ fn stamp_rows(
         if put.previous_revision == 0 && put.created_ms == provisional_ms {
             put.created_ms = stamp.time_ms;
         }
-        put.body = body::restamp(&put.body, Some(put.created_ms), stamp.into())?;
+        if put.packed_row.is_empty() {
+            put.body = body::restamp(&put.body, Some(put.created_ms), stamp.into())?;
+        } else {
+            put.updated_ms = stamp.time_ms;
+        }
     }
     Ok(())
 }
@@ -197,8 +201,8 @@ impl Decider {
         let keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
         let stored = self.engine.current().store.snapshot().get_many(DOC, &keys);
         for (stored, expected) in stored.map_err(Error::from)?.iter().zip(revisions) {
-            let version = stored.as_deref().map(DocumentRecord::split).transpose();
-            if version.map_err(Error::from)?.map_or(0, |(revision, _)| revision) != expected {
+            let version = stored.as_deref().map(RecordView::parse).transpose();
+            if version.map_err(Error::from)?.map_or(0, |it| it.revision) != expected {
                 return Err(refuse_concurrent("update").into());
             }
         }
@@ -213,14 +217,10 @@ impl Decider {
             let Some(Kind::PutDoc(put)) = &mut effect.kind else { continue };
             let collection = put.collection_id;
             let base = stored.get(DOC, &keys::doc(collection, &put.id)).map_err(Error::from)?;
-            let base = base.map(DocumentRecord::decode).transpose().map_err(Error::from)?;
+            let base = base.map(|bytes| DocumentRecord::decode(&put.id, bytes));
+            let base = base.transpose().map_err(Error::from)?;
             let base = self.overlay.catalog().upgrade_record(collection, base)?;
-            let now = DocumentRecord {
-                revision,
-                created_ms: put.created_ms,
-                reserved_xmin: put.reserved_xmin,
-                body: put.body.clone(),
-            };
+            let now = DocumentRecord::from_put(put, revision).map_err(Error::from)?;
             let id = String::from_utf8_lossy(&put.id);
             let overlay = &self.overlay;
             let changes =

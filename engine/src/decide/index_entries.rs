@@ -82,7 +82,7 @@ fn read_indexed_fields<'r>(
     reader: &'r mut BodyReader,
     document: Option<&DocumentRecord>,
 ) -> Result<Option<&'r Value>, Error> {
-    let read = document.map(|document| reader.read(&document.body)).transpose();
+    let read = document.map(|document| reader.read_view(document.body.view())).transpose();
     read.map_err(|e| Error::malformed("a document", e))
 }
 

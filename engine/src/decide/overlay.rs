@@ -46,6 +46,7 @@ use crate::engine::Engine;
 use crate::query::index_usage::IndexUsage;
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
+use crate::storage::state::body::RecordBody;
 use crate::storage::state::record::{self, DocumentRecord};
 use crate::storage::state::{INDEX, META, keys};
 use changed_keys::ChangedKeys;
@@ -92,7 +93,7 @@ pub(super) struct Overlay {
     catalog: Arc<Catalog>,
     staged_catalog: Option<Catalog>,
     /// The bodies that pending documents had before the staged column changes.
-    upgraded_bodies: Vec<(DocKey, Bytes)>,
+    upgraded_bodies: Vec<(DocKey, RecordBody)>,
     /// The next collection ID, including the current command's changes.
     next_collection_id: u32,
     /// The next collection ID after the last accepted command.
@@ -230,6 +231,15 @@ impl Overlay {
     /// The cluster's feature level: it says which fields and effects may be written (A9).
     pub(super) fn feature_level(&self) -> u32 {
         self.feature_level
+    }
+
+    /// Whether the version of the SQL row `id` that is staged next may be a packed row.
+    pub(super) fn packs_rows(&self, id: &str) -> bool {
+        let percent = self.limits().packed_rows_percent;
+        // The seed lets the versions of one row differ in their formats.
+        let draw = || crc32c::crc32c_append(self.staged.len() as u32, id.as_bytes()) % 100;
+        self.feature_level >= aerodb_proto::FEATURE_LEVEL_11
+            && (percent >= 100 || u64::from(draw()) < percent)
     }
 
     pub(super) fn set_feature_level(&mut self, level: u32) {

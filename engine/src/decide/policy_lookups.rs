@@ -154,7 +154,7 @@ impl CachedLookup {
         let mut values = Vec::new();
         if let Some(document) = document
             && FilterMatcher::new(&self.filter)
-                .matches_within::<DecideError>(&document.body, meter)?
+                .matches_view::<DecideError>(document.body.view(), meter)?
         {
             let mut members = MemberNames::default();
             members.add(&self.field);
@@ -203,7 +203,7 @@ impl MembershipLookup for StatementLookup<'_> {
         let (mut matcher, mut values) = (FilterMatcher::new(&filter), Vec::new());
         for id in ids {
             if let Some(document) = overlay.before_statement(target.id, &id)?
-                && matcher.matches_within::<DecideError>(&document.body, meter)?
+                && matcher.matches_view::<DecideError>(document.body.view(), meter)?
             {
                 policy::add_values(&query.field, &parse_members(&document, &members)?, &mut values);
                 check_length(query, &values)?;

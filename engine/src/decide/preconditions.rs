@@ -45,8 +45,10 @@ impl OverlayWriter<'_> {
                 Some(Condition::IfExists(expected)) => !expected || existing.is_some(),
                 Some(Condition::IfAbsent(expected)) => !expected || existing.is_none(),
                 Some(Condition::IfMatches(filter)) => match existing {
-                    Some(document) => FilterMatcher::new(&self.parse_filter(target, filter)?)
-                        .matches_within::<DecideError>(&document.body, self.meter)?,
+                    Some(document) => {
+                        FilterMatcher::new(&self.parse_filter(target, filter)?)
+                            .matches_view::<DecideError>(document.body.view(), self.meter)?
+                    }
                     None => false,
                 },
                 // An unknown condition comes from a newer version, so fail closed.

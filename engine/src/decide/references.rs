@@ -112,7 +112,8 @@ impl ReferenceChecks {
                 continue;
             }
             let reader = readers.entry(*collection).or_insert_with(|| create_reader(indexes));
-            let fields = reader.read(&now.body).map_err(|e| Error::malformed("a document", e))?;
+            let fields =
+                reader.read_view(now.body.view()).map_err(|e| Error::malformed("a document", e))?;
             for index in indexes {
                 let Some(reference) = index.reference() else { continue };
                 let found = index.ids(fields);

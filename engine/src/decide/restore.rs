@@ -397,7 +397,7 @@ pub(super) fn step(
         let (revision, created_ms) = (writer.stamp.revision, document.created_ms);
         let new = NewDocument { id: document.id.clone(), fields: document.fields.clone() };
         let body = body::render(&new, created_ms, writer.stamp.time_ms, revision);
-        let now = DocumentRecord { revision, created_ms, reserved_xmin: 0, body };
+        let now = DocumentRecord { revision, created_ms, reserved_xmin: 0, body: body.into() };
         writer.overlay.stage_document(target.id, &document.id, existing, Some(now));
     }
     if step.last {

@@ -14,5 +14,5 @@ pub(super) fn parse_members(
     document: &DocumentRecord,
     members: &json::MemberNames,
 ) -> Result<Value, Error> {
-    body::read(&document.body, members).map_err(|e| Error::malformed("a document", e))
+    body::read_view(document.body.view(), members).map_err(|e| Error::malformed("a document", e))
 }

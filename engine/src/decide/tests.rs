@@ -17,7 +17,7 @@ impl Decider {
             revision,
             created_ms,
             reserved_xmin: 0,
-            body: bytes::Bytes::from_static(b"{}"),
+            body: bytes::Bytes::from_static(b"{}").into(),
         };
         self.overlay.stage_document(
             API_KEYS,

@@ -132,8 +132,11 @@ fn use_final_version(writer: &OverlayWriter<'_>, operated: &mut Operated) -> Res
         operated.document.take_if(|document| document.revision == writer.stamp.revision)
     {
         let last = writer.overlay.document(operated.collection_id, &document.id)?;
-        operated.document =
-            last.map(|last| DocumentRef { revision: last.revision, body: last.body, ..document });
+        operated.document = last.map(|last| DocumentRef {
+            revision: last.revision,
+            body: last.body.into_json(),
+            ..document
+        });
     }
     Ok(())
 }
@@ -202,7 +205,7 @@ fn run_operation(
             let document = found.map(|found| DocumentRef {
                 id: id.clone(),
                 revision: found.revision,
-                body: found.body,
+                body: found.body.into_json(),
             });
             return Ok(Operated { collection_id: target.id, document, ..Operated::default() });
         }

@@ -48,7 +48,7 @@ pub(super) fn upsert(
         // An ID that occurs twice returns its final version both times, as a retry would.
         for document in &mut documents {
             if let Some((_, Some(last))) = writer.overlay.written(target.id, &document.id) {
-                document.body = last.body;
+                document.body = last.body.into_json();
             }
         }
     }

@@ -13,7 +13,7 @@ use super::upkeep::DONE;
 use super::writer::CommitStamp;
 use crate::catalog::column_changes::DroppedValues;
 use crate::storage::error::Error;
-use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::record::{RecordView, describe_rewrite};
 use crate::storage::state::{DOC, keys};
 
 /// Removes the values of dropped columns that no snapshot needs from the rows of `step`.
@@ -35,14 +35,11 @@ pub(super) fn erase_dropped_values(
     for id in step.ids.iter().filter(|id| !overlay.is_pending(collection_id, id)) {
         let key = keys::doc(collection_id, id.as_bytes());
         let Some(stored) = applied.get(DOC, &key).map_err(Error::from)? else { continue };
-        let (revision, body) = DocumentRecord::split(&stored).map_err(Error::from)?;
-        if let Some(body) = dropped.remove_from(revision, body)? {
-            let rewrite = proto::RewriteDoc {
-                collection_id,
-                id: id.clone().into(),
-                revision,
-                body: body.into(),
-            };
+        let record = RecordView::parse(&stored).map_err(Error::from)?;
+        let body = record.body(id.as_bytes()).map_err(Error::from)?;
+        if let Some(body) = dropped.remove_from(record.revision, body)? {
+            let rewrite =
+                describe_rewrite(collection_id, id.clone().into(), record.revision, &body);
             effects.push(proto::Effect { kind: Some(Kind::RewriteDoc(rewrite)) });
         }
     }

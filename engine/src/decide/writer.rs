@@ -56,7 +56,7 @@ impl WrittenDocument {
     }
 
     pub(super) fn unchanged(id: &str, existing: DocumentRecord) -> Self {
-        let (revision, body) = (existing.revision, existing.body);
+        let (revision, body) = (existing.revision, existing.body.into_json());
         let reference = DocumentRef { id: id.to_owned(), revision, body };
         Self { reference, created: false, is_skipped: false }
     }
@@ -423,7 +423,8 @@ impl OverlayWriter<'_> {
         }
         self.meter_partial_indexes(target, &body)?;
         let (created, revision) = (existing.is_none(), self.stamp.revision);
-        let now = DocumentRecord { revision, created_ms, reserved_xmin: 0, body: body.clone() };
+        let now =
+            DocumentRecord { revision, created_ms, reserved_xmin: 0, body: body.clone().into() };
         self.overlay.stage_document(target.id, &document.id, existing, Some(now));
         let reference = DocumentRef { id: document.id.clone(), revision, body };
         Ok(WrittenDocument { reference, created, is_skipped: false })
@@ -475,7 +476,7 @@ impl OverlayWriter<'_> {
                 if let Some((_, Some(now))) =
                     self.overlay.written(written.collection_id, &document.id)
                 {
-                    (document.revision, document.body) = (now.revision, now.body);
+                    (document.revision, document.body) = (now.revision, now.body.into_json());
                 }
             }
         }

@@ -1,13 +1,17 @@
 //! The JSON of a document as it is stored and returned: a header with the ID and the system fields,
 //! followed by the caller's fields.
 
+use std::sync::Arc;
+
 use aerodb_proto::NewDocument;
 use bytes::Bytes;
 
 use crate::base::time::{RFC3339_BYTES, rfc3339_bytes};
 use crate::document::input::SYSTEM_FIELDS;
-use crate::document::json::{self, MemberNames, MembersReader, SpliceResult, Value, write_string};
+use crate::document::json::{self, MemberNames, MembersReader, SpliceResult, Value};
 use crate::storage::error::Error;
+use crate::storage::state::body::{BodyView, RecordBody, RowStamp, write_header};
+use crate::storage::state::record::DocumentRecord;
 
 /// The maximum size of the system fields and the enclosing braces.
 const HEADER_BYTES: usize = 128;
@@ -52,17 +56,7 @@ fn append(
     revision: u64,
     body: &mut Vec<u8>,
 ) {
-    body.extend(b"{\"id\":");
-    write_string(&document.id, body);
-    body.extend(b",\"_revision\":");
-    Value::from(revision).write(body);
-    let created = rfc3339_bytes(created_ms);
-    let updated = if updated_ms == created_ms { created } else { rfc3339_bytes(updated_ms) };
-    body.extend(b",\"_created_at\":\"");
-    body.extend(created);
-    body.extend(b"\",\"_updated_at\":\"");
-    body.extend(updated);
-    body.push(b'"');
+    write_header(document.id.as_bytes(), RowStamp { revision, created_ms, updated_ms }, body);
     // `fields` is a JSON object. Unless it is `{}`, append it without its opening brace.
     if document.fields.len() > 2 {
         body.push(b',');
@@ -99,7 +93,20 @@ impl<'b> BodyHeader<'b> {
     }
 }
 
-/// Rewrites the header of a stored document with a new revision and update time and, if
+/// Sets the system fields of a staged version. Only a JSON body has to be rewritten for that.
+pub(crate) fn set_stamp(record: &mut DocumentRecord, stamp: RowStamp) -> Result<(), Error> {
+    record.revision = stamp.revision;
+    record.created_ms = stamp.created_ms;
+    match &mut record.body {
+        RecordBody::Json(json) => {
+            *json = restamp(json, Some(stamp.created_ms), (stamp.revision, stamp.updated_ms))?;
+        }
+        RecordBody::Packed(packed) => Arc::make_mut(packed).set_stamp(stamp),
+    }
+    Ok(())
+}
+
+/// Rewrites the header of a JSON document with a new revision and update time and, if
 /// `created_ms` is set, a new creation time.
 pub(crate) fn restamp(
     body: &[u8],
@@ -153,6 +160,15 @@ impl BodyReader {
     pub(crate) fn read(&mut self, body: &[u8]) -> Result<&Value, json::Error> {
         self.members.read(body, find_start(body, self.skips_header))
     }
+
+    /// Like [`Self::read`], for a body of either format.
+    #[inline]
+    pub(crate) fn read_view(&mut self, body: BodyView<'_>) -> Result<&Value, json::Error> {
+        match body {
+            BodyView::Json(json) => self.read(json),
+            BodyView::Packed(packed) => self.members.unpack(&packed),
+        }
+    }
 }
 
 /// The wanted members of one document.
@@ -161,6 +177,15 @@ impl BodyReader {
 /// When it is damaged.
 pub(crate) fn read(body: &[u8], wanted: &MemberNames) -> Result<Value, json::Error> {
     json::parse_members(body, find_start(body, skips_header(wanted)), wanted)
+}
+
+/// Like [`read`], for a body of either format.
+#[inline]
+pub(crate) fn read_view(body: BodyView<'_>, wanted: &MemberNames) -> Result<Value, json::Error> {
+    match body {
+        BodyView::Json(json) => read(json, wanted),
+        BodyView::Packed(packed) => json::unpack_members(&packed, wanted, Vec::new()),
+    }
 }
 
 fn skips_header(wanted: &MemberNames) -> bool {

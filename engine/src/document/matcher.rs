@@ -5,6 +5,7 @@ use crate::document::body;
 use crate::document::filter::Filter;
 use crate::document::json::MemberNames;
 use crate::storage::error::Error;
+use crate::storage::state::body::BodyView;
 
 /// Bytes of a stored document that are searched for members in one step.
 const SKIMMED_BYTES_PER_STEP: usize = 2;
@@ -41,8 +42,19 @@ impl<'f> FilterMatcher<'f> {
         body: &[u8],
         meter: &WorkMeter<'_>,
     ) -> Result<bool, E> {
+        self.matches_view(BodyView::Json(body), meter)
+    }
+
+    /// As [`FilterMatcher::matches_within`], for a body of either format.
+    #[inline]
+    pub(crate) fn matches_view<E: From<Error> + From<WorkExceeded>>(
+        &mut self,
+        body: BodyView<'_>,
+        meter: &WorkMeter<'_>,
+    ) -> Result<bool, E> {
         meter.spend(body.len() / SKIMMED_BYTES_PER_STEP)?;
-        let document = self.reader.read(body).map_err(|e| Error::malformed("a document", e))?;
+        let document =
+            self.reader.read_view(body).map_err(|e| Error::malformed("a document", e))?;
         Ok(self.filter.matches_within(document, meter)?)
     }
 }

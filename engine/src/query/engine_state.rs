@@ -23,6 +23,7 @@ use crate::storage::kv::KvStore;
 use crate::storage::retained_versions::RetainedVersions;
 use crate::storage::shared_dir::SharedDir;
 use crate::storage::state::DOC;
+use crate::storage::state::keys::doc_id;
 use crate::storage::state::record::DocumentRecord;
 
 pub(crate) struct EngineState {
@@ -76,7 +77,7 @@ impl EngineState {
             Some(cached) => Some(cached),
             None => self.store.get(DOC, key)?.map(Bytes::from),
         };
-        Ok(bytes.map(DocumentRecord::decode).transpose()?)
+        Ok(bytes.map(|bytes| DocumentRecord::decode(doc_id(key), bytes)).transpose()?)
     }
 
     /// The latest versions of the documents at `keys`, in order. This is faster than reading them
@@ -100,7 +101,10 @@ impl EngineState {
         let bytes = cached
             .into_iter()
             .map(|cached| cached.or_else(|| stored.next().flatten().map(Bytes::from)));
-        bytes.map(|bytes| Ok(bytes.map(DocumentRecord::decode).transpose()?)).collect()
+        let records = bytes.zip(&keys).map(|(bytes, key)| {
+            Ok(bytes.map(|bytes| DocumentRecord::decode(doc_id(key), bytes)).transpose()?)
+        });
+        records.collect()
     }
 
     /// The shared view; the first caller after a batch creates it.

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_engine::render_logged_document;
 use aerodb_proto as proto;
 use bytes::Bytes;
 use prost::Message;
@@ -82,12 +83,17 @@ impl CommittedHistory {
                         }
                         continue;
                     }
-                    Some(Kind::PutDoc(put)) => (put.collection_id, &put.body[..]),
-                    Some(Kind::DeleteDoc(delete)) => (delete.collection_id, &b"null"[..]),
+                    Some(Kind::PutDoc(put)) => {
+                        let body = render_logged_document(put, effects.revision);
+                        (put.collection_id, body.expect("the nodes have applied this row"))
+                    }
+                    Some(Kind::DeleteDoc(delete)) => {
+                        (delete.collection_id, Bytes::from_static(b"null"))
+                    }
                     _ => continue,
                 };
                 if let Some(name) = names.get(&collection) {
-                    let document = serde_json::from_slice::<Value>(body).unwrap_or_default();
+                    let document = serde_json::from_slice::<Value>(&body).unwrap_or_default();
                     written.entry(effects.revision).or_default().push((*name, document));
                 }
             }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_engine::render_logged_document;
 use aerodb_proto as proto;
 use bytes::Bytes;
 use proto::effect::Kind;
@@ -130,7 +131,10 @@ impl HiddenLog {
 
     fn write_row(&mut self, revision: u64, effect: &proto::Effect) -> Result<(), String> {
         let (collection, id, body) = match &effect.kind {
-            Some(Kind::PutDoc(put)) => (put.collection_id, &put.id[..], Some(&put.body[..])),
+            Some(Kind::PutDoc(put)) => {
+                let body = render_logged_document(put, revision).map_err(|e| e.to_string())?;
+                (put.collection_id, &put.id[..], Some(body))
+            }
             Some(Kind::DeleteDoc(delete)) => (delete.collection_id, &delete.id[..], None),
             _ => return Ok(()),
         };
@@ -141,7 +145,7 @@ impl HiddenLog {
         let mut rows = self.commits.remove(&revision).unwrap_or_else(|| self.read_rows(revision));
         let key = (table, String::from_utf8_lossy(id).into_owned());
         match body {
-            Some(body) => rows.insert(key, parse_row(body)?.n),
+            Some(body) => rows.insert(key, parse_row(&body)?.n),
             None => rows.remove(&key),
         };
         self.commits.insert(revision, rows);

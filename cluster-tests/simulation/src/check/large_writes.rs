@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use aerodb_engine::render_logged_document;
 use aerodb_proto as proto;
 use proto::effect::Kind;
 use proto::hidden_step::Action;
@@ -114,7 +115,11 @@ fn read_changes(canon: &CommittedHistory) -> Result<BTreeMap<u64, FamilyChanges>
                     names.extend(name.map(|name| (created.id, name)));
                     continue;
                 }
-                Some(Kind::PutDoc(put)) => (put.collection_id, &put.id, Some(&put.body)),
+                Some(Kind::PutDoc(put)) => {
+                    let body =
+                        render_logged_document(put, written_at).map_err(|e| e.to_string())?;
+                    (put.collection_id, &put.id, Some(body))
+                }
                 Some(Kind::DeleteDoc(delete)) => (delete.collection_id, &delete.id, None),
                 _ => continue,
             };
@@ -125,7 +130,7 @@ fn read_changes(canon: &CommittedHistory) -> Result<BTreeMap<u64, FamilyChanges>
                 log.entry(revision).or_default().insert(key, None);
                 continue;
             };
-            let mut document: Value = serde_json::from_slice(body).unwrap_or_default();
+            let mut document: Value = serde_json::from_slice(&body).unwrap_or_default();
             // The commit of a large write replaces the revision and the time in its documents.
             let created = document["_created_at"].clone();
             let earlier = created_at.insert(key.clone(), created.clone());

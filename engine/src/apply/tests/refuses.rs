@@ -39,9 +39,7 @@ fn put_doc(id: &'static str, previous_revision: u64) -> Kind {
         id,
         body,
         previous_revision,
-        created_ms: 0,
-        reserved_xmin: 0,
-        indexes: Vec::new(),
+        ..Default::default()
     })
 }
 

@@ -6,8 +6,9 @@
 
 use aerodb_proto::ColumnChange;
 
-use super::{LaterChanges, copy_members};
+use super::{LaterChanges, edit_fields};
 use crate::storage::error::Error;
+use crate::storage::state::body::{BodyView, RecordBody};
 
 /// Identifies the dropped columns of one collection that no query or snapshot can read any more.
 pub(crate) struct DroppedValues<'a> {
@@ -20,13 +21,13 @@ pub(crate) struct DroppedValues<'a> {
 }
 
 impl DroppedValues<'_> {
-    /// Returns the JSON row `stored`, which was written at `revision`, without the values of
+    /// Returns the row `stored`, which was written at `revision`, without the values of
     /// dropped columns. Returns `None` if there is nothing to remove.
     pub(crate) fn remove_from(
         &self,
         revision: u64,
-        stored: &[u8],
-    ) -> Result<Option<Vec<u8>>, Error> {
+        stored: BodyView<'_>,
+    ) -> Result<Option<RecordBody>, Error> {
         // A snapshot that contains this row needs the columns that were dropped after it was taken.
         let pins = self.pins.iter().copied().filter(|pin| *pin >= revision);
         let oldest_reader = pins.fold(self.up_to_revision, u64::min);
@@ -38,8 +39,7 @@ impl DroppedValues<'_> {
 
         // `None` removes a field, and `Some(None)` keeps it under its stored name.
         let keep_name = |name: &[u8]| later_changes.map_field_name(name).map(|_renamed| None);
-        let mut body = copy_members(stored, Vec::with_capacity(stored.len()), keep_name)?;
-        body.push(b'}');
+        let body = edit_fields(stored, keep_name, std::iter::empty())?;
         Ok((body.len() < stored.len()).then_some(body))
     }
 }

@@ -15,7 +15,10 @@ use aerodb_proto::{Collection, ColumnChange};
 use crate::document::body::BodyHeader;
 use crate::document::json::{self, write_string};
 use crate::storage::error::Error;
+use crate::storage::state::body::{BodyView, PackedView, RecordBody};
+use crate::storage::state::packed_row::RowPacker;
 use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::row_cell::RowCell;
 
 pub use definitions::{ColumnChangeError, change_columns};
 pub(crate) use dropped_values::DroppedValues;
@@ -25,6 +28,8 @@ pub(crate) use dropped_values::DroppedValues;
 pub const COLUMN_CHANGES_MAX: usize = 1_600;
 /// The maximum total size of those changes, including the values of added columns.
 pub const COLUMN_CHANGES_BYTES_MAX: usize = 256 << 10;
+/// The capacity that a converted row reserves for longer names.
+const RENAME_RESERVE_BYTES: usize = 64;
 
 /// Whether `change` affects how stored rows are read. Adding a column without a value does not,
 /// because the field is simply absent.
@@ -69,19 +74,16 @@ impl<'c> LaterChanges<'c> {
         Some(renamed)
     }
 
-    /// Appends the added columns, under their current names, and the closing brace to `body`.
-    fn finish(self, mut body: Vec<u8>) -> Vec<u8> {
-        for (at, change) in self.changes.iter().enumerate() {
-            let rest = Self { changes: &self.changes[at + 1..], ..self };
-            if change.from.is_empty()
-                && self.applies(change)
-                && let Some(renamed) = rest.map_field_name(change.to.as_bytes())
-            {
-                write_member(renamed.unwrap_or(change.to.as_str()), &change.value, &mut body);
+    /// The current name and the JSON value of each added column.
+    fn list_added(self) -> impl Iterator<Item = (&'c str, &'c [u8])> + Clone {
+        self.changes.iter().enumerate().filter_map(move |(at, change)| {
+            if !change.from.is_empty() || !self.applies(change) {
+                return None;
             }
-        }
-        body.push(b'}');
-        body
+            let rest = Self { changes: &self.changes[at + 1..], ..self };
+            let renamed = rest.map_field_name(change.to.as_bytes())?;
+            Some((renamed.unwrap_or(change.to.as_str()), &change.value[..]))
+        })
     }
 }
 
@@ -103,12 +105,13 @@ pub fn follow_field<'a>(
 pub(crate) fn upgrade_body(
     changes: &[ColumnChange],
     revision: u64,
-    body: &[u8],
-) -> Result<Option<Vec<u8>>, Error> {
+    body: BodyView<'_>,
+) -> Result<Option<RecordBody>, Error> {
     if changes.last().is_none_or(|last| last.revision <= revision) {
         return Ok(None);
     }
-    write_upgraded(LaterChanges::new(changes, revision), body).map(Some)
+    let later = LaterChanges::new(changes, revision);
+    edit_fields(body, |name| later.map_field_name(name), later.list_added()).map(Some)
 }
 
 /// Applies [`upgrade_body`] to a decoded version.
@@ -117,20 +120,49 @@ pub(crate) fn upgrade_record(
     changes: &[ColumnChange],
     record: &mut DocumentRecord,
 ) -> Result<(), Error> {
-    if let Some(body) = upgrade_body(changes, record.revision, &record.body)? {
-        record.body = body.into();
+    if !changes.is_empty()
+        && let Some(body) = upgrade_body(changes, record.revision, record.body.view())?
+    {
+        record.body = body;
     }
     Ok(())
 }
 
-fn write_upgraded(later: LaterChanges<'_>, stored: &[u8]) -> Result<Vec<u8>, Error> {
-    let growth = later.changes.iter().map(|it| it.to.len() + it.value.len() + r#","":"#.len());
-    let body = Vec::with_capacity(stored.len() + growth.sum::<usize>());
-    Ok(later.finish(copy_members(stored, body, |name| later.map_field_name(name))?))
+/// Copies `stored` and appends the `added` fields. `map_name` drops, keeps or renames each stored
+/// field, as [`LaterChanges::map_field_name`] does.
+fn edit_fields<'c>(
+    stored: BodyView<'_>,
+    map_name: impl Fn(&[u8]) -> Option<Option<&'c str>> + Copy,
+    added: impl Iterator<Item = (&'c str, &'c [u8])> + Clone,
+) -> Result<RecordBody, Error> {
+    if let BodyView::Packed(PackedView { id, stamp, row }) = stored {
+        let mut packer = RowPacker::new(id, row.field_count() + 1, 0);
+        for (name, cell) in row.fields() {
+            match map_name(name) {
+                Some(Some(renamed)) => packer.push(renamed.as_bytes(), cell),
+                Some(None) => packer.push(name, cell),
+                None => {}
+            }
+        }
+        for (name, value) in added.clone() {
+            packer.push(name.as_bytes(), RowCell::Json(value));
+        }
+        // If a new name cannot be packed, the result is JSON.
+        if let Some(row) = packer.finish() {
+            return Ok(RecordBody::from_parts(id, stamp, row));
+        }
+    }
+    let growth = added.clone().map(|(name, value)| name.len() + value.len() + r#","":"#.len());
+    let body = Vec::with_capacity(stored.len() + growth.sum::<usize>() + RENAME_RESERVE_BYTES);
+    let mut body = copy_members(&stored.to_json(), body, map_name)?;
+    for (name, value) in added {
+        write_member(name, value, &mut body);
+    }
+    body.push(b'}');
+    Ok(body.into())
 }
 
-/// Copies `stored` to the empty buffer `body`, without the closing brace. `map_name` drops, keeps
-/// or renames each member, as [`LaterChanges::map_field_name`] does.
+/// Copies the JSON `stored` to the empty buffer `body`, without the closing brace.
 fn copy_members<'c>(
     stored: &[u8],
     mut body: Vec<u8>,

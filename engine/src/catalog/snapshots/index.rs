@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
-use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::record::RecordView;
 use crate::storage::state::{self, DOC, META, keys};
 
 /// A snapshot without the settings of its collections.
@@ -74,10 +74,10 @@ impl SnapshotIndex {
         let (from, to) = (keys::collection_prefix(collection), keys::collection_end(collection));
         let mut scan = state.scan(DOC, &from, &to, false);
         let mut found = Vec::new();
-        while let Some((_, value)) = scan.next()? {
-            let (_, body) = DocumentRecord::split(value)?;
+        while let Some((key, value)) = scan.next()? {
+            let body = RecordView::parse(value)?.body(keys::doc_id(key))?;
             // Skipping an unreadable snapshot would let garbage collection delete its data.
-            found.push(SnapshotSummary::decode(body)?);
+            found.push(SnapshotSummary::decode(&body.to_json())?);
         }
         let all: Arc<[SnapshotSummary]> = found.into();
         *self.0.lock() = Some(IndexedSnapshots { history_bytes_written, all: all.clone() });

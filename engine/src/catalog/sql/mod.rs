@@ -8,6 +8,7 @@ pub(crate) mod errors;
 pub(crate) mod input;
 pub(crate) mod migration_history;
 pub(crate) mod named_types;
+pub(crate) mod packed_rows;
 pub(crate) mod request_use;
 pub(crate) mod row_layout;
 pub(crate) mod rows;

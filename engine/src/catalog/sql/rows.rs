@@ -308,7 +308,7 @@ impl MappedTable {
     /// Whether an update can reuse the existing JSON, `stored`, for a column whose new value is
     /// `value`. Most types are encoded again even if unchanged, because indexes compare the stored
     /// JSON and so need one canonical form.
-    fn can_keep(&self, at: usize, stored: &Value, value: &SqlValue) -> bool {
+    pub(super) fn can_keep(&self, at: usize, stored: &Value, value: &SqlValue) -> bool {
         let definition = &self.table.definition;
         // Only these combinations of type and stored value are exempt from normalization.
         let allows_reuse = match (&definition.columns[at].column_type, stored) {
@@ -359,22 +359,7 @@ impl MappedTable {
                 _ if storage.field == ID_FIELD => continue,
                 None if values[at].is_null() && (old.is_some() || is_schemaless) => continue,
                 Some(stored) if self.can_keep(at, stored, &values[at]) => stored.clone(),
-                _ => {
-                    // Storing can round numbers, so read such values back to make the row match the
-                    // document.
-                    let stored = self.write_column(at, &values[at])?;
-                    if matches!(
-                        values[at],
-                        SqlValue::Numeric(_)
-                            | SqlValue::Json(_)
-                            | SqlValue::Array(_)
-                            | SqlValue::JsonText(_)
-                    ) && !self.is_stored_exactly(at, &values[at], &stored)
-                    {
-                        values[at] = self.read_column(at, &stored)?;
-                    }
-                    stored
-                }
+                _ => self.store_column(at, &mut values[at])?,
             };
             members.push((storage.field.clone(), stored));
         }
@@ -394,6 +379,19 @@ impl MappedTable {
             });
         }
         Ok(Value::Object(members))
+    }
+
+    /// Like [`Self::write_column`]. Storing can round numbers, so `value` is updated to match.
+    pub(super) fn store_column(&self, at: usize, value: &mut SqlValue) -> SqlResult<Value> {
+        let stored = self.write_column(at, value)?;
+        let can_round = matches!(
+            value,
+            SqlValue::Numeric(_) | SqlValue::Json(_) | SqlValue::Array(_) | SqlValue::JsonText(_)
+        );
+        if can_round && !self.is_stored_exactly(at, value, &stored) {
+            *value = self.read_column(at, &stored)?;
+        }
+        Ok(stored)
     }
 
     /// Whether `stored` is known to read back as the `value` that it was written from.

@@ -171,7 +171,7 @@ fn find_by_index(
     let mut matcher = FilterMatcher::new(filter);
     for (id, document) in overlay.pending_since(target.id, 0) {
         if let Some(document) = document
-            && matcher.matches_within::<DecideError>(&document.body, meter)?
+            && matcher.matches_view::<DecideError>(document.body.view(), meter)?
         {
             matching.insert(id.to_owned());
         }

@@ -32,7 +32,8 @@ pub(super) fn visit_stored_rows(
     let from = keys::collection_prefix(table.id);
     let mut scan = snapshot.scan(DOC, &from, &keys::collection_end(table.id), false);
     while let Some((key, value)) = scan.next().map_err(Error::from)? {
-        let mut row = DocumentRecord::decode(value.to_vec()).map_err(Error::from)?;
+        let mut row =
+            DocumentRecord::decode(keys::doc_id(key), value.to_vec()).map_err(Error::from)?;
         upgrade_record(&table.column_changes, &mut row)?;
         visit(parse_id(keys::doc_id(key))?, &row)?;
     }

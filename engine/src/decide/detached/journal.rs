@@ -14,6 +14,8 @@ use crate::base::work::WorkMeter;
 use crate::decide::error::DecideError;
 use crate::document::matcher::FilterMatcher;
 use crate::storage::error::Error;
+use crate::storage::state::body::RecordBody;
+use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{DOC, INDEX, META, keys};
 
 /// The maximum size of a journal. If it overflows, the run conflicts.
@@ -43,7 +45,7 @@ pub(in crate::decide) struct WriteJournal {
     /// The ID of the target collection, if the run is an update or delete by filter.
     filtered: Option<u32>,
     /// The new document versions in `filtered`. One that matches the filter is a conflict.
-    documents: Vec<(u64, Bytes)>,
+    documents: Vec<(u64, RecordBody)>,
     bytes: usize,
     /// The revision of the latest change that is not tracked by key, such as a catalog change.
     /// Every run that has not seen it conflicts.
@@ -116,8 +118,14 @@ impl WriteJournal {
                 Kind::PutDoc(put) => {
                     self.record_document((put.collection_id, &put.id), &put.indexes, revision);
                     if self.filtered == Some(put.collection_id) {
-                        self.bytes += RECORD_BYTES + put.body.len();
-                        self.documents.push((revision, put.body.clone()));
+                        match DocumentRecord::from_put(put, revision) {
+                            Ok(DocumentRecord { body, .. }) => {
+                                self.bytes += RECORD_BYTES + body.len();
+                                self.documents.push((revision, body));
+                            }
+                            // Apply reports the damage.
+                            Err(_) => self.record_barrier(revision),
+                        }
                     }
                 }
                 Kind::DeleteDoc(it) => {
@@ -210,7 +218,7 @@ impl WriteJournal {
             let mut matcher = FilterMatcher::new(filter);
             let meter = WorkMeter::with_limit(FILTER_STEPS_MAX);
             for (_, body) in self.documents.iter().filter(|it| it.0 >= first_revision) {
-                match matcher.matches_within(body, &meter) {
+                match matcher.matches_view(body.view(), &meter) {
                     Ok(false) => {}
                     Err(DecideError::Failed(error)) => return Err(error),
                     Ok(true) | Err(DecideError::Refused(_)) => {

@@ -117,7 +117,7 @@ impl Overlay {
                 return Ok(self
                     .snapshot()
                     .get(DOC, key)?
-                    .map(DocumentRecord::decode)
+                    .map(|bytes| DocumentRecord::decode(keys::doc_id(key), bytes))
                     .transpose()?);
             }
             return self.engine.current().document(key);

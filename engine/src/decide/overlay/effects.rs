@@ -118,15 +118,7 @@ pub(super) fn describe_write(
         (Some(_), None) => {
             Kind::DeleteDoc(proto::DeleteDoc { collection_id, id, previous_revision, indexes })
         }
-        (_, Some(now)) => Kind::PutDoc(proto::PutDoc {
-            collection_id,
-            id,
-            body: now.body.clone(),
-            previous_revision,
-            created_ms: now.created_ms,
-            reserved_xmin: now.reserved_xmin,
-            indexes,
-        }),
+        (_, Some(now)) => Kind::PutDoc(now.to_put(collection_id, id, previous_revision, indexes)),
     };
     Some(Effect { kind: Some(kind) })
 }

@@ -29,9 +29,9 @@ impl Overlay {
             for document in staged.base.iter_mut().chain(&mut staged.now) {
                 // A staged version precedes the changes, although it shares their revision.
                 let written = document.revision.min(revision - 1);
-                if let Some(body) = upgrade_body(&changes, written, &document.body)? {
+                if let Some(body) = upgrade_body(&changes, written, document.body.view())? {
                     self.staged_bytes += body.len().saturating_sub(document.body.len());
-                    document.body = body.into();
+                    document.body = body;
                 }
             }
             let bytes_max = self.engine.limits().large_bytes_max;
@@ -42,7 +42,7 @@ impl Overlay {
         }
         for (key, pending) in self.documents.iter_mut().filter(|(key, _)| key.0 == collection) {
             if let Some(document) = &mut pending.document
-                && let Some(body) = upgrade_body(&changes, document.revision, &document.body)?
+                && let Some(body) = upgrade_body(&changes, document.revision, document.body.view())?
             {
                 if let Some(state) = &mut self.detached {
                     state.loaded_bytes += body.len().saturating_sub(document.body.len());
@@ -50,7 +50,7 @@ impl Overlay {
                         return Err(refuse_growth(after, state.limits.large_bytes_max));
                     }
                 }
-                let former = std::mem::replace(&mut document.body, body.into());
+                let former = std::mem::replace(&mut document.body, body);
                 self.upgraded_bodies.push((key.clone(), former));
             }
         }

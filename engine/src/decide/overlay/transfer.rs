@@ -15,6 +15,7 @@ use crate::decide::writer::CommitStamp;
 use crate::document::body;
 use crate::prepare::SYSTEM_FIELDS;
 use crate::storage::error::Error;
+use crate::storage::state::body::RowStamp;
 
 /// The documents that a command has staged, with their index changes, unique values (`owners`) and
 /// reference entries (`referrers`).
@@ -135,9 +136,9 @@ impl Overlay {
             // that, because earlier commands can have the same time if the clock is behind.
             let is_created = now.created_ms == from.time_ms
                 && staged.base.as_ref().is_none_or(|base| base.created_ms != from.time_ms);
-            let created_ms = is_created.then_some(to.time_ms);
-            now.body = body::restamp(&now.body, created_ms, to.into())?;
-            (now.revision, now.created_ms) = (to.revision, created_ms.unwrap_or(now.created_ms));
+            let created_ms = if is_created { to.time_ms } else { now.created_ms };
+            let stamp = RowStamp { revision: to.revision, created_ms, updated_ms: to.time_ms };
+            body::set_stamp(now, stamp)?;
         }
         // Drop the unique values of those documents too, but not those that an index build has
         // found in others. An index key starts with its collection's ID.

@@ -87,7 +87,8 @@ fn plan_steps(
             step.first_id = Bytes::copy_from_slice(keys::doc_id(key));
         }
         step.row_count += 1;
-        growth_bytes += measure_growth(Some(&DocumentRecord::decode(value.to_vec())?), None);
+        growth_bytes +=
+            measure_growth(Some(&DocumentRecord::decode(keys::doc_id(key), value.to_vec())?), None);
         bytes += key.len() + value.len() + add_entries(&mut step, entries_per_row)?;
     }
     if step.row_count > 0 {

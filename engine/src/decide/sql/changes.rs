@@ -68,7 +68,8 @@ fn decode_version(decoder: &mut ItemDecoder<'_>) -> SqlResult<Option<DocumentVer
         return Ok(None);
     }
     let id = String::decode(decoder)?;
-    Ok(Some(DocumentVersion { id, record: decoder.read_bytes(DocumentRecord::decode)? }))
+    let record = decoder.read_bytes(|bytes| DocumentRecord::decode(id.as_bytes(), bytes))?;
+    Ok(Some(DocumentVersion { id, record }))
 }
 
 impl SpooledItem for DocumentChange {

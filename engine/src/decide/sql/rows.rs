@@ -18,6 +18,7 @@ use crate::decide::numbers::format_counter_id;
 use crate::decide::stored::parse_stored;
 use crate::decide::target::TargetCollection;
 use crate::query::sql::{self, ScanSource};
+use crate::storage::state::body::BodyView;
 
 /// SQL steps for assigning an ID.
 const ID_STEPS: usize = 16;
@@ -92,7 +93,7 @@ impl OverlayHost<'_, '_> {
         &self,
         table: &MappedTable,
         operations: &[(AccessOperation, PolicySide)],
-        body: &[u8],
+        body: BodyView<'_>,
     ) -> Result<(), HostError> {
         for (operation, side) in operations {
             let access = self.find_access(table, *operation, *side)?;
@@ -103,7 +104,11 @@ impl OverlayHost<'_, '_> {
         Ok(())
     }
 
-    fn test_access(&self, access: &DocumentAccess, body: &[u8]) -> Result<bool, DecideError> {
+    fn test_access(
+        &self,
+        access: &DocumentAccess,
+        body: BodyView<'_>,
+    ) -> Result<bool, DecideError> {
         match self.guard() {
             Some(guard) => guard.test_access(self.writer.overlay, access, body),
             None => Ok(*access == DocumentAccess::Open),
@@ -145,7 +150,7 @@ impl OverlayHost<'_, '_> {
         if widened.is_some() {
             for row in std::mem::take(&mut page.rows) {
                 if let Some(body) = self.statement_source().read_document(table.id(), &row.key)?
-                    && self.test_access(&access, &body)?
+                    && self.test_access(&access, body.view())?
                 {
                     page.rows.push(row);
                 }
@@ -209,7 +214,9 @@ impl OverlayHost<'_, '_> {
             }
             _ => self.find_system_document(&table.collection, key)?,
         };
-        Ok(document.map(|document| table.read_row_within(&document.body, charge)).transpose()?)
+        Ok(document
+            .map(|document| table.read_body_within(document.body.view(), charge))
+            .transpose()?)
     }
 
     /// Fails unless the running code may read the row `key`, and apply `operation` to it.
@@ -231,7 +238,11 @@ impl OverlayHost<'_, '_> {
         let document = self.writer.overlay.document(table.id(), key)?;
         let document = document.ok_or_else(|| violate_policy(table))?;
         let operations = [AccessOperation::Select, to_access(operation)];
-        self.require_access(table, &operations.map(|it| (it, PolicySide::Before)), &document.body)
+        self.require_access(
+            table,
+            &operations.map(|it| (it, PolicySide::Before)),
+            document.body.view(),
+        )
     }
 
     /// Checks policies before constraints and conflicts, whose errors would leak data to a caller
@@ -281,7 +292,7 @@ impl OverlayHost<'_, '_> {
         table: &MappedTable,
         operation: RowOperation,
         id: &str,
-        body: &[u8],
+        body: BodyView<'_>,
     ) -> Result<(), HostError> {
         if !self.has_policies() {
             return Ok(());
@@ -299,7 +310,7 @@ impl OverlayHost<'_, '_> {
         &self,
         table: &MappedTable,
         operation: RowOperation,
-        body: &[u8],
+        body: BodyView<'_>,
     ) -> Result<(), HostError> {
         if self.has_policies() && self.writer.overlay.catalog().has_postgres_rules() {
             let access = self.find_access(table, to_access(operation), PolicySide::Before)?;

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aerodb_sql::RowVisibility;
-use bytes::Bytes;
 
 use super::host::OverlayHost;
 use crate::base::vault_key::VaultKey;
@@ -18,6 +17,7 @@ use crate::query::index_usage::IndexUsage;
 use crate::query::sql::ScanSource;
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
+use crate::storage::state::body::RecordBody;
 
 /// A lower bound of the applied revision, and a snapshot of the applied state. The snapshot is
 /// taken lazily, because lookups by ID never need it. Changes that are applied later are not
@@ -92,7 +92,7 @@ impl ScanSource for OverlaySource<'_> {
         self.applied.get_or_init(|| self.overlay.applied()).clone()
     }
 
-    fn read_document(&self, collection: u32, id: &str) -> Result<Option<Bytes>, Error> {
+    fn read_document(&self, collection: u32, id: &str) -> Result<Option<RecordBody>, Error> {
         let document = match self.visibility {
             WriteVisibility::All => self.overlay.document(collection, id)?,
             WriteVisibility::BeforeStatement(_) => self.overlay.before_statement(collection, id)?,

@@ -89,13 +89,17 @@ impl OverlayHost<'_, '_> {
         let stamp = self.writer.stamp;
         let created_ms = existing.map_or(stamp.time_ms, |existing| existing.created_ms);
         let body = body::render(&document, created_ms, stamp.time_ms, stamp.revision);
-        let record =
-            DocumentRecord { revision: stamp.revision, created_ms, reserved_xmin: 0, body };
+        let record = DocumentRecord {
+            revision: stamp.revision,
+            created_ms,
+            reserved_xmin: 0,
+            body: body.into(),
+        };
         let mut row = ProposedRow { values, document, record, old, is_unchanged: false };
         match &self.statement.requested {
             Some(request) => request.authorize(self.writer, &mut row)?,
             None => {
-                self.authorize_document(table, operation, &row.document.id, &row.record.body)?
+                self.authorize_document(table, operation, &row.document.id, row.record.body.view())?
             }
         }
         Ok(row)
@@ -250,7 +254,7 @@ impl OverlayHost<'_, '_> {
         let bytes = new.map_or(0, |new| new.body.len());
         meter.spend(WRITE_STEPS + indexes * INDEX_STEPS + bytes / WRITTEN_BYTES_PER_STEP)?;
         let operation = RowOperation::classify(old, new);
-        old.map_or(Ok(()), |old| self.authorize_again(table, operation, &old.record.body))
+        old.map_or(Ok(()), |old| self.authorize_again(table, operation, old.record.body.view()))
     }
 
     /// Fails if another row has the primary key of `row`. If the key has changed, deletes the
@@ -334,7 +338,7 @@ impl OverlayHost<'_, '_> {
 
         // A schema error can quote values, which a `SECURITY DEFINER` function must not reveal.
         let may_quote_row = is_invoker || self.writer.principal.is_some_and(|it| it.is_developer());
-        let body = record.body.clone();
+        let body = record.body.to_json();
         match self.writer.stage_version(target, &document, body, record.created_ms, replaced) {
             Err(DecideError::Refused(refused))
                 if refused.code == "schema_violation" && !may_quote_row =>

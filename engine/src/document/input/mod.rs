@@ -439,7 +439,7 @@ pub(crate) fn check_fields(fields: &[(String, Value)]) -> Result<(), Error> {
     fields.iter().try_for_each(|(name, value)| check_field(name, value))
 }
 
-fn check_field(name: &str, value: &Value) -> Result<(), Error> {
+pub(crate) fn check_field(name: &str, value: &Value) -> Result<(), Error> {
     if name.starts_with('_') {
         let message = format!("{name:?}: names that start with `_` are reserved");
         return Err(Error::invalid("reserved_field", format!("/{}", escape(name)), message));

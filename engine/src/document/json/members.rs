@@ -6,7 +6,10 @@
 use super::parse::{Error, JsonParser, STORED};
 use super::stored::{self, FastPathMiss, MemberScanner, RawMemberName};
 use super::verbatim_fields::attach_verbatim;
-use super::{FieldPath, Value};
+use super::{FieldPath, Value, convert_cell};
+use crate::base::time::rfc3339_bytes;
+use crate::storage::state::body::PackedView;
+use crate::storage::state::row_cell::RowCell;
 
 /// Up to this many names, a linear scan is faster than a binary search.
 const SCANNED_NAMES_MAX: usize = 8;
@@ -166,6 +169,72 @@ impl MembersReader {
         self.found = Value::Object(members);
         Ok(&self.found)
     }
+
+    /// Like [`Self::read`], for a packed row.
+    pub(crate) fn unpack(&mut self, body: &PackedView<'_>) -> Result<&Value, Error> {
+        let members = match std::mem::replace(&mut self.found, Value::Null) {
+            Value::Object(members) => members,
+            _ => Vec::new(),
+        };
+        self.found = unpack_members(body, &self.wanted, members)?;
+        Ok(&self.found)
+    }
+}
+
+/// Like [`parse_members`], for a packed row. It reuses the memory of `members`.
+pub(crate) fn unpack_members(
+    body: &PackedView<'_>,
+    wanted: &MemberNames,
+    mut members: Vec<(String, Value)>,
+) -> Result<Value, Error> {
+    if read_cells(body, wanted, &mut members).is_none() {
+        read(&body.render(), 0, wanted, None, &mut members)?;
+    }
+    Ok(Value::Object(members))
+}
+
+/// The fast path of [`unpack_members`]. Returns `None` for a verbatim or invalid value.
+fn read_cells(
+    body: &PackedView<'_>,
+    wanted: &MemberNames,
+    members: &mut Vec<(String, Value)>,
+) -> Option<()> {
+    let mut found = 0;
+    // Returns whether all wanted members have been found.
+    let mut store = |position: usize, cell: RowCell<'_>| -> Option<bool> {
+        if matches!(cell, RowCell::Json(json) if json.contains(&b'\t')) {
+            return None;
+        }
+        if found == members.len() {
+            members.push((String::new(), Value::Null));
+        }
+        let (name, value) = &mut members[found];
+        name.clone_from(&wanted.names[position]);
+        convert_cell(cell, value)?;
+        found += 1;
+        Some(found == wanted.names.len())
+    };
+    if let Some(position) = wanted.find_position(b"id") {
+        store(position, RowCell::Text(body.id))?;
+    }
+    if let Some(position) = wanted.find_position(b"_revision") {
+        store(position, RowCell::Int(i64::try_from(body.stamp.revision).ok()?))?;
+    }
+    if let Some(position) = wanted.find_position(b"_created_at") {
+        store(position, RowCell::Text(&rfc3339_bytes(body.stamp.created_ms)))?;
+    }
+    if let Some(position) = wanted.find_position(b"_updated_at") {
+        store(position, RowCell::Text(&rfc3339_bytes(body.stamp.updated_ms)))?;
+    }
+    for (slot, name) in body.row.names().enumerate() {
+        if let Some(position) = wanted.find_position(name)
+            && store(position, body.row.read_cell(slot))?
+        {
+            break;
+        }
+    }
+    members.truncate(found);
+    Some(())
 }
 
 /// Replaces the contents of `members` with the wanted members, in document order.

@@ -5,6 +5,7 @@
 //! surrogates. Numbers keep their type (`1` and `1.0` are returned as written), but are compared by
 //! value.
 
+mod cells;
 mod count;
 mod decimal;
 mod floats;
@@ -26,14 +27,16 @@ pub use decimal::{DecimalNumber, NumberMode};
 pub use members::{MemberNames, MembersReader, parse_members};
 pub use parse::{DEPTH_CEILING, EXACT, Error, JsonErrorKind, Limits, STORED, parse, parse_row};
 pub use path::{FieldPath, PATH_BYTES_MAX, PATH_SEGMENTS_MAX, PathError, PathMatch, PathSegment};
+pub(crate) use stored::locate_expected;
 pub use stored::{RawMember, each_member, member_as_text, members_as_text};
-pub(crate) use stored::{locate_expected, parse_into};
 pub use value::{JsonType, Value};
 pub(crate) use verbatim::ArrayDimension;
 pub use verbatim::VerbatimJson;
 pub use verbatim_fields::parse_with_verbatim;
 
+pub(crate) use crate::base::json_string::write_string;
+pub(crate) use cells::convert_cell;
 pub(crate) use floats::read_floats;
+pub(crate) use members::unpack_members;
 pub(crate) use parse::parse_restored;
 pub(crate) use splice::{SpliceResult, splice};
-pub(crate) use write::write_string;

@@ -3,7 +3,7 @@
 
 use super::Value;
 use super::stored::{FastPathMiss, MemberScanner, RawMember};
-use super::write::write_string;
+use super::write_string;
 
 /// The maximum number of changes, because they are searched linearly.
 const CHANGES_MAX: usize = 16;

@@ -28,7 +28,7 @@ pub struct RawMember<'b> {
 
 /// Parses the value of a member into `target`, whose memory a string reuses. `None` if it is
 /// invalid.
-pub(crate) fn parse_into(json: &[u8], target: &mut Value) -> Option<()> {
+pub(super) fn parse_into(json: &[u8], target: &mut Value) -> Option<()> {
     match plain_text(json) {
         Some(text) => target.set_string(text),
         None if memchr(b'\t', json).is_some() => *target = parse_row(json).ok()?,

@@ -5,6 +5,7 @@ use std::fmt;
 use std::io::Write;
 
 use super::Value;
+use crate::base::json_string::write_string;
 
 /// The capacity that is reserved for each member of an object, and at most for all of them.
 const RESERVED_MEMBER_BYTES: usize = 32;
@@ -80,38 +81,4 @@ fn write_object(entries: &[(String, Value)], out: &mut Vec<u8>) {
         value.write(out);
     }
     out.push(b'}');
-}
-
-/// Appends `text` as a JSON string. Only quotes, backslashes and control characters are escaped,
-/// and the runs between them are copied in bulk.
-pub(crate) fn write_string(text: &str, out: &mut Vec<u8>) {
-    let bytes = text.as_bytes();
-    let is_escaped = |byte: u8| byte < 0x20 || byte == b'"' || byte == b'\\';
-    out.push(b'"');
-    // Nearly all strings need no escapes. Without an early exit, this check is vectorized.
-    if !bytes.iter().fold(false, |any, byte| any | is_escaped(*byte)) {
-        out.extend_from_slice(bytes);
-        out.push(b'"');
-        return;
-    }
-    let mut copied = 0;
-    for (position, &byte) in bytes.iter().enumerate() {
-        if !is_escaped(byte) {
-            continue;
-        }
-        out.extend_from_slice(&bytes[copied..position]);
-        copied = position + 1;
-        match byte {
-            b'"' => out.extend_from_slice(b"\\\""),
-            b'\\' => out.extend_from_slice(b"\\\\"),
-            b'\n' => out.extend_from_slice(b"\\n"),
-            b'\r' => out.extend_from_slice(b"\\r"),
-            b'\t' => out.extend_from_slice(b"\\t"),
-            0x08 => out.extend_from_slice(b"\\b"),
-            0x0c => out.extend_from_slice(b"\\f"),
-            control => append(out, format_args!("\\u{control:04x}")),
-        }
-    }
-    out.extend_from_slice(&bytes[copied..]);
-    out.push(b'"');
 }

@@ -182,7 +182,7 @@ impl<'a> LookupHost<'a> {
         self.with_nested_run(meter, |run| {
             let Some(body) = source.read_document(table.id(), key)? else { return Ok(false) };
             let work = WorkMeter::with_limit(WORK_STEPS_MAX);
-            let result = run.admits(filter, &body, &work);
+            let result = run.admits(filter, body.view(), &work);
             run.charge(REREAD_STEPS + work.spent() / FILTER_STEPS_PER_STEP);
             result
         })

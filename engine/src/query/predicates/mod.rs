@@ -45,6 +45,7 @@ use crate::document::query_error::QueryError;
 use crate::document::sql_values::has_verbatim_form;
 use crate::query::sql::{self, ScanSource};
 use crate::storage::error::Error;
+use crate::storage::state::body::BodyView;
 
 /// The maximum depth of policies that are evaluated inside the lookups of other policies.
 const POLICY_DEPTH_MAX: usize = 32;
@@ -392,13 +393,14 @@ impl<'a> PredicateRun<'a> {
     pub(crate) fn admits(
         &self,
         filter: &Filter,
-        body: &[u8],
+        body: BodyView<'_>,
         meter: &WorkMeter<'_>,
     ) -> Result<bool, QueryError> {
         meter.spend(body.len())?;
         let mut members = MemberNames::default();
         filter.each_path(&mut |path| members.add(path));
-        let document = body::read(body, &members).map_err(|e| Error::malformed("a document", e))?;
+        let document =
+            body::read_view(body, &members).map_err(|e| Error::malformed("a document", e))?;
         filter.matches_with(&document, meter, &|predicate| match &predicate.prepared {
             Some(prepared) => self.test(&**prepared, &document),
             None => Ok(false),

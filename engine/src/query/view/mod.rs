@@ -312,7 +312,7 @@ impl StateView {
                 false => self.catalog.get(collection).map(|found| found.id),
             };
             let Some(collection) = collection else { return Ok(None) };
-            Ok(self.document(collection, id.as_bytes())?.map(|document| document.body))
+            Ok(self.document(collection, id.as_bytes())?.map(|document| document.body.into_json()))
         })
     }
 
@@ -378,7 +378,8 @@ impl StateView {
         if !self.document_cache.serves(self.meta.revision) || self.is_marked_document(key) {
             return Ok(None);
         }
-        let cached = cached.map(DocumentRecord::decode).transpose()?;
+        let cached =
+            cached.map(|bytes| DocumentRecord::decode(keys::doc_id(key), bytes)).transpose()?;
         Ok(cached.filter(|document| document.revision <= self.meta.revision))
     }
 
@@ -386,7 +387,7 @@ impl StateView {
     fn decode_and_cache(&self, key: &[u8], stored: Vec<u8>) -> Result<DocumentRecord, Error> {
         let stored = Bytes::from(stored);
         // Decoded first: damaged data must not enter the cache.
-        let document = DocumentRecord::decode(stored.clone())?;
+        let document = DocumentRecord::decode(keys::doc_id(key), stored.clone())?;
         if !self.is_marked_document(key) {
             self.document_cache.fill(key, &stored, self.meta.revision);
         }
@@ -446,7 +447,7 @@ impl StateView {
 
 impl From<DocumentRecord> for StoredDocument {
     fn from(document: DocumentRecord) -> Self {
-        Self { revision: document.revision, body: document.body }
+        Self { revision: document.revision, body: document.body.into_json() }
     }
 }
 

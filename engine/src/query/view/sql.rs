@@ -12,7 +12,6 @@ use aerodb_sql::{
     ErrorKind, RowOperation, ScanCursor, ScanPage, ScanPath, ScanRequest, ScanSearch, SearchKind,
     SessionZone, SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlTable, sqlstate,
 };
-use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::sql_search::{add_search, is_interim_search};
@@ -32,6 +31,7 @@ use crate::query::sql::{AdvisoryLockUse, HeldAdvisoryLocks};
 use crate::query::sql::{ScanReport, SqlInspection, SqlOrigin, SqlTrace};
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
+use crate::storage::state::body::{BodyView, RecordBody};
 
 /// The request that SQL runs for.
 pub struct SqlReadContext<'a> {
@@ -297,12 +297,12 @@ impl ScanSource for StateView {
         (self.revision(), self.snapshot.clone())
     }
 
-    fn read_document(&self, collection: u32, id: &str) -> Result<Option<Bytes>, Error> {
+    fn read_document(&self, collection: u32, id: &str) -> Result<Option<RecordBody>, Error> {
         let document = self.document(collection, id.as_bytes()).map_err(to_storage_error)?;
         Ok(document.map(|document| document.body))
     }
 
-    fn read_documents(&self, _: u32, batch: &PackedKeys) -> Result<Vec<Option<Bytes>>, Error> {
+    fn read_documents(&self, _: u32, batch: &PackedKeys) -> Result<Vec<Option<RecordBody>>, Error> {
         let documents = self.documents(batch).map_err(to_storage_error)?;
         Ok(documents.into_iter().map(|found| found.map(|document| document.body)).collect())
     }
@@ -486,7 +486,7 @@ impl ReadingHost<'_> {
         sql::trace_page(&collection.name, &path, page.items.len() as u64, None);
         let rows = page.items.iter().map(|body| {
             meter.count_read(body.len())?;
-            sql::decode_row(table, body, meter)
+            sql::decode_row(table, BodyView::Json(body), meter)
         });
         let rows = rows.collect::<SqlResult<_>>()?;
         let next = page.next_cursor.map(|cursor| Rc::new(cursor) as ScanCursor);

@@ -14,7 +14,7 @@ use crate::storage::kv::{
     Cf, EmptyScan, Error, FailedScan, KvScan, KvSnapshot, Result, StoreErrorKind, UnflushedData,
 };
 use crate::storage::state::marks::read_marks;
-use crate::storage::state::record::{DocumentRecord, HistoryRecord, IndexEntry};
+use crate::storage::state::record::{HistoryRecord, IndexEntry, RecordView};
 use crate::storage::state::{CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys};
 use scan::BeforeMarkScan;
 
@@ -141,7 +141,7 @@ impl KvSnapshot for BeforeMarkSnapshot {
 /// The revision that put a pair into `cf`, which is not `meta`.
 fn read_write_revision(cf: Cf, key: &[u8], value: &[u8]) -> Result<u64> {
     match cf {
-        DOC => Ok(DocumentRecord::split(value)?.0),
+        DOC => Ok(RecordView::parse(value)?.revision),
         HISTORY => HistoryRecord::decode_to(value),
         CHANGE => Ok(keys::change_parts(key).ok_or_else(corrupt_key_error)?.0),
         _ => Ok(IndexEntry::decode(value)?.revision),

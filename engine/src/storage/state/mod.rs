@@ -1,9 +1,12 @@
 //! Format of the state on disk: column families, keys and values.
 
+pub(crate) mod body;
 pub(crate) mod entry_role;
 pub(crate) mod keys;
 pub(crate) mod marks;
+pub(crate) mod packed_row;
 pub(crate) mod record;
+pub(crate) mod row_cell;
 
 use aerodb_proto::{CollectionCounts, IndexCounts};
 use prost::Message;

@@ -1,14 +1,20 @@
-//! The state's value formats. A document is a small header followed by the JSON that readers
-//! receive, so a point read copies bytes without parsing.
+//! The state's value formats. A document is a small header followed by a packed row or by the JSON
+//! that readers receive.
 
+use aerodb_proto::{IndexChange, PutDoc, RewriteDoc};
 use bytes::{Buf, Bytes};
 
 use crate::storage::kv::Error;
+use crate::storage::state::body::{BodyView, PackedView, RecordBody, RowStamp};
 use crate::storage::state::entry_role::EntryRole;
+use crate::storage::state::packed_row::{PackedRow, RowView};
 
 const VERSION: u8 = 1;
 /// The format version of a document whose header ends with a reserved `xmin`.
 const VERSION_WITH_XMIN: u8 = 2;
+/// The format versions in which the same headers precede the update time and a packed row.
+const VERSION_PACKED: u8 = 3;
+const VERSION_PACKED_WITH_XMIN: u8 = 4;
 /// The format version of an event that lists former index entries.
 const VERSION_WITH_ENTRIES: u8 = 2;
 /// The format version of an event that includes the cumulative size of history.
@@ -29,8 +35,7 @@ pub(crate) struct DocumentRecord {
     pub(crate) created_ms: u64,
     /// The revision that its transaction had reserved as its `xmin`, or 0.
     pub(crate) reserved_xmin: u64,
-    /// The final JSON.
-    pub(crate) body: Bytes,
+    pub(crate) body: RecordBody,
 }
 
 impl DocumentRecord {
@@ -42,65 +47,230 @@ impl DocumentRecord {
         if self.reserved_xmin == 0 { self.revision } else { self.reserved_xmin }
     }
 
-    fn encoded_len(&self) -> usize {
-        let header = if self.reserved_xmin == 0 { Self::HEADER } else { Self::HEADER_WITH_XMIN };
-        header + self.body.len()
-    }
-
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(self.encoded_len());
-        self.encode_to(&mut bytes);
-        bytes
+        let content = match self.body.view() {
+            BodyView::Json(json) => StoredContent::Json(json),
+            BodyView::Packed(PackedView { stamp, row, .. }) => {
+                StoredContent::Packed { updated_ms: stamp.updated_ms, row: row.0 }
+            }
+        };
+        let Self { revision, created_ms, reserved_xmin, .. } = *self;
+        RecordView { revision, created_ms, reserved_xmin, content }.encode()
     }
 
-    fn encode_to(&self, bytes: &mut Vec<u8>) {
-        bytes.push(if self.reserved_xmin == 0 { VERSION } else { VERSION_WITH_XMIN });
-        bytes.extend_from_slice(&self.revision.to_le_bytes());
-        bytes.extend_from_slice(&self.created_ms.to_le_bytes());
-        if self.reserved_xmin != 0 {
-            bytes.extend_from_slice(&self.reserved_xmin.to_le_bytes());
-        }
-        bytes.extend_from_slice(&self.body);
-    }
-
-    pub(crate) fn decode(bytes: impl Into<Bytes>) -> Result<Self, Error> {
-        let mut body: Bytes = bytes.into();
-        let DocumentHeader { revision, created_ms, reserved_xmin, size_bytes } =
-            DocumentHeader::parse(&body).ok_or_else(|| corruption_error("document"))?;
+    /// Decodes a version of the document `id`.
+    pub(crate) fn decode(id: &[u8], bytes: impl Into<Bytes>) -> Result<Self, Error> {
+        let mut bytes: Bytes = bytes.into();
+        let RecordView { revision, created_ms, reserved_xmin, content } =
+            RecordView::parse(&bytes)?;
         // Advance in place, because slicing would create a second owner of the buffer.
-        body.advance(size_bytes);
+        let body = match content {
+            StoredContent::Json(json) => {
+                let header_bytes = bytes.len() - json.len();
+                bytes.advance(header_bytes);
+                RecordBody::Json(bytes)
+            }
+            StoredContent::Packed { updated_ms, row } => {
+                let header_bytes = bytes.len() - row.len();
+                bytes.advance(header_bytes);
+                let stamp = RowStamp { revision, created_ms, updated_ms };
+                RecordBody::from_parts(id, stamp, PackedRow::parse(bytes)?)
+            }
+        };
         Ok(Self { revision, created_ms, reserved_xmin, body })
     }
 
-    /// Returns the revision and the body without copying.
-    pub(crate) fn split(bytes: &[u8]) -> Result<(u64, &[u8]), Error> {
-        let header = DocumentHeader::parse(bytes).ok_or_else(|| corruption_error("document"))?;
-        Ok((header.revision, &bytes[header.size_bytes..]))
+    /// The version that `put` writes at `revision`.
+    pub(crate) fn from_put(put: &PutDoc, revision: u64) -> Result<Self, Error> {
+        let PutDoc { created_ms, updated_ms, reserved_xmin, .. } = *put;
+        let body = if put.packed_row.is_empty() {
+            RecordBody::Json(put.body.clone())
+        } else {
+            let stamp = RowStamp { revision, created_ms, updated_ms };
+            RecordBody::from_parts(&put.id, stamp, PackedRow::parse(put.packed_row.clone())?)
+        };
+        Ok(Self { revision, created_ms, reserved_xmin, body })
+    }
+
+    /// The effect that writes this version.
+    #[inline]
+    pub(crate) fn to_put(
+        &self,
+        collection_id: u32,
+        id: Bytes,
+        previous_revision: u64,
+        indexes: Vec<IndexChange>,
+    ) -> PutDoc {
+        let Self { created_ms, reserved_xmin, .. } = *self;
+        let LoggedBody { body, packed_row, updated_ms } = LoggedBody::new(&self.body);
+        PutDoc {
+            collection_id,
+            id,
+            body,
+            previous_revision,
+            created_ms,
+            indexes,
+            reserved_xmin,
+            packed_row,
+            updated_ms,
+        }
     }
 }
 
-/// The part of an encoded [`DocumentRecord`] before its body.
-struct DocumentHeader {
+/// The effect that replaces the body of the version at `revision`.
+pub(crate) fn describe_rewrite(
+    collection_id: u32,
+    id: Bytes,
     revision: u64,
-    created_ms: u64,
-    reserved_xmin: u64,
-    size_bytes: usize,
+    body: &RecordBody,
+) -> RewriteDoc {
+    let LoggedBody { body, packed_row, updated_ms } = LoggedBody::new(body);
+    RewriteDoc { collection_id, id, revision, body, packed_row, updated_ms }
 }
 
-impl DocumentHeader {
-    /// Success implies that the header is complete.
+/// The JSON of the document that `put` writes at `revision`, for tools that read the log.
+///
+/// # Errors
+/// When its packed row is damaged.
+pub fn render_logged_document(put: &PutDoc, revision: u64) -> Result<Bytes, Error> {
+    Ok(DocumentRecord::from_put(put, revision)?.body.into_json())
+}
+
+/// The fields in which an effect holds a body.
+struct LoggedBody {
+    body: Bytes,
+    packed_row: Bytes,
+    updated_ms: u64,
+}
+
+impl LoggedBody {
     #[inline]
-    fn parse(bytes: &[u8]) -> Option<Self> {
-        let (reserved_xmin, size_bytes) = match *bytes.first()? {
-            VERSION => (0, DocumentRecord::HEADER),
-            VERSION_WITH_XMIN => {
+    fn new(body: &RecordBody) -> Self {
+        match body {
+            RecordBody::Json(json) => {
+                Self { body: json.clone(), packed_row: Bytes::new(), updated_ms: 0 }
+            }
+            RecordBody::Packed(packed) => Self {
+                body: Bytes::new(),
+                packed_row: packed.row.0.clone(),
+                updated_ms: packed.stamp.updated_ms,
+            },
+        }
+    }
+}
+
+/// A borrowed [`DocumentRecord`] whose body has not been examined.
+#[derive(Clone, Copy)]
+pub(crate) struct RecordView<'a> {
+    pub(crate) revision: u64,
+    created_ms: u64,
+    reserved_xmin: u64,
+    content: StoredContent<'a>,
+}
+
+#[derive(Clone, Copy)]
+enum StoredContent<'a> {
+    Json(&'a [u8]),
+    Packed { updated_ms: u64, row: &'a [u8] },
+}
+
+impl<'a> StoredContent<'a> {
+    #[inline]
+    fn from_effect(json: &'a [u8], row: &'a [u8], updated_ms: u64) -> Self {
+        if row.is_empty() { Self::Json(json) } else { Self::Packed { updated_ms, row } }
+    }
+}
+
+impl<'a> RecordView<'a> {
+    #[inline]
+    pub(crate) fn parse(bytes: &'a [u8]) -> Result<Self, Error> {
+        Self::parse_header(bytes).ok_or_else(|| corruption_error("document"))
+    }
+
+    #[inline]
+    fn parse_header(bytes: &'a [u8]) -> Option<Self> {
+        let version = *bytes.first()?;
+        let (reserved_xmin, size_bytes) = match version {
+            VERSION | VERSION_PACKED => (0, DocumentRecord::HEADER),
+            VERSION_WITH_XMIN | VERSION_PACKED_WITH_XMIN => {
                 (read_u64(bytes, DocumentRecord::HEADER)?, DocumentRecord::HEADER_WITH_XMIN)
             }
             _ => return None,
         };
+        let rest = bytes.get(size_bytes..)?;
+        let content = if version < VERSION_PACKED {
+            StoredContent::Json(rest)
+        } else {
+            StoredContent::Packed { updated_ms: read_u64(rest, 0)?, row: &rest[8..] }
+        };
         let revision = read_u64(bytes, 1)?;
         let created_ms = read_u64(bytes, 9)?;
-        Some(Self { revision, created_ms, reserved_xmin, size_bytes })
+        Some(Self { revision, created_ms, reserved_xmin, content })
+    }
+
+    /// The version that `put` writes at `revision`.
+    #[inline]
+    pub(crate) fn from_put(put: &'a PutDoc, revision: u64) -> Self {
+        let content = StoredContent::from_effect(&put.body, &put.packed_row, put.updated_ms);
+        Self { revision, created_ms: put.created_ms, reserved_xmin: put.reserved_xmin, content }
+    }
+
+    /// This version with the body of `rewrite`.
+    pub(crate) fn rewrite(self, rewrite: &'a RewriteDoc) -> Self {
+        let content =
+            StoredContent::from_effect(&rewrite.body, &rewrite.packed_row, rewrite.updated_ms);
+        Self { content, ..self }
+    }
+
+    /// The body, given that this is a version of the document `id`.
+    #[inline]
+    pub(crate) fn body(&self, id: &'a [u8]) -> Result<BodyView<'a>, Error> {
+        Ok(match self.content {
+            StoredContent::Json(json) => BodyView::Json(json),
+            StoredContent::Packed { updated_ms, row } => {
+                let stamp =
+                    RowStamp { revision: self.revision, created_ms: self.created_ms, updated_ms };
+                BodyView::Packed(PackedView { id, stamp, row: RowView::parse(row)? })
+            }
+        })
+    }
+
+    /// The size of the document as JSON, which statistics and quotas count.
+    #[inline]
+    pub(crate) fn measure_json(&self) -> Result<usize, Error> {
+        Ok(match self.content {
+            StoredContent::Json(json) => json.len(),
+            StoredContent::Packed { row, .. } => RowView::parse(row)?.measure_json(self.revision),
+        })
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let has_xmin = self.reserved_xmin != 0;
+        let (version, content_bytes) = match self.content {
+            StoredContent::Json(json) if has_xmin => (VERSION_WITH_XMIN, json.len()),
+            StoredContent::Json(json) => (VERSION, json.len()),
+            StoredContent::Packed { row, .. } if has_xmin => {
+                (VERSION_PACKED_WITH_XMIN, 8 + row.len())
+            }
+            StoredContent::Packed { row, .. } => (VERSION_PACKED, 8 + row.len()),
+        };
+        let header_bytes =
+            if has_xmin { DocumentRecord::HEADER_WITH_XMIN } else { DocumentRecord::HEADER };
+        let mut bytes = Vec::with_capacity(header_bytes + content_bytes);
+        bytes.push(version);
+        bytes.extend_from_slice(&self.revision.to_le_bytes());
+        bytes.extend_from_slice(&self.created_ms.to_le_bytes());
+        if has_xmin {
+            bytes.extend_from_slice(&self.reserved_xmin.to_le_bytes());
+        }
+        match self.content {
+            StoredContent::Json(json) => bytes.extend_from_slice(json),
+            StoredContent::Packed { updated_ms, row } => {
+                bytes.extend_from_slice(&updated_ms.to_le_bytes());
+                bytes.extend_from_slice(row);
+            }
+        }
+        bytes
     }
 }
 
@@ -114,16 +284,17 @@ pub(crate) struct HistoryRecord {
 }
 
 impl HistoryRecord {
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(8 + self.document.encoded_len());
-        bytes.extend_from_slice(&self.to.to_le_bytes());
-        self.document.encode_to(&mut bytes);
+    /// Encodes the version whose encoded [`DocumentRecord`] is `document`.
+    pub(crate) fn encode(to: u64, document: &[u8]) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(8 + document.len());
+        bytes.extend_from_slice(&to.to_le_bytes());
+        bytes.extend_from_slice(document);
         bytes
     }
 
-    pub(crate) fn decode(mut bytes: Vec<u8>) -> Result<Self, Error> {
+    pub(crate) fn decode(id: &[u8], mut bytes: Vec<u8>) -> Result<Self, Error> {
         let to = read_u64(&bytes, 0).ok_or_else(|| corruption_error("earlier version"))?;
-        Ok(Self { to, document: DocumentRecord::decode(bytes.split_off(8))? })
+        Ok(Self { to, document: DocumentRecord::decode(id, bytes.split_off(8))? })
     }
 
     /// Returns the end of the interval and the encoded [`DocumentRecord`] without copying.
@@ -279,7 +450,7 @@ fn read_u64(bytes: &[u8], at: usize) -> Option<u64> {
     Some(u64::from_le_bytes(bytes.get(at..at + 8)?.try_into().ok()?))
 }
 
-fn corruption_error(what: &'static str) -> Error {
+pub(super) fn corruption_error(what: &'static str) -> Error {
     Error::corruption(
         "reading the state",
         format!("a stored {what} has a format that this version does not support"),
@@ -296,17 +467,19 @@ mod tests {
             revision: 7,
             created_ms: 9,
             reserved_xmin: 0,
-            body: Bytes::from_static(b"{}"),
+            body: Bytes::from_static(b"{}").into(),
         };
         let reserved = DocumentRecord { reserved_xmin: 5, ..document.clone() };
         let encoded = reserved.encode();
-        assert_eq!(DocumentRecord::split(&encoded).ok(), Some((7, &b"{}"[..])));
-        assert!(DocumentRecord::split(&encoded[..DocumentRecord::HEADER]).is_err());
-        assert_eq!(DocumentRecord::decode(encoded).ok(), Some(reserved));
-        let past = HistoryRecord { to: 8, document: document.clone() };
-        assert_eq!(DocumentRecord::decode(document.encode()).ok(), Some(document));
-        assert_eq!(HistoryRecord::decode_to(&past.encode()).ok(), Some(8));
-        assert_eq!(HistoryRecord::decode(past.encode()).ok(), Some(past));
+        let view = RecordView::parse(&encoded).unwrap();
+        assert_eq!(view.revision, 7);
+        assert!(matches!(view.body(b"x"), Ok(BodyView::Json(b"{}"))));
+        assert!(RecordView::parse(&encoded[..DocumentRecord::HEADER]).is_err());
+        assert_eq!(DocumentRecord::decode(b"x", encoded).ok(), Some(reserved));
+        let past = HistoryRecord::encode(8, &document.encode());
+        assert_eq!(DocumentRecord::decode(b"x", document.encode()).unwrap(), document);
+        assert_eq!(HistoryRecord::decode_to(&past).ok(), Some(8));
+        assert_eq!(HistoryRecord::decode(b"x", past).ok(), Some(HistoryRecord { to: 8, document }));
         for former_entries in [vec![], vec![b"one".to_vec(), vec![]]] {
             for written in [0, 9] {
                 let (id, former_entries) = (Bytes::from_static(b"x"), former_entries.clone());
@@ -326,9 +499,9 @@ mod tests {
 
     #[test]
     fn damaged_records_are_errors() {
-        assert!(DocumentRecord::decode(vec![]).is_err());
-        assert!(DocumentRecord::decode(vec![9; 30]).is_err());
-        assert!(HistoryRecord::decode(vec![1, 2]).is_err());
+        assert!(DocumentRecord::decode(b"x", vec![]).is_err());
+        assert!(DocumentRecord::decode(b"x", vec![9; 30]).is_err());
+        assert!(HistoryRecord::decode(b"x", vec![1, 2]).is_err());
         assert!(ChangeRecord::decode(&[VERSION, 7, 0, 0]).is_err());
         assert!(
             ChangeRecord::decode(&[VERSION_WITH_ENTRIES, 1, 0, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 1])

@@ -330,7 +330,8 @@ impl<'h> OverlayHost<'h, '_> {
         }
         let table = self.find_referrer(collection)?;
         meter.count_read(version.record.body.len())?;
-        let row = meter.convert(0, |charge| table.read_row_within(&version.record.body, charge))?;
+        let row = meter
+            .convert(0, |charge| table.read_body_within(version.record.body.view(), charge))?;
         let assignments = task.list_assignments(table, Some(&version), meter)?;
         Ok(Some(CascadeAction { table: table.table.clone(), row: Some(row), assignments }))
     }

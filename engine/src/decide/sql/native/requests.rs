@@ -111,7 +111,8 @@ impl RequestedRow {
 
     /// Saves the stored form of `row` for the response.
     pub(in crate::decide::sql) fn record_result(&mut self, row: &ProposedRow) {
-        let DocumentRecord { revision, body, .. } = row.record.clone();
+        let revision = row.record.revision;
+        let body = row.record.body.to_json();
         self.written.reference = DocumentRef { id: row.document.id.clone(), revision, body };
         self.written.created = row.old.is_none();
     }

@@ -109,7 +109,7 @@ impl OverlayWriter<'_> {
         }
         let Some(existing) = existing else { return Ok(None) };
         self.meter.spend(estimate_parse_steps(&existing.body))?;
-        self.convert_row(|charge| table.read_row_within(&existing.body, charge)).map(Some)
+        self.convert_row(|charge| table.read_body_within(existing.body.view(), charge)).map(Some)
     }
 
     /// Runs the conversion of a document to a row as part of the command's work.

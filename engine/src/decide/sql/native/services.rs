@@ -131,7 +131,7 @@ impl OverlayWriter<'_> {
             revision: stamp.revision,
             created_ms,
             reserved_xmin: 0,
-            body: body.clone(),
+            body: body.clone().into(),
         };
         self.record_change(target.id, old, Some(DocumentVersion::new(id, record)));
         self.stage_created_at(&target.unchecked(), &document, body, created_ms, existing)

@@ -3,22 +3,20 @@
 //! Decoding counts against the interpreter's budget of *SQL steps*. A `charge` is a callback that
 //! receives the bytes that a conversion builds, and fails if they exceed the budget.
 
-use aerodb_sql::{
-    ConversionCharge, SqlMeter, SqlResult, SqlType, SqlValue, StoredRow, TableField, ValueDecoder,
-};
+use aerodb_sql::{ConversionCharge, SqlMeter, SqlResult, SqlType, SqlValue, StoredRow, TableField};
 
 use super::column_tests::ColumnTest;
 use super::members::ColumnLocator;
 use crate::base::time::RFC3339_BYTES;
+use crate::catalog::sql::packed_rows::{CellDecoder, convert_value};
 use crate::catalog::sql::tables::{ID_FIELD, MappedTable, TableKind};
 use crate::document::index::{CompiledIndex, IndexedField};
-use crate::document::json::{Value, parse_into};
-use crate::document::sql_values::read_value_within;
+use crate::document::json::Value;
+use crate::storage::state::body::BodyView;
+use crate::storage::state::row_cell::RowCell;
 
 /// The bytes of a document that are converted to a row in one SQL step.
 pub(super) const DECODED_BYTES_PER_STEP: usize = 8;
-/// The fixed cost of a row covers stored values up to this size.
-const PREPAID_VALUE_BYTES_MAX: usize = 64;
 /// The number of unused rows that a scan keeps, which is a little more than a page has.
 const SPARE_ROWS_MAX: usize = 320;
 /// A larger unused row is kept for one page only.
@@ -27,11 +25,11 @@ const SPARE_ROW_BYTES_MAX: usize = 2 << 10;
 /// Converts a whole document to a row, and counts the work against the step budget in `meter`.
 pub(crate) fn decode_row(
     table: &MappedTable,
-    body: &[u8],
+    body: BodyView<'_>,
     meter: &mut SqlMeter,
 ) -> SqlResult<StoredRow> {
     let steps_min = table.layout.columns.len() + body.len() / DECODED_BYTES_PER_STEP;
-    meter.convert(steps_min, |charge| table.read_row_within(body, charge))
+    meter.convert(steps_min, |charge| table.read_body_within(body, charge))
 }
 
 /// Whether the column types of `index` let every SQL value be recovered from an entry's key. A key
@@ -59,10 +57,8 @@ pub(super) struct ColumnDecoder {
     id_column: Option<usize>,
     /// The other needed columns.
     columns: Vec<usize>,
-    /// The stored value that is being converted. Strings reuse its memory.
-    stored: Value,
     locator: ColumnLocator,
-    values: ValueDecoder,
+    cells: CellDecoder,
     /// Rows that the interpreter has used.
     spare_rows: Vec<StoredRow>,
     /// The conditions that [`Self::test_document`] checks.
@@ -87,9 +83,8 @@ impl ColumnDecoder {
         Some(Self {
             id_column,
             columns,
-            stored: Value::Null,
             locator: ColumnLocator::default(),
-            values: ValueDecoder::default(),
+            cells: CellDecoder::new(),
             spare_rows: Vec::new(),
             tests: Vec::new(),
             tested_values: Vec::new(),
@@ -105,8 +100,8 @@ impl ColumnDecoder {
     }
 
     /// Must be called before each document is tested or decoded.
-    pub(super) fn begin_document(&mut self) {
-        self.locator.begin_document();
+    pub(super) fn begin_document(&mut self, table: &MappedTable, body: &BodyView<'_>) {
+        self.locator.begin_document(table, body);
     }
 
     /// Whether the document passes the tests. Returns `None` if there are none, or if a stored
@@ -115,7 +110,7 @@ impl ColumnDecoder {
         &mut self,
         table: &MappedTable,
         id: &str,
-        body: &[u8],
+        body: BodyView<'_>,
     ) -> Option<bool> {
         if self.tests.is_empty() {
             return None;
@@ -131,14 +126,10 @@ impl ColumnDecoder {
                 let column_type = &table.table.definition.columns[test.column].column_type;
                 let target = &mut self.tested_values[first];
                 let is_decoded = if test.is_id {
-                    self.values.decode_string(id.as_bytes(), column_type, target)
+                    self.cells.values.decode_string(id.as_bytes(), column_type, target)
                 } else {
-                    let json = self.locator.find_value(table, body, test.column)?;
-                    self.values.decode_json(
-                        if json.is_empty() { b"null" } else { json },
-                        column_type,
-                        target,
-                    )
+                    let cell = self.locator.find_cell(table, &body, test.column)?;
+                    self.cells.decode_directly(cell.unwrap_or(RowCell::Null), column_type, target)
                 };
                 if !is_decoded {
                     return None;
@@ -160,7 +151,7 @@ impl ColumnDecoder {
         &mut self,
         table: &MappedTable,
         id: &str,
-        body: &[u8],
+        body: BodyView<'_>,
         meter: &mut SqlMeter,
     ) -> SqlResult<StoredRow> {
         let bytes = body.len() * self.columns.len() / table.layout.columns.len().max(1);
@@ -190,15 +181,14 @@ impl ColumnDecoder {
                 && start.len() + 1 == RFC3339_BYTES
                 && !finer.is_empty()
             {
-                self.stored = Value::String([start, finer, "Z"].concat());
-                stored = &self.stored;
+                self.cells.stored = Value::String([start, finer, "Z"].concat());
+                stored = &self.cells.stored;
             }
             let column_type = &table.table.definition.columns[at].column_type;
             let target = &mut row.values[at];
-            if !stored
-                .as_str()
-                .is_some_and(|it| self.values.decode_string(it.as_bytes(), column_type, target))
-            {
+            if !stored.as_str().is_some_and(|it| {
+                self.cells.values.decode_string(it.as_bytes(), column_type, target)
+            }) {
                 *target = convert_value(table, at, stored, &mut charge)?;
             }
         }
@@ -213,7 +203,7 @@ impl ColumnDecoder {
         charge: ConversionCharge<'_>,
     ) -> Option<StoredRow> {
         let mut row = if let Some(mut row) = self.spare_rows.pop() {
-            self.values.set_string(&mut row.key, id);
+            self.cells.values.set_string(&mut row.key, id);
             row
         } else {
             let width =
@@ -224,9 +214,9 @@ impl ColumnDecoder {
         };
         if let Some(at) = self.id_column {
             let column_type = &table.table.definition.columns[at].column_type;
-            if !self.values.decode_string(id.as_bytes(), column_type, &mut row.values[at]) {
-                self.stored.set_string(id);
-                row.values[at] = convert_value(table, at, &self.stored, charge)?;
+            if !self.cells.values.decode_string(id.as_bytes(), column_type, &mut row.values[at]) {
+                self.cells.stored.set_string(id);
+                row.values[at] = convert_value(table, at, &self.cells.stored, charge)?;
             }
         }
         Some(row)
@@ -237,41 +227,17 @@ impl ColumnDecoder {
         &mut self,
         table: &MappedTable,
         id: &str,
-        body: &[u8],
+        body: BodyView<'_>,
         charge: ConversionCharge<'_>,
     ) -> Option<StoredRow> {
         let mut row = self.begin_row(table, id, charge)?;
-        let definitions = &table.table.definition.columns[..];
         for &at in &self.columns {
-            let json = self.locator.find_value(table, body, at)?;
             let target = &mut row.values[at];
-            if json.is_empty() {
-                self.values.replace_value(target, SqlValue::Null);
-            } else if !self.values.decode_json(json, &definitions[at].column_type, target) {
-                parse_into(json, &mut self.stored)?;
-                *target = convert_value(table, at, &self.stored, charge)?;
-            } else if json.len() > PREPAID_VALUE_BYTES_MAX {
-                charge(json.len()).ok()?;
+            match self.locator.find_cell(table, &body, at)? {
+                Some(cell) => self.cells.decode(table, at, cell, target, charge)?,
+                None => self.cells.values.replace_value(target, SqlValue::Null),
             }
         }
         Some(row)
-    }
-}
-
-fn convert_value(
-    table: &MappedTable,
-    at: usize,
-    stored: &Value,
-    charge: ConversionCharge<'_>,
-) -> Option<SqlValue> {
-    let column = &table.table.definition.columns[at];
-    match (stored, &column.column_type) {
-        // In a `NOT NULL` column, a stored null can only be the JSON value `null`.
-        (Value::Null, SqlType::Json | SqlType::Jsonb) if column.is_not_null => {
-            SqlValue::parse("null", &column.column_type).ok()
-        }
-        (_, column_type) => {
-            read_value_within(stored, column_type, table.layout.columns[at].form, charge).ok()
-        }
     }
 }

@@ -1,12 +1,14 @@
-//! Finds the stored bytes of columns in a document. It passes over the document once, and only as
-//! far as the columns that are asked for.
+//! Finds the stored values of columns. A packed row has them in slots. A JSON row is passed over
+//! once, and only as far as the columns that are asked for.
 //!
-//! A document is a JSON object that starts with a header of system fields, as in
+//! A JSON row is an object that starts with a header of system fields, as in
 //! `{"id":"7","_revision":1,...,"price":5}`. The other *members* are the columns.
 
 use crate::catalog::sql::tables::MappedTable;
 use crate::document::body::BodyHeader;
 use crate::document::json;
+use crate::storage::state::body::BodyView;
+use crate::storage::state::row_cell::RowCell;
 
 /// The byte range of a column's value in a document.
 #[derive(Clone, Copy, Default)]
@@ -32,19 +34,53 @@ pub(super) struct ColumnLocator {
     position: usize,
     /// The column that probably comes next, because rows are written in the order of the columns.
     expected: usize,
+    /// The names of the latest packed row, which the next one probably shares.
+    name_block: Vec<u8>,
+    /// The slot of each declared column in rows with these names.
+    slots: Vec<Option<usize>>,
 }
 
 impl ColumnLocator {
     /// Moves to the next document.
-    pub(super) fn begin_document(&mut self) {
+    pub(super) fn begin_document(&mut self, table: &MappedTable, body: &BodyView<'_>) {
         self.document += 1;
         self.position = 0;
         self.expected = 0;
+        if let BodyView::Packed(packed) = body
+            && (self.slots.is_empty() || self.name_block != packed.row.name_block())
+        {
+            packed.row.name_block().clone_into(&mut self.name_block);
+            self.slots.clear();
+            self.slots.resize(table.layout.columns.len(), None);
+            for (slot, name) in packed.row.names().enumerate() {
+                if let Some(at) = table.find_stored_column(name, slot) {
+                    self.slots[at] = Some(slot);
+                }
+            }
+        }
+    }
+
+    /// Returns the value of the column with the index `at`, or `Some(None)` if `body` lacks it.
+    /// Returns `None` if the caller must parse the document.
+    #[inline]
+    pub(super) fn find_cell<'b>(
+        &mut self,
+        table: &MappedTable,
+        body: &BodyView<'b>,
+        at: usize,
+    ) -> Option<Option<RowCell<'b>>> {
+        Some(match *body {
+            BodyView::Packed(packed) => self.slots[at].map(|slot| packed.row.read_cell(slot)),
+            BodyView::Json(json) => match self.find_value(table, json, at)? {
+                [] => None,
+                value => Some(RowCell::Json(value)),
+            },
+        })
     }
 
     /// Returns the JSON of the column with the index `at`, or an empty slice if `body` lacks it.
     /// Returns `None` if this shortcut cannot read the document, and the caller must parse it.
-    pub(super) fn find_value<'b>(
+    fn find_value<'b>(
         &mut self,
         table: &MappedTable,
         body: &'b [u8],

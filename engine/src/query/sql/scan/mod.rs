@@ -26,7 +26,6 @@ use std::sync::Arc;
 use aerodb_sql::{
     ErrorKind, ScanCursor, ScanPage, ScanPath, ScanRequest, SqlError, SqlMeter, SqlResult, sqlstate,
 };
-use bytes::Bytes;
 
 pub(crate) use self::columns::decode_row;
 use self::cursor::TableScan;
@@ -47,6 +46,7 @@ use crate::query::index_usage::IndexUsage;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
+use crate::storage::state::body::RecordBody;
 use crate::storage::state::{self, META, keys};
 
 /// The SQL steps for seeking to a key or reading a document by its ID.
@@ -72,14 +72,14 @@ pub(crate) trait ScanSource {
     fn applied(&self) -> (u64, Arc<dyn KvSnapshot>);
 
     /// The current body of a document.
-    fn read_document(&self, collection: u32, id: &str) -> Result<Option<Bytes>, Error>;
+    fn read_document(&self, collection: u32, id: &str) -> Result<Option<RecordBody>, Error>;
 
     /// The current bodies of the documents with these keys.
     fn read_documents(
         &self,
         collection: u32,
         batch: &PackedKeys,
-    ) -> Result<Vec<Option<Bytes>>, Error> {
+    ) -> Result<Vec<Option<RecordBody>>, Error> {
         let ids = batch.iter().map(|key| key_walk::parse_id(keys::doc_id(key)));
         ids.map(|id| self.read_document(collection, id?)).collect()
     }

@@ -22,8 +22,9 @@ use crate::document::filter::Filter;
 use crate::document::index::{EntryDecoder, EntryRole};
 use crate::document::matcher::FilterMatcher;
 use crate::storage::error::Error;
+use crate::storage::state::body::{BodyView, RecordBody};
 use crate::storage::state::keys;
-use crate::storage::state::record::{DocumentRecord, IndexEntry};
+use crate::storage::state::record::{IndexEntry, RecordView};
 
 /// The maximum number of documents that one page examines. A query can be interrupted between
 /// pages.
@@ -140,10 +141,12 @@ impl<'a> PageReader<'a> {
                 // In a scan by ID, the stored value is the document.
                 (Some(stored), _) if index.is_none() => {
                     self.examined += 1;
-                    let (revision, body) = DocumentRecord::split(stored).map_err(Error::from)?;
+                    let record = RecordView::parse(stored).map_err(Error::from)?;
+                    let body = record.body(key.id.as_bytes()).map_err(Error::from)?;
                     // Apply the column changes made since the document was written.
-                    let upgraded = upgrade_body(changes, revision, body)?;
-                    self.visit_document(key.id, upgraded.as_deref().unwrap_or(body), false)?;
+                    let upgraded = upgrade_body(changes, record.revision, body)?;
+                    let body = upgraded.as_ref().map_or(body, RecordBody::view);
+                    self.visit_document(key.id, body, false)?;
                 }
                 // An ordinary index scan fetches documents in batches.
                 (Some(_), None) => self.queue_document(key.id.as_bytes())?,
@@ -201,7 +204,7 @@ impl<'a> PageReader<'a> {
         for (key, body) in batch.iter().zip(bodies) {
             let Some(body) = body else { continue };
             largest = body.len().max(largest);
-            self.visit_document(parse_id(keys::doc_id(key))?, &body, uses_full_filter)?;
+            self.visit_document(parse_id(keys::doc_id(key))?, body.view(), uses_full_filter)?;
         }
         batch.clear();
         self.batch = batch;
@@ -212,7 +215,7 @@ impl<'a> PageReader<'a> {
     fn visit_document(
         &mut self,
         id: &str,
-        body: &[u8],
+        body: BodyView<'_>,
         uses_full_filter: bool,
     ) -> Result<(), ScanError> {
         self.meter.count_read(body.len())?;
@@ -220,7 +223,7 @@ impl<'a> PageReader<'a> {
         let table = self.scanned.table;
         let mut is_match = None;
         if let Some(decoder) = &mut self.decoder {
-            decoder.begin_document();
+            decoder.begin_document(table, &body);
             if !uses_full_filter {
                 is_match = decoder.test_document(table, id, body);
             }
@@ -233,7 +236,7 @@ impl<'a> PageReader<'a> {
         } else if !filter.conditions.is_empty() {
             let matcher = &mut self.matchers[usize::from(uses_full_filter)];
             let matcher = matcher.get_or_insert_with(|| FilterMatcher::new(filter));
-            if !run_filter(self.meter, |work| matcher.matches_within(body, work))? {
+            if !run_filter(self.meter, |work| matcher.matches_view(body, work))? {
                 return Ok(());
             }
         }
@@ -242,7 +245,7 @@ impl<'a> PageReader<'a> {
             TableKind::AuthUsers | TableKind::AuthIdentities | TableKind::AuthFactors
         ) {
             let steps_min = table.layout.columns.len() + body.len() / DECODED_BYTES_PER_STEP;
-            let rows = read_user_rows(table, body)?;
+            let rows = read_user_rows(table, &body.to_json())?;
             let bytes = rows.iter().map(|it| SqlValue::count_bytes(&it.values)).sum::<usize>();
             // Counting the work after decoding is safe here, because the auth service limits the
             // size of a user document.
@@ -251,7 +254,8 @@ impl<'a> PageReader<'a> {
         }
         if table.kind == TableKind::MigrationHistory {
             self.meter.spend(body.len() / DECODED_BYTES_PER_STEP)?;
-            return read_history_rows(body)?.into_iter().try_for_each(|row| self.add_row(row));
+            let rows = read_history_rows(&body.to_json())?;
+            return rows.into_iter().try_for_each(|row| self.add_row(row));
         }
         let row = match &mut self.decoder {
             Some(decoder) => decoder.decode_document(table, id, body, self.meter)?,

@@ -8,9 +8,10 @@ use serde_json::json;
 
 use super::*;
 use crate::Limits;
-use crate::document::json::{Value, parse_into};
+use crate::document::json::{Value, convert_cell};
 use crate::document::query_error::QueryError;
 use crate::document::sql_values::{StoredForm, read_value};
+use crate::storage::state::row_cell::RowCell;
 use crate::testing::{count_allocations, create_index, insert, sign_in};
 
 /// Several pages, so that rows are reused.
@@ -209,7 +210,7 @@ fn direct_decoding_agrees_with_the_general_conversion() {
         for text in stored.split('|').map(str::trim) {
             if decoder.decode_json(text.as_bytes(), &column, &mut decoded) {
                 let mut value = Value::Null;
-                parse_into(text.as_bytes(), &mut value).unwrap();
+                convert_cell(RowCell::Json(text.as_bytes()), &mut value).unwrap();
                 let expected = read_value(&value, &column, StoredForm::Plain).unwrap();
                 assert_eq!(format!("{decoded:?}"), format!("{expected:?}"), "{text} as {name}");
             }

@@ -4,6 +4,7 @@
 //! (replaced or deleted) versions, each with the interval of revisions in which it was current. A
 //! scan at an earlier revision merges both by ID.
 
+use std::cell::OnceCell;
 use std::cmp::Ordering;
 
 use aerodb_proto::{Collection, ColumnChange};
@@ -17,7 +18,8 @@ use crate::query::view::scan::entries::RangeSample;
 use crate::query::view::scan::lookahead::LookaheadScan;
 use crate::query::view::{StateView, StoredDocument};
 use crate::storage::error::Error;
-use crate::storage::state::record::{DocumentRecord, HistoryRecord};
+use crate::storage::state::body::{BodyView, RecordBody};
+use crate::storage::state::record::{DocumentRecord, HistoryRecord, RecordView};
 use crate::storage::state::{DOC, HISTORY, keys};
 
 /// The maximum number of a document's versions that are skipped one by one. Beyond that, a seek is
@@ -127,7 +129,8 @@ impl StateView {
         if revision >= self.revision() {
             return Ok(None);
         }
-        let former = self.read_former_at(collection, id, revision)?.map(DocumentRecord::decode);
+        let former = self.read_former_at(collection, id, revision)?;
+        let former = former.map(|bytes| DocumentRecord::decode(id, bytes));
         Ok(self.catalog.upgrade_record(collection, former.transpose()?)?)
     }
 
@@ -146,7 +149,7 @@ impl StateView {
             let (_, written) = keys::history_parts(key).ok_or_else(corrupt_key_error)?;
             let replaced = HistoryRecord::decode_to(value)?;
             if !self.catalog.is_intermediate_version(collection, written, replaced) {
-                return self.decode_former(collection, value.to_vec()).map(Some);
+                return self.decode_former(collection, id, value.to_vec()).map(Some);
             }
         }
         Ok(None)
@@ -156,9 +159,10 @@ impl StateView {
     pub(in crate::query::view) fn decode_former(
         &self,
         collection: u32,
+        id: &[u8],
         value: Vec<u8>,
     ) -> Result<DocumentRecord, QueryError> {
-        let mut record = HistoryRecord::decode(value)?.document;
+        let mut record = HistoryRecord::decode(id, value)?.document;
         upgrade_record(self.catalog.column_changes(collection), &mut record)?;
         Ok(record)
     }
@@ -176,7 +180,7 @@ impl StateView {
             let mut scan = self.snapshot.scan(family, &from, &to, false);
             while let Some((_, value)) = scan.next()? {
                 let record = if family == DOC { value } else { HistoryRecord::split(value)?.1 };
-                oldest = oldest.min(DocumentRecord::split(record)?.0);
+                oldest = oldest.min(RecordView::parse(record)?.revision);
             }
         }
         Ok(oldest)
@@ -228,6 +232,7 @@ impl StateView {
             from_former: false,
             changes,
             upgraded: None,
+            rendered: OnceCell::new(),
         }
     }
 
@@ -246,11 +251,14 @@ impl StateView {
 
 /// A document borrowed from a scan, until the next step.
 #[derive(Clone, Copy)]
-pub(in crate::query::view) struct BorrowedDocument<'a> {
+pub(in crate::query::view) struct BorrowedDocument<'a, Body = &'a [u8]> {
     pub(in crate::query::view) id: &'a [u8],
     pub(in crate::query::view) revision: u64,
-    pub(in crate::query::view) body: &'a [u8],
+    pub(in crate::query::view) body: Body,
 }
+
+/// A [`BorrowedDocument`] whose body is in its stored format, instead of JSON.
+pub(in crate::query::view) type ViewedDocument<'a> = BorrowedDocument<'a, BodyView<'a>>;
 
 /// A scan merged from the latest versions and the history.
 pub(in crate::query::view) struct DocumentsAt<'a> {
@@ -263,7 +271,9 @@ pub(in crate::query::view) struct DocumentsAt<'a> {
     /// Changes to the table's columns, which are applied to older documents as they are read.
     changes: &'a [ColumnChange],
     /// The body of the current document, if `changes` alter it.
-    upgraded: Option<Vec<u8>>,
+    upgraded: Option<RecordBody>,
+    /// The JSON of the current document, if it is a packed row.
+    rendered: OnceCell<Vec<u8>>,
 }
 
 /// The `HISTORY` side of a [`DocumentsAt`] scan.
@@ -292,6 +302,7 @@ impl<'a> DocumentsAt<'a> {
 
     /// Advances to the next document; false at the end.
     pub(in crate::query::view) fn advance(&mut self) -> Result<bool, QueryError> {
+        self.rendered.take();
         let is_found = self.advance_stored()?;
         if is_found && !self.changes.is_empty() {
             let stored = self.borrow_stored()?;
@@ -320,7 +331,7 @@ impl<'a> DocumentsAt<'a> {
             }
             if order.is_le() {
                 self.latest.consume();
-                if DocumentRecord::split(self.latest.value())?.0 <= self.revision {
+                if RecordView::parse(self.latest.value())?.revision <= self.revision {
                     self.from_former = false;
                     return Ok(true);
                 }
@@ -335,17 +346,38 @@ impl<'a> DocumentsAt<'a> {
     pub(in crate::query::view) fn borrow_current(
         &self,
     ) -> Result<BorrowedDocument<'_>, QueryError> {
-        let stored = self.borrow_stored()?;
-        Ok(BorrowedDocument { body: self.upgraded.as_deref().unwrap_or(stored.body), ..stored })
+        let BorrowedDocument { id, revision, body } = self.view_current()?;
+        let body = match body {
+            BodyView::Json(json) => json,
+            BodyView::Packed(packed) => self.rendered.get_or_init(|| packed.render()).as_slice(),
+        };
+        Ok(BorrowedDocument { id, revision, body })
+    }
+
+    /// Like [`Self::borrow_current`], without rendering a packed row.
+    #[inline]
+    pub(in crate::query::view) fn view_current(&self) -> Result<ViewedDocument<'_>, QueryError> {
+        match &self.upgraded {
+            Some(body) => Ok(BorrowedDocument { body: body.view(), ..self.borrow_stored()? }),
+            None => self.borrow_stored(),
+        }
     }
 
     #[inline]
-    fn borrow_stored(&self) -> Result<BorrowedDocument<'_>, QueryError> {
-        if let Some(former) = self.former.as_ref().filter(|_| self.from_former) {
-            return former.borrow_current();
-        }
-        let (revision, body) = DocumentRecord::split(self.latest.value())?;
-        Ok(BorrowedDocument { id: keys::doc_id(self.latest.key()), revision, body })
+    fn borrow_stored(&self) -> Result<ViewedDocument<'_>, QueryError> {
+        let (id, stored) = match &self.former {
+            Some(former) if self.from_former => (former.id.as_slice(), former.version.as_slice()),
+            _ => (keys::doc_id(self.latest.key()), self.latest.value()),
+        };
+        let record = RecordView::parse(stored)?;
+        Ok(BorrowedDocument { id, revision: record.revision, body: record.body(id)? })
+    }
+
+    /// Like [`Self::next`], without rendering a packed row.
+    pub(in crate::query::view) fn next_view(
+        &mut self,
+    ) -> Result<Option<ViewedDocument<'_>>, QueryError> {
+        if self.advance()? { self.view_current().map(Some) } else { Ok(None) }
     }
 
     /// The next document.
@@ -411,11 +443,6 @@ impl<'a> FormerVersions<'a> {
         let is_found = version.is_some();
         self.version = version.unwrap_or_default();
         Ok(is_found)
-    }
-
-    fn borrow_current(&self) -> Result<BorrowedDocument<'_>, QueryError> {
-        let (revision, body) = DocumentRecord::split(&self.version)?;
-        Ok(BorrowedDocument { id: &self.id, revision, body })
     }
 }
 

@@ -307,10 +307,11 @@ impl StateView {
         if let Some(latest) =
             self.document(collection, id.as_bytes())?.filter(|latest| latest.revision == revision)
         {
-            return Ok(Some(latest.body));
+            return Ok(Some(latest.body.into_json()));
         }
         let past =
             self.snapshot.get(HISTORY, &keys::history(collection, id.as_bytes(), revision))?;
-        past.map(|past| Ok(self.decode_former(collection, past)?.body)).transpose()
+        past.map(|past| Ok(self.decode_former(collection, id.as_bytes(), past)?.body.into_json()))
+            .transpose()
     }
 }

@@ -100,7 +100,11 @@ impl<'v> NetChanges<'v> {
         };
         let position = self.compute_position(&event)?;
         let id = String::from_utf8(event.id.into()).map_err(|e| Error::malformed("a change", e))?;
-        let after = if images == EventImages::None { None } else { committed.map(|it| it.body) };
+        let after = if images == EventImages::None {
+            None
+        } else {
+            committed.map(|it| it.body.into_json())
+        };
         let before = if images == EventImages::Both && kind != ChangeKind::Insert {
             self.view.read_image(self.collection, &id, event.previous)?
         } else {

@@ -144,7 +144,11 @@ impl StateView {
                 && access.admits(&latest.body)?
                 && !page.is_full()
             {
-                page.push(DocumentVersion { from: latest.revision, to: None, body: latest.body });
+                page.push(DocumentVersion {
+                    from: latest.revision,
+                    to: None,
+                    body: latest.body.into_json(),
+                });
             }
             Ok(())
         };
@@ -190,7 +194,7 @@ impl StateView {
             if *access == DocumentAccess::Open && page.is_full() {
                 return Ok(());
             }
-            let body = self.decode_former(collection, value.to_vec())?.body;
+            let body = self.decode_former(collection, id, value.to_vec())?.body.into_json();
             if !access.admits(&body)? {
                 continue;
             }

@@ -15,7 +15,7 @@ use crate::catalog::vacuum::{VACUUM, VACUUM_ID, VacuumRecord, VacuumScope};
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
-use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::record::RecordView;
 use crate::storage::state::{DOC, keys};
 
 /// The rows that one step examines, and their approximate size.
@@ -158,10 +158,10 @@ impl StateView {
             let Some((key, value)) = scan.next()? else { break };
             let id = String::from_utf8(keys::doc_id(key).to_vec());
             let id = id.map_err(|error| Error::malformed("an id", error))?;
-            let (revision, body) = DocumentRecord::split(value)?;
+            let record = RecordView::parse(value)?;
             // The cleaned copy exists only if the row has dropped values. It is discarded here,
             // because the leader computes it again when it runs the step.
-            let cleaned_copy = dropped.remove_from(revision, body)?;
+            let cleaned_copy = dropped.remove_from(record.revision, record.body(id.as_bytes())?)?;
             if cleaned_copy.is_some() {
                 step.ids.push(id.clone());
             }

@@ -146,7 +146,7 @@ impl StateView {
         };
         let mut documents =
             self.documents_at(collection.id, self.revision(), &keys::ids_after(None), false);
-        while let Some(document) = documents.next()? {
+        while let Some(document) = documents.next_view()? {
             let is_indexed = |after: &Vec<u8>| {
                 (!after.is_empty() && document.id <= after.as_slice())
                     || document.revision >= index.definition.created_revision
@@ -154,7 +154,7 @@ impl StateView {
             if !after.as_ref().is_none_or(is_indexed) {
                 continue;
             }
-            let value = body::read(document.body, &index.members)
+            let value = body::read_view(document.body, &index.members)
                 .map_err(|e| Error::malformed("a document", e))?;
             let entries =
                 index.entries(&value).map_err(|e| Error::malformed("an indexed document", e))?;

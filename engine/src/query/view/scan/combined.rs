@@ -79,7 +79,7 @@ impl StateView {
                             document.map_err(|error| Error::malformed("a document", error))?;
                         select.apply(&document).to_bytes().into()
                     }
-                    None => document.body,
+                    None => document.body.into_json(),
                 };
                 bytes += item.len();
                 items.push(item);

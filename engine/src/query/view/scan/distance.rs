@@ -460,7 +460,7 @@ impl<'a> RankedRun<'a> {
             let documents = view.read_documents_at(collection.id, &document_keys, revision)?;
             for ((estimate, id), document) in ids.iter().zip(documents) {
                 let Some(document) = document else { continue };
-                if !early.passes(&document.body, &meter)? {
+                if !early.passes(document.body.view(), &meter)? {
                     ranked.extend(estimate.map(|rank| (rank, id.to_vec())));
                     continue;
                 }

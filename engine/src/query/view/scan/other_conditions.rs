@@ -10,6 +10,7 @@ use crate::document::order::{DISTANCE, RELEVANCE};
 use crate::document::query_error::QueryError;
 use crate::query::view::list::{ListQuery, has_ranking};
 use crate::storage::error::Error;
+use crate::storage::state::body::BodyView;
 
 /// Returns the query's filter without the ranking search (`$text` or `$near`), or `None` if nothing
 /// remains. Every match of the query satisfies the result.
@@ -46,11 +47,12 @@ impl<'a> EarlyCheck<'a> {
 
     pub(super) fn passes(
         &mut self,
-        body: &[u8],
+        body: BodyView<'_>,
         meter: &WorkMeter<'_>,
     ) -> Result<bool, QueryError> {
         let Some((filter, reader)) = &mut self.0 else { return Ok(true) };
-        let members = reader.read(body).map_err(|error| Error::malformed("a document", error))?;
+        let members =
+            reader.read_view(body).map_err(|error| Error::malformed("a document", error))?;
         deadline::matches_in_time(Some(filter), members, meter)
     }
 }

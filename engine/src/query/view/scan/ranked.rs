@@ -292,10 +292,10 @@ impl<'a> RankedPage<'a> {
             };
             self.cost.examined += 1;
             self.cost.examined_bytes += document.body.len() as u64;
-            if !self.early.passes(&document.body, &meter)? {
+            if !self.early.passes(document.body.view(), &meter)? {
                 continue;
             }
-            let value = self.reader.read(&document.body);
+            let value = self.reader.read_view(document.body.view());
             let value = value.map_err(|error| Error::malformed("a document", error))?;
             let id = std::str::from_utf8(id).map_err(|e| Error::malformed("an id", e))?;
             let matches = deadline::matches_in_time(self.filter, value, &meter)?

@@ -139,7 +139,7 @@ impl QueryRun<'_> {
             items.push(item);
             // Only the last document's sort key is needed, for the cursor.
             if items.len() >= self.query.limit || bytes > self.page_bytes_max() {
-                last = Some((self.key(&scanned.body)?, scanned.id.to_owned()));
+                last = Some((self.key(&scanned.body.view().to_json())?, scanned.id.to_owned()));
             }
             Ok(true)
         });
@@ -251,7 +251,7 @@ impl QueryRun<'_> {
             let key = order.key(value).map_err(invalid_order_error)?;
             // Copy the body, because documents fetched together share a buffer that it would keep
             // alive.
-            let body = (skip == 0).then(|| Bytes::copy_from_slice(&scanned.body));
+            let body = (skip == 0).then(|| scanned.body.copy_json());
             best.add(CandidateRow { key, id: scanned.id.to_owned(), body });
             Ok(true)
         })?;
@@ -294,7 +294,7 @@ impl QueryRun<'_> {
                 format!("{id:?} was found by the scan but could not be read again"),
             )
         };
-        Ok(found.ok_or_else(lost)?.body)
+        Ok(found.ok_or_else(lost)?.body.into_json())
     }
 
     /// Calls `visit` with each matching document of `access` after `start`, until it returns false.
@@ -330,16 +330,16 @@ impl QueryRun<'_> {
         let (mut actual, meter) = (QueryCost::default(), WorkMeter::with_deadline(self.expired));
         let (mut steps, mut bytes, mut last) = (0, 0, None);
         while let Some(scanned) = source.next()? {
-            (steps, bytes) = (steps + 1, bytes + scanned.body.len());
+            let body = scanned.body.view();
+            let body_bytes = body.len();
+            (steps, bytes) = (steps + 1, bytes + body_bytes);
             if steps == STEPS_PER_CHECK || bytes >= BYTES_PER_CHECK {
                 (steps, bytes) = (0, 0);
                 self.check_time()?;
             }
             let value = match scanned.body {
                 DocumentBody::Fields(value) => value,
-                _ if parses_members => {
-                    reader.read(&scanned.body).map_err(corrupt_document_error)?
-                }
+                _ if parses_members => reader.read_view(body).map_err(corrupt_document_error)?,
                 _ => &Value::Null,
             };
             let matches = deadline::matches_in_time(filter, value, &meter)?
@@ -348,7 +348,7 @@ impl QueryRun<'_> {
                     None => true,
                 };
             actual.examined += 1;
-            actual.examined_bytes += scanned.body.len() as u64;
+            actual.examined_bytes += body_bytes as u64;
             actual.matched += u64::from(matches);
             if matches && !visit(&scanned, value)? {
                 break;
@@ -356,7 +356,7 @@ impl QueryRun<'_> {
             if !matches && actual.examined - actual.matched >= misses_max {
                 last = Some(PagePosition {
                     revision: self.revision,
-                    key: self.key(&scanned.body)?,
+                    key: self.key(&scanned.body.view().to_json())?,
                     id: scanned.id.to_owned(),
                 });
                 break;
@@ -381,7 +381,7 @@ impl QueryRun<'_> {
     fn project(&self, scanned: &SourceDocument<'_>, value: &Value, copies_body: bool) -> Bytes {
         match &self.query.select {
             Some(select) => select.apply(value).to_bytes().into(),
-            None if copies_body => Bytes::copy_from_slice(&scanned.body),
+            None if copies_body => scanned.body.copy_json(),
             None => scanned.body.to_bytes(),
         }
     }

@@ -5,8 +5,6 @@
 //! - [`DocumentFetch`] takes IDs from an [`IdSource`], and fetches their documents in batches.
 //! - [`IndexOnlyScan`] decodes fields from index entries, and reads no documents.
 
-use std::ops::Deref;
-
 use bytes::Bytes;
 
 use super::deadline::DeadlineCheck;
@@ -19,9 +17,10 @@ use crate::document::index::EntryRange;
 use crate::document::json::Value;
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
-use crate::query::view::history::as_of::{BorrowedDocument, DocumentsAt};
+use crate::query::view::history::as_of::{BorrowedDocument, DocumentsAt, ViewedDocument};
 use crate::query::view::plan::{IdRangeScan, PlannedAccess};
 use crate::storage::error::Error;
+use crate::storage::state::body::{BodyView, RecordBody};
 use crate::storage::state::keys;
 use crate::storage::state::record::DocumentRecord;
 
@@ -43,37 +42,39 @@ pub(in crate::query::view) struct SourceDocument<'a> {
     pub(in crate::query::view) ids_bytes: usize,
 }
 
-/// The content of a document. It dereferences to the stored JSON, which is empty for `Fields`.
+/// The content of a document.
 #[derive(Clone, Copy)]
 pub(super) enum DocumentBody<'a> {
-    /// JSON borrowed from a scan.
-    Borrowed(&'a [u8]),
-    /// JSON in a reference-counted buffer.
-    Shared(&'a Bytes),
+    /// A body borrowed from a scan.
+    Borrowed(BodyView<'a>),
+    /// A body in a reference-counted buffer.
+    Shared(&'a RecordBody),
     /// The indexed fields, in an index-only scan.
     Fields(&'a Value),
 }
 
-impl DocumentBody<'_> {
-    /// A copy that outlives the source.
-    pub(super) fn to_bytes(self) -> Bytes {
-        match self {
-            DocumentBody::Borrowed(bytes) => Bytes::copy_from_slice(bytes),
-            DocumentBody::Shared(bytes) => bytes.clone(),
-            DocumentBody::Fields(_) => Bytes::new(),
+impl<'a> DocumentBody<'a> {
+    /// The stored body, which is empty for `Fields`.
+    #[inline]
+    pub(super) fn view(&self) -> BodyView<'a> {
+        match *self {
+            DocumentBody::Borrowed(body) => body,
+            DocumentBody::Shared(body) => body.view(),
+            DocumentBody::Fields(_) => BodyView::Json(&[]),
         }
     }
-}
 
-impl Deref for DocumentBody<'_> {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
+    /// The JSON, in a buffer that outlives the source.
+    pub(super) fn to_bytes(self) -> Bytes {
         match self {
-            DocumentBody::Borrowed(bytes) => bytes,
-            DocumentBody::Shared(bytes) => bytes,
-            DocumentBody::Fields(_) => &[],
+            DocumentBody::Shared(body) => body.to_json(),
+            _ => self.copy_json(),
         }
+    }
+
+    /// The JSON, in a buffer of its own.
+    pub(super) fn copy_json(&self) -> Bytes {
+        self.view().to_json().into_owned().into()
     }
 }
 
@@ -171,7 +172,7 @@ impl<'a> DocumentScan<'a> {
     }
 
     /// The next document.
-    pub(super) fn next(&mut self) -> Result<Option<BorrowedDocument<'_>>, QueryError> {
+    pub(super) fn next(&mut self) -> Result<Option<ViewedDocument<'_>>, QueryError> {
         loop {
             match &mut self.active_range {
                 Some(active_range) => {
@@ -188,7 +189,7 @@ impl<'a> DocumentScan<'a> {
                 }
             }
         }
-        self.active_range.as_ref().map(DocumentsAt::borrow_current).transpose()
+        self.active_range.as_ref().map(DocumentsAt::view_current).transpose()
     }
 }
 

@@ -1,0 +1,286 @@
+//! Converts between SQL rows and packed rows. The results equal those of `rows.rs`, which converts
+//! through JSON, and which handles the unusual rows and reports their errors.
+
+use aerodb_proto::NewDocument;
+use aerodb_sql::{ConversionCharge, SqlResult, SqlType, SqlValue, StoredRow, ValueDecoder};
+
+use super::tables::{ID_FIELD, MappedTable, TableKind};
+use crate::base::json_string::needs_escapes;
+use crate::base::limits::Limits;
+use crate::document::input::{check_field, check_key};
+use crate::document::json::{self, Value, convert_cell};
+use crate::document::sql_values::{StoredForm, read_value_within};
+use crate::storage::state::body::{BodyView, PackedView, RecordBody};
+use crate::storage::state::packed_row::{PackedRow, RowPacker};
+use crate::storage::state::row_cell::{CELL_DAYS, CELL_MICROS, RowCell};
+
+/// The fixed cost of a row covers stored values up to this size.
+const PREPAID_VALUE_BYTES_MAX: usize = 64;
+
+impl MappedTable {
+    fn has_typed_rows(&self) -> bool {
+        self.kind == TableKind::Collection && !self.table.definition.is_schemaless
+    }
+
+    /// The column that is stored in the field `name`. It is probably at `expected` or soon after.
+    pub(crate) fn find_stored_column(&self, name: &[u8], expected: usize) -> Option<usize> {
+        let columns = &self.layout.columns;
+        let expected = expected.min(columns.len());
+        let mut positions = (expected..columns.len()).chain(0..expected);
+        positions.find(|at| columns[*at].field.as_bytes() == name)
+    }
+
+    /// Packs the fields that [`Self::write_fields`] would return, and rounds `values` as it does.
+    /// Returns `None` if the row needs that function and [`Self::prepare_document`], for example
+    /// because it is near a limit, or because `old` is JSON or has fields that are not columns.
+    ///
+    /// # Errors
+    /// When a value cannot be stored.
+    pub(crate) fn pack_row(
+        &self,
+        id: &str,
+        values: &mut [SqlValue],
+        old: Option<&RecordBody>,
+        limits: &Limits,
+    ) -> SqlResult<Option<PackedRow>> {
+        let old = match old.map(RecordBody::view) {
+            Some(BodyView::Json(_)) => return Ok(None),
+            Some(BodyView::Packed(old)) => Some(old.row),
+            None => None,
+        };
+        let string_bytes: usize = values.iter().map(count_string_bytes).sum();
+        if !self.has_typed_rows()
+            || string_bytes > limits.document_bytes_max
+            || check_key(id).is_err()
+        {
+            return Ok(None);
+        }
+        let columns = &self.layout.columns;
+        let mut packer = RowPacker::new(id.as_bytes(), columns.len(), string_bytes);
+
+        // The old fields keep their order. It includes all columns before `first_missing`.
+        let mut first_missing = 0;
+        for (slot, (name, cell)) in old.iter().flat_map(|old| old.fields()).enumerate() {
+            let Some(at) = self.find_stored_column(name, slot) else { return Ok(None) };
+            if !self.pack_column(&mut packer, at, &mut values[at], Some(cell), limits)? {
+                return Ok(None);
+            }
+            if at == first_missing
+                || (at == first_missing + 1 && columns[first_missing].field == ID_FIELD)
+            {
+                first_missing = at + 1;
+            }
+        }
+        for (at, (storage, value)) in columns.iter().zip(values).enumerate().skip(first_missing) {
+            // An absent field stays absent while it is `NULL`.
+            let is_skipped = storage.field == ID_FIELD
+                || old.is_some_and(|old| value.is_null() || old.find(&storage.field).is_some());
+            if !is_skipped && !self.pack_column(&mut packer, at, value, None, limits)? {
+                return Ok(None);
+            }
+        }
+        let fits = |row: &PackedRow| row.view().measure_json(u64::MAX) <= limits.document_bytes_max;
+        Ok(packer.finish().filter(fits))
+    }
+
+    /// Adds the column at position `at`. Returns false if it needs the validation of documents.
+    fn pack_column<'t>(
+        &'t self,
+        packer: &mut RowPacker<'t>,
+        at: usize,
+        value: &mut SqlValue,
+        old: Option<RowCell<'_>>,
+        limits: &Limits,
+    ) -> SqlResult<bool> {
+        let field = &self.layout.columns[at].field;
+        if check_field(field, &Value::Null).is_err() {
+            return Ok(false);
+        }
+        if let Some(cell) = self.to_native_cell(at, value) {
+            packer.push(field.as_bytes(), cell);
+            return Ok(true);
+        }
+
+        let mut stored = Value::Null;
+        let has_old = old.and_then(|old| convert_cell(old, &mut stored)).is_some();
+        if !has_old || !self.can_keep(at, &stored, value) {
+            stored = self.store_column(at, value)?;
+        }
+        if stored.has_verbatim() || stored.depth() >= limits.json_depth_max.min(json::DEPTH_CEILING)
+        {
+            return Ok(false);
+        }
+        match &stored {
+            Value::String(text) => packer.push(field.as_bytes(), RowCell::Text(text.as_bytes())),
+            other => packer.push_json(field.as_bytes(), |out| other.write(out)),
+        }
+        Ok(true)
+    }
+
+    /// The cell for what [`Self::write_column`] returns, if it needs no conversion.
+    fn to_native_cell<'v>(&self, at: usize, value: &'v SqlValue) -> Option<RowCell<'v>> {
+        Some(match value {
+            SqlValue::Null => RowCell::Null,
+            SqlValue::Text(text) => RowCell::Text(text.as_bytes()),
+            SqlValue::Uuid(uuid) => RowCell::Uuid(*uuid),
+            SqlValue::Enum(kind, label) => RowCell::Text(kind.labels.get(*label)?.as_bytes()),
+            _ if self.layout.columns[at].form != StoredForm::Plain => return None,
+            SqlValue::Bool(value) => RowCell::Bool(*value),
+            SqlValue::Int(number) => RowCell::Int(*number),
+            SqlValue::Date(days) if CELL_DAYS.contains(days) => RowCell::Date(*days),
+            SqlValue::Timestamp(time) if CELL_MICROS.contains(time) => RowCell::Timestamp(*time),
+            SqlValue::TimestampTz(time) if CELL_MICROS.contains(time) => {
+                RowCell::TimestampTz(*time)
+            }
+            _ => return None,
+        })
+    }
+
+    /// Packs a validated document without changing its JSON. Returns `None` if it must stay JSON.
+    pub(crate) fn pack_document(&self, document: &NewDocument) -> Option<PackedRow> {
+        if !self.has_typed_rows() {
+            return None;
+        }
+        let members = json::members_as_text(&document.fields)?;
+        let mut packer = RowPacker::new(document.id.as_bytes(), members.len(), 0);
+        let mut decoder = ValueDecoder::default();
+        let mut rendered = Vec::new();
+        for (slot, (name, json)) in members.into_iter().enumerate() {
+            let mut value = SqlValue::Null;
+            let mut cell = match json {
+                [b'"', text @ .., b'"'] if !needs_escapes(text) => RowCell::Text(text),
+                _ => RowCell::Json(json),
+            };
+            let columns = &self.table.definition.columns;
+            if let Some(at) = self.find_stored_column(name.as_bytes(), slot)
+                && decoder.decode_json(json, &columns[at].column_type, &mut value)
+                && let Some(native) = self.to_native_cell(at, &value)
+            {
+                // The decoder also accepts other spellings, such as `+00:00`.
+                rendered.clear();
+                native.write_json(&mut rendered);
+                if rendered == json {
+                    cell = native;
+                }
+            }
+            packer.push(name.as_bytes(), cell);
+        }
+        packer.finish()
+    }
+
+    /// Like [`Self::read_row_within`], for a body of either format.
+    pub(crate) fn read_body_within(
+        &self,
+        body: BodyView<'_>,
+        charge: ConversionCharge<'_>,
+    ) -> SqlResult<StoredRow> {
+        if let BodyView::Packed(packed) = body
+            && self.has_typed_rows()
+            && let Some(row) = self.unpack_row(packed, charge)
+        {
+            return Ok(row);
+        }
+        self.read_row_within(&body.to_json(), charge)
+    }
+
+    fn unpack_row(&self, body: PackedView<'_>, charge: ConversionCharge<'_>) -> Option<StoredRow> {
+        let mut decoder = CellDecoder::new();
+        let mut values = vec![SqlValue::Null; self.layout.columns.len()];
+        if let Some(at) = self.id_column() {
+            decoder.decode(self, at, RowCell::Text(body.id), &mut values[at], charge)?;
+        }
+        for (slot, (name, cell)) in body.row.fields().enumerate() {
+            if let Some(at) = self.find_stored_column(name, slot) {
+                decoder.decode(self, at, cell, &mut values[at], charge)?;
+            }
+        }
+        Some(StoredRow { key: std::str::from_utf8(body.id).ok()?.into(), values })
+    }
+}
+
+/// A lower bound of the stored size of `value`.
+fn count_string_bytes(value: &SqlValue) -> usize {
+    match value {
+        SqlValue::Text(text) => text.len(),
+        other => other.count_nested_string_bytes(),
+    }
+}
+
+/// Decodes cells into values whose memory it reuses. A member of a JSON row is a `Json` cell.
+pub(crate) struct CellDecoder {
+    pub(crate) values: ValueDecoder,
+    /// The stored value that is being converted. Strings reuse its memory.
+    pub(crate) stored: Value,
+}
+
+impl CellDecoder {
+    pub(crate) fn new() -> Self {
+        Self { values: ValueDecoder::default(), stored: Value::Null }
+    }
+
+    /// Decodes the column at position `at`. Returns `None` if that fails.
+    #[inline]
+    pub(crate) fn decode(
+        &mut self,
+        table: &MappedTable,
+        at: usize,
+        cell: RowCell<'_>,
+        target: &mut SqlValue,
+        charge: ConversionCharge<'_>,
+    ) -> Option<()> {
+        if !self.decode_directly(cell, &table.table.definition.columns[at].column_type, target) {
+            convert_cell(cell, &mut self.stored)?;
+            *target = convert_value(table, at, &self.stored, charge)?;
+        } else if let RowCell::Text(bytes) | RowCell::Json(bytes) = cell
+            && bytes.len() > PREPAID_VALUE_BYTES_MAX
+        {
+            charge(bytes.len()).ok()?;
+        }
+        Some(())
+    }
+
+    /// Decodes the usual cells of a type. Returns false if `cell` needs the general conversion.
+    #[inline]
+    pub(crate) fn decode_directly(
+        &mut self,
+        cell: RowCell<'_>,
+        column: &SqlType,
+        target: &mut SqlValue,
+    ) -> bool {
+        let value = match (cell, column) {
+            (RowCell::Json(json), _) => return self.values.decode_json(json, column, target),
+            (RowCell::Text(text), _) => return self.values.decode_string(text, column, target),
+            (RowCell::Null, _) => return self.values.decode_json(b"null", column, target),
+            (RowCell::Bool(value), SqlType::Bool) => SqlValue::Bool(value),
+            (RowCell::Int(int), SqlType::Int2) if i16::try_from(int).is_ok() => SqlValue::Int(int),
+            (RowCell::Int(int), SqlType::Int4) if i32::try_from(int).is_ok() => SqlValue::Int(int),
+            (RowCell::Int(int), SqlType::Int8) => SqlValue::Int(int),
+            (RowCell::Uuid(uuid), SqlType::Uuid) => SqlValue::Uuid(uuid),
+            (RowCell::Date(days), SqlType::Date) => SqlValue::Date(days),
+            (RowCell::Timestamp(micros), SqlType::Timestamp) => SqlValue::Timestamp(micros),
+            (RowCell::TimestampTz(micros), SqlType::TimestampTz) => SqlValue::TimestampTz(micros),
+            _ => return false,
+        };
+        *target = value;
+        true
+    }
+}
+
+/// The general conversion of the `stored` value of the column at position `at`.
+pub(crate) fn convert_value(
+    table: &MappedTable,
+    at: usize,
+    stored: &Value,
+    charge: ConversionCharge<'_>,
+) -> Option<SqlValue> {
+    let column = &table.table.definition.columns[at];
+    match (stored, &column.column_type) {
+        // In a `NOT NULL` column, a stored null can only be the JSON value `null`.
+        (Value::Null, SqlType::Json | SqlType::Jsonb) if column.is_not_null => {
+            SqlValue::parse("null", &column.column_type).ok()
+        }
+        (_, column_type) => {
+            read_value_within(stored, column_type, table.layout.columns[at].form, charge).ok()
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! The content of a document version, which is JSON or a packed row. Every byte slice that these
+//! types return is JSON, and every size is that of the JSON, so readers and limits do not depend on
+//! the stored format.
+
+use std::borrow::Cow;
+use std::ops::Deref;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+
+use super::packed_row::{PackedRow, RowView};
+use super::row_cell::write_unsigned;
+use crate::base::json_string::{measure_string, write_utf8};
+use crate::base::time::{RFC3339_BYTES, rfc3339_bytes};
+
+/// The values of a version's system fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RowStamp {
+    pub(crate) revision: u64,
+    pub(crate) created_ms: u64,
+    pub(crate) updated_ms: u64,
+}
+
+/// Appends the start of a document's JSON: the opening brace, the ID and the system fields.
+pub(crate) fn write_header(id: &[u8], stamp: RowStamp, out: &mut Vec<u8>) {
+    let RowStamp { revision, created_ms, updated_ms } = stamp;
+    out.extend_from_slice(b"{\"id\":");
+    write_utf8(id, out);
+    out.extend_from_slice(b",\"_revision\":");
+    write_unsigned(revision, out);
+    let created = rfc3339_bytes(created_ms);
+    let updated = if updated_ms == created_ms { created } else { rfc3339_bytes(updated_ms) };
+    out.extend_from_slice(b",\"_created_at\":\"");
+    out.extend_from_slice(&created);
+    out.extend_from_slice(b"\",\"_updated_at\":\"");
+    out.extend_from_slice(&updated);
+    out.push(b'"');
+}
+
+/// The size of a document that has no fields, without the digits of its revision.
+pub(super) fn measure_empty_document(id: &[u8]) -> usize {
+    let names = r#"{"id":,"_revision":,"_created_at":"","_updated_at":""}"#;
+    names.len() + measure_string(id) + 2 * RFC3339_BYTES
+}
+
+/// An owned body. It dereferences to its JSON, which a packed row renders on first use. Code that
+/// runs for each row should use [`Self::view`] instead.
+#[derive(Clone, Debug)]
+pub(crate) enum RecordBody {
+    Json(Bytes),
+    Packed(Arc<PackedBody>),
+}
+
+/// A packed row with the ID from its key and the system fields from its record.
+#[derive(Clone, Debug)]
+pub(crate) struct PackedBody {
+    id: Box<[u8]>,
+    pub(super) stamp: RowStamp,
+    pub(super) row: PackedRow,
+    json: OnceLock<Bytes>,
+}
+
+impl PackedBody {
+    fn view(&self) -> PackedView<'_> {
+        PackedView { id: &self.id, stamp: self.stamp, row: self.row.view() }
+    }
+
+    pub(crate) fn set_stamp(&mut self, stamp: RowStamp) {
+        self.stamp = stamp;
+        self.json = OnceLock::new();
+    }
+}
+
+impl RecordBody {
+    /// The body of `row`, which must have been packed for `id`.
+    pub(crate) fn packed(id: &str, stamp: RowStamp, row: PackedRow) -> Self {
+        Self::from_parts(id.as_bytes(), stamp, row)
+    }
+
+    /// Like [`Self::packed`], for an ID from a key.
+    pub(crate) fn from_parts(id: &[u8], stamp: RowStamp, row: PackedRow) -> Self {
+        Self::Packed(Arc::new(PackedBody { id: id.into(), stamp, row, json: OnceLock::new() }))
+    }
+
+    #[inline]
+    pub(crate) fn view(&self) -> BodyView<'_> {
+        match self {
+            Self::Json(json) => BodyView::Json(json),
+            Self::Packed(packed) => BodyView::Packed(packed.view()),
+        }
+    }
+
+    /// The size of the JSON. It renders nothing.
+    #[inline]
+    pub(crate) fn len(&self) -> usize {
+        match self {
+            Self::Json(json) => json.len(),
+            Self::Packed(packed) => packed.row.view().measure_json(packed.stamp.revision),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn to_json(&self) -> Bytes {
+        match self {
+            Self::Json(json) => json.clone(),
+            Self::Packed(packed) => {
+                packed.json.get().cloned().unwrap_or_else(|| packed.view().render().into())
+            }
+        }
+    }
+
+    #[inline]
+    pub(crate) fn into_json(self) -> Bytes {
+        match self {
+            Self::Json(json) => json,
+            packed => packed.to_json(),
+        }
+    }
+}
+
+impl Deref for RecordBody {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        let json: &Bytes = match self {
+            Self::Json(json) => json,
+            Self::Packed(packed) => packed.json.get_or_init(|| packed.view().render().into()),
+        };
+        json
+    }
+}
+
+/// Bodies are equal if their JSON is.
+impl PartialEq for RecordBody {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Packed(a), Self::Packed(b)) if a.view() == b.view() => true,
+            _ => self.len() == other.len() && self[..] == other[..],
+        }
+    }
+}
+
+impl Eq for RecordBody {}
+
+impl From<Bytes> for RecordBody {
+    #[inline]
+    fn from(json: Bytes) -> Self {
+        Self::Json(json)
+    }
+}
+
+impl From<Vec<u8>> for RecordBody {
+    fn from(json: Vec<u8>) -> Self {
+        Self::Json(json.into())
+    }
+}
+
+/// A borrowed body.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum BodyView<'a> {
+    Json(&'a [u8]),
+    Packed(PackedView<'a>),
+}
+
+impl<'a> BodyView<'a> {
+    /// The size of the JSON. It renders nothing.
+    #[inline]
+    pub(crate) fn len(&self) -> usize {
+        match self {
+            Self::Json(json) => json.len(),
+            Self::Packed(packed) => packed.row.measure_json(packed.stamp.revision),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn to_json(self) -> Cow<'a, [u8]> {
+        match self {
+            Self::Json(json) => Cow::Borrowed(json),
+            Self::Packed(packed) => Cow::Owned(packed.render()),
+        }
+    }
+}
+
+/// A borrowed [`PackedBody`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PackedView<'a> {
+    pub(crate) id: &'a [u8],
+    pub(crate) stamp: RowStamp,
+    pub(crate) row: RowView<'a>,
+}
+
+impl PackedView<'_> {
+    /// The document as JSON.
+    pub(crate) fn render(&self) -> Vec<u8> {
+        let mut json = Vec::with_capacity(self.row.measure_json(self.stamp.revision));
+        write_header(self.id, self.stamp, &mut json);
+        for (name, cell) in self.row.fields() {
+            json.extend_from_slice(b",\"");
+            json.extend_from_slice(name);
+            json.extend_from_slice(b"\":");
+            cell.write_json(&mut json);
+        }
+        json.push(b'}');
+        json
+    }
+}

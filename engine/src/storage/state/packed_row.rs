@@ -1,0 +1,323 @@
+//! The fields of a SQL row in a binary form, in which a value is found by its offset. It is a
+//! lossless encoding of their JSON, and reading it needs no catalog. "Packed rows" in
+//! `docs/design/sql.md` has the format.
+
+use bytes::Bytes;
+
+use super::body::measure_empty_document;
+use super::record::corruption_error;
+use super::row_cell::{RowCell, count_digits};
+use crate::base::json_string::needs_escapes;
+use crate::storage::kv::Error;
+
+/// The header has the size of the JSON (4 bytes), the number of fields (2) and the size of an
+/// offset (1).
+const HEADER_BYTES: usize = 7;
+/// The capacity that is reserved for each field, besides the content of a string.
+const RESERVED_FIELD_BYTES: usize = 28;
+
+const TAG_NULL: u8 = 0;
+const TAG_FALSE: u8 = 1;
+const TAG_TRUE: u8 = 2;
+const TAG_INT: u8 = 3;
+const TAG_UUID: u8 = 4;
+const TAG_DATE: u8 = 5;
+const TAG_TIMESTAMP: u8 = 6;
+const TAG_TIMESTAMP_TZ: u8 = 7;
+const TAG_TEXT: u8 = 8;
+const TAG_JSON: u8 = 9;
+
+/// A well-formed packed row. Only this directory can access its bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PackedRow(pub(super) Bytes);
+
+impl PackedRow {
+    pub(super) fn parse(bytes: Bytes) -> Result<Self, Error> {
+        RowView::parse(&bytes)?;
+        Ok(Self(bytes))
+    }
+
+    pub(crate) fn view(&self) -> RowView<'_> {
+        RowView(&self.0)
+    }
+}
+
+/// A borrowed [`PackedRow`]. A *slot* is the position of a field in it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RowView<'a>(pub(super) &'a [u8]);
+
+impl<'a> RowView<'a> {
+    /// Checks the structure once, so that reading a field cannot fail.
+    pub(super) fn parse(bytes: &'a [u8]) -> Result<Self, Error> {
+        let row = Self(bytes);
+        if row.is_well_formed() { Ok(row) } else { Err(corruption_error("row")) }
+    }
+
+    fn is_well_formed(self) -> bool {
+        if self.0.len() < HEADER_BYTES
+            || !matches!(self.offset_bytes(), 1 | 2 | 4)
+            || self.0.len() < HEADER_BYTES + self.directory_bytes()
+        {
+            return false;
+        }
+        let (content, directory) = self.0.split_at(self.0.len() - self.directory_bytes());
+        let mut position = HEADER_BYTES;
+        for entry in directory.chunks_exact(1 + self.offset_bytes()) {
+            let end = read_end(entry);
+            let is_valid = matches!(
+                (entry[0], end.checked_sub(position)),
+                (TAG_NULL | TAG_FALSE | TAG_TRUE, Some(0))
+                    | (TAG_INT | TAG_TIMESTAMP | TAG_TIMESTAMP_TZ, Some(0..=8))
+                    | (TAG_DATE, Some(0..=4))
+                    | (TAG_UUID, Some(16))
+                    | (TAG_TEXT | TAG_JSON, Some(_))
+            );
+            if !is_valid {
+                return false;
+            }
+            position = end;
+        }
+        for _ in 0..self.field_count() {
+            let Some(length) = content.get(position) else { return false };
+            position += 1 + usize::from(*length);
+        }
+        position == content.len()
+    }
+
+    /// The size of the whole document as JSON, if it has this revision.
+    #[inline]
+    pub(crate) fn measure_json(self, revision: u64) -> usize {
+        let bytes = u32::from_le_bytes([self.0[0], self.0[1], self.0[2], self.0[3]]);
+        bytes as usize + count_digits(revision)
+    }
+
+    #[inline]
+    pub(crate) fn field_count(self) -> usize {
+        usize::from(u16::from_le_bytes([self.0[4], self.0[5]]))
+    }
+
+    #[inline]
+    fn offset_bytes(self) -> usize {
+        usize::from(self.0[6])
+    }
+
+    #[inline]
+    fn directory_bytes(self) -> usize {
+        self.field_count() * (1 + self.offset_bytes())
+    }
+
+    /// The tag and the end offset of a value.
+    #[inline]
+    fn read_entry(self, slot: usize) -> &'a [u8] {
+        let entry_bytes = 1 + self.offset_bytes();
+        let start = self.0.len() - self.directory_bytes() + slot * entry_bytes;
+        &self.0[start..start + entry_bytes]
+    }
+
+    #[inline]
+    fn find_start(self, slot: usize) -> usize {
+        if slot == 0 { HEADER_BYTES } else { read_end(self.read_entry(slot - 1)) }
+    }
+
+    /// The encoded names. Rows for which they are equal have each field in the same slot.
+    #[inline]
+    pub(crate) fn name_block(self) -> &'a [u8] {
+        &self.0[self.find_start(self.field_count())..self.0.len() - self.directory_bytes()]
+    }
+
+    /// The name in each slot. None of them needs JSON escapes.
+    pub(crate) fn names(self) -> impl Iterator<Item = &'a [u8]> {
+        let mut unread = self.name_block();
+        std::iter::from_fn(move || {
+            let (length, rest) = unread.split_first()?;
+            let (name, rest) = rest.split_at(usize::from(*length));
+            unread = rest;
+            Some(name)
+        })
+    }
+
+    /// The value in `slot`, which must be below [`Self::field_count`].
+    #[inline]
+    pub(crate) fn read_cell(self, slot: usize) -> RowCell<'a> {
+        let entry = self.read_entry(slot);
+        let bytes = &self.0[self.find_start(slot)..read_end(entry)];
+        match entry[0] {
+            TAG_NULL => RowCell::Null,
+            TAG_FALSE => RowCell::Bool(false),
+            TAG_TRUE => RowCell::Bool(true),
+            TAG_INT => RowCell::Int(read_integer(bytes)),
+            TAG_UUID => RowCell::Uuid(bytes.try_into().expect("the row is well-formed")),
+            TAG_DATE => RowCell::Date(read_integer(bytes)),
+            TAG_TIMESTAMP => RowCell::Timestamp(read_integer(bytes)),
+            TAG_TIMESTAMP_TZ => RowCell::TimestampTz(read_integer(bytes)),
+            TAG_TEXT => RowCell::Text(bytes),
+            _ => RowCell::Json(bytes),
+        }
+    }
+
+    /// The name and the value of each field.
+    pub(crate) fn fields(self) -> impl Iterator<Item = (&'a [u8], RowCell<'a>)> {
+        self.names().enumerate().map(move |(slot, name)| (name, self.read_cell(slot)))
+    }
+
+    /// The value of `field`, unless it is absent. The ID is not a field.
+    pub(crate) fn find(self, field: &str) -> Option<RowCell<'a>> {
+        self.names().position(|name| name == field.as_bytes()).map(|slot| self.read_cell(slot))
+    }
+}
+
+#[inline]
+fn read_end(entry: &[u8]) -> usize {
+    match *entry {
+        [_, end] => usize::from(end),
+        [_, low, high] => usize::from(u16::from_le_bytes([low, high])),
+        _ => u32::from_le_bytes([entry[1], entry[2], entry[3], entry[4]]) as usize,
+    }
+}
+
+#[inline]
+fn read_integer(bytes: &[u8]) -> i64 {
+    let zigzag = bytes.iter().rfold(0_u64, |high, byte| (high << 8) | u64::from(*byte));
+    (zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed()
+}
+
+/// Builds a [`PackedRow`] from its fields, in the order of their JSON.
+pub(crate) struct RowPacker<'n> {
+    /// Space for the header, and the values so far.
+    bytes: Vec<u8>,
+    fields: Vec<AddedField<'n>>,
+    json_bytes: usize,
+}
+
+struct AddedField<'n> {
+    name: &'n [u8],
+    tag: u8,
+    end: usize,
+}
+
+impl<'n> RowPacker<'n> {
+    /// Starts the row of the document `id`. The other arguments only reserve memory.
+    pub(crate) fn new(id: &[u8], field_count: usize, string_bytes: usize) -> Self {
+        let capacity = HEADER_BYTES + field_count * RESERVED_FIELD_BYTES + string_bytes;
+        let mut bytes = Vec::with_capacity(capacity);
+        bytes.extend_from_slice(&[0; HEADER_BYTES]);
+        let fields = Vec::with_capacity(field_count);
+        Self { bytes, fields, json_bytes: measure_empty_document(id) }
+    }
+
+    pub(crate) fn push(&mut self, name: &'n [u8], cell: RowCell<'_>) {
+        self.json_bytes += cell.measure_json();
+        match cell {
+            RowCell::Null => self.push_bytes(name, TAG_NULL, &[]),
+            RowCell::Bool(false) => self.push_bytes(name, TAG_FALSE, &[]),
+            RowCell::Bool(true) => self.push_bytes(name, TAG_TRUE, &[]),
+            RowCell::Int(number) => self.push_integer(name, TAG_INT, number),
+            RowCell::Uuid(uuid) => self.push_bytes(name, TAG_UUID, &uuid),
+            RowCell::Date(days) => self.push_integer(name, TAG_DATE, days),
+            RowCell::Timestamp(micros) => self.push_integer(name, TAG_TIMESTAMP, micros),
+            RowCell::TimestampTz(micros) => self.push_integer(name, TAG_TIMESTAMP_TZ, micros),
+            RowCell::Text(text) => self.push_bytes(name, TAG_TEXT, text),
+            RowCell::Json(json) => self.push_bytes(name, TAG_JSON, json),
+        }
+    }
+
+    /// Adds a field whose JSON `write` appends to its argument.
+    pub(crate) fn push_json(&mut self, name: &'n [u8], write: impl FnOnce(&mut Vec<u8>)) {
+        let start = self.bytes.len();
+        write(&mut self.bytes);
+        self.json_bytes += self.bytes.len() - start;
+        self.push_bytes(name, TAG_JSON, &[]);
+    }
+
+    fn push_integer(&mut self, name: &'n [u8], tag: u8, number: i64) {
+        let zigzag = ((number << 1) ^ (number >> 63)).cast_unsigned();
+        let length = size_of::<u64>() - zigzag.leading_zeros() as usize / 8;
+        self.push_bytes(name, tag, &zigzag.to_le_bytes()[..length]);
+    }
+
+    fn push_bytes(&mut self, name: &'n [u8], tag: u8, value: &[u8]) {
+        self.bytes.extend_from_slice(value);
+        self.fields.push(AddedField { name, tag, end: self.bytes.len() });
+        self.json_bytes += r#","":"#.len() + name.len();
+    }
+
+    /// Returns `None` if a name needs escapes, or if a size exceeds the format. Such a row is
+    /// stored as JSON.
+    pub(crate) fn finish(self) -> Option<PackedRow> {
+        let Self { mut bytes, fields, json_bytes } = self;
+        let offset_bytes: usize = match u32::try_from(bytes.len()).ok()? {
+            0..=0xff => 1,
+            0x100..=0xffff => 2,
+            _ => 4,
+        };
+        bytes[..4].copy_from_slice(&u32::try_from(json_bytes).ok()?.to_le_bytes());
+        bytes[4..6].copy_from_slice(&u16::try_from(fields.len()).ok()?.to_le_bytes());
+        bytes[6] = offset_bytes as u8;
+
+        let name_bytes: usize = fields.iter().map(|field| 1 + field.name.len()).sum();
+        bytes.reserve_exact(name_bytes + fields.len() * (1 + offset_bytes));
+        for field in &fields {
+            if needs_escapes(field.name) {
+                return None;
+            }
+            bytes.push(u8::try_from(field.name.len()).ok()?);
+            bytes.extend_from_slice(field.name);
+        }
+        for field in &fields {
+            bytes.push(field.tag);
+            bytes.extend_from_slice(&field.end.to_le_bytes()[..offset_bytes]);
+        }
+        // Memory limits count the size of the JSON.
+        bytes.shrink_to(json_bytes);
+        Some(PackedRow(bytes.into()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pack(cells: &[RowCell<'_>]) -> PackedRow {
+        let mut packer = RowPacker::new(b"x", cells.len(), 0);
+        for (name, cell) in b"abcdefghij".chunks(1).zip(cells) {
+            packer.push(name, *cell);
+        }
+        packer.finish().unwrap()
+    }
+
+    #[test]
+    fn the_stored_format_is_stable() {
+        let row = pack(&[RowCell::Int(-2), RowCell::Null, RowCell::Text(b"hi")]);
+        assert_eq!(&row.0[..], b"\x82\0\0\0\x03\0\x01\x03hi\x01a\x01b\x01c\x03\x08\0\x08\x08\x0a");
+    }
+
+    #[test]
+    fn cells_are_read_back_with_offsets_of_every_size() {
+        for length in (230..260).chain(65_510..65_540) {
+            let text = vec![b'x'; length];
+            let cells = [RowCell::Text(&text), RowCell::Int(i64::MIN), RowCell::Int(0)];
+            let row = PackedRow::parse(pack(&cells).0).unwrap();
+            assert!(row.view().fields().map(|(_, cell)| cell).eq(cells), "{length}");
+            assert_eq!(row.view().find("b"), Some(cells[1]));
+            assert_eq!(row.view().find("d"), None);
+        }
+    }
+
+    #[test]
+    fn a_damaged_row_is_refused_or_remains_readable() {
+        let row = pack(&[RowCell::Uuid([7; 16]), RowCell::Int(i64::MAX), RowCell::Date(3)]);
+        for at in 0..row.0.len() {
+            assert!(RowView::parse(&row.0[..at]).is_err(), "{at}");
+            for byte in 0..=u8::MAX {
+                let mut damaged = row.0.to_vec();
+                damaged[at] = byte;
+                let Ok(view) = RowView::parse(&damaged) else { continue };
+                for (_, cell) in view.fields() {
+                    let mut json = Vec::new();
+                    cell.write_json(&mut json);
+                    assert_eq!(json.len(), cell.measure_json());
+                }
+            }
+        }
+    }
+}

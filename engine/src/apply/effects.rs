@@ -529,7 +529,7 @@ impl<'a> EffectWriter<'a> {
     /// records the progress.
     fn apply_index_step(&mut self, step: proto::IndexStep) -> Result<(), Error> {
         let (collection, index) = (step.collection_id, step.index_id);
-        self.add_index_entries(collection, index, step.documents)?;
+        self.add_index_entries(collection, index, step.id_form(), step.documents)?;
         let key = keys::walk_progress(collection, index);
         match step.progress {
             Some(progress) => self.batch.put(META, key, progress.encode_to_vec()),
@@ -542,6 +542,7 @@ impl<'a> EffectWriter<'a> {
         &mut self,
         collection: u32,
         index: u32,
+        id_form: proto::KeyForm,
         documents: Vec<proto::IndexedDocument>,
     ) -> Result<(), Error> {
         for document in documents {
@@ -550,6 +551,7 @@ impl<'a> EffectWriter<'a> {
                 removed: Vec::new(),
                 added: document.added,
                 building: true,
+                id_form: id_form.into(),
             };
             // A step skips the documents that changed since the index was created, and a build
             // never revisits a document, so these entries are new.

@@ -7,7 +7,7 @@ use aerodb_proto::effect::Kind;
 use aerodb_proto::hidden_step::Action;
 use aerodb_proto::{
     Batch, CollectionMarks, CommittedRange, Effect, ForgetRange, HiddenClear, HiddenStep,
-    HiddenUndo, OpenMark,
+    HiddenUndo, KeyForm, OpenMark,
 };
 use bytes::Bytes;
 use prost::Message;
@@ -150,7 +150,12 @@ impl EffectWriter<'_> {
                 Some(Kind::IndexStep(step))
                     if step.collection_id == collection && step.progress.is_none() =>
                 {
-                    self.add_index_entries(collection, step.index_id, step.documents)?;
+                    self.add_index_entries(
+                        collection,
+                        step.index_id,
+                        step.id_form(),
+                        step.documents,
+                    )?;
                 }
                 _ => return Err(mark_error(collection, "has an irreversible hidden effect")),
             }
@@ -318,9 +323,10 @@ impl EffectWriter<'_> {
 /// The keys that `effects` add to `index`, sorted.
 fn list_added_index_keys(collection: u32, effects: &[Effect]) -> Result<Vec<Bytes>, Error> {
     let mut added: Vec<Bytes> = Vec::new();
-    let mut add = |index: u32, id: &[u8], entries: &[Bytes]| -> Result<(), Error> {
+    let mut add = |index: u32, form: KeyForm, id: &[u8], entries: &[Bytes]| -> Result<(), Error> {
         for entry in entries {
-            added.push(keys::index_entry(collection, index, split_entry(entry)?.1, id).into());
+            added
+                .push(keys::index_entry(collection, index, split_entry(entry)?.1, id, form).into());
         }
         Ok(())
     };
@@ -328,12 +334,12 @@ fn list_added_index_keys(collection: u32, effects: &[Effect]) -> Result<Vec<Byte
         match &effect.kind {
             Some(Kind::PutDoc(put)) => {
                 for change in &put.indexes {
-                    add(change.index_id, &put.id, &change.added)?;
+                    add(change.index_id, change.id_form(), &put.id, &change.added)?;
                 }
             }
             Some(Kind::IndexStep(step)) => {
                 for document in &step.documents {
-                    add(step.index_id, &document.id, &document.added)?;
+                    add(step.index_id, step.id_form(), &document.id, &document.added)?;
                 }
             }
             _ => {}

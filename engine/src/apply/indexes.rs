@@ -150,6 +150,7 @@ impl IndexWrites {
                         change.index_id,
                         split_entry(entry)?.1,
                         id,
+                        change.id_form(),
                     ));
                 }
             }
@@ -187,9 +188,10 @@ impl IndexWrites {
         }
         for change in changes {
             let index = change.index_id;
+            let id_form = change.id_form();
             for entry in &change.removed {
                 let (_, values) = split_entry(entry)?;
-                let key = keys::index_entry(collection, index, values, id);
+                let key = keys::index_entry(collection, index, values, id, id_form);
                 let Some(entry) = self.read_entry(store, &key)? else {
                     // An index that is still being built may not have reached this document.
                     if change.building {
@@ -207,7 +209,7 @@ impl IndexWrites {
             }
             for entry in &change.added {
                 let (role, values) = split_entry(entry)?;
-                let key = keys::index_entry(collection, index, values, id);
+                let key = keys::index_entry(collection, index, values, id, id_form);
                 let entry = IndexEntry { revision, role };
                 match fresh {
                     true => self.fresh.push((key, entry)),

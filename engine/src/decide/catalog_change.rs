@@ -15,7 +15,7 @@ mod effects;
 mod later_losses;
 mod renames;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use aerodb_proto as proto;
 use prost::Message;
@@ -166,6 +166,8 @@ fn stage_changes<'c>(
     saved: &BTreeSet<u32>,
 ) -> Result<CatalogChanges<'c>, DecideError> {
     let mut changes = CatalogChanges::new(command);
+    let last_index_ids: HashMap<u32, u32> =
+        writer.overlay.catalog().iter().map(|it| (it.id, it.next_index_id)).collect();
     let sql_change =
         find_sql_change(command).map(|change| (change, writer.overlay.catalog().sql().clone()));
     let sequence_moves = match find_sql_change(command) {
@@ -194,6 +196,7 @@ fn stage_changes<'c>(
         changes.effects.extend(effects.map_err(|error| error.with_index(at))?);
     }
     changes.complete_new_collections(writer)?;
+    changes.encode_new_indexes(writer.overlay, &last_index_ids)?;
     sequence_moves.stage(writer)?;
     if let Some(documents) = &command.documents {
         let created = system::stage(writer, documents)

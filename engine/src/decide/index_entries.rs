@@ -125,6 +125,7 @@ pub(super) fn compute_changes(
                 let (removed, building) = (Vec::new(), index.is_incomplete());
                 changes.indexes.push(IndexChange {
                     index_id: index.definition.id,
+                    id_form: index.id_form().into(),
                     removed,
                     added,
                     building,
@@ -138,6 +139,7 @@ pub(super) fn compute_changes(
             if !removed.is_empty() {
                 changes.indexes.push(IndexChange {
                     index_id: index.definition.id,
+                    id_form: index.id_form().into(),
                     removed,
                     added: Vec::new(),
                     building: index.is_incomplete(),
@@ -188,8 +190,7 @@ pub(super) fn compute_changes(
         let removed = without(&before, &after);
         let added = without(&after, &before);
         if index.definition.unique {
-            let key =
-                |values: &[u8]| keys::index_entry(collection, index.definition.id, values, &[]);
+            let key = |values: &[u8]| keys::index_position(collection, index.definition.id, values);
             // Lists the keys of the unique values that are in `entries` but not in `other`.
             let claims = |entries: &IndexEntries, other: &IndexEntries| -> Vec<Vec<u8>> {
                 let new = entries.keys().filter(|values| building || !other.contains_key(*values));
@@ -203,6 +204,7 @@ pub(super) fn compute_changes(
         if !removed.is_empty() || !added.is_empty() {
             changes.indexes.push(IndexChange {
                 index_id: index.definition.id,
+                id_form: index.id_form().into(),
                 removed,
                 added,
                 building,

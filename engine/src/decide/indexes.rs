@@ -19,7 +19,7 @@ use super::target::TargetCollection;
 use super::writer::CommitStamp;
 use super::{OperationDecision, index_rebuilds, recent_changes, references, refusal};
 use crate::base::limits::Limits;
-use crate::catalog::index_replacements;
+use crate::catalog::{index_replacements, key_encodings};
 use crate::document::index::CompiledIndex;
 use crate::planted;
 use crate::storage::error::Error;
@@ -190,6 +190,7 @@ pub(super) fn build(
         collection_id: collection.id,
         index_id: index.definition.id,
         documents: batch.documents,
+        id_form: index.id_form().into(),
         progress: (!ready).then(|| batch.progress.clone()),
     };
     let effect = Effect { kind: Some(Kind::IndexStep(effect)) };
@@ -250,7 +251,7 @@ impl IndexBuildStep {
             // `claims` skips values that a null exempts from the constraint. The owner of a key is
             // the document that already has those values.
             for values in values.filter(|values| index.claims(values)) {
-                let key = keys::index_entry(collection.id, index.definition.id, values, &[]);
+                let key = keys::index_position(collection.id, index.definition.id, values);
                 match overlay.owner(&key)? {
                     Some(owner) if owner != document.id => {
                         return Ok(Err(format!(
@@ -308,6 +309,8 @@ pub(super) fn replace_collection(
 ) -> Result<OperationDecision, DecideError> {
     let level = overlay.feature_level();
     cleared_indexes.extend(index_replacements::settle(&mut collection, level, stamp.revision)?);
+    let last_id = overlay.catalog().by_id(collection.id).map_or(u32::MAX, |it| it.next_index_id);
+    key_encodings::encode_new_indexes(&mut collection, last_id, level);
     for index in &cleared_indexes {
         overlay.forget_owners(keys::index_prefix(collection.id, *index));
     }

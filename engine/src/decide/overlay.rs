@@ -46,6 +46,7 @@ use crate::engine::Engine;
 use crate::query::index_usage::IndexUsage;
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
+use crate::storage::state::entry_id::decode_id;
 use crate::storage::state::record::{self, DocumentRecord};
 use crate::storage::state::{INDEX, META, keys};
 use changed_keys::ChangedKeys;
@@ -291,11 +292,11 @@ impl Overlay {
         if let Some((_, owner)) = self.owners.get(key) {
             return Ok(owner.clone());
         }
-        // This range has exactly the entries of the value: no ID contains 0xff, and no encoded
+        // This range has exactly the entries of the value: no ID starts with 0xff, and no encoded
         // value is a prefix of another.
         let end = [key, &[u8::MAX]].concat();
-        let id = |found: &[u8]| String::from_utf8(found[key.len()..].to_vec());
-        let found = if let Some(state) = &self.detached
+        let id = |found: &[u8]| decode_id(&found[key.len()..]);
+        if let Some(state) = &self.detached
             && self.staged.len() >= BULK_DOCUMENTS_MIN
         {
             state.snapshot.find_index_key(key, &end)?.as_deref().map(id).transpose()
@@ -303,8 +304,7 @@ impl Overlay {
             let snapshot = self.snapshot();
             let mut scan = snapshot.scan(INDEX, key, &end, false);
             scan.next()?.map(|(found, _)| id(found)).transpose()
-        };
-        found.map_err(|e| Error::malformed("an index entry", e))
+        }
     }
 
     pub(super) fn stage_owner(&mut self, key: Vec<u8>, owner: Option<String>) {

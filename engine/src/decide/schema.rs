@@ -328,6 +328,6 @@ pub(super) fn record_progress(
 ) -> Effect {
     overlay.stage_progress(collection_id, SCHEMA_WALK, progress.clone().unwrap_or_default());
     let step =
-        proto::IndexStep { collection_id, index_id: SCHEMA_WALK, documents: Vec::new(), progress };
+        proto::IndexStep { collection_id, index_id: SCHEMA_WALK, progress, ..Default::default() };
     Effect { kind: Some(Kind::IndexStep(step)) }
 }

@@ -127,7 +127,7 @@ impl HiddenLogWriter {
             collection_id: self.collection_id,
             index_id: BUILT_INDEX,
             documents: vec![proto::IndexedDocument { id: Bytes::from_static(b"a"), added }],
-            progress: None,
+            ..Default::default()
         }));
         self.step(Action::Write(proto::HiddenWrites { effects: to_effects(kinds) }));
     }

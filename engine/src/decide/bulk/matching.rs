@@ -203,7 +203,7 @@ fn scan_index(
         return Ok(None);
     }
     let entries_max = documents_max + overlay.pending_since(target.id, 0).count();
-    let key = |values: &[u8]| keys::index_entry(target.id, index.definition.id, values, &[]);
+    let key = |values: &[u8]| keys::index_position(target.id, index.definition.id, values);
     let mut ids = BTreeSet::new();
     for (from, end) in &scan.ranges {
         let mut entries = snapshot.scan(INDEX, &key(from), &key(end), false);
@@ -211,11 +211,7 @@ fn scan_index(
             if ids.len() > entries_max {
                 return Ok((coverage == FilterCoverage::Sample).then_some(ids));
             }
-            let damaged = || Error::malformed("an index entry", "corrupt values");
-            let entry = keys::index_parts(key);
-            let id =
-                entry.get(index.values_length(entry).ok_or_else(damaged)?..).ok_or_else(damaged)?;
-            ids.insert(String::from_utf8(id.to_vec()).map_err(|e| Error::malformed("an id", e))?);
+            ids.insert(index.read_id(keys::index_parts(key))?.as_str()?.to_owned());
         }
     }
     Ok(Some(ids))

@@ -7,7 +7,7 @@ use proto::catalog_change::Change;
 use proto::{CatalogChange, ChangeCatalog, Collection, IndexState, NewReference};
 
 use super::effects::CatalogEffects;
-use crate::catalog::index_replacements;
+use crate::catalog::{index_replacements, key_encodings};
 use crate::decide::error::DecideError;
 use crate::decide::overlay::Overlay;
 use crate::decide::writer::{CommitStamp, OverlayWriter};
@@ -194,6 +194,22 @@ impl<'c> CatalogChanges<'c> {
             let decision =
                 schema::change_settings(writer.overlay, &change, writer.stamp, writer.limits);
             self.take_effects(decision.map_err(|error| error.with_index(at))?);
+        }
+        Ok(())
+    }
+
+    /// Chooses the key encodings of the command's indexes again, because column types are stored
+    /// last. `last_ids` has the last index ID of each collection before the command.
+    pub(super) fn encode_new_indexes(
+        &mut self,
+        overlay: &mut Overlay,
+        last_ids: &HashMap<u32, u32>,
+    ) -> Result<(), Error> {
+        for record in self.effects.records() {
+            let last_id = last_ids.get(&record.id).copied().unwrap_or(0);
+            if key_encodings::encode_new_indexes(record, last_id, overlay.feature_level()) {
+                overlay.catalog_mut().insert(record.clone())?;
+            }
         }
         Ok(())
     }

@@ -70,6 +70,12 @@ impl CatalogEffects {
         created.filter_map(|net| net.record.as_mut())
     }
 
+    /// The records of the collections that the command has created or changed, and not dropped.
+    pub(super) fn records(&mut self) -> impl Iterator<Item = &mut Collection> {
+        let kept = self.collections.values_mut().filter(|net| net.dropped.is_none());
+        kept.filter_map(|net| net.record.as_mut())
+    }
+
     /// The effects for the log. A collection that was created and dropped has none, because no
     /// reader saw it.
     pub(in crate::decide) fn into_effects(self) -> Vec<Effect> {

@@ -306,7 +306,13 @@ pub(super) fn stage_entries(overlay: &mut Overlay) -> Result<Vec<Effect>, Decide
             }
             if !documents.is_empty() {
                 let index_id = index.definition.id;
-                let step = IndexStep { collection_id: table, index_id, documents, progress: None };
+                let step = IndexStep {
+                    collection_id: table,
+                    index_id,
+                    documents,
+                    progress: None,
+                    id_form: index.id_form().into(),
+                };
                 effects.push(Effect { kind: Some(Kind::IndexStep(step)) });
             }
         }
@@ -327,7 +333,7 @@ fn stage_row_entries(
     if index.definition.unique {
         for values in entries.keys().filter(|values| index.claims(values)) {
             // Record the row as the owner of this unique value. The key omits the row ID.
-            let key = keys::index_entry(table, index.definition.id, values, &[]);
+            let key = keys::index_position(table, index.definition.id, values);
             overlay.stage_owner(key, Some(id.to_owned()));
         }
     }

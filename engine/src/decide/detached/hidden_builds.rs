@@ -16,6 +16,7 @@ use crate::decide::stored::parse_members;
 use crate::document::index::CompiledIndex;
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
+use crate::storage::state::entry_id::EntryId;
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{DOC, INDEX, keys};
 
@@ -47,7 +48,13 @@ pub(super) fn store_entries(
 ) -> Result<(), DecideError> {
     let queue = |overlay: &mut Overlay, documents: Vec<IndexedDocument>| {
         let index_id = index.definition.id;
-        let step = IndexStep { collection_id: table.id, index_id, documents, progress: None };
+        let step = IndexStep {
+            collection_id: table.id,
+            index_id,
+            documents,
+            progress: None,
+            id_form: index.id_form().into(),
+        };
         let summary = StepSummary { collection: table.id, ..StepSummary::default() };
         overlay.queue_writes(vec![Effect { kind: Some(Kind::IndexStep(step)) }], summary);
     };
@@ -95,7 +102,8 @@ pub(super) fn find_stored_duplicate(
         let parts = index.values_length(entry).and_then(|length| entry.split_at_checked(length));
         let (values, id) =
             parts.ok_or_else(|| Error::malformed("an index entry", "corrupt key"))?;
-        let id = parse_id(id)?;
+        let id = EntryId::decode(id)?;
+        let id = id.as_str()?;
         if overlay.is_changed(table, id) || !index.claims(values) {
             continue;
         }

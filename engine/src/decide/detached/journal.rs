@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use aerodb_proto::effect::Kind;
-use aerodb_proto::{Effect, IndexChange};
+use aerodb_proto::{Effect, IndexChange, KeyForm};
 use bytes::Bytes;
 
 use super::read_set::{KeySpace, PLANNED_ROLES, ReadSet, role_key};
@@ -126,7 +126,13 @@ impl WriteJournal {
                 Kind::IndexStep(step) => {
                     let index = (step.collection_id, step.index_id);
                     for document in &step.documents {
-                        self.record_entries(index, document.id.as_ref(), &document.added, revision);
+                        self.record_entries(
+                            index,
+                            step.id_form(),
+                            document.id.as_ref(),
+                            &document.added,
+                            revision,
+                        );
                     }
                 }
                 Kind::CreateCollection(_)
@@ -156,18 +162,26 @@ impl WriteJournal {
         let (collection, id) = document;
         self.record_key((DOC, collection), keys::doc(collection, id), revision);
         for change in changes {
-            self.record_entries((collection, change.index_id), id, &change.removed, revision);
-            self.record_entries((collection, change.index_id), id, &change.added, revision);
+            let index = (collection, change.index_id);
+            self.record_entries(index, change.id_form(), id, &change.removed, revision);
+            self.record_entries(index, change.id_form(), id, &change.added, revision);
         }
     }
 
-    fn record_entries(&mut self, index: (u32, u32), id: &[u8], entries: &[Bytes], revision: u64) {
+    fn record_entries(
+        &mut self,
+        index: (u32, u32),
+        id_form: KeyForm,
+        id: &[u8],
+        entries: &[Bytes],
+        revision: u64,
+    ) {
         let (collection, index) = index;
         // An entry's first byte is its role, such as "array element". A plan can rely on an index
         // having no entries of the `PLANNED_ROLES`, so also record a synthetic key for the role.
         // Runs that relied on its absence have that key in their read set.
         for (role, values) in entries.iter().filter_map(|entry| entry.split_first()) {
-            let key = keys::index_entry(collection, index, values, id);
+            let key = keys::index_entry(collection, index, values, id, id_form);
             self.record_key((INDEX, collection), key, revision);
             if let Some(role) = PLANNED_ROLES.into_iter().find(|it| it.byte() == *role) {
                 self.record_key((META, collection), role_key(index, role), revision);

@@ -387,7 +387,7 @@ mod tests {
     fn index_gaps_hide_no_entry_and_no_read() {
         let directory = tempfile::tempdir().unwrap();
         let store = RocksEnv::new(1 << 20).open(directory.path(), &SPEC).unwrap();
-        let entry = |index: u32, value: u8| keys::index_entry(1, index, &[value], b"id");
+        let entry = |index: u32, value: u8| keys::index_position(1, index, &[value, b'a']);
         let stored = [entry(1, 3), entry(1, 6), entry(2, 4)];
         let mut batch = WriteBatch::new();
         for key in &stored {
@@ -398,8 +398,8 @@ mod tests {
         for value in (0..9_u8).chain((0..9).rev()) {
             for index in [1, 2] {
                 let key = entry(index, value);
-                let from = keys::index_entry(1, index, &[value], &[]);
-                let to = keys::index_entry(1, index, &[value], &[u8::MAX]);
+                let from = keys::index_position(1, index, &[value]);
+                let to = keys::index_position(1, index, &[value, u8::MAX]);
                 let found = snapshot.find_index_key(&from, &to).unwrap();
                 assert_eq!(found.as_ref(), stored.iter().find(|it| **it == key));
                 let reads = snapshot.take_reads();

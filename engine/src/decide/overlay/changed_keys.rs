@@ -78,9 +78,7 @@ pub(super) fn compute_keys(
     };
     // Ignore an indexing error here. The document is refused when its command ends.
     let entries = index.entries(&parse_members(document, &index.members)?).unwrap_or_default();
-    let key = |values: Vec<u8>| {
-        keys::index_entry(collection, index.definition.id, &values, id.as_bytes())
-    };
+    let key = |values: Vec<u8>| index.entry_key(collection, &values, id.as_bytes());
     Ok(entries.into_iter().map(|(values, role)| (key(values), role)).collect())
 }
 

@@ -14,6 +14,7 @@ use super::changed_keys::compute_keys;
 use crate::base::work::WorkMeter;
 use crate::document::index::CompiledIndex;
 use crate::storage::error::Error;
+use crate::storage::state::entry_id::EntryId;
 use crate::storage::state::keys;
 
 /// Steps that it costs to find the earlier version of a document.
@@ -66,10 +67,9 @@ pub(in crate::decide) struct KeyListing<'a> {
 
 impl KeyListing<'_> {
     /// Extracts the document ID from a document key or an index key.
-    fn find_id<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
-        let Some(index) = self.index else { return Some(keys::doc_id(key)) };
-        let entry = keys::index_parts(key);
-        entry.get(index.values_length(entry)?..)
+    fn find_id<'k>(&self, key: &'k [u8]) -> Option<EntryId<'k>> {
+        let Some(index) = self.index else { return Some(EntryId::Borrowed(keys::doc_id(key))) };
+        index.read_id(keys::index_parts(key)).ok()
     }
 }
 
@@ -108,13 +108,15 @@ impl Overlay {
             }
             let mut latest = list_latest(batch_size)?;
             let count = latest.len();
-            latest.retain(|key| listing.find_id(key).is_some_and(|id| !earlier.ids.contains(id)));
+            latest.retain(|key| listing.find_id(key).is_some_and(|id| !earlier.ids.contains(&*id)));
             let is_exceeded = meter.spend((count - latest.len()) * VERSION_STEPS).is_err();
             if count - latest.len() >= SKIPPED_KEYS_MAX && !is_exceeded {
                 let everything = (&b""[..], &END_OF_KEYS[..]);
                 let mut all =
                     self.list_changed_keys((collection, index), everything, false, usize::MAX)?;
-                all.retain(|key| listing.find_id(key).is_some_and(|id| !earlier.ids.contains(id)));
+                all.retain(|key| {
+                    listing.find_id(key).is_some_and(|id| !earlier.ids.contains(&*id))
+                });
                 earlier.keys.extend(all);
                 earlier.is_complete = true;
             } else if count < batch_size || latest.len() >= limit || is_exceeded {

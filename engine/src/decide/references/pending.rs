@@ -11,6 +11,7 @@ use crate::catalog::Catalog;
 use crate::document::index::{CompiledIndex, encode};
 use crate::storage::error::Error;
 use crate::storage::kv::{self, KvScan, KvSnapshot};
+use crate::storage::state::entry_id::decode_id;
 use crate::storage::state::{INDEX, keys};
 
 /// An index entry of a reference: its key prefix (see [`CompiledIndex::referrers_key`]) and the
@@ -30,7 +31,7 @@ pub(in crate::decide) fn list_reference_entries(
     }
     let values =
         added.iter().filter_map(|entry| entry.get(1..)).filter(|values| encode::is_string(values));
-    let key = |values: &[u8]| keys::index_entry(collection, index.definition.id, values, &[]);
+    let key = |values: &[u8]| keys::index_position(collection, index.definition.id, values);
     values.map(|values| (key(values), id.to_owned())).collect()
 }
 
@@ -154,7 +155,7 @@ impl PendingReferrers {
         key: &[u8],
     ) -> ReferrerScan<'s> {
         let pending = self.list_decided(key);
-        // No ID contains 0xff, and no encoded value is a prefix of another.
+        // No ID starts with 0xff, and no encoded value is a prefix of another.
         let scan = snapshot.scan(INDEX, key, &[key, &[u8::MAX]].concat(), false);
         ReferrerScan { pending, scan, key_length: key.len(), peeked: None, ended: false }
     }
@@ -180,9 +181,8 @@ impl ReferrerScan<'_> {
         if self.peeked.is_none() && !self.ended {
             let length = self.key_length;
             let found: Option<kv::KeyValue<'_>> = self.scan.next()?;
-            let id = found
-                .map(|(key, _)| String::from_utf8(key.get(length..).unwrap_or_default().to_vec()));
-            self.peeked = id.transpose().map_err(|e| Error::malformed("an index entry", e))?;
+            let id = found.map(|(key, _)| decode_id(key.get(length..).unwrap_or_default()));
+            self.peeked = id.transpose()?;
             self.ended = self.peeked.is_none();
         }
         let order = self

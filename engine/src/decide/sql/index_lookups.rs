@@ -14,6 +14,7 @@ use crate::decide::references::check_not_restoring;
 use crate::document::index::CompiledIndex;
 use crate::query::sql::ScanSource;
 use crate::storage::error::Error;
+use crate::storage::state::entry_id::decode_id;
 use crate::storage::state::keys;
 
 /// SQL steps for one lookup in the store.
@@ -22,10 +23,6 @@ pub(super) const LOOKUP_STEPS: usize = 48;
 const ENTRY_STEPS: usize = 4;
 /// Bytes of a document that count as one SQL step when its indexed fields are read.
 pub(super) const READ_BYTES_PER_STEP: usize = 64;
-
-fn parse_id(bytes: &[u8]) -> Result<String, Error> {
-    String::from_utf8(bytes.to_vec()).map_err(|e| Error::malformed("an index entry", e))
-}
 
 impl OverlayHost<'_, '_> {
     /// Lists the IDs of up to `limit` unapplied documents that have an index entry starting with
@@ -36,8 +33,7 @@ impl OverlayHost<'_, '_> {
         key: &[u8],
         limit: usize,
     ) -> Result<Vec<String>, Error> {
-        // The rest of an entry's key is its document's ID. No ID contains 0xff, so this ends the
-        // range.
+        // The rest of an entry's key is its document's encoded ID, which never starts with 0xff.
         let end = [key, &[u8::MAX]].concat();
         let overlay = &*self.writer.overlay;
         let is_reversed = false;
@@ -47,7 +43,7 @@ impl OverlayHost<'_, '_> {
             is_reversed,
             limit,
         )?;
-        found.iter().map(|found| parse_id(&found[key.len()..])).collect()
+        found.iter().map(|found| decode_id(&found[key.len()..])).collect()
     }
 
     /// Returns the ID of a document other than `except` that has `values` in a unique index.
@@ -59,7 +55,7 @@ impl OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> Result<Option<String>, HostError> {
         meter.spend(LOOKUP_STEPS)?;
-        let key = keys::index_entry(collection, index.definition.id, values, &[]);
+        let key = keys::index_position(collection, index.definition.id, values);
 
         // Two IDs are enough, because at most one of them is `except`.
         let changed = self.list_unapplied_ids((collection, index), &key, 2)?;

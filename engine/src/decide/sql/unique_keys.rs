@@ -72,7 +72,7 @@ impl OverlayHost<'_, '_> {
         let value = LockTarget::of_value(collection, (index.definition.id, values));
         self.writer.overlay.request_lock(value, LockMode::Exclusive);
         // An index does not tell JSON `null` from `NULL`, so the documents must be read.
-        let key = keys::index_entry(collection, index.definition.id, values, &[]);
+        let key = keys::index_position(collection, index.definition.id, values);
         for id in self.list_indexed_ids((collection, index), &key, usize::MAX, meter)? {
             let Some(other) = self.writer.overlay.document(collection, &id)? else { continue };
             meter.spend(LOOKUP_STEPS + other.body.len() / READ_BYTES_PER_STEP)?;
@@ -179,19 +179,23 @@ impl OverlayHost<'_, '_> {
         row_id: Option<String>,
         meter: &mut SqlMeter,
     ) -> Result<Option<String>, HostError> {
+        let indexes = self.writer.overlay.catalog().indexes(table.id());
+        let Some(index) = indexes.iter().find(|index| index.definition.id == index_id) else {
+            return Ok(None);
+        };
+        // The row is not stored yet, so no document is excluded from the search.
+        let except = "";
+        let mut values = Vec::new();
+        if table.encode_index_entry(index, row, &mut values).is_some() && index.claims(&values) {
+            return self.find_conflicting_id((table.id(), index), &values, except, meter);
+        }
         let mut fields = table.write_fields(&mut row.to_vec(), None)?;
         fields.expand_verbatim();
         if let (Value::Object(members), Some(id)) = (&mut fields, row_id) {
             members.push(("id".to_owned(), Value::String(id)));
         }
-        let indexes = self.writer.overlay.catalog().indexes(table.id());
-        let Some(index) = indexes.iter().find(|index| index.definition.id == index_id) else {
-            return Ok(None);
-        };
         // Values that do not fit the index are refused when they are written.
         let entries = index.entries(&fields).unwrap_or_default();
-        // The row is not stored yet, so no document is excluded from the search.
-        let except = "";
         for key in entries.keys() {
             let duplicate =
                 self.find_equal_key((table.id(), index), key, &fields, except, meter)?;

@@ -2,8 +2,10 @@
 //! include values that do not match, because documents are also checked against the filter, but
 //! they never omit a match.
 
+use aerodb_proto::KeyForm;
+
 use crate::document::filter::{FieldTest, Filter, FilterCondition};
-use crate::document::index::encode;
+use crate::document::index::{compact, encode};
 use crate::document::json::{FieldPath, JsonType, Value};
 use crate::storage::kv::prefix_end;
 use crate::storage::state::keys;
@@ -53,6 +55,23 @@ impl KeyBound {
         }
     }
 
+    /// Converts this plain position for a field with `form`.
+    fn compact(&mut self, form: KeyForm) {
+        if !compact::applies_to(form, &self.bytes) {
+            return;
+        }
+        if self.is_after && self.bytes.len() == 1 {
+            // The end of the JSON type.
+            self.bytes[0] = compact::find_tag(form);
+            return;
+        }
+        if self.is_after && encode::length(&self.bytes, false).is_none() {
+            // Compact values keep their order, but not their common prefixes.
+            *self = Self::before(self.key(&[]));
+        }
+        compact::rewrite(form, &mut self.bytes, 0);
+    }
+
     /// The equivalent position in a descending field, where every byte is inverted.
     fn inverted(&self) -> Self {
         Self { bytes: self.bytes.iter().map(|byte| !byte).collect(), is_after: !self.is_after }
@@ -83,6 +102,12 @@ impl KeyInterval {
         let same = self.from.bytes == self.to.bytes && !self.from.is_after && self.to.is_after;
         let whole = encode::length(&self.from.bytes, inverted) == Some(self.from.bytes.len());
         (same && whole).then_some(&*self.from.bytes)
+    }
+
+    /// Converts this plain interval for a field with `form`.
+    pub(super) fn compact(&mut self, form: KeyForm) {
+        self.from.compact(form);
+        self.to.compact(form);
     }
 
     /// The interval in a descending field.

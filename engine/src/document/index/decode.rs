@@ -22,7 +22,7 @@ impl<'a> EntryDecoder<'a> {
         Self { index, document, field_positions }
     }
 
-    /// Decodes an entry into its document ID and a document with only the indexed fields. Missing
+    /// Decodes an entry into its encoded ID and a document with only the indexed fields. Missing
     /// fields are null. Returns `None` if the entry does not hold exact values.
     pub(crate) fn read<'k>(
         &mut self,

@@ -20,16 +20,19 @@
 //!
 //! In a descending field every byte is inverted, which decoders undo by XOR with `flip`.
 //! [`has_unordered_key`] describes the one exception to the order.
+//!
+//! This is the *plain* encoding. The decoders also read that of `compact.rs`.
 
+use super::compact::{self, CompactHeader, FORM_MASK};
 use crate::document::json::{DecimalNumber, Value};
 use crate::storage::state::entry_role::EntryRole;
 
 const END: u8 = 0x01;
-const NULL: u8 = 0x10;
+pub(super) const NULL: u8 = 0x10;
 const FALSE: u8 = 0x20;
 const TRUE: u8 = 0x21;
-const NUMBER: u8 = 0x30;
-const STRING: u8 = 0x40;
+pub(super) const NUMBER: u8 = 0x30;
+pub(super) const STRING: u8 = 0x40;
 const ARRAY: u8 = 0x50;
 const OBJECT: u8 = 0x60;
 /// The value of `rest` that marks a decimal, whose sort key follows.
@@ -113,10 +116,10 @@ fn encode_string(text: &str, out: &mut Vec<u8>) {
     out.extend_from_slice(STRING_END);
 }
 
-/// Appends a string by its linguistic sort key. It cannot be decoded.
-pub(super) fn encode_collated(sort_key: &[u8], out: &mut Vec<u8>) {
+/// Appends a string by its bytes or by its linguistic sort key, which cannot be decoded.
+pub(super) fn encode_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     out.push(STRING);
-    for &byte in sort_key {
+    for &byte in bytes {
         out.push(byte);
         out.extend((byte == 0).then_some(u8::MAX));
     }
@@ -154,7 +157,7 @@ pub(crate) fn decode(
         STRING => return decode_string(bytes, flip, value),
         ARRAY if byte(1)? == END => (Value::Array(Vec::new()), 2),
         OBJECT if byte(1)? == END => (Value::empty_object(), 2),
-        _ => return None,
+        _ => return compact::decode(bytes, flip, whole_float, value),
     };
     *value = found;
     Some(length)
@@ -215,7 +218,7 @@ fn decode_string(bytes: &[u8], flip: u8, value: &mut Value) -> Option<usize> {
 
 /// Whether an encoding begins with a string.
 pub(crate) fn is_string(bytes: &[u8]) -> bool {
-    bytes.first() == Some(&STRING)
+    bytes.first().is_some_and(|tag| tag & !FORM_MASK == STRING)
 }
 
 /// The lower bound of the strings that start with `text`: its encoding without the terminator.
@@ -270,7 +273,13 @@ pub(crate) fn length(bytes: &[u8], inverted: bool) -> Option<usize> {
                 continue;
             }
             END if depth > 0 => depth -= 1,
-            _ => return None,
+            _ => {
+                let header = CompactHeader::read(&bytes[at - 1..], flip)?;
+                at += header.length - 1;
+                if !header.is_exact {
+                    continue;
+                }
+            }
         }
         if depth == 0 {
             return (at <= bytes.len()).then_some(at);

@@ -38,7 +38,10 @@ impl IndexedField {
     pub(crate) fn find_intervals(&self, filter: &Filter, roles: EntryRoles) -> Option<IntervalSet> {
         let tests = self.list_tests(filter).into_iter();
         // `roles.members` means that a document can have several entries, as for an array.
-        bounds::combine(tests.filter_map(|test| self.translate(test, roles)), !roles.members)
+        let mut intervals =
+            bounds::combine(tests.filter_map(|test| self.translate(test, roles)), !roles.members)?;
+        intervals.iter_mut().for_each(|interval| interval.compact(self.form));
+        Some(intervals)
     }
 
     /// The tests that [`Self::find_intervals`] uses.

@@ -15,6 +15,7 @@
 //! - `Member`: any further entry, such as that of an array element.
 
 pub(crate) mod bounds;
+mod compact;
 mod coverage;
 mod decode;
 pub(crate) mod encode;
@@ -29,6 +30,7 @@ mod scan;
 mod search;
 mod substring;
 mod text;
+mod typed;
 mod vector;
 
 pub(crate) use crate::storage::state::entry_role::{EntryRole, EntryRoles};
@@ -46,6 +48,7 @@ pub(crate) use search::SearchIndex;
 pub(crate) use substring::SubstringSet;
 pub use text::name_analysis;
 pub(crate) use text::{TextFields, analysis, collect_strings_at, list_term_ranges};
+pub(crate) use typed::TypedKey;
 pub(crate) use vector::{VectorField, describe_invalid_vector, find_ivf_list_range, read_vector};
 
 use std::borrow::Cow;
@@ -53,12 +56,15 @@ use std::collections::BTreeMap;
 
 use aerodb_proto as proto;
 use bytes::Bytes;
+use proto::KeyForm;
 
 use crate::document::date_time::{InCollection, comparable, is_among};
 use crate::document::filter::Filter;
 use crate::document::json::{self, FieldPath, JsonType, MemberNames, PathMatch, Value};
 use crate::document::order::{SortDirection, StringOrder};
 use crate::storage::error::Error;
+use crate::storage::state::entry_id::{EntryId, append_id};
+use crate::storage::state::keys;
 
 /// The maximum number of fields in an index.
 pub const INDEX_FIELDS_MAX: usize = 8;
@@ -109,6 +115,7 @@ pub(crate) struct IndexedField {
     functions: Vec<KeyFunction>,
     /// Whether it has linguistic sort keys of whole strings, as opposed to prefixes or none.
     collates_whole_strings: bool,
+    form: KeyForm,
 }
 
 /// A field's encoded values, and the one that the document is sorted by.
@@ -154,6 +161,7 @@ impl CompiledIndex {
     /// If the definition is corrupted. It was validated before it was stored.
     pub(crate) fn compile(definition: proto::Index) -> Result<Self, Error> {
         let damaged = |error: &dyn std::fmt::Display| Error::malformed("an index", error);
+        let mut forms = definition.key_encoding.clone().unwrap_or_default().field_forms.into_iter();
         let field = |field: &proto::IndexField| {
             let direction =
                 if field.descending { SortDirection::Descending } else { SortDirection::Ascending };
@@ -172,7 +180,15 @@ impl CompiledIndex {
             }
             let collates_whole_strings =
                 definition.collates_whole_strings && functions.contains(&KeyFunction::Collate);
-            Ok::<_, Error>(IndexedField { path, direction, functions, collates_whole_strings })
+            let form = forms.next().map_or(Ok(KeyForm::Plain), KeyForm::try_from);
+            let form = form.map_err(|error| damaged(&error))?;
+            Ok::<_, Error>(IndexedField {
+                path,
+                direction,
+                functions,
+                collates_whole_strings,
+                form,
+            })
         };
         let mut fields =
             definition.fields.iter().map(field).collect::<Result<Vec<IndexedField>, _>>()?;
@@ -246,6 +262,7 @@ impl CompiledIndex {
         match self.encode_single_entry(document, &mut single_entry) {
             Some(role) => {
                 let mut entries = IndexEntries::new();
+                self.compact_values(&mut single_entry, 0);
                 entries.insert(single_entry, role);
                 Ok(entries)
             }
@@ -274,6 +291,7 @@ impl CompiledIndex {
         match self.encode_single_entry(document, entry) {
             Some(role) => {
                 entry[0] = role.byte();
+                self.compact_values(entry, 1);
                 Ok(vec![Bytes::copy_from_slice(entry)])
             }
             None => self.list_all_entries(document).map(to_log_format),
@@ -310,7 +328,35 @@ impl CompiledIndex {
             sort_key,
             if sortable { self.find_sort_role(document) } else { EntryRole::Unsortable },
         );
-        Ok(entries)
+        if self.definition.key_encoding.is_none() {
+            return Ok(entries);
+        }
+        let compact_entry = |(mut values, role): (Vec<u8>, EntryRole)| {
+            self.compact_values(&mut values, 0);
+            (values, role)
+        };
+        Ok(entries.into_iter().map(compact_entry).collect())
+    }
+
+    /// Converts the plain values in `entry[start..]` to the forms of their fields. This comes last,
+    /// so that size limits and roles do not depend on the forms.
+    #[inline]
+    fn compact_values(&self, entry: &mut Vec<u8>, start: usize) {
+        if self.definition.key_encoding.is_none() {
+            return;
+        }
+        let end = entry.len();
+        let mut at = start;
+        for field in &self.fields {
+            let length = encode::length(&entry[at..end], field.is_descending()).unwrap_or(end - at);
+            let copy = entry.len();
+            entry.extend_from_within(at..at + length);
+            field.invert(&mut entry[copy..]);
+            compact::rewrite(field.form, entry, copy);
+            field.invert(&mut entry[copy..]);
+            at += length;
+        }
+        entry.drain(start..end);
     }
 
     /// The role of the entry by which `document` is sorted.
@@ -325,7 +371,7 @@ impl CompiledIndex {
         })
     }
 
-    /// Fast path for a document with a single entry: appends its values and returns its role.
+    /// Fast path for a document with a single entry: appends its plain values and returns its role.
     /// `None` if a path reaches several values or an array, or the entry is too long; what was
     /// appended is then useless.
     fn encode_single_entry(&self, document: &Value, values: &mut Vec<u8>) -> Option<EntryRole> {
@@ -335,7 +381,7 @@ impl CompiledIndex {
         let (begin, mut role) = (values.len(), EntryRole::WHOLE);
         for (at, field) in self.fields.iter().enumerate() {
             if field.is_sql_path() {
-                field.encode(&field.read_sql_path(document), values);
+                field.encode_plain(&field.read_sql_path(document), values);
                 continue;
             }
             let value = match field.path.single(document) {
@@ -354,7 +400,7 @@ impl CompiledIndex {
                 role = role.inexact();
                 continue;
             }
-            field.encode(value, values);
+            field.encode_plain(value, values);
             if self.holds_values || encode::has_unordered_key(value) {
                 role = field.extend_role(role, at, value);
             }
@@ -410,20 +456,40 @@ impl CompiledIndex {
     /// value is null or missing, except in a field with `$nulls`.
     pub(crate) fn claims(&self, values: &[u8]) -> bool {
         let mut rest = values;
-        let null = |field: &IndexedField| {
-            let mut null = Vec::new();
-            field.encode(&Value::Null, &mut null);
-            null
-        };
         self.fields.iter().all(|field| {
-            let starts_with_null = rest.starts_with(&null(field));
+            let null = if field.is_descending() { !encode::NULL } else { encode::NULL };
+            let starts_with_null = rest.first() == Some(&null);
             let length = encode::length(rest, field.is_descending()).unwrap_or(rest.len());
             rest = &rest[length..];
             !starts_with_null || field.functions.contains(&KeyFunction::Nulls)
         })
     }
 
-    /// The length of the values in `key`; the id follows.
+    /// The form of the document IDs in its keys.
+    pub(crate) fn id_form(&self) -> KeyForm {
+        self.definition.key_encoding.as_ref().map_or(KeyForm::Plain, proto::KeyEncoding::id_form)
+    }
+
+    /// The stored key of the entry with `values` of the document `id`.
+    pub(crate) fn entry_key(&self, collection: u32, values: &[u8], id: &[u8]) -> Vec<u8> {
+        keys::index_entry(collection, self.definition.id, values, id, self.id_form())
+    }
+
+    /// Like [`Self::entry_key`], without the prefix of the index.
+    pub(crate) fn join_id(&self, values: &[u8], id: &[u8]) -> Vec<u8> {
+        let mut key = values.to_vec();
+        append_id(self.id_form(), id, &mut key);
+        key
+    }
+
+    /// The document ID in `key`, which starts with the values.
+    #[inline]
+    pub(crate) fn read_id<'k>(&self, key: &'k [u8]) -> Result<EntryId<'k>, Error> {
+        let id = self.values_length(key).and_then(|length| key.get(length..));
+        EntryId::decode(id.ok_or_else(|| Error::malformed("an index entry", "corrupt values"))?)
+    }
+
+    /// The length of the values in `key`. The encoded ID follows.
     pub(crate) fn values_length(&self, key: &[u8]) -> Option<usize> {
         self.leading_length(key, self.fields.len())
     }
@@ -448,6 +514,14 @@ impl IndexedField {
     pub(crate) fn encode(&self, value: &Value, out: &mut Vec<u8>) {
         let from = out.len();
         self.encode_ascending(value, out);
+        compact::rewrite(self.form, out, from);
+        self.invert(&mut out[from..]);
+    }
+
+    /// Like [`Self::encode`], but ignores the field's form.
+    fn encode_plain(&self, value: &Value, out: &mut Vec<u8>) {
+        let from = out.len();
+        self.encode_ascending(value, out);
         self.invert(&mut out[from..]);
     }
 
@@ -456,10 +530,10 @@ impl IndexedField {
         match result.as_ref().unwrap_or(value) {
             value if self.path.is_date_time() => encode::encode(&comparable(value), out),
             Value::String(text) if self.collates_whole_strings => {
-                encode::encode_collated(&aerodb_sql::build_sort_key(text), out);
+                encode::encode_bytes(&aerodb_sql::build_sort_key(text), out);
             }
             Value::String(text) if self.is_collated() => {
-                encode::encode_collated(&aerodb_sql::build_prefix_sort_key(text), out);
+                encode::encode_bytes(&aerodb_sql::build_prefix_sort_key(text), out);
             }
             value => encode::encode(value, out),
         }
@@ -487,7 +561,7 @@ impl IndexedField {
         let factor = if self.collates_whole_strings { WHOLE_COLLATION_FACTOR } else { 1 };
         let encoded = |value: &Value| {
             let mut out = Vec::new();
-            self.encode(value, &mut out);
+            self.encode_plain(value, &mut out);
             Some(out).filter(|out| out.len() <= INDEX_ENTRY_BYTES_MAX * factor)
         };
         if self.is_sql_path() {

@@ -150,7 +150,7 @@ impl IndexScan {
         }
         let at = segments.iter().position(|(from, to)| (from..to).contains(&&key)).unwrap_or(0);
         let (from, to) = segments[at].clone();
-        let entry = [&key[..], id.as_bytes()].concat();
+        let entry = self.index.join_id(&key, id.as_bytes());
         // The first key after `entry` and its historical versions, which have a 0 after the ID.
         let next = [&entry[..], &[keys::AFTER_ID]].concat();
         let (ties_start, ties_end) = span_prefix(key);

@@ -57,8 +57,11 @@ impl CompiledIndex {
     /// referring document follows.
     pub(crate) fn referrers_key(&self, collection: u32, id: &str) -> Vec<u8> {
         let mut value = Vec::new();
-        encode::encode(&Value::String(id.to_owned()), &mut value);
-        keys::index_entry(collection, self.definition.id, &value, &[])
+        encode::encode_bytes(id.as_bytes(), &mut value);
+        if let Some(field) = self.fields.first() {
+            super::compact::rewrite(field.form, &mut value, 0);
+        }
+        keys::index_position(collection, self.definition.id, &value)
     }
 }
 
@@ -131,10 +134,7 @@ mod tests {
         let entries = index.entries(&document).unwrap();
         for id in ids {
             let key = index.referrers_key(3, id);
-            assert!(
-                entries.keys().any(|values| keys::index_entry(3, 7, values, &[]) == key),
-                "{id}"
-            );
+            assert!(entries.keys().any(|values| keys::index_position(3, 7, values) == key), "{id}");
         }
         index.remove_ids(&mut document, &BTreeSet::from(["x".to_owned()]));
         assert_eq!(document, value(without_x));

@@ -26,7 +26,7 @@ impl SegmentBuilder for KeyCollector {
 type KeysRead = SegmentRead<Vec<Vec<u8>>>;
 
 fn make_key(text: &str) -> Vec<u8> {
-    keys::index_entry(7, 1, text.as_bytes(), &[])
+    keys::index_position(7, 1, text.as_bytes())
 }
 
 fn look_up<'a>(

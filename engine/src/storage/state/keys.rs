@@ -11,6 +11,10 @@
 //! meta     tag:u8 …
 //! ```
 
+use aerodb_proto::KeyForm;
+
+use super::entry_id::append_id;
+
 /// The counters ([`aerodb_proto::StateMeta`]).
 pub(crate) const STATE: &[u8] = b"S";
 /// The membership last applied.
@@ -142,8 +146,25 @@ pub(crate) fn index_end(collection: u32, index: u32) -> Vec<u8> {
     }
 }
 
-pub(crate) fn index_entry(collection: u32, index: u32, values: &[u8], id: &[u8]) -> Vec<u8> {
-    key(&[&collection.to_be_bytes(), &index.to_be_bytes(), values, id])
+/// A position in an index. `rest` is already encoded.
+pub(crate) fn index_position(collection: u32, index: u32, rest: &[u8]) -> Vec<u8> {
+    key(&[&collection.to_be_bytes(), &index.to_be_bytes(), rest])
+}
+
+/// The key of the entry with the encoded `values` of the document `id`.
+pub(crate) fn index_entry(
+    collection: u32,
+    index: u32,
+    values: &[u8],
+    id: &[u8],
+    id_form: KeyForm,
+) -> Vec<u8> {
+    let mut entry = key(&[&collection.to_be_bytes(), &index.to_be_bytes(), values, id]);
+    if id_form != KeyForm::Plain {
+        entry.truncate(entry.len() - id.len());
+        append_id(id_form, id, &mut entry);
+    }
+    entry
 }
 
 /// The index in an `index` key.

@@ -1,8 +1,10 @@
 //! Format of the state on disk: column families, keys and values.
 
+pub(crate) mod entry_id;
 pub(crate) mod entry_role;
 pub(crate) mod keys;
 pub(crate) mod marks;
+pub(crate) mod ordinals;
 pub(crate) mod record;
 
 use aerodb_proto::{CollectionCounts, IndexCounts};

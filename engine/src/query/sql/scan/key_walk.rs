@@ -9,6 +9,7 @@ use super::{KEY_STEPS, SEEK_STEPS, ScanSource};
 use crate::document::index::{CompiledIndex, EntryRange, IndexScan};
 use crate::storage::error::Error;
 use crate::storage::kv::{Cf, KeyRange};
+use crate::storage::state::entry_id::EntryId;
 use crate::storage::state::{DOC, INDEX, keys};
 
 /// Keys of changed documents that are listed at a time.
@@ -136,7 +137,8 @@ impl KeyWalk {
         let mut applied = snapshot.scan_ranges(self.family(), ranges.collect());
         while let Some((key, value)) = applied.next().map_err(Error::from)? {
             let position = &key[self.prefix.len()..];
-            if !visit(WalkedKey { position, id: self.read_id(position)?, applied: Some(value) })? {
+            let id = self.read_id(position)?;
+            if !visit(WalkedKey { position, id: id.as_str()?, applied: Some(value) })? {
                 return Ok(Some(position.to_vec()));
             }
         }
@@ -166,13 +168,15 @@ impl KeyWalk {
             let entry = applied.next().map_err(Error::from)?;
             while let Some(key) = changed.take_before(entry.map(|(key, _)| key))? {
                 let position = &key[self.prefix.len()..];
-                if !visit(WalkedKey { position, id: self.read_id(position)?, applied: None })? {
+                let id = self.read_id(position)?;
+                if !visit(WalkedKey { position, id: id.as_str()?, applied: None })? {
                     return Ok(Some(position.to_vec()));
                 }
             }
             let Some((key, value)) = entry else { return Ok(None) };
             let position = &key[self.prefix.len()..];
             let id = self.read_id(position)?;
+            let id = id.as_str()?;
             if source.is_changed(collection, id) {
                 self.steps += KEY_STEPS;
             } else if !visit(WalkedKey { position, id, applied: Some(value) })? {
@@ -181,11 +185,12 @@ impl KeyWalk {
         }
     }
 
-    fn read_id<'p>(&self, position: &'p [u8]) -> Result<&'p str, Error> {
+    fn read_id<'p>(&self, position: &'p [u8]) -> Result<EntryId<'p>, Error> {
         // The ID follows the indexed values. A document key has only the ID.
-        let values = self.index.as_ref().map_or(Some(0), |index| index.values_length(position));
-        let id = values.and_then(|length| position.get(length..));
-        parse_id(id.ok_or_else(|| Error::malformed("an index entry", "corrupt values"))?)
+        match &self.index {
+            Some(index) => index.read_id(position),
+            None => Ok(EntryId::Borrowed(position)),
+        }
     }
 }
 

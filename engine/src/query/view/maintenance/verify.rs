@@ -57,8 +57,8 @@ impl StateView {
     ) -> Result<Vec<String>, QueryError> {
         let expected = self.expected_entries(collection, index)?;
         let show = |key: &Vec<u8>| {
-            let id = index.values_length(key).map_or(&key[..], |length| &key[length..]);
-            format!("{:?}: {key:02x?}", String::from_utf8_lossy(id))
+            let id = index.read_id(key).ok();
+            format!("{:?}: {key:02x?}", String::from_utf8_lossy(id.as_deref().unwrap_or_default()))
         };
         let mut problems = Vec::new();
         for (key, role) in &expected {
@@ -161,7 +161,7 @@ impl StateView {
             expected.extend(
                 entries
                     .into_iter()
-                    .map(|(values, role)| ([&values[..], document.id].concat(), role)),
+                    .map(|(values, role)| (index.join_id(&values, document.id), role)),
             );
         }
         Ok(expected)

@@ -257,7 +257,7 @@ impl RankedSource for NearGeoPoints<'_> {
                 let cell =
                     cell.ok_or_else(|| Error::malformed("a geospatial index", "truncated key"))?;
                 let rank = (self.center.distance(cell.place()) * RANKS_PER_METER).round() as i64;
-                let id = walk.id()?;
+                let id = &*walk.id()?;
                 let is_after = after.is_none_or(|after| (rank, id) > (after.0, &after.1[..]));
                 if is_after && (is_last || rank <= radius_rank) && self.run.may_match(id) {
                     first.add(rank, id);

@@ -19,6 +19,7 @@ use crate::planted;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
 use crate::storage::kv::{Cf, KvScan, prefix_end};
+use crate::storage::state::entry_id::EntryId;
 use crate::storage::state::record::IndexEntry;
 use crate::storage::state::{INDEX, INDEX_HISTORY, keys};
 
@@ -76,7 +77,7 @@ impl StateView {
         reverse: bool,
     ) -> RangeEntries<'a> {
         let id = index.definition.id;
-        let key = |rest: &[u8]| keys::index_entry(collection, id, rest, &[]);
+        let key = |rest: &[u8]| keys::index_position(collection, id, rest);
         let (from, to) = (key(from), key(to));
         self.merge_entries(revision, reverse, |cf| self.snapshot.scan(cf, &from, &to, reverse))
     }
@@ -90,7 +91,7 @@ impl StateView {
         ranges: &[EntryRange],
     ) -> RangeEntries<'a> {
         let id = index.definition.id;
-        let key = |rest: &[u8]| keys::index_entry(collection, id, rest, &[]);
+        let key = |rest: &[u8]| keys::index_position(collection, id, rest);
         let ranges: Vec<EntryRange> =
             ranges.iter().map(|(from, to)| (key(from), key(to))).collect();
         self.merge_entries(revision, false, |cf| self.snapshot.scan_ranges(cf, ranges.clone()))
@@ -139,7 +140,7 @@ impl StateView {
             }
             return Ok(true);
         }
-        let bound = |rest: &[u8]| keys::index_entry(collection, index.definition.id, rest, &[]);
+        let bound = |rest: &[u8]| keys::index_position(collection, index.definition.id, rest);
         let mut scan = self.snapshot.scan(INDEX, &bound(&range.0), &bound(&range.1), false);
         let mut count = 0_u64;
         while let Some((key, value)) = scan.next()? {
@@ -455,9 +456,8 @@ impl<'a> IndexWalk<'a> {
     }
 
     /// The id of the current entry's document.
-    pub(in crate::query::view) fn id(&self) -> Result<&[u8], QueryError> {
-        let key = self.key()?;
-        Ok(&key[slice_values(self.index, key)?.len()..])
+    pub(in crate::query::view) fn id(&self) -> Result<EntryId<'_>, QueryError> {
+        Ok(self.index.read_id(self.key()?)?)
     }
 
     fn entries(&self, range: &EntryRange, reverse: bool) -> RangeEntries<'a> {

@@ -201,7 +201,7 @@ pub(in crate::query::view) fn visit_ids(
                 false,
             );
             let mut walk = walk.single_scan().with_deadline(run.expired);
-            while walk.advance()? && visit(walk.id()?)? {}
+            while walk.advance()? && visit(&walk.id()?)? {}
         }
         PlannedAccess::Merged(merged) => {
             let mut gathered = GatheredIds::new(run, merged);

@@ -336,7 +336,7 @@ impl<'a> WordWalk<'a> {
                 self.is_done = !walk.advance()?;
                 if !self.is_done {
                     self.id.clear();
-                    self.id.extend_from_slice(walk.id()?);
+                    self.id.extend_from_slice(&walk.id()?);
                     self.weight = read_weight(walk.role())?;
                 }
             }
@@ -398,7 +398,7 @@ impl<'a> SearchRun<'a> {
         let (mut lowest_ids, mut more) = (BTreeMap::<Vec<u8>, WordWeight>::new(), false);
         let mut walk = self.walk(ranges).single_scan();
         while walk.advance()? {
-            let id = walk.id()?;
+            let id = &*walk.id()?;
             if after.is_some_and(|after| id <= after) {
                 continue;
             }

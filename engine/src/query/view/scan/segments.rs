@@ -36,7 +36,7 @@ impl SegmentSource<'_> {
             Some(MarkedRead::Before(before)) => revision.min(before),
             Some(MarkedRead::OwnWrites(_)) => return Ok(None),
         };
-        let key = keys::index_entry(collection, index.definition.id, prefix, &[]);
+        let key = keys::index_position(collection, index.definition.id, prefix);
         let mut build = match view.derived_cache.look_up::<B::Segment>(&key, cached_revision) {
             SegmentLookup::Hit(read) => return Ok(Some(read)),
             SegmentLookup::Unavailable => return Ok(None),

@@ -291,7 +291,7 @@ impl IdSource<'_> {
         match self {
             IdSource::Index(walk) => {
                 while keys.len() < max && walk.advance()? {
-                    keys.push(keys::doc_parts(collection, walk.id()?));
+                    keys.push(keys::doc_parts(collection, &walk.id()?));
                 }
             }
             IdSource::Gathered(gathered) => {

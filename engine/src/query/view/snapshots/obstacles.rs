@@ -16,6 +16,7 @@ use crate::document::json::Value;
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
+use crate::storage::state::entry_id::EntryId;
 use crate::storage::state::{INDEX, keys};
 
 /// The maximum number of problems that are described. All are counted.
@@ -278,11 +279,11 @@ impl ObstacleSearch<'_> {
             }
             let key = index.referrers_key(*referrer, id);
             // Scan the reference index for the documents that refer to `id`. These are exactly the
-            // keys with this prefix: no ID contains 0xff, and no encoded value is a prefix of
+            // keys with this prefix: no ID starts with 0xff, and no encoded value is a prefix of
             // another.
             let mut scan = view.snapshot.scan(INDEX, &key, &[&*key, &[u8::MAX]].concat(), false);
             while let Some((entry, _)) = scan.next()? {
-                let referrer_id = entry.get(key.len()..).unwrap_or_default();
+                let referrer_id = &*EntryId::decode(entry.get(key.len()..).unwrap_or_default())?;
                 // If the referring document is restored too, its restored version decides.
                 let refers = match self.find_source(*referrer) {
                     None => true,

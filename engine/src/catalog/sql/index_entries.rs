@@ -1,0 +1,40 @@
+//! Computes index entries from the values of a SQL row.
+
+use aerodb_sql::{SqlValue, TableField};
+
+use super::tables::{MappedTable, TableKind};
+use crate::document::index::{CompiledIndex, EntryRole, TypedKey};
+use crate::document::sql_values::StoredForm;
+
+impl MappedTable {
+    /// [`CompiledIndex::encode_typed_entry`] for a row that is about to be stored. An earlier JSON
+    /// row can spell the same `values` differently, and then has another entry.
+    pub(crate) fn encode_index_entry(
+        &self,
+        index: &CompiledIndex,
+        values: &[SqlValue],
+        out: &mut Vec<u8>,
+    ) -> Option<EntryRole> {
+        if self.kind != TableKind::Collection || self.table.definition.is_schemaless {
+            return None;
+        }
+        let read = |field: &str| match self.find_column(field)? {
+            TableField::Column(at) => self.to_typed_key(at, values.get(at)?),
+            TableField::Undeclared(_) => None,
+        };
+        index.encode_typed_entry(read, out)
+    }
+
+    fn to_typed_key<'v>(&self, at: usize, value: &'v SqlValue) -> Option<TypedKey<'v>> {
+        Some(match (self.layout.columns[at].form, value) {
+            (_, SqlValue::Text(text)) => TypedKey::Text(text),
+            (_, SqlValue::Uuid(uuid)) => TypedKey::Uuid(*uuid),
+            (StoredForm::IntegerId, SqlValue::Int(number)) => TypedKey::IntegerId(*number),
+            (StoredForm::Plain, SqlValue::Timestamp(micros)) => TypedKey::Timestamp(*micros),
+            (StoredForm::Plain, SqlValue::TimestampTz(micros)) => TypedKey::TimestampTz(*micros),
+            // Equal decimal IDs can differ in their trailing zeros.
+            (StoredForm::TextId, SqlValue::Numeric(_)) => return None,
+            _ => TypedKey::Stored(self.write_column(at, value).ok()?),
+        })
+    }
+}

@@ -1,0 +1,114 @@
+//! Computes a row's index entry from typed values. The result equals the entry of the row's JSON.
+
+use aerodb_proto::KeyForm;
+
+use super::{
+    CompiledIndex, EntryRole, INDEX_ENTRY_BYTES_MAX, INDEX_FIELDS_MAX, IndexedField, compact,
+    encode,
+};
+use crate::document::ids::format_integer_id;
+use crate::document::json::Value;
+use crate::storage::state::ordinals;
+
+/// An upper bound on the bytes that a compact value saves.
+const SAVED_BYTES_MAX: usize = 32;
+/// Size limits apply to the plain encoding, which fits if the compact one has at most this size.
+const TYPED_ENTRY_BYTES_MAX: usize = INDEX_ENTRY_BYTES_MAX - INDEX_FIELDS_MAX * SAVED_BYTES_MAX;
+
+/// The value of an indexed column. Timestamps are in microseconds since 1970.
+pub(crate) enum TypedKey<'v> {
+    Text(&'v str),
+    Uuid([u8; 16]),
+    /// An integer that is stored as a document ID.
+    IntegerId(i64),
+    Timestamp(i64),
+    TimestampTz(i64),
+    /// Any value, as a document stores it.
+    Stored(Value),
+}
+
+impl CompiledIndex {
+    /// Appends the values of a row's only entry, and returns its role. `read` returns the value of
+    /// a top-level field. `None` leaves `out` unchanged, and means that the row or the index needs
+    /// [`Self::entries`].
+    pub(crate) fn encode_typed_entry<'v>(
+        &self,
+        mut read: impl FnMut(&str) -> Option<TypedKey<'v>>,
+        out: &mut Vec<u8>,
+    ) -> Option<EntryRole> {
+        if self.filter.is_some() || self.search.is_some() || self.definition.ttl_seconds.is_some() {
+            return None;
+        }
+        let start = out.len();
+        let role =
+            self.fields.iter().enumerate().try_fold(EntryRole::WHOLE, |role, (at, field)| {
+                match field.path.segments() {
+                    [only] if !field.is_sql_path() => {
+                        field.encode_typed(read(only.name())?, role, at, out)
+                    }
+                    _ => None,
+                }
+            });
+        if role.is_none() || out.len() - start > TYPED_ENTRY_BYTES_MAX {
+            out.truncate(start);
+            return None;
+        }
+        if self.holds_values { role } else { Some(EntryRole::WHOLE) }
+    }
+}
+
+impl IndexedField {
+    /// Appends `key` as field number `at` of an entry with `role`, and returns the new role.
+    fn encode_typed(
+        &self,
+        key: TypedKey<'_>,
+        role: EntryRole,
+        at: usize,
+        out: &mut Vec<u8>,
+    ) -> Option<EntryRole> {
+        let start = out.len();
+        if let Some(ordinal) = self.find_ordinal(&key) {
+            compact::append_native(self.form, ordinal, out);
+            self.invert(&mut out[start..]);
+            // A stored timestamp equals its normalized form only if it has three fractional digits.
+            let is_respelled = matches!(key, TypedKey::TimestampTz(micros)
+                if micros % 1_000 != 0 || micros % 10_000 == 0);
+            return Some(if is_respelled { role.inexact() } else { role });
+        }
+        let value = match key {
+            TypedKey::Text(text) if self.functions.is_empty() && !self.path.is_date_time() => {
+                encode::encode_bytes(text.as_bytes(), out);
+                compact::rewrite(self.form, out, start);
+                self.invert(&mut out[start..]);
+                return Some(role);
+            }
+            TypedKey::Text(text) => Value::from(text),
+            TypedKey::Uuid(uuid) => Value::String(aerodb_sql::SqlValue::Uuid(uuid).to_string()),
+            TypedKey::IntegerId(number) => Value::String(format_integer_id(number)),
+            TypedKey::Timestamp(_)
+            | TypedKey::TimestampTz(_)
+            | TypedKey::Stored(
+                Value::Array(_) | Value::Object(_) | Value::Verbatim(_) | Value::Decimal(_),
+            ) => return None,
+            TypedKey::Stored(value) => value,
+        };
+        self.encode(&value, out);
+        Some(self.extend_role(role, at, &value))
+    }
+
+    /// The ordinal of `key`, if this field stores it natively.
+    fn find_ordinal(&self, key: &TypedKey<'_>) -> Option<i128> {
+        let ordinal = match (self.form, key) {
+            (KeyForm::Uuid, TypedKey::Uuid(uuid)) => ordinals::from_uuid(*uuid),
+            (KeyForm::Integer, TypedKey::Stored(Value::Int(number)))
+            | (KeyForm::IntegerId, TypedKey::IntegerId(number))
+            | (KeyForm::Timestamp, TypedKey::Timestamp(number))
+            | (KeyForm::TimestampTz, TypedKey::TimestampTz(number)) => i128::from(*number),
+            _ => return None,
+        };
+        let is_native = self.functions.is_empty()
+            && self.path.is_date_time() == (self.form == KeyForm::TimestampTz)
+            && ordinals::is_valid(self.form, ordinal);
+        is_native.then_some(ordinal)
+    }
+}

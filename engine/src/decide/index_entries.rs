@@ -1,10 +1,14 @@
 //! Computes the index entries that a document write adds and removes, and enforces unique indexes.
 //! The entries are part of the logged effect, so apply never parses a document.
 
+mod packed;
+
 use aerodb_proto::refusal_reason::Kind as ReasonKind;
 use aerodb_proto::{IndexChange, Refusal, Violation};
 use bytes::Bytes;
 
+use self::packed::EntryBuffers;
+pub(super) use self::packed::read_unique_value;
 use super::error::DecideError;
 use super::overlay::Overlay;
 use super::{references, refusal};
@@ -13,6 +17,7 @@ use crate::document::index::{EntryRole, IndexEntries, IndexingError};
 use crate::document::json::{MemberNames, Value};
 use crate::planted;
 use crate::storage::error::Error;
+use crate::storage::state::body::RecordBody;
 use crate::storage::state::keys;
 use crate::storage::state::record::DocumentRecord;
 
@@ -61,21 +66,20 @@ impl IndexChangeSet {
 pub(super) struct IndexFieldReader {
     /// The last document's collection, and readers for the versions before and after a change.
     readers: Option<(u32, BodyReader, BodyReader)>,
-    entry: Vec<u8>,
+    buffers: EntryBuffers,
 }
 
-impl IndexFieldReader {
-    fn select_collection(
-        &mut self,
-        collection: u32,
-        members: &MemberNames,
-    ) -> (&mut BodyReader, &mut BodyReader, &mut Vec<u8>) {
-        let readers = self.readers.take().filter(|(id, ..)| *id == collection);
-        let new =
-            || (collection, BodyReader::new(members.clone()), BodyReader::new(members.clone()));
-        let (_, base, now) = self.readers.insert(readers.unwrap_or_else(new));
-        (base, now, &mut self.entry)
+fn select_readers<'r>(
+    readers: &'r mut Option<(u32, BodyReader, BodyReader)>,
+    collection: u32,
+    members: &MemberNames,
+) -> (&'r mut BodyReader, &'r mut BodyReader) {
+    if readers.as_ref().is_some_and(|(id, ..)| *id != collection) {
+        *readers = None;
     }
+    let new = || (collection, BodyReader::new(members.clone()), BodyReader::new(members.clone()));
+    let (_, base, now) = readers.get_or_insert_with(new);
+    (base, now)
 }
 
 fn read_indexed_fields<'r>(
@@ -112,10 +116,29 @@ pub(super) fn compute_changes(
         IndexChangeSet { indexes: Vec::new(), freed: Vec::new(), claimed: Vec::new() };
     let indexes = overlay.catalog().indexes(collection);
     let Some(members) = overlay.catalog().indexed_members(collection) else { return Ok(changes) };
-    let (read_base, read_now, entry) = field_reader.select_collection(collection, members);
-    let (base, now) = (read_indexed_fields(read_base, base)?, read_indexed_fields(read_now, now)?);
+    let is_packed =
+        matches!(now.or(base), Some(DocumentRecord { body: RecordBody::Packed(_), .. }));
+    // The fields are read when the first index needs them.
+    let mut unused_readers = Some(&mut field_reader.readers);
+    let mut base_fields = None;
+    let mut now_fields = None;
     for index in indexes.iter().filter(|index| index.is_kept()) {
-        let base = if overlay.lacks_stored_entries(collection, id, index) { None } else { base };
+        let has_base_entries = !overlay.lacks_stored_entries(collection, id, index);
+        if is_packed {
+            let base = if has_base_entries { base } else { None };
+            if changes.add_packed(collection, index, base, now, &mut field_reader.buffers).is_some()
+            {
+                continue;
+            }
+        }
+        if let Some(readers) = unused_readers.take() {
+            let (base_reader, now_reader) = select_readers(readers, collection, members);
+            base_fields = read_indexed_fields(base_reader, base)?;
+            now_fields = read_indexed_fields(now_reader, now)?;
+        }
+        let base = if has_base_entries { base_fields } else { None };
+        let now = now_fields;
+        let entry = &mut field_reader.buffers.scratch;
         // Fast path for an insert: there is nothing to compare, and no unique value to claim.
         if let (None, Some(now), false) = (base, now, index.definition.unique) {
             let added = index

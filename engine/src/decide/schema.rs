@@ -32,24 +32,25 @@ use crate::storage::state::keys::SCHEMA_WALK;
 /// The maximum number of violating documents that are listed.
 const OFFENDERS_MAX: usize = 20;
 
-/// Fails if `document` violates an active schema. Validation is skipped if the preparing node has
-/// already done it against the same schemas.
+/// Fails if the `fields` of a document violate an active schema. Validation is skipped if the
+/// preparing node has already done it against the same schemas.
 pub(super) fn check(
     overlay: &Overlay,
     target: &TargetCollection,
-    document: &proto::NewDocument,
+    id: &str,
+    fields: &[u8],
     meter: &WorkMeter<'_>,
 ) -> Result<(), DecideError> {
     let Some(schemas) = overlay.catalog().schemas(target.id) else { return Ok(()) };
     if target.checked_version == schemas.version {
         return Ok(());
     }
-    let exceed_limit = |exceeded| DecideError::from(exceeded).with_document_id(&document.id);
+    let exceed_limit = |exceeded| DecideError::from(exceeded).with_document_id(id);
     // During a schema change, both the current and the pending schema can be enforced.
     for schema in schemas.enforced_schemas() {
-        meter.spend(estimate_parse_steps(&document.fields)).map_err(exceed_limit)?;
+        meter.spend(estimate_parse_steps(fields)).map_err(exceed_limit)?;
         let new = schemas.next.as_ref().is_some_and(|next| Arc::ptr_eq(next, schema));
-        let refusal = match schema.violations(&document.fields, meter) {
+        let refusal = match schema.violations(fields, meter) {
             Ok(violations) if violations.is_empty() => continue,
             Ok(violations) => {
                 let which = if new { "the pending schema" } else { "the schema" };
@@ -64,7 +65,7 @@ pub(super) fn check(
                 format!("the schema of {:?} is invalid: {problem}", target.name),
             ),
         };
-        return Err(DecideError::from(refusal).with_document_id(&document.id));
+        return Err(DecideError::from(refusal).with_document_id(id));
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 use crate::document::json::Value;
 use crate::document::{body, json};
 use crate::storage::error::Error;
+use crate::storage::state::body::BodyView;
 use crate::storage::state::record::DocumentRecord;
 
 pub(super) fn parse_stored(document: &DocumentRecord) -> Result<Value, Error> {
@@ -15,4 +16,17 @@ pub(super) fn parse_members(
     members: &json::MemberNames,
 ) -> Result<Value, Error> {
     body::read_view(document.body.view(), members).map_err(|e| Error::malformed("a document", e))
+}
+
+/// Whether two versions of one row are packed, and store these members alike.
+pub(super) fn has_same_cells(
+    a: &DocumentRecord,
+    b: &DocumentRecord,
+    members: &json::MemberNames,
+) -> bool {
+    let (BodyView::Packed(a), BodyView::Packed(b)) = (a.body.view(), b.body.view()) else {
+        return false;
+    };
+    // System fields are not cells.
+    members.names().all(|name| !name.starts_with('_') && a.row.find(name) == b.row.find(name))
 }

@@ -389,45 +389,52 @@ impl OverlayWriter<'_> {
         if existing.is_none() {
             self.check_new_id(target, &document.id, IdOrigin::Document)?;
         }
-        self.stage_version(target, document, body, created_ms, existing)
+        let created = existing.is_none();
+        let revision = self.stamp.revision;
+        let now =
+            DocumentRecord { revision, created_ms, reserved_xmin: 0, body: body.clone().into() };
+        self.stage_version(target, &document.id, Some(&document.fields[..]), now, existing)?;
+        let reference = DocumentRef { id: document.id.clone(), revision, body };
+        Ok(WrittenDocument { reference, created, is_skipped: false })
     }
 
-    /// Like [`Self::stage_created_at`], for a document whose ID is already checked.
+    /// Like [`Self::stage_created_at`], for a version whose ID is already checked.
+    /// `unvalidated_fields` is `None` if it is known to satisfy the schemas.
+    #[inline]
     pub(super) fn stage_version(
         &mut self,
         target: &TargetCollection,
-        document: &NewDocument,
-        body: Bytes,
-        created_ms: u64,
+        id: &str,
+        unvalidated_fields: Option<&[u8]>,
+        now: DocumentRecord,
         existing: Option<DocumentRecord>,
-    ) -> Result<WrittenDocument, DecideError> {
+    ) -> Result<(), DecideError> {
         if self.principal.is_none() {
             // A node's own command, such as a step of a restore, cannot be split by a caller: the
             // budget applies to each of its documents.
             self.meter.reset();
         }
         self.allow_work_for(self.overlay.staged_count());
-        schema::check(self.overlay, target, document, self.meter)
-            .map_err(|error| self.redact_violations(target, error))?;
-        if body.len() > self.limits.document_bytes_max {
-            let (bytes, max) = (body.len(), self.limits.document_bytes_max);
+        if let Some(fields) = unvalidated_fields {
+            schema::check(self.overlay, target, id, fields, self.meter)
+                .map_err(|error| self.redact_violations(target, error))?;
+        }
+        let bytes = now.body.len();
+        let max = self.limits.document_bytes_max;
+        if bytes > max {
             let detail = format!(
                 "the document would be {bytes} bytes including system fields, which exceeds the \
                  limit of {max}"
             );
             return Err(Refusal {
-                document_id: document.id.clone(),
+                document_id: id.to_owned(),
                 ..refusal("document_too_large", detail)
             }
             .into());
         }
-        self.meter_partial_indexes(target, &body)?;
-        let (created, revision) = (existing.is_none(), self.stamp.revision);
-        let now =
-            DocumentRecord { revision, created_ms, reserved_xmin: 0, body: body.clone().into() };
-        self.overlay.stage_document(target.id, &document.id, existing, Some(now));
-        let reference = DocumentRef { id: document.id.clone(), revision, body };
-        Ok(WrittenDocument { reference, created, is_skipped: false })
+        self.meter_partial_indexes(target, &now)?;
+        self.overlay.stage_document(target.id, id, existing, Some(now));
+        Ok(())
     }
 
     /// Charges the work budget for partial indexes whose filters have regular expressions, by
@@ -436,12 +443,13 @@ impl OverlayWriter<'_> {
     fn meter_partial_indexes(
         &self,
         target: &TargetCollection,
-        body: &[u8],
+        now: &DocumentRecord,
     ) -> Result<(), DecideError> {
         let indexes = self.overlay.catalog().indexes(target.id).iter();
         for filter in indexes.filter_map(|index| index.filter.as_ref()) {
             if filter.has_pattern() {
-                FilterMatcher::new(filter).matches_within::<DecideError>(body, self.meter)?;
+                FilterMatcher::new(filter)
+                    .matches_view::<DecideError>(now.body.view(), self.meter)?;
             }
         }
         Ok(())

@@ -12,6 +12,7 @@ use aerodb_sql::LockMode;
 
 use super::Overlay;
 use crate::catalog::sql::SQL_COLLECTION;
+use crate::decide::index_entries::read_unique_value;
 use crate::decide::locks::{LockPurpose, LockTarget};
 use crate::decide::stored::{has_same_cells, parse_members};
 use crate::document::index::CompiledIndex;
@@ -24,6 +25,9 @@ const KEY_SHARE_LOCKS_MAX: usize = 200_000;
 /// Returns the encoded keys that the row `version` has in a unique index, except those that a null
 /// exempts from uniqueness. A row that cannot be indexed has none, and is refused later.
 fn list_unique_values(index: &CompiledIndex, version: Option<&DocumentRecord>) -> Vec<Vec<u8>> {
+    if let Some(value) = version.and_then(|version| read_unique_value(index, version)) {
+        return vec![value];
+    }
     let members = version.and_then(|version| parse_members(version, &index.members).ok());
     let entries = members.and_then(|members| index.entries(&members).ok()).unwrap_or_default();
     entries.into_keys().filter(|values| index.claims(values)).collect()

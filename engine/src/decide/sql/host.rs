@@ -54,6 +54,8 @@ pub(super) struct RunningStatement {
     pub(super) is_row_returned: bool,
     /// The table that the statement writes without reading any of its columns.
     pub(super) blind_table: Option<u32>,
+    /// The collection of the row that was written last.
+    pub(super) last_target: Option<TargetCollection>,
     /// The row being written, if it was converted for the policies.
     pub(super) proposed: Option<Box<ProposedRow>>,
     /// Set while the row of a native request is written.

@@ -23,6 +23,11 @@ use crate::storage::state::body::BodyView;
 /// SQL steps for assigning an ID.
 const ID_STEPS: usize = 16;
 
+thread_local! {
+    /// Shared, because each written row asks for its access several times.
+    static OPEN_ACCESS: Rc<DocumentAccess> = Rc::new(DocumentAccess::Open);
+}
+
 fn to_access(operation: RowOperation) -> AccessOperation {
     match operation {
         RowOperation::Insert => AccessOperation::Insert,
@@ -66,6 +71,9 @@ impl OverlayHost<'_, '_> {
         }
         let principal = self.principal().unwrap_or(&Principal::Service);
         if let Some(access) = sql::decide_access(table, principal, operation, self.is_definer)? {
+            if matches!(access, DocumentAccess::Open) {
+                return Ok(OPEN_ACCESS.with(Rc::clone));
+            }
             // Buckets appear empty to a client, unless it cannot use their schema.
             if access.is_closed() && principal.function_owner().is_none() {
                 let catalog = self.writer.overlay.catalog();
@@ -92,11 +100,11 @@ impl OverlayHost<'_, '_> {
     fn require_access(
         &self,
         table: &MappedTable,
-        operations: &[(AccessOperation, PolicySide)],
+        operations: impl IntoIterator<Item = (AccessOperation, PolicySide)>,
         body: BodyView<'_>,
     ) -> Result<(), HostError> {
         for (operation, side) in operations {
-            let access = self.find_access(table, *operation, *side)?;
+            let access = self.find_access(table, operation, side)?;
             if !self.test_access(&access, body)? {
                 return Err(violate_policy(table));
             }
@@ -116,10 +124,13 @@ impl OverlayHost<'_, '_> {
     }
 
     /// The policies that a new row must meet.
-    fn list_checks(&self, operation: RowOperation) -> Vec<(AccessOperation, PolicySide)> {
+    fn list_checks(
+        &self,
+        operation: RowOperation,
+    ) -> impl Iterator<Item = (AccessOperation, PolicySide)> {
         let read = (AccessOperation::Select, PolicySide::Before);
         let write = (to_access(operation), PolicySide::After);
-        std::iter::once(write).chain(self.statement.is_row_returned.then_some(read)).collect()
+        std::iter::once(write).chain(self.statement.is_row_returned.then_some(read))
     }
 
     pub(super) fn scan_rows(
@@ -240,7 +251,7 @@ impl OverlayHost<'_, '_> {
         let operations = [AccessOperation::Select, to_access(operation)];
         self.require_access(
             table,
-            &operations.map(|it| (it, PolicySide::Before)),
+            operations.map(|it| (it, PolicySide::Before)),
             document.body.view(),
         )
     }
@@ -258,7 +269,10 @@ impl OverlayHost<'_, '_> {
         if self.statement.service_row.is_none()
             && (self.statement.requested.is_some() || self.has_conditions(table, operation)?)
         {
-            self.statement.proposed = Some(Box::new(self.propose_row(table, old, values)?));
+            let mut values = values.to_vec();
+            let mut row = self.propose_row(table, old, &mut values)?;
+            row.values = Some(values);
+            self.statement.proposed = Some(Box::new(row));
         }
         Ok(())
     }
@@ -297,7 +311,7 @@ impl OverlayHost<'_, '_> {
         if !self.has_policies() {
             return Ok(());
         }
-        self.require_access(table, &self.list_checks(operation), body)?;
+        self.require_access(table, self.list_checks(operation), body)?;
         if let Some(guard) = self.guard() {
             guard.check_file_names(self.writer.overlay, &self.open_table(table)?, id, body)?;
         }

@@ -1,15 +1,15 @@
 //! Stores the rows that the interpreter writes, whether they come from a SQL statement, a native
-//! request or a foreign key action. They pass through the same schema validation and size limits as
-//! other documents.
+//! request or a foreign key action. They have the same size limits as other documents.
 //!
-//! `propose_row` converts a row to a document and checks row-level security. `stage_row` then adds
-//! it to the *overlay* of uncommitted changes. For a *native* request, which comes from the
-//! document API, `statement.requested` is set.
+//! `propose_row` encodes a row and checks row-level security. `stage_row` then adds it to the
+//! *overlay* of uncommitted changes. For a *native* request, which comes from the document API,
+//! `statement.requested` is set.
 
 use aerodb_proto::NewDocument;
 use aerodb_sql::{
     ErrorKind, LockMode, RowOperation, SqlError, SqlHost, SqlMeter, SqlValue, StoredRow, sqlstate,
 };
+use bytes::Bytes;
 
 use super::changes::DocumentVersion;
 use super::host::{HostError, OverlayHost};
@@ -24,6 +24,7 @@ use crate::decide::target::TargetCollection;
 use crate::document::ids::format_integer_id;
 use crate::document::json::Value;
 use crate::document::{body, input};
+use crate::storage::state::body::{RecordBody, RowStamp};
 use crate::storage::state::record::DocumentRecord;
 
 /// SQL steps for converting and staging a row, and for each index that it has entries in.
@@ -34,9 +35,11 @@ const WRITTEN_BYTES_PER_STEP: usize = 16;
 
 /// A new row that the policies allow, with the document that stores it.
 pub(super) struct ProposedRow {
-    /// The values as they are stored.
-    values: Vec<SqlValue>,
-    pub(super) document: NewDocument,
+    /// The values as they are stored, unless the interpreter has them already.
+    pub(super) values: Option<Vec<SqlValue>>,
+    pub(super) id: String,
+    /// Its JSON, unless its types show that it satisfies the table's JSON Schemas.
+    unvalidated_fields: Option<Bytes>,
     pub(super) record: DocumentRecord,
     pub(super) old: Option<DocumentVersion>,
     /// A native patch changes nothing, so the stored version stays.
@@ -73,36 +76,67 @@ impl OverlayHost<'_, '_> {
         Ok(DocumentVersion::new(&old.key, record.ok_or_else(deleted)?))
     }
 
-    /// Converts the new row `values` to a document, and checks the policies on that.
+    /// Encodes the new row `values`, rounds them as they are stored, and checks the policies.
     pub(super) fn propose_row(
         &mut self,
         table: &MappedTable,
         old: Option<&StoredRow>,
-        values: &[SqlValue],
+        values: &mut [SqlValue],
     ) -> Result<ProposedRow, HostError> {
-        let operation = RowOperation::classify(old, Some(values));
-        let mut values = values.to_vec();
-        let id = self.choose_id(table, old, &mut values)?;
+        let operation = RowOperation::classify(old, Some(&*values));
+        let id = self.choose_id(table, old, values)?;
         let old = old.map(|old| self.read_stored(table, old)).transpose()?;
         let existing = old.as_ref().map(|old| &old.record);
-        let document = self.build_document(table, id, existing, &mut values)?;
-        let stamp = self.writer.stamp;
-        let created_ms = existing.map_or(stamp.time_ms, |existing| existing.created_ms);
-        let body = body::render(&document, created_ms, stamp.time_ms, stamp.revision);
-        let record = DocumentRecord {
-            revision: stamp.revision,
-            created_ms,
-            reserved_xmin: 0,
-            body: body.into(),
-        };
-        let mut row = ProposedRow { values, document, record, old, is_unchanged: false };
-        match &self.statement.requested {
-            Some(request) => request.authorize(self.writer, &mut row)?,
-            None => {
-                self.authorize_document(table, operation, &row.document.id, row.record.body.view())?
+        if self.request.is_some() {
+            for message in table.describe_rounding(values) {
+                self.report_notice("warning", &message);
             }
         }
+        let revision = self.writer.stamp.revision;
+        let updated_ms = self.writer.stamp.time_ms;
+        let created_ms = existing.map_or(updated_ms, |existing| existing.created_ms);
+        let stamp = RowStamp { revision, created_ms, updated_ms };
+        let (body, unvalidated_fields) = self.encode_row(table, &id, existing, values, stamp)?;
+        let record = DocumentRecord { revision, created_ms, reserved_xmin: 0, body };
+        let mut row =
+            ProposedRow { values: None, id, unvalidated_fields, record, old, is_unchanged: false };
+        match &self.statement.requested {
+            Some(request) => request.authorize(self.writer, &mut row)?,
+            None => self.authorize_document(table, operation, &row.id, row.record.body.view())?,
+        }
         Ok(row)
+    }
+
+    /// Returns the body that stores `values`, and [`ProposedRow::unvalidated_fields`].
+    fn encode_row(
+        &self,
+        table: &MappedTable,
+        id: &str,
+        existing: Option<&DocumentRecord>,
+        values: &mut [SqlValue],
+        stamp: RowStamp,
+    ) -> Result<(RecordBody, Option<Bytes>), HostError> {
+        let overlay = &*self.writer.overlay;
+        let is_valid = table.kind == TableKind::Collection
+            && overlay.catalog().schemas(table.id()).is_none_or(|schemas| {
+                schemas.enforced_schemas().all(|schema| schema.admits_row(table, values))
+            });
+        let may_pack = overlay.packs_rows(id);
+        let old = existing.map(|existing| &existing.body);
+        if is_valid
+            && may_pack
+            && let Some(row) = table.pack_row(id, values, old, self.writer.limits)?
+        {
+            return Ok((RecordBody::packed(id, stamp, row), None));
+        }
+
+        let document = self.build_document(table, id, existing, values)?;
+        let body = if may_pack && let Some(row) = table.pack_document(&document) {
+            RecordBody::packed(id, stamp, row)
+        } else {
+            body::render(&document, stamp.created_ms, stamp.updated_ms, stamp.revision).into()
+        };
+        Ok((body, (!is_valid).then_some(document.fields)))
     }
 
     /// Returns the row's document ID. It is derived from the primary key if possible, or else is
@@ -134,21 +168,14 @@ impl OverlayHost<'_, '_> {
         Ok(id)
     }
 
-    /// Encodes the row `values` as the document `id`, within the limits of documents.
+    /// Encodes the row `values` as the JSON document `id`, within the limits of documents.
     fn build_document(
-        &mut self,
+        &self,
         table: &MappedTable,
-        id: String,
+        id: &str,
         existing: Option<&DocumentRecord>,
         values: &mut [SqlValue],
     ) -> Result<NewDocument, HostError> {
-        let is_sql_request = self.request.is_some();
-        if is_sql_request {
-            for message in table.describe_rounding(values) {
-                self.report_notice("warning", &message);
-            }
-        }
-
         let is_schemaless = table.table.definition.is_schemaless;
         let sent = self.statement.requested.as_ref().map(|request| &request.sent);
         // Typed columns are stored in their canonical form, and other fields as they were sent.
@@ -189,13 +216,13 @@ impl OverlayHost<'_, '_> {
         if table.kind != TableKind::Collection
             && fields.depth() <= self.writer.limits.json_depth_max
         {
-            return Ok(NewDocument { id, fields: fields.to_bytes().into() });
+            return Ok(NewDocument { id: id.to_owned(), fields: fields.to_bytes().into() });
         }
         // The document of a native request is already validated, unless SQL has changed it.
         if let Some(sent) = sent.filter(|sent| sent.id == id && sent.fields == fields.to_bytes()) {
             return Ok(sent.clone());
         }
-        table.prepare_document(&id, &fields, self.writer.limits).map_err(refuse_document)
+        table.prepare_document(id, &fields, self.writer.limits).map_err(refuse_document)
     }
 
     /// Inserts, updates or deletes a row. Its keys are enforced when the statement ends.
@@ -207,7 +234,10 @@ impl OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> Result<(), HostError> {
         check_operation(table, RowOperation::classify(old, new.as_ref()))?;
-        let target = self.open_table(table)?;
+        let target = match self.statement.last_target.take() {
+            Some(target) if target.id == table.id() && target.name == table.collection => target,
+            _ => self.open_table(table)?,
+        };
         self.check_nul_characters(table, old, new.as_deref())?;
         let proposed = self.statement.proposed.take();
         if let Some(values) = new {
@@ -216,9 +246,10 @@ impl OverlayHost<'_, '_> {
                 None => self.propose_row(table, old, values)?,
             };
             self.charge_and_authorize_write(table, row.old.as_ref(), Some(&row.record), meter)?;
-            self.claim_primary_key(table, &target, &row, meter)?;
-            // Give the interpreter the values in their stored form.
-            values.swap_with_slice(&mut row.values);
+            if let Some(stored) = &mut row.values {
+                values.swap_with_slice(stored);
+            }
+            self.claim_primary_key(table, &target, &row, values, meter)?;
             self.stage_proposed(&target, row)?;
             // While there are only inserts, no later row can resolve a duplicate, so report it now.
             if old.is_none()
@@ -226,11 +257,13 @@ impl OverlayHost<'_, '_> {
             {
                 self.check_inserted_row(meter)?;
             }
+            self.check_references_early(meter)?;
         } else if let Some(old) = old {
             let old = self.read_stored(table, old)?;
             self.charge_and_authorize_write(table, Some(&old), None, meter)?;
             self.stage_deletion(target.id, old);
         }
+        self.statement.last_target = Some(target);
         match &mut self.statement.requested {
             Some(request) => request.written.is_skipped = false,
             None => self.check_staged_size()?,
@@ -264,9 +297,10 @@ impl OverlayHost<'_, '_> {
         table: &MappedTable,
         target: &TargetCollection,
         row: &ProposedRow,
+        values: &[SqlValue],
         meter: &mut SqlMeter,
     ) -> Result<(), HostError> {
-        let id = row.document.id.as_str();
+        let id = row.id.as_str();
         let own_id = row.old.as_ref().map(|old| old.id.as_str());
         if own_id == Some(id) {
             return Ok(());
@@ -274,12 +308,12 @@ impl OverlayHost<'_, '_> {
         let request = self.statement.requested.as_ref();
         let is_free = request.is_some_and(|request| request.has_found_free(self.writer, id))
             || self.writer.overlay.document(target.id, id)?.is_none();
-        if !is_free || self.find_equal_decimal_key(table, &row.values, own_id, meter)?.is_some() {
+        if !is_free || self.find_equal_decimal_key(table, values, own_id, meter)?.is_some() {
             // Wait for any transaction that may be deleting the conflicting row.
             self.writer.overlay.await_row(target.id, id, LockMode::AccessShare);
             return Err(match request {
                 Some(_) => already_exists(&target.name, id).into(),
-                None => self.violate_primary_key(table, &row.values).into(),
+                None => self.violate_primary_key(table, values).into(),
             });
         }
         if let Some(old) = &row.old {
@@ -312,7 +346,7 @@ impl OverlayHost<'_, '_> {
             has_callers_id = !request.is_id_generated;
             // The request's own `target` records that its fields were validated against the schema.
             // Use it to skip a second validation if they are unchanged.
-            if request.sent.fields == row.document.fields {
+            if row.unvalidated_fields.as_ref() == Some(&request.sent.fields) {
                 target = &request.target;
             }
         } else if !self.statement.constraints.is_cascading {
@@ -322,24 +356,24 @@ impl OverlayHost<'_, '_> {
         if row.is_unchanged {
             return Ok(());
         }
-        let ProposedRow { document, record, old, .. } = row;
+        let ProposedRow { id, unvalidated_fields, record, old, .. } = row;
 
-        let replaced = old.as_ref().filter(|old| old.id == document.id).map(|it| it.record.clone());
+        let replaced = old.as_ref().filter(|old| old.id == id).map(|it| it.record.clone());
         if replaced.is_none() && !has_callers_id {
             // A default or a `SECURITY DEFINER` function may choose any integer ID, so check it
             // without the caller's policy guard.
             let guard = self.writer.guard.take();
-            let checked = self.writer.check_new_id(target, &document.id, origin);
+            let checked = self.writer.check_new_id(target, &id, origin);
             self.writer.guard = guard;
             checked?;
         } else if replaced.is_none() {
-            self.writer.check_new_id(target, &document.id, origin)?;
+            self.writer.check_new_id(target, &id, origin)?;
         }
 
         // A schema error can quote values, which a `SECURITY DEFINER` function must not reveal.
         let may_quote_row = is_invoker || self.writer.principal.is_some_and(|it| it.is_developer());
-        let body = record.body.to_json();
-        match self.writer.stage_version(target, &document, body, record.created_ms, replaced) {
+        let fields = unvalidated_fields.as_deref();
+        match self.writer.stage_version(target, &id, fields, record.clone(), replaced) {
             Err(DecideError::Refused(refused))
                 if refused.code == "schema_violation" && !may_quote_row =>
             {
@@ -347,8 +381,8 @@ impl OverlayHost<'_, '_> {
                 return Err(refusal(&refused.code, detail).into());
             }
             staged => staged?,
-        };
-        let new = DocumentVersion { id: document.id, record };
+        }
+        let new = DocumentVersion { id, record };
         self.statement.constraints.add(self.writer.overlay.catalog(), target.id, old, Some(new));
         Ok(())
     }

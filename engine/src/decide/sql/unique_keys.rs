@@ -16,7 +16,7 @@ use super::changes::{ChangeOrigin, DocumentChange};
 use super::host::{HostError, OverlayHost};
 use super::index_lookups::{LOOKUP_STEPS, READ_BYTES_PER_STEP};
 use crate::catalog::sql::MappedTable;
-use crate::decide::index_entries::refuse_duplicate;
+use crate::decide::index_entries::{read_unique_value, refuse_duplicate};
 use crate::decide::locks::LockTarget;
 use crate::decide::stored::{has_same_cells, parse_members};
 use crate::document::ids::parse_integer_id;
@@ -275,6 +275,12 @@ impl OverlayHost<'_, '_> {
             return Ok(());
         };
         meter.spend(current_row.body.len() / READ_BYTES_PER_STEP)?;
+        if change.old.is_none()
+            && let Some(value) = read_unique_value(index, &current_row)
+            && self.find_conflicting_id((collection, index), &value, id, meter)?.is_none()
+        {
+            return Ok(());
+        }
         let members = parse_members(&current_row, &index.members)?;
         let old = change.old.as_ref().filter(|old| old.id == id);
         let before = old.map(|old| parse_members(&old.record, &index.members)).transpose()?;

@@ -8,7 +8,7 @@ use super::{ForeignKey, KeyTask};
 use crate::catalog::sql::TableKind;
 use crate::decide::sql::changes::DocumentChange;
 use crate::storage::state::body::BodyView;
-use crate::storage::state::packed_row::RowCell;
+use crate::storage::state::row_cell::RowCell;
 
 /// Longer values are looked up for each row.
 const VALUE_BYTES_MAX: usize = 56;

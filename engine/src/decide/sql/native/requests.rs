@@ -99,12 +99,12 @@ impl RequestedRow {
             }
             // An upsert that conflicts on another unique key overwrites the existing row's primary
             // key, so the caller must be allowed to write `id`.
-            if old.id != self.sent.id && row.document.id == self.sent.id {
+            if old.id != self.sent.id && row.id == self.sent.id {
                 writer.find_field_access(&self.target, operation).check("id")?;
             }
         }
         if self.has_policies {
-            writer.check_after(&self.target, &row.document.id, &row.record.body, operation)?;
+            writer.check_after(&self.target, &row.id, &row.record.body, operation)?;
         }
         Ok(())
     }
@@ -113,7 +113,7 @@ impl RequestedRow {
     pub(in crate::decide::sql) fn record_result(&mut self, row: &ProposedRow) {
         let revision = row.record.revision;
         let body = row.record.body.to_json();
-        self.written.reference = DocumentRef { id: row.document.id.clone(), revision, body };
+        self.written.reference = DocumentRef { id: row.id.clone(), revision, body };
         self.written.created = row.old.is_none();
     }
 }
@@ -182,7 +182,7 @@ impl OverlayWriter<'_> {
             (Ok(()), Some(request), _) => Ok(request.written),
             (Ok(()), None, _) => Err(refusal("internal", "the statement has lost its row").into()),
             // The row has passed the policies, and violates a constraint.
-            (Err(error), _, Some(proposed)) => Err(error.with_document_id(&proposed.document.id)),
+            (Err(error), _, Some(proposed)) => Err(error.with_document_id(&proposed.id)),
             (Err(error), ..) => Err(error),
         }
     }

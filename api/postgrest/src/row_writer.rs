@@ -96,8 +96,7 @@ impl<'a> RowWriter<'a> {
                 out.extend_from_slice(member.text);
             } else {
                 out.extend_from_slice(&member.text[..member.text.len() - member.value.len()]);
-                let name = std::str::from_utf8(member.name).unwrap_or_default();
-                out.extend_from_slice(&self.types.member_to_row(name, member.value));
+                self.types.append_member(member.name, member.value, &mut out.buffer);
             }
             if let Some(at) = columns.iter().position(|name| name.as_bytes() == member.name) {
                 met[at] = true;
@@ -165,7 +164,7 @@ impl<'a> RowWriter<'a> {
             match column.member {
                 None => out.append(&row.embedded_as(column.name)),
                 Some(_) if !self.types.converts_values() => out.extend_from_slice(value),
-                Some(name) => out.extend_from_slice(&self.types.member_to_row(name, value)),
+                Some(name) => self.types.append_member(name.as_bytes(), value, &mut out.buffer),
             }
         }
         out.push(b'}');

@@ -265,6 +265,21 @@ impl TableSchema {
         shown
     }
 
+    /// Appends what [`Self::member_to_row`] returns, without allocating for a timestamp.
+    pub fn append_member(&self, name: &[u8], text: &[u8], out: &mut Vec<u8>) {
+        if self.integer_ids.iter().any(|path| path.as_bytes().starts_with(name)) {
+            let name = std::str::from_utf8(name).unwrap_or_default();
+            out.extend_from_slice(&self.member_to_row(name, text));
+        } else if let [local @ .., b'Z', b'"'] = text
+            && self.timestamps.iter().any(|field| field.as_bytes() == name)
+        {
+            out.extend_from_slice(local);
+            out.extend_from_slice(b"+00:00\"");
+        } else {
+            out.extend_from_slice(text);
+        }
+    }
+
     /// Converts the value at `path` to its row form, with integer IDs as numbers.
     pub fn value_to_row(&self, path: &str, value: Value) -> Value {
         if self.has_integer_id(path) {

@@ -22,6 +22,9 @@ use sqllogictest::harness::{self, Arguments, Failed, Trial};
 
 use crate::script::Script;
 
+/// The server flag that stores about half of all rows as JSON, and packs the others.
+const MIXED_ROWS_FLAG: &str = "--limit=packed_rows_percent=50";
+
 fn main() -> Result<ExitCode> {
     // Cargo sets the variable at run time too, which is right even if the checkout has moved.
     let package = std::env::var("CARGO_MANIFEST_DIR");
@@ -68,8 +71,9 @@ async fn run_case(path: &Path) -> Result<()> {
     let users = script.list_users();
     aerodb::Node::start(&users, &[]).await?.replay(&script).await?;
     if has_transaction_block(&text) {
-        let node = aerodb::Node::start(&users, &[SPILL_EARLY_FLAG]).await?;
-        node.replay(&script).await.with_context(|| format!("with {SPILL_EARLY_FLAG}"))?;
+        let flags = [SPILL_EARLY_FLAG, MIXED_ROWS_FLAG];
+        let node = aerodb::Node::start(&users, &flags).await?;
+        node.replay(&script).await.with_context(|| format!("with {}", flags.join(" ")))?;
     }
     Ok(())
 }

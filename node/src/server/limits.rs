@@ -35,6 +35,8 @@ pub(crate) struct Limits {
     /// Changed rows that a transaction with full rights keeps in memory. Beyond that, it locks the
     /// table against other writers and spills the rows to disk.
     pub(crate) transaction_memory_rows_max: u64,
+    /// Percentage of written SQL rows that are packed. The others are stored as JSON. For tests.
+    pub(crate) packed_rows_percent: u64,
     /// Maximum number of concurrent requests. Additional requests return 503 `overloaded`.
     pub(crate) requests_in_flight_max: u64,
     /// Duration after which a request is logged as slow.
@@ -105,6 +107,7 @@ impl Limits {
             query_ms_max: 30_000,
             query_bytes_max: 64 << 20,
             transaction_memory_rows_max: 101_000,
+            packed_rows_percent: 100,
             requests_in_flight_max: 4_096,
             slow_request_ms: 1_000,
             drain_ms_max: 10_000,

@@ -311,6 +311,7 @@ fn engine_limits(config: &ServerConfig) -> EngineLimits {
         query_ms_max: config.limits.query_ms_max,
         query_bytes_max: config.limits.query_bytes_max as usize,
         transaction_memory_rows_max: config.limits.transaction_memory_rows_max as usize,
+        packed_rows_percent: config.limits.packed_rows_percent,
         idempotency_bytes_max: config.limits.idempotency_bytes_max,
         history_seconds_default: config.limits.history_seconds,
         trigger_history_seconds: config.limits.trigger_history_seconds,

@@ -2,6 +2,7 @@
 
 mod definitions;
 mod foreign_keys;
+mod packed_rows;
 mod predicates;
 mod reading;
 mod reports;

@@ -8,7 +8,7 @@ use proto::Collection;
 use super::*;
 use crate::catalog::sql::{MappedTable, SqlSchema, TableKind};
 
-fn map(table: Option<SqlTableSchema>) -> Arc<MappedTable> {
+pub(super) fn map(table: Option<SqlTableSchema>) -> Arc<MappedTable> {
     let sql_table = table.map(Box::new);
     let collection = Collection { id: 9, name: "t".to_owned(), sql_table, ..Collection::default() };
     let schema = SqlSchema::compile(&[collection.into()], &SqlDefinitions::default(), None);

@@ -1,0 +1,210 @@
+//! Packed rows must be indistinguishable from the JSON rows that they replace.
+
+use aerodb_proto::{ColumnChange, NewDocument};
+use aerodb_sql::SqlValue;
+
+use super::rows::map;
+use super::table;
+use crate::base::limits::Limits;
+use crate::catalog::column_changes::{DroppedValues, upgrade_body};
+use crate::catalog::sql::MappedTable;
+use crate::document::body;
+use crate::document::json::MemberNames;
+use crate::storage::state::body::{BodyView, RecordBody, RowStamp};
+use crate::storage::state::record::{DocumentRecord, RecordView};
+use crate::storage::state::row_cell::{CELL_DAYS, RowCell};
+
+const ID: &str = "a\"b";
+const STAMP: RowStamp = RowStamp { revision: 10, created_ms: 5, updated_ms: 1_700_000_000_120 };
+
+const TIMES: &[&str] = &[
+    "0001-01-01 00:00:00",
+    "1969-12-31 23:59:59.999999",
+    "2024-02-29 03:04:50.12",
+    "9999-12-31 23:59:59.000001",
+    "infinity",
+];
+const SAMPLES: &[(&str, &[&str])] = &[
+    ("boolean", &["true", "false"]),
+    ("smallint", &["0", "-32768"]),
+    ("integer", &["-1", "128", "2147483647"]),
+    ("bigint", &["-9223372036854775808", "9223372036854775807"]),
+    ("real", &["1.5", "-0", "3"]),
+    ("double precision", &["0.1", "1e300", "-0", "3"]),
+    ("numeric", &["1.50", "7", "0.33333333333333333333"]),
+    ("numeric(8,2)", &["12.55", "10", "-0.1"]),
+    ("text", &["", "Zürich", "\"a\"", "a\\n\n\t\u{1}\u{1f}\u{7f}"]),
+    ("varchar(3)", &["äöü"]),
+    ("char(3)", &["a"]),
+    ("citext", &["Ab"]),
+    ("bytea", &[r"\x00ff"]),
+    ("uuid", &["0123ABCD-0000-4000-8000-00000000000a"]),
+    ("date", &["0001-01-01", "1970-01-01", "9999-12-31", "-infinity"]),
+    ("time", &["03:04:05.6"]),
+    ("timetz", &["03:04:05+02"]),
+    ("timestamp", TIMES),
+    ("timestamptz", TIMES),
+    ("timestamptz(3)", &["2026-01-02 03:04:05.678+02"]),
+    ("interval", &["1 mon 2 days 03:00:00"]),
+    ("json", &["null", "[1, 2]", r#"{"b":1,"a":2}"#, r#""x""#]),
+    ("jsonb", &["null", "true", r#""x\n""#, r#"{"a":[1.50,null],"$b":{}}"#]),
+    ("vector(2)", &["[1,2.5]"]),
+    ("inet", &["10.0.0.1/8"]),
+    ("point", &["(1,2)"]),
+    ("int4range", &["[1,5)"]),
+    ("tsvector", &["'cat':1"]),
+    ("text[]", &["{}", "{a,NULL}", "[0:1]={a,b}"]),
+    ("integer[]", &["{{1,2},{3,4}}"]),
+];
+
+fn render(document: &NewDocument) -> bytes::Bytes {
+    body::render(document, STAMP.created_ms, STAMP.updated_ms, STAMP.revision)
+}
+
+fn pack_fields(table: &MappedTable, fields: &'static str) -> RecordBody {
+    let document = NewDocument { id: ID.to_owned(), fields: fields.into() };
+    let packed = RecordBody::packed(ID, STAMP, table.pack_document(&document).unwrap());
+    assert_reads_as(table, &packed, &render(&document));
+    packed
+}
+
+#[track_caller]
+fn assert_reads_as(table: &MappedTable, packed: &RecordBody, json: &[u8]) {
+    assert_eq!(String::from_utf8_lossy(packed), String::from_utf8_lossy(json));
+    assert_eq!(packed.len(), json.len());
+    let row = table.read_body_within(packed.view(), &mut |_| Ok(())).unwrap();
+    assert_eq!(row, table.read_row(json).unwrap());
+    for names in [&["a"][..], &["id", "_revision", "_created_at", "_updated_at", "a", "c"]] {
+        let mut wanted = MemberNames::default();
+        names.iter().for_each(|name| wanted.add_name(name));
+        assert_eq!(body::read_view(packed.view(), &wanted), body::read(json, &wanted));
+    }
+}
+
+/// Writes `values` as JSON, packs that, packs them directly, and compares all three.
+#[track_caller]
+fn write_row(table: &MappedTable, values: &[SqlValue], old: Option<&RecordBody>) -> RecordBody {
+    let limits = Limits::default();
+    let mut expected = values.to_vec();
+    let fields = table.write_fields(&mut expected, old.map(|old| &old[..])).unwrap();
+    let document = table.prepare_document(ID, &fields, &limits).unwrap();
+    let converted = RecordBody::packed(ID, STAMP, table.pack_document(&document).unwrap());
+    assert_reads_as(table, &converted, &render(&document));
+
+    let mut rounded = values.to_vec();
+    let Some(row) = table.pack_row(ID, &mut rounded, old, &limits).unwrap() else {
+        assert!(fields.has_verbatim(), "{fields} must be packed directly");
+        return converted;
+    };
+    assert_eq!(rounded, expected);
+    let packed = RecordBody::packed(ID, STAMP, row);
+    assert_reads_as(table, &packed, &render(&document));
+    packed
+}
+
+fn map_integers() -> std::sync::Arc<MappedTable> {
+    map(Some(table(&[("a", "int"), ("id", "text"), ("b", "int"), ("c", "int")], &["id"])))
+}
+
+#[test]
+fn every_type_renders_the_same_json() {
+    for &(sql_type, texts) in SAMPLES {
+        let mut mapped = MappedTable::clone(&map(Some(table(&[("a", sql_type)], &[]))));
+        for is_exact in [false, true] {
+            mapped.layout.keeps_json_verbatim = is_exact;
+            mapped.layout.columns[0].is_exact = is_exact;
+            let null = write_row(&mapped, &[SqlValue::Null], None);
+            for text in texts {
+                let column_type = &mapped.table.definition.columns[0].column_type;
+                let values = [SqlValue::parse(text, column_type).unwrap()];
+                let inserted = write_row(&mapped, &values, None);
+                write_row(&mapped, &values, Some(&null));
+                write_row(&mapped, &values, Some(&inserted));
+                write_row(&mapped, &[SqlValue::Null], Some(&inserted));
+            }
+        }
+    }
+}
+
+#[test]
+fn dates_follow_the_calendar_of_sql() {
+    for days in CELL_DAYS.step_by(211).chain(10_000..12_000) {
+        let mut json = Vec::new();
+        RowCell::Date(days).write_json(&mut json);
+        assert_eq!(String::from_utf8(json).unwrap(), format!("\"{}\"", SqlValue::Date(days)));
+    }
+}
+
+#[test]
+fn an_update_keeps_the_order_and_absent_fields() {
+    let mapped = map_integers();
+    for fields in ["{}", r#"{"c":1,"a":null}"#, r#"{"a":1,"c":2}"#, r#"{"b":1,"a":2,"c":3}"#] {
+        let old = pack_fields(&mapped, fields);
+        for at in [0, 2, 3] {
+            let mut values = mapped.read_row(&old).unwrap().values;
+            values[at] = SqlValue::Int(9);
+            write_row(&mapped, &values, Some(&old));
+        }
+    }
+}
+
+#[test]
+fn unusual_rows_take_the_general_path() {
+    let mapped = map(Some(table(&[("a", "timestamptz"), ("b", "jsonb")], &[])));
+    let adopted = pack_fields(&mapped, r#"{"x":[1],"a":"2026-01-02T03:04:05.10Z","b":[[1]]}"#);
+    let mut values = mapped.read_row(&adopted).unwrap().values;
+    for (old, limits) in [
+        (Some(&adopted), Limits::default()),
+        (None, Limits { json_depth_max: 2, ..Limits::default() }),
+        (None, Limits { document_bytes_max: 100, ..Limits::default() }),
+    ] {
+        assert_eq!(mapped.pack_row(ID, &mut values, old, &limits).unwrap(), None);
+    }
+}
+
+#[test]
+fn column_changes_have_the_same_effect_on_both_formats() {
+    let mapped = map_integers();
+    let packed = pack_fields(&mapped, r#"{"a":1,"b":2,"c":null}"#);
+    let steps = [("a", "", ""), ("b", "a", ""), ("", "b", "7"), ("c", "needs\"escape", "")];
+    let changes = steps.map(|(from, to, value)| ColumnChange {
+        revision: STAMP.revision + 1,
+        from: from.into(),
+        to: to.into(),
+        value: value.into(),
+        ..ColumnChange::default()
+    });
+    for count in 1..=changes.len() {
+        let changes = &changes[..count];
+        let bodies = [packed.view(), BodyView::Json(&packed)];
+        let [found, json] =
+            bodies.map(|body| upgrade_body(changes, STAMP.revision, body).unwrap().unwrap());
+        assert_reads_as(&mapped, &found, &json);
+        assert_eq!(matches!(found, RecordBody::Packed(_)), count < steps.len());
+
+        let dropped = DroppedValues { changes, pins: &[], up_to_revision: u64::MAX };
+        let [found, json] =
+            bodies.map(|body| dropped.remove_from(STAMP.revision, body).unwrap().unwrap());
+        assert_reads_as(&mapped, &found, &json);
+    }
+}
+
+#[test]
+fn a_row_keeps_its_final_stamp_in_the_log_and_the_state() {
+    let packed = pack_fields(&map_integers(), r#"{"a":1}"#);
+    let stamp = RowStamp { revision: 1_000, created_ms: 7, updated_ms: 8 };
+    let expected = body::restamp(&packed, Some(7), (1_000, 8)).unwrap();
+    for reserved_xmin in [0, 9] {
+        let mut record =
+            DocumentRecord { revision: 10, created_ms: 5, reserved_xmin, body: packed.clone() };
+        body::set_stamp(&mut record, stamp).unwrap();
+        assert_eq!(record.body.to_json(), expected);
+
+        let put = record.to_put(2, ID.into(), 0, Vec::new());
+        assert!(put.body.is_empty());
+        let applied = RecordView::from_put(&put, stamp.revision);
+        assert_eq!(applied.measure_json().unwrap(), expected.len());
+        assert_eq!(applied.encode(), record.encode());
+        assert_eq!(DocumentRecord::decode(ID.as_bytes(), applied.encode()).unwrap(), record);
+    }
+}

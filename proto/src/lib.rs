@@ -90,6 +90,24 @@ impl Index {
 }
 
 impl StateMeta {
+    /// Records that the current revision changes definitions in the catalog.
+    pub fn record_catalog_change(&mut self) {
+        self.catalog_revision = self.revision;
+        self.definitions_revision = None;
+    }
+
+    /// Records that the current revision changes the catalog, but only to convert index keys.
+    pub fn record_key_conversion(&mut self) {
+        self.definitions_revision.get_or_insert(self.catalog_revision);
+        self.catalog_revision = self.revision;
+    }
+
+    /// Whether DDL that was planned at `catalog_revision` is still valid.
+    pub fn has_definitions_of(&self, catalog_revision: u64) -> bool {
+        let first = self.definitions_revision.unwrap_or(self.catalog_revision);
+        (first..=self.catalog_revision).contains(&catalog_revision)
+    }
+
     /// The cluster's feature level, which determines what can be written (A9).
     pub fn level_in_force(&self) -> u32 {
         self.feature_level.max(FEATURE_LEVEL_FIRST)

@@ -150,8 +150,8 @@ pub(super) fn is_building(collection: &proto::Collection) -> Result<bool, Proble
 
 fn is_in_progress(collection: &proto::Collection, work: &BackgroundWork) -> Result<bool, Problem> {
     let table = &collection.name;
-    // No statement depends on a staged index, which belongs to an upgrade.
-    let mut indexes = collection.indexes.iter().filter(|index| !index.is_staged());
+    // No statement depends on a staged index or a conversion, which belong to an upgrade.
+    let mut indexes = collection.indexes.iter().filter(|it| !it.is_staged() && !it.is_conversion);
     let mut failed = indexes.clone().filter(|it| it.state() == IndexState::Failed);
     match work {
         BackgroundWork::Index(name) | BackgroundWork::UniqueIndex(name) => {

@@ -378,7 +378,8 @@ fn list_failed_index_drops(
     let has = |indexes: &[proto::Index], name: &str| indexes.iter().any(|index| index.name == name);
     let failed = live.indexes.iter().filter(|index| index.state() == proto::IndexState::Failed);
     failed
-        .filter(|index| !index.is_staged() && has(before, &index.name) && !has(after, &index.name))
+        .filter(|index| !index.is_staged() && !index.is_conversion)
+        .filter(|index| has(before, &index.name) && !has(after, &index.name))
         .map(|index| proto::DropIndex { collection: live.name.clone(), name: index.name.clone() })
         .map(Change::DropIndex)
         .collect()

@@ -55,7 +55,7 @@ pub(super) async fn commit_steps(
             Ok(committed) => return Ok(committed),
             Err(AttemptFailure::Refused(problem)) if is_contention(&problem) => {
                 let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
-                if view.catalog_revision() != transaction.operation.catalog_revision {
+                if !view.has_definitions_of(transaction.operation.catalog_revision) {
                     let detail =
                         "the catalog changed while the transaction was planned: retry the request";
                     return Err(Problem::new(Code::Conflict, detail));

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
@@ -256,6 +257,91 @@ async fn rolling_upgrade_from_0_3_0_keeps_large_transactions_atomic() -> anyhow:
         ensure!(allowed.contains(&count), "batch {batch} has {count} rows after {outcome:?}");
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn indexes_of_0_3_0_are_converted_although_the_leader_is_killed() -> anyhow::Result<()> {
+    const ROWS: u64 = 3_000;
+    const TABLES: &str = "create table owners (id int primary key);
+        create table tasks (id uuid primary key, n int unique, owner_id int references owners,
+            due timestamptz default now());
+        create index on tasks (due desc)";
+    let Some(release) = find_release(FEATURE_LEVEL_OF_0_3_0).await else { return Ok(()) };
+    let cluster = Cluster::start_binary(&release.path, 3, Options::unproxied()).await?;
+    cluster.define_sql(TABLES).await?;
+    cluster.define_sql("insert into owners values (1)").await?;
+    // Each attempt draws new IDs, so only the unique index prevents duplicates.
+    let build_insert = |first: u64, last: u64| {
+        format!(
+            "insert into tasks (id, n, owner_id)
+             select gen_random_uuid(), n, 1 from generate_series({first}, {last}) n
+             on conflict (n) do update set due = now()"
+        )
+    };
+    for first in (1..ROWS).step_by(500) {
+        cluster.define_sql(&build_insert(first, first + 499)).await?;
+    }
+    let is_finished = AtomicBool::new(false);
+    let load = async {
+        let mut count = ROWS;
+        while !is_finished.load(Ordering::Relaxed) {
+            count += 1;
+            for sql in [build_insert(count, count), build_insert(count / 2, count / 2)] {
+                let write = || async { cluster.client(2).query_rows(&sql).await };
+                cluster_tests::wait_until(SOON * 2, "a write", write).await?;
+            }
+        }
+        anyhow::Ok(count)
+    };
+    let upgrade = async {
+        upgrade_and_interrupt_conversion(&cluster).await?;
+        is_finished.store(true, Ordering::Relaxed);
+        anyhow::Ok(())
+    };
+    let (count, ()) = tokio::try_join!(load, upgrade)?;
+    cluster.wait_converged(SOON).await?;
+    for index in list_task_indexes(&cluster).await? {
+        ensure!(index["entries"] == count, "expected {count} entries: {index}");
+    }
+    let client = cluster.client(3);
+    let expected = client.query_rows(&format!("select {count}::bigint as total")).await?;
+    for condition in ["true", "n > 0", "owner_id = 1", "due > '2000-01-01'"] {
+        let query = format!("select count(id) as total from tasks where {condition}");
+        assert_eq!(client.query_rows(&query).await?, expected, "{query}");
+    }
+    Ok(())
+}
+
+async fn list_task_indexes(cluster: &Cluster) -> anyhow::Result<Vec<serde_json::Value>> {
+    let mut body = cluster.client(1).get("/admin/collections/tasks/indexes").await?.ok()?.body;
+    Ok(serde_json::from_value(body["items"].take())?)
+}
+
+/// Upgrades all nodes, kills the leader while it converts `tasks`, and waits for the conversion.
+async fn upgrade_and_interrupt_conversion(cluster: &Cluster) -> anyhow::Result<()> {
+    let is_converting = |index: &serde_json::Value| index.get("replacement").is_some();
+    for node in cluster.nodes() {
+        cluster.wait_ready(SOON).await?;
+        node.terminate(SOON).await?;
+        node.set_binary(&binary()?);
+        node.start()?;
+    }
+    let has_started = || async {
+        // A pause between the requests could miss the conversion.
+        while !list_task_indexes(cluster).await?.iter().all(is_converting) {}
+        Ok(())
+    };
+    cluster.wait_until(SOON, "the conversion to start", has_started).await?;
+    let leader = cluster.node(cluster.wait_leader(SOON).await?.id);
+    leader.kill()?;
+    leader.start()?;
+    cluster.wait_ready(SOON).await?;
+    let has_finished = || async {
+        let indexes = list_task_indexes(cluster).await?;
+        ensure!(!indexes.iter().any(is_converting), "{indexes:?}");
+        Ok(())
+    };
+    cluster.wait_until(SOON * 2, "the conversion to finish", has_finished).await
 }
 
 async fn wait_for_level_above(cluster: &Cluster, level: u64) {

@@ -16,6 +16,7 @@ use super::sessions::SessionOutcomes;
 use crate::base::hash_maps::HashMap;
 use crate::base::packed_keys::PackedKeys;
 use crate::catalog;
+use crate::catalog::key_conversions::is_conversion_step;
 use crate::storage::document_cache::DocumentCache;
 use crate::storage::error::Error;
 use crate::storage::kv::{KvStore, WriteBatch};
@@ -250,7 +251,7 @@ impl<'a> EffectWriter<'a> {
                 for (from, to) in keys::index_meta_ranges(dropped.collection_id) {
                     self.batch.delete_range(META, from, to);
                 }
-                self.meta.catalog_revision = self.meta.revision;
+                self.meta.record_catalog_change();
             }
             Kind::ChangeCollection(change) => self.change_collection(change)?,
             Kind::IndexStep(step) => self.apply_index_step(step)?,
@@ -466,19 +467,21 @@ impl<'a> EffectWriter<'a> {
         }
         self.put_meta(keys::collection(collection.id), collection.encode_to_vec());
         self.meta.next_collection_id = collection.id + 1;
-        self.meta.catalog_revision = self.meta.revision;
+        self.meta.record_catalog_change();
         Ok(())
     }
 
     fn change_collection(&mut self, change: proto::ChangeCollection) -> Result<(), Error> {
         let collection = change.collection.unwrap_or_default();
         let key = keys::collection(collection.id);
-        if self.get_meta(&key)?.is_none() {
+        let Some(stored) = self.get_meta(&key)? else {
             return Err(Error::Inconsistent(format!(
                 "a log entry modifies collection {}, which does not exist",
                 collection.id
             )));
-        }
+        };
+        let before =
+            proto::Collection::decode(stored).map_err(|e| Error::malformed("a collection", e))?;
         for index in change.cleared_indexes {
             self.indexes.forget(collection.id, index);
             for cf in [INDEX, INDEX_HISTORY] {
@@ -492,7 +495,11 @@ impl<'a> EffectWriter<'a> {
             self.batch.delete(META, keys::walk_progress(collection.id, index));
         }
         self.put_meta(key, collection.encode_to_vec());
-        self.meta.catalog_revision = self.meta.revision;
+        if is_conversion_step(&before, &collection) {
+            self.meta.record_key_conversion();
+        } else {
+            self.meta.record_catalog_change();
+        }
         Ok(())
     }
 
@@ -520,7 +527,7 @@ impl<'a> EffectWriter<'a> {
         }
         if has_changed {
             self.put_meta(key, collection.encode_to_vec());
-            self.meta.catalog_revision = self.meta.revision;
+            self.meta.record_catalog_change();
         }
         Ok(())
     }

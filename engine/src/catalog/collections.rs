@@ -318,7 +318,9 @@ impl Catalog {
             .indexes
             .iter()
             .flat_map(|(&id, indexes)| indexes.all.iter().map(move |index| (id, index)));
-        { all }.find(|(id, index)| index.is_building() && self.marks().find_open(*id).is_none())
+        // No user waits for a conversion, so those come last.
+        all.filter(|(id, index)| index.is_building() && self.marks().find_open(*id).is_none())
+            .min_by_key(|(_, index)| index.definition.is_conversion)
     }
 
     /// References to a collection: the referring collections and their indexes.

@@ -9,13 +9,15 @@
 //! everything switches at one revision. The replacement of a unique index fails if two strings
 //! denote the same timestamp. Nothing switches then, and the index reports the reason.
 //!
-//! A [staged](Index::is_staged) replacement waits for a command, so it is not swapped in here.
+//! A [staged](Index::is_staged) replacement and a [conversion](key_conversions) wait for a
+//! command, so they are not swapped in here.
 //!
 //! A *reference* is a foreign key. It is stored as an index on the referring field.
 
 use aerodb_proto as proto;
 use proto::{Collection, DateTimeFields, Index, IndexState, VectorCenters, VectorIndex};
 
+use super::key_conversions;
 use crate::document::date_time::fields_of_schema;
 use crate::document::filter::Filter;
 use crate::document::index::needs_whole_collation;
@@ -25,6 +27,16 @@ use crate::storage::error::Error;
 /// Advances the index replacements of `collection`: drops obsolete ones, starts missing ones, and
 /// swaps them in once all are ready. Returns the IDs of the removed indexes. It is idempotent.
 pub(crate) fn settle(
+    collection: &mut Collection,
+    feature_level: u32,
+    revision: u64,
+) -> Result<Vec<u32>, Error> {
+    let mut removed = settle_automatic(collection, feature_level, revision)?;
+    removed.extend(key_conversions::drop_obsolete(collection));
+    Ok(removed)
+}
+
+fn settle_automatic(
     collection: &mut Collection,
     feature_level: u32,
     revision: u64,
@@ -43,7 +55,8 @@ pub(crate) fn settle(
     let mut new_replacements = Vec::new();
     for index in collection.indexes.iter().filter(|index| is_replaceable(index)) {
         let read_fields = select_read_fields(index, &declared_fields)?;
-        let is_replaced = collection.indexes.iter().any(|other| other.replaces == index.id);
+        let is_replaced =
+            collection.indexes.iter().any(|it| it.replaces == index.id && !it.is_conversion);
         if (read_fields != index.date_time_fields || needs_rebuild(index, feature_level))
             && !is_replaced
         {
@@ -94,6 +107,7 @@ pub(crate) fn has_current_indexes(collection: &Collection) -> bool {
     // `replaces` is the ID of the index that a replacement will succeed, and 0 in other indexes.
     indexes.all(|index| index.replaces == 0 && !needs_rebuild(index, proto::FEATURE_LEVEL))
         && list_date_time_fields(collection) == collection.date_time_fields()
+        && key_conversions::list_outdated(collection).next().is_none()
 }
 
 /// The fields that the active schema declares as `date-time`, except references, which always hold
@@ -115,7 +129,7 @@ fn is_replaceable(index: &Index) -> bool {
 
 /// Whether an index is a replacement that [`settle`] swaps in.
 fn is_automatic_replacement(index: &Index) -> bool {
-    index.replaces != 0 && !index.is_staged()
+    index.replaces != 0 && !index.is_staged() && !index.is_conversion
 }
 
 /// Whether an index needs a rebuild regardless of its fields.

@@ -8,6 +8,7 @@ pub mod delayed_jobs;
 pub mod field_access;
 pub mod file_fields;
 pub(crate) mod index_replacements;
+pub(crate) mod key_conversions;
 pub(crate) mod key_encodings;
 pub(crate) mod marks;
 pub mod policy;

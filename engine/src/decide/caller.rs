@@ -97,12 +97,13 @@ fn inspects_sequence(command: &Command) -> bool {
 }
 
 /// Whether a settings change only requests index rebuilds. Nodes submit these without a caller, for
-/// new centroids, missing entries, or timestamps that an older version indexed as plain strings.
+/// new centroids, missing entries, or keys in the format of an older version.
 fn is_index_upkeep(change: &proto::ChangeSettings) -> bool {
     let upkeep = proto::ChangeSettings {
         collection: change.collection.clone(),
         lacking_indexes: change.lacking_indexes.clone(),
         trained_index: change.trained_index.clone(),
+        converts_keys: change.converts_keys,
         ..proto::ChangeSettings::default()
     };
     *change == upkeep

@@ -90,6 +90,8 @@ pub(super) fn create(
         created_revision: stamp.revision,
         ready_revision: 0,
         failure: String::new(),
+        key_encoding: None,
+        is_conversion: false,
         reference: None,
         // Entries record exact values, such as 1.0 as opposed to 1.
         tells_values: true,

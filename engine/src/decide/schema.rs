@@ -24,8 +24,8 @@ use super::writer::CommitStamp;
 use super::{OperationDecision, indexes, references, refusal, sql_definitions};
 use crate::base::limits::Limits;
 use crate::base::work::{WorkExceeded, WorkMeter};
-use crate::catalog::index_replacements;
 use crate::catalog::schema::{Schema, ValidationFailure, integer_references};
+use crate::catalog::{index_replacements, key_conversions};
 use crate::document::body::estimate_parse_steps;
 use crate::storage::state::keys::SCHEMA_WALK;
 
@@ -82,10 +82,18 @@ pub(super) fn change_settings(
         _ => indexes::load_writable_collection(overlay, &change.collection, "nothing was changed")?,
     };
     let mut after = before.clone();
-    let mut cleared = match &change.columns {
-        Some(columns) => sql_definitions::change_columns(overlay, &mut after, columns, stamp)?,
-        None => Vec::new(),
-    };
+    let mut cleared = Vec::new();
+    if change.columns.is_some() || change.references.is_some() {
+        // These changes rename and rebuild indexes. The leader starts the conversions again later.
+        cleared = key_conversions::cancel(&mut after);
+    } else if change.converts_keys {
+        overlay.require_level(proto::FEATURE_LEVEL_11, "Converting index keys")?;
+        let (applied_revision, _) = overlay.applied();
+        cleared = key_conversions::advance(&mut after, applied_revision, stamp.revision);
+    }
+    if let Some(columns) = &change.columns {
+        cleared.extend(sql_definitions::change_columns(overlay, &mut after, columns, stamp)?);
+    }
     if let Some(seconds) = change.history_retention_seconds {
         after.history_retention_seconds = seconds;
     }

@@ -60,7 +60,7 @@ pub(super) fn check_revision(overlay: &Overlay, change: &ChangeSql) -> Result<()
     let applied = overlay.get_meta(keys::STATE)?.map(|bytes| decode_meta(&bytes)).transpose()?;
     let applied = applied.unwrap_or_default();
     let has_pending_change = overlay.catalog().revision > applied.revision;
-    if has_pending_change || applied.catalog_revision != change.catalog_revision {
+    if has_pending_change || !applied.has_definitions_of(change.catalog_revision) {
         let detail = "the catalog changed while the SQL statements were planned: retry the request";
         return Err(refusal("conflict", detail).into());
     }

@@ -41,6 +41,7 @@ mod documents;
 mod idempotency;
 mod indexes;
 mod interactive;
+mod key_encodings;
 mod lacking;
 mod levels;
 mod policies;

@@ -27,6 +27,10 @@ const CHECK_BYTES_PER_STEP: usize = 2 << 20;
 const TRANSIENT_ERROR_CODES: [&str; 2] = ["prepared_too_early", "restoring"];
 /// The delay before retrying a failed step.
 const BUILD_PAUSE: Duration = Duration::from_millis(200);
+/// How long a conversion of index keys waits for its table lock. Transactions queue behind it.
+const CONVERSION_TIMEOUT: Duration = Duration::from_millis(500);
+/// The delay before it asks for the lock again.
+const CONVERSION_PAUSE: Duration = Duration::from_secs(3);
 
 /// On the leader, proposes the steps of index builds and schema validations, resuming where the
 /// previous leader stopped.
@@ -65,6 +69,11 @@ pub(super) async fn run_pending_steps(node: &Arc<RaftNode>) -> bool {
         let step: Result<_, QueryError> = run_blocking(node.storage.spawner.as_ref(), next).await;
         let succeeded = match step {
             Ok(Some(Op::BuildIndex(step))) => build_index(node, step).await,
+            Ok(Some(Op::ChangeSettings(change))) if change.converts_keys => {
+                convert_keys(node, change).await;
+                // The caller pauses, because users' DDL needs a catalog without pending changes.
+                return false;
+            }
             Ok(Some(op)) => submit(&node.consensus, op).await,
             Ok(None) => return true,
             Err(error) => {
@@ -90,6 +99,24 @@ fn next_step(engine: &Engine, documents_max: usize) -> Result<Option<Op>, QueryE
         return Ok(Some(Op::CheckSchema(step)));
     }
     Ok(find_due_rebuild(&view)?.map(Op::ChangeSettings))
+}
+
+/// Starts or finishes a conversion of index keys, and waits until the catalog has changed or the
+/// next attempt is due.
+async fn convert_keys(node: &RaftNode, change: ChangeSettings) {
+    let mut catalog = node.storage.catalog.clone();
+    catalog.mark_unchanged();
+    let command = Command { op: Some(Op::ChangeSettings(change)), ..Command::default() };
+    let deadline = Instant::now() + CONVERSION_TIMEOUT;
+    let decided = node.consensus.submitter.submit_internal(command, deadline).await;
+    tokio::select! {
+        biased;
+        () = node.upkeep.stop.cancelled() => {}
+        _ = catalog.changed() => {}
+        () = sleep(CONVERSION_PAUSE) => {
+            tracing::debug!(?decided, "the conversion of index keys was postponed");
+        }
+    }
 }
 
 /// The settings change that starts a pending index rebuild, if any.

@@ -416,6 +416,7 @@ fn settings(
             None => None,
         },
         lacking_indexes: Vec::new(),
+        converts_keys: false,
         columns: None,
         trained_index: None,
         quota_bytes: change.quota_bytes.map(stored_quota).transpose()?,

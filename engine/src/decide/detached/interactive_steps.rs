@@ -108,7 +108,7 @@ impl OpenRun {
     /// lock conflict stops the loop but returns `Ok`: the connection's step runner finds it in
     /// `locks.conflict`, and decides whether to wait and retry.
     fn run_definitions(&mut self, definitions: &SqlTransaction) -> Result<(), DecideError> {
-        if definitions.catalog_revision != self.context.view.catalog_revision() {
+        if !self.context.view.has_definitions_of(definitions.catalog_revision) {
             return Err(refuse_concurrent("change of definitions").into());
         }
         let mode = definitions.mode();

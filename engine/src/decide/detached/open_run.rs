@@ -206,7 +206,7 @@ impl OpenRun {
     ) -> Result<outcome::Result, DecideError> {
         let overlay = &mut self.context.decider.overlay;
         overlay.require_level(aerodb_proto::FEATURE_LEVEL_10, "A transaction with definitions")?;
-        if transaction.catalog_revision != self.context.view.catalog_revision() {
+        if !self.context.view.has_definitions_of(transaction.catalog_revision) {
             let detail = "the catalog changed while the transaction was planned: retry the request";
             return Err(refusal("conflict", detail).into());
         }

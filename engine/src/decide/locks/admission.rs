@@ -30,7 +30,7 @@ use crate::decide::detached::can_detach;
 use crate::decide::error::refuse_with_sqlstate;
 use crate::decide::hidden::list_marked_targets;
 use crate::decide::numbers::SEQUENCES;
-use crate::decide::{CommandDeferral, CommandVerdict, Decider, OperationDecision};
+use crate::decide::{CommandDeferral, CommandVerdict, Decider, OperationDecision, refusal};
 
 /// Whether `command` is a connection's statement outside a transaction.
 pub(in crate::decide) fn is_autocommit(command: &Command) -> bool {
@@ -285,6 +285,16 @@ impl Decider {
         if is_autocommit(command) {
             drop(state);
             return Some(Ok(self.refuse(require_transaction())));
+        }
+
+        // A conversion must not hold one lock while it waits for another, because a user's
+        // transaction would be the victim of the deadlock.
+        if self.lock_wait.is_some()
+            && matches!(&command.op, Some(Op::ChangeSettings(change)) if change.converts_keys)
+        {
+            drop(state);
+            let detail = "a transaction has locked the table: retry the conversion";
+            return Some(Ok(self.refuse(refusal("prepared_too_early", detail))));
         }
 
         // A large command that is blocked again waits for the whole table. Otherwise it would run

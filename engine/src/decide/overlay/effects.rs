@@ -74,7 +74,12 @@ impl Overlay {
                     substrings += change.removed.len() + change.added.len();
                 } else {
                     bytes += index_entries::measure_bytes(change);
-                    entries += index_entries::count_weighted_entries(change);
+                    // A conversion must not push a write over the limit.
+                    if !compiled.iter().any(|it| {
+                        it.definition.is_conversion && it.definition.id == change.index_id
+                    }) {
+                        entries += index_entries::count_weighted_entries(change);
+                    }
                 }
             }
             if is_limited && (entries > entries_max || substrings > substrings_max) {

@@ -123,7 +123,10 @@ impl Overlay {
         // Steps do not check unique values, and statements may have missed some during a build.
         let needs_check = |index: &Arc<CompiledIndex>| {
             let is_unique = index.definition.unique && index.is_kept();
-            index.is_incomplete() || (is_unique && !index.serves(self.spill.first_revision))
+            // The original of a conversion does the checking.
+            !index.definition.is_conversion
+                && (index.is_incomplete()
+                    || (is_unique && !index.serves(self.spill.first_revision)))
         };
         self.spill.is_allowed
             && table.restore().is_none()

@@ -26,7 +26,8 @@ pub(in crate::decide) fn list_reference_entries(
     id: &str,
     added: &[Bytes],
 ) -> Vec<ReferenceEntry> {
-    if index.reference().is_none() {
+    // A conversion can become a reference before these entries are applied.
+    if index.reference().is_none() && !index.definition.is_conversion {
         return Vec::new();
     }
     let values =

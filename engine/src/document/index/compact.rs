@@ -122,3 +122,115 @@ pub(super) fn decode(
     }
     Some(length)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::filter::FieldTest;
+    use crate::document::ids::format_integer_id;
+    use crate::document::index::bounds::{KeyInterval, translate_test};
+    use crate::document::json::tests::value;
+    use crate::storage::state::entry_id::{append_id, decode_id};
+    use crate::storage::state::keys;
+
+    const FORMS: [KeyForm; 5] = [
+        KeyForm::Uuid,
+        KeyForm::IntegerId,
+        KeyForm::Timestamp,
+        KeyForm::TimestampTz,
+        KeyForm::Integer,
+    ];
+
+    /// Native strings of every form and their neighbors, sorted.
+    fn list_strings() -> Vec<String> {
+        let samples = "00000000-0000-0000-0000-000000000000 0190c3a2-00ff-7000-8000-0000000000ff
+            0190C3A2-00FF-7000-8000-0000000000FF ffffffff-ffff-ffff-ffff-ffffffffffff
+            1969-12-31T23:59:59.999Z999 2026-01-02T03:04:05.670Z 2026-02-30T00:00:00.000Z
+            2026-01-02T03:04:00 2026-01-02T03:04:00.5 infinity -";
+        let ids = [-1, 0, 255, 256, i64::MAX].map(format_integer_id);
+        let mut strings = Vec::new();
+        for text in samples.split_whitespace().map(str::to_owned).chain(ids) {
+            strings.extend([text[..text.len() - 1].to_owned(), format!("{text}0"), text]);
+        }
+        strings.sort();
+        strings.dedup();
+        strings
+    }
+
+    fn list_values() -> Vec<Value> {
+        let others = r#"null true -1e300 -9223372036854775808 -257 -256 -1 -0.5 0 1.0 1.5 255 256
+            9007199254740993 9223372036854775807 18446744073709551615 "1\u0000" [] {}"#;
+        let strings = list_strings().into_iter().map(Value::String);
+        others.split_whitespace().map(value).chain(strings).collect()
+    }
+
+    fn build_key(form: KeyForm, value: &Value, flip: u8) -> Vec<u8> {
+        let mut key = Vec::new();
+        encode::encode(value, &mut key);
+        rewrite(form, &mut key, 0);
+        key.iter().map(|byte| byte ^ flip).collect()
+    }
+
+    #[test]
+    fn every_form_sorts_and_decodes_every_value() {
+        let mut values = list_values();
+        values.sort_by(Value::compare);
+        for form in FORMS {
+            let ascending: Vec<_> = values.iter().map(|it| build_key(form, it, 0)).collect();
+            assert!(ascending.windows(2).all(|pair| pair[0] < pair[1]), "{form:?}");
+            for (expected, flip) in values.iter().flat_map(|it| [(it, 0), (it, u8::MAX)]) {
+                let mut key = build_key(form, expected, flip);
+                let length = Some(key.len());
+                key.extend(b"id");
+                let is_float = matches!(expected, Value::Float(_));
+                let mut found = Value::Null;
+                assert_eq!(encode::length(&key, flip != 0), length);
+                assert_eq!(encode::decode(&key, flip != 0, is_float, &mut found), length);
+                assert_eq!(found, *expected, "{form:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn compact_bounds_select_the_same_values_as_plain_ones() {
+        let values = list_values();
+        let mut tests: Vec<_> = list_strings().into_iter().map(FieldTest::StartsWith).collect();
+        for compare in [FieldTest::Eq, FieldTest::Gt, FieldTest::Gte, FieldTest::Lt, FieldTest::Lte]
+        {
+            tests.extend(values.iter().cloned().map(compare));
+        }
+        let intervals: Vec<_> = tests.iter().filter_map(translate_test).flatten().collect();
+        let select = |form: KeyForm, flip: u8| -> Vec<Vec<bool>> {
+            let build_entry = |it: &Value| [build_key(form, it, flip), b"id".to_vec()].concat();
+            let entries: Vec<_> = values.iter().map(build_entry).collect();
+            let test_entries = |mut interval: KeyInterval| -> Vec<bool> {
+                interval.compact(form);
+                let interval = if flip == 0 { interval } else { interval.inverted() };
+                let (from, to) = interval.keys(&[]);
+                entries.iter().map(|entry| from <= *entry && *entry < to).collect()
+            };
+            intervals.iter().cloned().map(test_entries).collect()
+        };
+        let expected = select(KeyForm::Plain, 0);
+        for form in FORMS {
+            assert!(select(form, 0) == expected, "{form:?}");
+            assert!(select(form, u8::MAX) == expected, "{form:?}, descending");
+        }
+    }
+
+    #[test]
+    fn ids_and_their_history_keep_their_order() {
+        for form in [KeyForm::Plain, KeyForm::Uuid, KeyForm::IntegerId] {
+            let mut stored = Vec::new();
+            for id in list_strings() {
+                let mut key = Vec::new();
+                append_id(form, id.as_bytes(), &mut key);
+                assert_eq!(decode_id(&key).unwrap(), id);
+                let history = keys::index_history_key(&key, u64::MAX);
+                stored.extend([key, history]);
+            }
+            stored.push(vec![u8::MAX]);
+            assert!(stored.windows(2).all(|pair| pair[0] < pair[1]), "{form:?}");
+        }
+    }
+}

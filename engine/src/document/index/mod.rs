@@ -423,7 +423,9 @@ impl CompiledIndex {
     /// long and is indexed as null. A long array with a non-null element is accepted: a duplicate
     /// array would conflict on that element's entry.
     pub(crate) fn check_comparable(&self, document: &Value) -> Result<(), IndexingError> {
+        // A conversion must accept whatever its original holds.
         if !self.definition.unique
+            || self.definition.is_conversion
             || self.filter.as_ref().is_some_and(|filter| !filter.matches(document))
         {
             return Ok(());

@@ -226,6 +226,11 @@ impl StateView {
         self.meta.catalog_revision
     }
 
+    /// Whether DDL that was planned at `catalog_revision` is still valid.
+    pub fn has_definitions_of(&self, catalog_revision: u64) -> bool {
+        self.meta.has_definitions_of(catalog_revision)
+    }
+
     /// The index of the last log entry in this view.
     pub fn applied_index(&self) -> u64 {
         self.meta.applied.as_ref().map_or(0, |id| id.index)

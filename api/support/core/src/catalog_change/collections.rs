@@ -221,6 +221,7 @@ impl CollectionDefinition {
                 .then_some(new.full_scans_forbidden),
             defaults: (!is_same_json(&old.defaults, &new.defaults)).then(|| new.defaults.clone()),
             lacking_indexes: Vec::new(),
+            converts_keys: false,
             trained_index: None,
             columns: None,
             quota_bytes: changed(old.quota_bytes, new.quota_bytes),

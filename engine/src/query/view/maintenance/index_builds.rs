@@ -8,7 +8,7 @@ use aerodb_proto::{BuildIndex, ChangeSettings, Collection, IndexableDocument, Wa
 use bytes::Bytes;
 use prost::Message;
 
-use crate::catalog::index_replacements;
+use crate::catalog::{index_replacements, key_conversions};
 use crate::document::body::BodyReader;
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
@@ -86,8 +86,7 @@ impl StateView {
     }
 
     /// The command that starts replacing indexes, or `None` if none needs it. An index is replaced
-    /// if this node has found entries missing, or if an older version indexed `date-time` fields as
-    /// plain strings.
+    /// if this node has found entries missing, or if an older version wrote its keys.
     ///
     /// # Errors
     /// When the catalog is damaged.
@@ -108,7 +107,15 @@ impl StateView {
                 }));
             }
         }
-        Ok(None)
+        if self.feature_level() < aerodb_proto::FEATURE_LEVEL_11 {
+            return Ok(None);
+        }
+        let mut candidates = self.catalog.list_rebuild_candidates().filter(is_available);
+        Ok(candidates.find(|it| key_conversions::is_due(it)).map(|collection| ChangeSettings {
+            collection: collection.name.clone(),
+            converts_keys: true,
+            ..ChangeSettings::default()
+        }))
     }
 
     /// The progress of an index build.

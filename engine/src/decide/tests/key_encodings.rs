@@ -1,0 +1,171 @@
+//! Compact index keys of SQL tables, and the conversion of plain ones.
+
+use aerodb_sql::SqlValue;
+
+use super::sql_host::{describe, script};
+use super::*;
+use crate::document::index::IndexEntries;
+use crate::document::json;
+use crate::testing::{
+    command, create, create_index, drop_index, index_upkeep, relate, replay, set_schema,
+};
+
+/// Column types, each with the size limit of its keys and with ascending values.
+const TYPES: [(&str, usize, &str); 10] = [
+    ("uuid", 18, "0190c3a2-00ff-7000-8000-0000000000ff f190c3a2-00ff-7000-8000-000000000000"),
+    ("smallint", 5, "-32768 -1 0 255 256"),
+    ("bigint", 11, "-9223372036854775808 -257 9007199254740993 9223372036854775807"),
+    ("timestamp", 11, TIMESTAMPS),
+    ("timestamptz", 11, TIMESTAMPS),
+    ("date", 13, "0001-01-01 2026-01-02"),
+    ("boolean", 1, "false true"),
+    ("text", 5, "a ab b"),
+    ("numeric(8,2)", 11, "-1.50 0.00 2.00 12.55"),
+    ("double precision", 11, "-1e300 0.5 2 1e30"),
+];
+const TIMESTAMPS: &str = "0001-01-01T00:00:00 1969-12-31T23:59:59.999999 2026-01-02T03:04:00
+    2026-01-02T03:04:00.12 2026-01-02T03:04:00.123 2026-01-02T03:04:00.1234 9999-12-31T23:59:59";
+
+/// Makes `c` a table with an integer key, a column `a` of `sql_type`, and a column `parent`.
+fn define_table(leader: &TestLeader, sql_type: &str) -> Command {
+    let define_column = |(name, sql_type): (&str, &str)| proto::SqlColumn {
+        name: name.to_owned(),
+        sql_type: sql_type.to_owned(),
+        ..Default::default()
+    };
+    let columns =
+        [("id", "bigint"), ("a", sql_type), ("parent", "uuid")].map(define_column).to_vec();
+    let primary_key = vec!["id".to_owned()];
+    let table = Some(proto::SqlTableSchema { columns, primary_key, ..Default::default() });
+    let change = proto::catalog_change::Change::ChangeSql(proto::ChangeSql {
+        catalog_revision: leader.node.view().catalog_revision(),
+        tables: vec![proto::ChangeSqlTable {
+            collection: "c".to_owned(),
+            table,
+            ..Default::default()
+        }],
+        ..Default::default()
+    });
+    let changes = vec![proto::CatalogChange { change: Some(change) }];
+    command(Op::ChangeCatalog(proto::ChangeCatalog { changes, documents: None }))
+}
+
+#[track_caller]
+fn commit(leader: &mut TestLeader, change: &Command) {
+    let decided = leader.submit(change);
+    assert!(decided.changed, "{decided:?}");
+}
+
+#[test]
+fn typed_and_json_keys_are_equal_and_sort_as_in_sql() {
+    for (sql_type, bytes_max, literals) in TYPES {
+        let mut leader = TestLeader::new();
+        if sql_type == "timestamptz" {
+            let schema = r#"{"properties":{"a":{"format":"date-time"}}}"#;
+            commit(&mut leader, &set_schema("c", schema, proto::Validation::Strict));
+            while leader.schema_step(10).is_some() {
+                leader.append();
+                leader.apply();
+            }
+        }
+        let definition = define_table(&leader, sql_type);
+        commit(&mut leader, &definition);
+        commit(&mut leader, &create_index("c", r#"{"name":"x","fields":["a"]}"#));
+        let view = leader.node.view();
+        let id = view.collection("c").unwrap().id;
+        let (_, catalog, _) = view.share_state();
+        let table = catalog.sql().table(id).unwrap();
+        let index = &catalog.indexes(id)[0];
+        let column_type = &table.table.definition.columns[1].column_type;
+        let mut previous = Vec::new();
+        for literal in literals.split_whitespace() {
+            let mut row =
+                [SqlValue::Int(1), SqlValue::parse(literal, column_type).unwrap(), SqlValue::Null];
+            let body = table.write_fields(&mut row, None).unwrap().to_bytes();
+            let mut key = Vec::new();
+            let role = table.encode_index_entry(index, &row, &mut key).unwrap();
+            let entries = index.entries(&json::parse_row(&body).unwrap()).unwrap();
+            assert_eq!(entries, IndexEntries::from([(key.clone(), role)]), "{sql_type} {literal}");
+            assert!(previous < key && key.len() <= bytes_max, "{sql_type} {literal}");
+            previous = key;
+        }
+    }
+}
+
+const PARENT: &str = "0190c3a2-00ff-7000-8000-0000000000ff";
+
+fn insert_row(id: u32, a: u32) -> Command {
+    script(&[format!("insert into c values ({id}, {a}, '{PARENT}')").as_str()])
+}
+
+/// A leader that has just reached level 11, with a plain unique index and a plain reference.
+fn upgrade_table() -> TestLeader {
+    let raise = |feature_level: u32| {
+        command(Op::RaiseFeatureLevel(proto::RaiseFeatureLevel { feature_level }))
+    };
+    let mut leader = TestLeader::at_first_level();
+    leader.submit(&raise(10));
+    commit(&mut leader, &create("p"));
+    commit(&mut leader, &put("p", PARENT, "{}"));
+    let definition = define_table(&leader, "integer");
+    commit(&mut leader, &definition);
+    let reference = r#"[{"field":"parent","collection":"p","on_delete":"cascade"}]"#;
+    commit(&mut leader, &relate("c", reference));
+    commit(&mut leader, &create_index("c", r#"{"name":"x","fields":["a"],"unique":true}"#));
+    leader.build(10);
+    (1..=5).for_each(|id| commit(&mut leader, &insert_row(id, id)));
+    assert_eq!(list_compact(&leader), [false, false]);
+    leader.submit(&raise(11));
+    leader
+}
+
+fn find_conversion(leader: &TestLeader) -> Command {
+    index_upkeep(leader.node.view().find_due_rebuild().unwrap().expect("a conversion is due"))
+}
+
+/// Verifies the indexes, and returns whether each has compact keys.
+fn list_compact(leader: &TestLeader) -> Vec<bool> {
+    let view = leader.node.view();
+    let collection = view.collection("c").unwrap();
+    assert_eq!(view.index_problems(&collection).unwrap(), [""; 0]);
+    assert_eq!(view.find_due_rebuild().unwrap(), None);
+    collection.indexes.iter().map(|index| index.key_encoding.is_some()).collect()
+}
+
+#[test]
+fn constraints_hold_throughout_a_conversion() {
+    let mut leader = upgrade_table();
+    let start = find_conversion(&leader);
+    commit(&mut leader, &start);
+    assert_eq!(describe(&leader.submit(&insert_row(9, 5))), "23505 x");
+    commit(&mut leader, &script(&["update c set a = 20 where id = 2"]));
+    leader.new_term();
+    leader.build(2);
+
+    // The row and the swap are still pending when the following commands are decided.
+    let swap = find_conversion(&leader);
+    assert!(outcome(leader.decide(&insert_row(6, 6))).changed);
+    assert!(outcome(leader.decide(&swap)).changed);
+    for taken in [1, 6, 20] {
+        assert_eq!(describe(&outcome(leader.decide(&insert_row(9, taken)))), "23505 x");
+    }
+    commit(&mut leader, &crate::testing::delete("p", PARENT));
+    assert_eq!(describe(&leader.submit(&script(&["select id from c"]))), "[]");
+    assert_eq!(list_compact(&leader), [true, true]);
+    assert_eq!(replay(&leader.log, &mut SeededRandom::new(1)).digest(), leader.node.digest());
+}
+
+#[test]
+fn only_other_definitions_invalidate_planned_ddl() {
+    let mut leader = upgrade_table();
+    let planned = define_table(&leader, "bigint");
+    let start = find_conversion(&leader);
+    commit(&mut leader, &start);
+    leader.build(10);
+    commit(&mut leader, &planned);
+    commit(&mut leader, &drop_index("c", "x"));
+    let swap = find_conversion(&leader);
+    commit(&mut leader, &swap);
+    assert_eq!(describe(&leader.submit(&planned)), "conflict");
+    assert_eq!(list_compact(&leader), [true]);
+}

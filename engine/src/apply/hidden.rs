@@ -14,6 +14,7 @@ use prost::Message;
 
 use super::effects::EffectWriter;
 use super::indexes::split_entry;
+use crate::base::shared_bytes::SharedBytes;
 use crate::storage::before_mark::FormerPair;
 use crate::storage::error::Error;
 use crate::storage::kv::{Cf, EmptyScan, KvScan, KvSnapshot};
@@ -323,10 +324,12 @@ impl EffectWriter<'_> {
 /// The keys that `effects` add to `index`, sorted.
 fn list_added_index_keys(collection: u32, effects: &[Effect]) -> Result<Vec<Bytes>, Error> {
     let mut added: Vec<Bytes> = Vec::new();
+    let mut shared = SharedBytes::default();
+    let mut key = Vec::new();
     let mut add = |index: u32, form: KeyForm, id: &[u8], entries: &[Bytes]| -> Result<(), Error> {
         for entry in entries {
-            added
-                .push(keys::index_entry(collection, index, split_entry(entry)?.1, id, form).into());
+            keys::write_index_entry(collection, index, split_entry(entry)?.1, id, form, &mut key);
+            added.push(shared.copy(&key));
         }
         Ok(())
     };

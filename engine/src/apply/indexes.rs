@@ -11,6 +11,7 @@ use hashbrown::hash_map::Entry;
 
 use super::effects::put_counters;
 use crate::base::hash_maps::HashMap;
+use crate::base::shared_bytes::SharedBytes;
 use crate::document::index::EntryRole;
 use crate::storage::error::Error;
 use crate::storage::kv::{KvStore, WriteBatch};
@@ -301,6 +302,7 @@ impl IndexWrites {
         store: &dyn KvStore,
         batch: &mut WriteBatch,
     ) -> Result<(), Error> {
+        let mut values = SharedBytes::default();
         // Fast path for a run that only inserts documents: sort once instead of filling the map.
         if self.entries.is_empty() {
             self.fresh.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
@@ -308,19 +310,19 @@ impl IndexWrites {
                 return Err(duplicate_entry_error(&pair[0].0));
             }
             for (key, entry) in std::mem::take(&mut self.fresh) {
-                batch.put(INDEX, key, entry.encode());
+                batch.put(INDEX, key, values.copy(&entry.to_bytes()));
             }
         }
         self.merge_fresh()?;
         for (key, entry) in take_sorted(&mut self.entries) {
             match entry {
-                Some(entry) => batch.put(INDEX, key, entry.encode()),
+                Some(entry) => batch.put(INDEX, key, values.copy(&entry.to_bytes())),
                 None => batch.delete(INDEX, key),
             }
         }
         self.historical.sort_by(|(a, _), (b, _)| a.cmp(b));
         for (key, entry) in std::mem::take(&mut self.historical) {
-            batch.put(INDEX_HISTORY, key, entry.encode());
+            batch.put(INDEX_HISTORY, key, values.copy(&entry.to_bytes()));
         }
         for ((collection, index), delta) in std::mem::take(&mut self.counts) {
             if delta == IndexDelta::default() {

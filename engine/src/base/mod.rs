@@ -9,6 +9,7 @@ pub(crate) mod packed_keys;
 pub mod planted;
 pub(crate) mod ranges;
 pub mod schedule;
+pub(crate) mod shared_bytes;
 pub(crate) mod time;
 pub(crate) mod vault_key;
 pub mod work;

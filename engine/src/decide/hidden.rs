@@ -16,6 +16,7 @@ use super::error::{DecideError, refuse_concurrent, refuse_with_sqlstate};
 use super::index_entries::{IndexFieldReader, compute_changes};
 use super::writer::CommitStamp;
 use super::{Decider, OperationDecision};
+use crate::base::packed_keys::PackedKeys;
 use crate::catalog::Catalog;
 use crate::document::body;
 use crate::storage::error::Error;
@@ -193,14 +194,19 @@ impl Decider {
     /// mistake would stop every node. All earlier writes of the collection are applied.
     fn check_hidden_writes(&self, collection: u32, effects: &[Effect]) -> Result<(), DecideError> {
         let replaced = effects.iter().filter_map(|effect| match effect.kind.as_ref()? {
-            Kind::PutDoc(it) => Some((keys::doc(collection, &it.id), it.previous_revision)),
-            Kind::DeleteDoc(it) => Some((keys::doc(collection, &it.id), it.previous_revision)),
+            Kind::PutDoc(it) => Some((&it.id[..], it.previous_revision)),
+            Kind::DeleteDoc(it) => Some((&it.id[..], it.previous_revision)),
             _ => None,
         });
-        let (keys, revisions): (Vec<Vec<u8>>, Vec<u64>) = replaced.unzip();
-        let keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
+        let mut replaced: Vec<_> = replaced.collect();
+        replaced.sort_unstable();
+        let mut packed = PackedKeys::with_capacity(replaced.len());
+        for (id, _) in &replaced {
+            packed.push(keys::doc_parts(&collection.to_be_bytes(), id));
+        }
+        let keys: Vec<&[u8]> = packed.iter().collect();
         let stored = self.engine.current().store.snapshot().get_many(DOC, &keys);
-        for (stored, expected) in stored.map_err(Error::from)?.iter().zip(revisions) {
+        for (stored, (_, expected)) in stored.map_err(Error::from)?.iter().zip(replaced) {
             let version = stored.as_deref().map(RecordView::parse).transpose();
             if version.map_err(Error::from)?.map_or(0, |it| it.revision) != expected {
                 return Err(refuse_concurrent("update").into());

@@ -69,6 +69,13 @@ pub(super) struct IndexFieldReader {
     buffers: EntryBuffers,
 }
 
+impl IndexFieldReader {
+    /// Copies the ID for an effect into the memory that the entries share.
+    pub(super) fn copy_id(&mut self, id: &str) -> Bytes {
+        self.buffers.shared.copy(id.as_bytes())
+    }
+}
+
 fn select_readers<'r>(
     readers: &'r mut Option<(u32, BodyReader, BodyReader)>,
     collection: u32,

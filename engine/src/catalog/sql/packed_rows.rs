@@ -2,10 +2,12 @@
 //! through JSON, and which handles the unusual rows and reports their errors.
 
 use aerodb_proto::NewDocument;
-use aerodb_sql::{ConversionCharge, SqlResult, SqlType, SqlValue, StoredRow, ValueDecoder};
+use aerodb_sql::{
+    ConversionCharge, JsonValue, SqlResult, SqlType, SqlValue, StoredRow, ValueDecoder,
+};
 
 use super::tables::{ID_FIELD, MappedTable, TableKind};
-use crate::base::json_string::needs_escapes;
+use crate::base::json_string::{needs_escapes, write_string};
 use crate::base::limits::Limits;
 use crate::document::input::{check_field, check_key};
 use crate::document::json::{self, Value, convert_cell};
@@ -101,13 +103,26 @@ impl MappedTable {
             return Ok(true);
         }
 
+        let depth_max = limits.json_depth_max.min(json::DEPTH_CEILING);
+        if let SqlValue::Json(json @ (JsonValue::Object(_) | JsonValue::Array(_))) = &*value
+            && self.table.definition.columns[at].column_type == SqlType::Jsonb
+            && self.layout.columns[at].form == StoredForm::Plain
+            && packer.try_push_json(field.as_bytes(), |out| {
+                let start = out.len();
+                // An old value that is spelled differently may be equal, and then stays.
+                write_simple_json(json, depth_max.saturating_sub(1), out).is_some()
+                    && old.is_none_or(|old| old == RowCell::Json(&out[start..]))
+            })
+        {
+            return Ok(true);
+        }
+
         let mut stored = Value::Null;
         let has_old = old.and_then(|old| convert_cell(old, &mut stored)).is_some();
         if !has_old || !self.can_keep(at, &stored, value) {
             stored = self.store_column(at, value)?;
         }
-        if stored.has_verbatim() || stored.depth() >= limits.json_depth_max.min(json::DEPTH_CEILING)
-        {
+        if stored.has_verbatim() || stored.depth() >= depth_max {
             return Ok(false);
         }
         match &stored {
@@ -196,6 +211,39 @@ impl MappedTable {
         }
         Some(StoredRow { key: std::str::from_utf8(body.id).ok()?.into(), values })
     }
+}
+
+/// Appends the stored form of `json`. Returns `None` if it has more than `depth_max` levels, or a
+/// number that storing may change.
+fn write_simple_json(json: &JsonValue, depth_max: usize, out: &mut Vec<u8>) -> Option<()> {
+    match json {
+        JsonValue::Null => Value::Null.write(out),
+        JsonValue::Bool(value) => Value::Bool(*value).write(out),
+        JsonValue::String(text) => write_string(text, out),
+        JsonValue::Number(number) if number.scale() != 0 => return None,
+        JsonValue::Number(number) => Value::Int(number.small_units()?).write(out),
+        JsonValue::Array(items) => {
+            let depth_max = depth_max.checked_sub(1)?;
+            out.push(b'[');
+            for (at, item) in items.iter().enumerate() {
+                out.extend((at > 0).then_some(b','));
+                write_simple_json(item, depth_max, out)?;
+            }
+            out.push(b']');
+        }
+        JsonValue::Object(members) => {
+            let depth_max = depth_max.checked_sub(1)?;
+            out.push(b'{');
+            for (at, (name, member)) in members.iter().enumerate() {
+                out.extend((at > 0).then_some(b','));
+                write_string(name, out);
+                out.push(b':');
+                write_simple_json(member, depth_max, out)?;
+            }
+            out.push(b'}');
+        }
+    }
+    Some(())
 }
 
 /// A lower bound of the stored size of `value`.

@@ -94,8 +94,13 @@ impl PreparedCommit {
         }
         // Reindexing also checks unique values again. In a large transaction it would delay other
         // writes, so there it is done only if an index may have been built meanwhile.
+        let has_unique = |id: &u32| catalog.indexes(*id).iter().any(|it| it.definition.unique);
+        let may_claim = run.catalog.is_some() || run.writes.collections().iter().any(has_unique);
         let is_building = |id: &u32| catalog.indexes(*id).iter().any(|it| it.is_incomplete());
-        if !run.is_large || has_new_catalog || run.writes.collections().iter().any(is_building) {
+        if (may_claim && !run.is_large)
+            || has_new_catalog
+            || run.writes.collections().iter().any(is_building)
+        {
             run.writes.require_reindexing();
         }
         if self.isolation != IsolationLevel::Serializable {

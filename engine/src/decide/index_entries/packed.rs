@@ -1,9 +1,10 @@
 //! Computes the index entries of packed rows from their cells.
 
 use aerodb_proto::IndexChange;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::IndexChangeSet;
+use crate::base::shared_bytes::SharedBytes;
 use crate::catalog::sql::tables::ID_FIELD;
 use crate::decide::stored::has_same_cells;
 use crate::document::index::{CompiledIndex, TypedKey};
@@ -12,9 +13,6 @@ use crate::storage::state::body::{BodyView, PackedView};
 use crate::storage::state::keys;
 use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::row_cell::RowCell;
-
-/// The size of an allocation that successive entries share.
-const SHARED_BYTES: usize = 2 << 10;
 
 fn read_key<'r>(body: &PackedView<'r>, field: &str) -> Option<TypedKey<'r>> {
     let cell = match body.row.find(field) {
@@ -57,23 +55,15 @@ pub(in crate::decide) fn read_unique_value(
     index.claims(&values).then_some(values)
 }
 
-/// Lists `entry`, unless it is empty. Its copy is a part of `shared`.
-fn list_entry(entry: &[u8], shared: &mut BytesMut) -> Vec<Bytes> {
-    if entry.is_empty() {
-        return Vec::new();
-    }
-    if shared.capacity() < entry.len() {
-        *shared = BytesMut::with_capacity(SHARED_BYTES);
-    }
-    shared.extend_from_slice(entry);
-    vec![shared.split().freeze()]
+fn list_entry(entry: &[u8], shared: &mut SharedBytes) -> Vec<Bytes> {
+    if entry.is_empty() { Vec::new() } else { vec![shared.copy(entry)] }
 }
 
 /// The memory that is reused for the entries of successive rows.
 #[derive(Default)]
 pub(super) struct EntryBuffers {
     pub(super) scratch: Vec<u8>,
-    shared: Option<BytesMut>,
+    pub(super) shared: SharedBytes,
 }
 
 impl IndexChangeSet {
@@ -115,7 +105,6 @@ impl IndexChangeSet {
             self.freed.extend(find_claim(before));
             self.claimed.extend(find_claim(after).map(|key| (key, index.definition.name.clone())));
         }
-        let shared = shared.get_or_insert_default();
         self.indexes.push(IndexChange {
             index_id,
             id_form: index.id_form().into(),

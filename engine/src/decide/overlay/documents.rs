@@ -1,6 +1,8 @@
 //! Reads and stages documents. A read returns the current command's staged version if there is one,
 //! then a pending version from an unapplied command, and otherwise the applied version.
 
+use smallvec::SmallVec;
+
 use super::{Overlay, StagedDocument};
 use crate::base::hash_maps::{DocKey, DocRef};
 use crate::base::packed_keys::PackedKeys;
@@ -104,7 +106,11 @@ impl Overlay {
         match self.find_pending(collection, id) {
             Some(pending) => Ok(pending.clone()),
             None => {
-                let stored = self.read_applied(&keys::doc(collection, id.as_bytes()))?;
+                let mut key = SmallVec::<[u8; 64]>::new();
+                for part in keys::doc_parts(&collection.to_be_bytes(), id.as_bytes()) {
+                    key.extend_from_slice(part);
+                }
+                let stored = self.read_applied(&key)?;
                 self.catalog().upgrade_record(collection, stored)
             }
         }

@@ -50,8 +50,9 @@ impl Overlay {
         let (mut substrings, substrings_max) = (0, limits.command_substring_entries_max);
         for ((collection, id), staged) in &self.staged {
             let (base, now) = (staged.base.as_ref(), staged.now.as_ref());
+            let logged_id = Bytes::copy_from_slice(id.as_bytes());
             if let Some(Some(indexes)) = precomputed.next() {
-                effects.extend(describe_write(*collection, id, (base, now), indexes));
+                effects.extend(describe_write(*collection, logged_id, (base, now), indexes));
                 continue;
             }
             let changes =
@@ -97,7 +98,7 @@ impl Overlay {
                 );
                 return Err(DecideError::from(refusal("too_large", detail)).with_document_id(id));
             }
-            effects.extend(describe_write(*collection, id, (base, now), indexes));
+            effects.extend(describe_write(*collection, logged_id, (base, now), indexes));
             if changes.is_unique() {
                 unique_changes.push((id.clone(), changes));
             }
@@ -111,12 +112,11 @@ impl Overlay {
 #[inline]
 pub(super) fn describe_write(
     collection_id: u32,
-    id: &str,
+    id: Bytes,
     (base, now): (Option<&DocumentRecord>, Option<&DocumentRecord>),
     indexes: Vec<IndexChange>,
 ) -> Option<Effect> {
     let previous_revision = base.map_or(0, |base| base.revision);
-    let id = Bytes::copy_from_slice(id.as_bytes());
     let kind = match (base, now) {
         // The document was inserted and then deleted, so no reader saw it.
         (None, None) => return None,

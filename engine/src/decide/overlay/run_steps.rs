@@ -72,7 +72,12 @@ impl Overlay {
             let changes = index_changes.next().flatten();
             if let Some(step) = steps.get_mut(&key.0) {
                 let versions = (staged.base.as_ref(), staged.now.as_ref());
-                let effect = describe_write(key.0, &key.1, versions, changes.unwrap_or_default());
+                let effect = describe_write(
+                    key.0,
+                    key.1.clone().into(),
+                    versions,
+                    changes.unwrap_or_default(),
+                );
                 self.add_to_step(step, &key, &staged, effect);
             } else {
                 self.staged.insert(key, staged);

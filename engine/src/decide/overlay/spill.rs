@@ -263,7 +263,8 @@ impl Overlay {
                 changes.indexes.retain(|change| change.index_id != index.definition.id);
             }
         }
-        let mut effect = describe_write(*collection, id, (base, now), changes.indexes);
+        let mut effect =
+            describe_write(*collection, reader.copy_id(id), (base, now), changes.indexes);
         if let Some(Effect { kind: Some(Kind::PutDoc(put)) }) = &mut effect
             && let RunXmin::Reserved(xmin) = self.locks.xmin
         {

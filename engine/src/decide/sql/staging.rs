@@ -147,6 +147,14 @@ impl OverlayHost<'_, '_> {
         old: Option<&StoredRow>,
         values: &mut [SqlValue],
     ) -> Result<String, HostError> {
+        // For these types, equal values have the same ID.
+        if let (Some(old), [at]) = (old, &table.layout.primary_key[..])
+            && table.kind == TableKind::Collection
+            && matches!(values[*at], SqlValue::Int(_) | SqlValue::Uuid(_))
+            && values[*at] == old.values[*at]
+        {
+            return Ok(old.key.to_string());
+        }
         let id = match (table.derive_id(values)?, old, &self.statement.requested) {
             // Keep the ID if the primary key is unchanged. A document that was written through the
             // document API can have an ID that is not derived from its key.

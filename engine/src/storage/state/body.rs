@@ -7,6 +7,7 @@ use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use super::packed_row::{PackedRow, RowView};
 use super::row_cell::write_unsigned;
@@ -54,7 +55,8 @@ pub(crate) enum RecordBody {
 /// A packed row with the ID from its key and the system fields from its record.
 #[derive(Clone, Debug)]
 pub(crate) struct PackedBody {
-    id: Box<[u8]>,
+    /// A UUID needs no allocation.
+    id: SmallVec<[u8; 36]>,
     pub(super) stamp: RowStamp,
     pub(super) row: PackedRow,
     json: OnceLock<Bytes>,
@@ -79,7 +81,8 @@ impl RecordBody {
 
     /// Like [`Self::packed`], for an ID from a key.
     pub(crate) fn from_parts(id: &[u8], stamp: RowStamp, row: PackedRow) -> Self {
-        Self::Packed(Arc::new(PackedBody { id: id.into(), stamp, row, json: OnceLock::new() }))
+        let id = SmallVec::from_slice(id);
+        Self::Packed(Arc::new(PackedBody { id, stamp, row, json: OnceLock::new() }))
     }
 
     #[inline]

@@ -159,12 +159,28 @@ pub(crate) fn index_entry(
     id: &[u8],
     id_form: KeyForm,
 ) -> Vec<u8> {
-    let mut entry = key(&[&collection.to_be_bytes(), &index.to_be_bytes(), values, id]);
-    if id_form != KeyForm::Plain {
-        entry.truncate(entry.len() - id.len());
-        append_id(id_form, id, &mut entry);
-    }
+    let mut entry = Vec::with_capacity(2 * size_of::<u32>() + values.len() + id.len());
+    write_index_entry(collection, index, values, id, id_form, &mut entry);
     entry
+}
+
+/// Like [`index_entry`], into a reused buffer.
+pub(crate) fn write_index_entry(
+    collection: u32,
+    index: u32,
+    values: &[u8],
+    id: &[u8],
+    id_form: KeyForm,
+    entry: &mut Vec<u8>,
+) {
+    entry.clear();
+    entry.extend_from_slice(&collection.to_be_bytes());
+    entry.extend_from_slice(&index.to_be_bytes());
+    entry.extend_from_slice(values);
+    match id_form {
+        KeyForm::Plain => entry.extend_from_slice(id),
+        form => append_id(form, id, entry),
+    }
 }
 
 /// The index in an `index` key.

@@ -3,6 +3,7 @@
 //! `docs/design/sql.md` has the format.
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use super::body::measure_empty_document;
 use super::record::corruption_error;
@@ -185,7 +186,7 @@ fn read_integer(bytes: &[u8]) -> i64 {
 pub(crate) struct RowPacker<'n> {
     /// Space for the header, and the values so far.
     bytes: Vec<u8>,
-    fields: Vec<AddedField<'n>>,
+    fields: SmallVec<[AddedField<'n>; 16]>,
     json_bytes: usize,
 }
 
@@ -201,7 +202,7 @@ impl<'n> RowPacker<'n> {
         let capacity = HEADER_BYTES + field_count * RESERVED_FIELD_BYTES + string_bytes;
         let mut bytes = Vec::with_capacity(capacity);
         bytes.extend_from_slice(&[0; HEADER_BYTES]);
-        let fields = Vec::with_capacity(field_count);
+        let fields = SmallVec::with_capacity(field_count);
         Self { bytes, fields, json_bytes: measure_empty_document(id) }
     }
 
@@ -223,10 +224,26 @@ impl<'n> RowPacker<'n> {
 
     /// Adds a field whose JSON `write` appends to its argument.
     pub(crate) fn push_json(&mut self, name: &'n [u8], write: impl FnOnce(&mut Vec<u8>)) {
+        self.try_push_json(name, |out| {
+            write(out);
+            true
+        });
+    }
+
+    /// Like [`Self::push_json`], but adds nothing and returns false if `write` does.
+    pub(crate) fn try_push_json(
+        &mut self,
+        name: &'n [u8],
+        write: impl FnOnce(&mut Vec<u8>) -> bool,
+    ) -> bool {
         let start = self.bytes.len();
-        write(&mut self.bytes);
+        if !write(&mut self.bytes) {
+            self.bytes.truncate(start);
+            return false;
+        }
         self.json_bytes += self.bytes.len() - start;
         self.push_bytes(name, TAG_JSON, &[]);
+        true
     }
 
     fn push_integer(&mut self, name: &'n [u8], tag: u8, number: i64) {

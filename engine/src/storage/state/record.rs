@@ -429,7 +429,13 @@ impl IndexEntry {
     const BYTES: usize = 9;
 
     pub(crate) fn encode(self) -> Vec<u8> {
-        [&self.revision.to_le_bytes()[..], &[self.role.byte()]].concat()
+        self.to_bytes().to_vec()
+    }
+
+    pub(crate) fn to_bytes(self) -> [u8; Self::BYTES] {
+        let mut bytes = [self.role.byte(); Self::BYTES];
+        bytes[..8].copy_from_slice(&self.revision.to_le_bytes());
+        bytes
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Error> {

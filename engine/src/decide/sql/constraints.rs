@@ -9,6 +9,8 @@
 //! versions. These take the order that refuses the least: cascades, then assignments, then
 //! restrictions. So do all keys of a native transaction, which are enforced after its last
 //! operation.
+//!
+//! A bulk statement does not keep the rows that already satisfy their keys.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;

@@ -16,12 +16,11 @@ use super::sessions::SessionOutcomes;
 use crate::base::hash_maps::HashMap;
 use crate::base::packed_keys::PackedKeys;
 use crate::catalog;
+use crate::catalog::key_conversions::is_conversion_step;
 use crate::storage::document_cache::DocumentCache;
 use crate::storage::error::Error;
 use crate::storage::kv::{KvStore, WriteBatch};
-use crate::storage::state::record::{
-    self, ChangeKind, ChangeRecord, DocumentRecord, HistoryRecord,
-};
+use crate::storage::state::record::{self, ChangeKind, ChangeRecord, HistoryRecord, RecordView};
 use crate::storage::state::{self, CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys};
 
 /// Collects the writes of a run of entries.
@@ -250,7 +249,7 @@ impl<'a> EffectWriter<'a> {
                 for (from, to) in keys::index_meta_ranges(dropped.collection_id) {
                     self.batch.delete_range(META, from, to);
                 }
-                self.meta.catalog_revision = self.meta.revision;
+                self.meta.record_catalog_change();
             }
             Kind::ChangeCollection(change) => self.change_collection(change)?,
             Kind::IndexStep(step) => self.apply_index_step(step)?,
@@ -283,13 +282,8 @@ impl<'a> EffectWriter<'a> {
         let (collection, revision) = (put.collection_id, self.meta.revision);
         let key = keys::doc(collection, &put.id);
         let replaced = self.copy_to_history(collection, &put.id, &key, put.previous_revision)?;
-        let document = DocumentRecord {
-            revision,
-            created_ms: put.created_ms,
-            reserved_xmin: put.reserved_xmin,
-            body: put.body,
-        };
-        let added_bytes = document.body.len();
+        let document = RecordView::from_put(&put, revision);
+        let added_bytes = document.measure_json()?;
         self.documents.insert(key, Some(document.encode().into()));
         let kind = if put.previous_revision == 0 { ChangeKind::Insert } else { ChangeKind::Update };
         // A document that did not exist has no index entries: its deletion removed them.
@@ -345,9 +339,9 @@ impl<'a> EffectWriter<'a> {
     ) -> Result<(), Error> {
         let collection = keys::doc_collection(key);
         let id = Bytes::copy_from_slice(keys::doc_id(key));
-        let document = DocumentRecord::decode(stored.to_vec())?;
+        let document = RecordView::parse(stored)?;
         let previous = document.revision;
-        let replaced = self.push_history(collection, &id, document);
+        let replaced = self.push_history(collection, &id, &document, stored)?;
         self.documents.insert(key.to_vec(), None);
         let event =
             ChangeRecord { kind: ChangeKind::Delete, previous, written: 0, id, former_entries };
@@ -356,17 +350,18 @@ impl<'a> EffectWriter<'a> {
 
     fn rewrite_doc(&mut self, rewrite: proto::RewriteDoc) -> Result<(), Error> {
         let key = keys::doc(rewrite.collection_id, &rewrite.id);
-        let stored = self.read_document(&key)?.map(DocumentRecord::decode).transpose()?;
+        let stored = self.read_document(&key)?;
+        let stored = stored.as_deref().map(RecordView::parse).transpose()?;
         let Some(stored) = stored.filter(|stored| stored.revision == rewrite.revision) else {
             return Err(Error::Inconsistent(format!(
                 "a log entry rewrites revision {} of a document, which is not its current version",
                 rewrite.revision
             )));
         };
+        let document = stored.rewrite(&rewrite);
         let counts = self.load_counts(rewrite.collection_id)?;
-        counts.bytes =
-            (counts.bytes + rewrite.body.len() as u64).saturating_sub(stored.body.len() as u64);
-        let document = DocumentRecord { body: rewrite.body, ..stored };
+        counts.bytes += document.measure_json()? as u64;
+        counts.bytes = counts.bytes.saturating_sub(stored.measure_json()? as u64);
         self.documents.insert(key, Some(document.encode().into()));
         Ok(())
     }
@@ -425,11 +420,8 @@ impl<'a> EffectWriter<'a> {
     ) -> Result<Option<HistoryRecordSize>, Error> {
         let is_absent =
             previous == 0 && self.absent.next() == Some(true) && !self.documents.contains_key(key);
-        let old = if is_absent {
-            None
-        } else {
-            self.read_document(key)?.map(DocumentRecord::decode).transpose()?
-        };
+        let stored = if is_absent { None } else { self.read_document(key)? };
+        let old = stored.as_deref().map(RecordView::parse).transpose()?;
         let found = old.as_ref().map_or(0, |document| document.revision);
         if found != previous || found == self.meta.revision {
             let problem = format!(
@@ -438,8 +430,8 @@ impl<'a> EffectWriter<'a> {
             );
             return Err(Error::Inconsistent(problem));
         }
-        let Some(document) = old else { return Ok(None) };
-        Ok(Some(self.push_history(collection, id, document)))
+        let (Some(document), Some(stored)) = (&old, &stored) else { return Ok(None) };
+        self.push_history(collection, id, document, stored).map(Some)
     }
 
     #[inline]
@@ -447,14 +439,15 @@ impl<'a> EffectWriter<'a> {
         &mut self,
         collection: u32,
         id: &[u8],
-        document: DocumentRecord,
-    ) -> HistoryRecordSize {
-        let body = document.body.len();
+        document: &RecordView<'_>,
+        encoded: &[u8],
+    ) -> Result<HistoryRecordSize, Error> {
+        let body = document.measure_json()?;
         let key = keys::history(collection, id, document.revision);
-        let past = HistoryRecord { to: self.meta.revision, document }.encode();
+        let past = HistoryRecord::encode(self.meta.revision, encoded);
         let history = key.len() + past.len();
         self.history.push((key, past));
-        HistoryRecordSize { body, history }
+        Ok(HistoryRecordSize { body, history })
     }
 
     fn create_collection(&mut self, collection: &proto::Collection) -> Result<(), Error> {
@@ -466,19 +459,21 @@ impl<'a> EffectWriter<'a> {
         }
         self.put_meta(keys::collection(collection.id), collection.encode_to_vec());
         self.meta.next_collection_id = collection.id + 1;
-        self.meta.catalog_revision = self.meta.revision;
+        self.meta.record_catalog_change();
         Ok(())
     }
 
     fn change_collection(&mut self, change: proto::ChangeCollection) -> Result<(), Error> {
         let collection = change.collection.unwrap_or_default();
         let key = keys::collection(collection.id);
-        if self.get_meta(&key)?.is_none() {
+        let Some(stored) = self.get_meta(&key)? else {
             return Err(Error::Inconsistent(format!(
                 "a log entry modifies collection {}, which does not exist",
                 collection.id
             )));
-        }
+        };
+        let before =
+            proto::Collection::decode(stored).map_err(|e| Error::malformed("a collection", e))?;
         for index in change.cleared_indexes {
             self.indexes.forget(collection.id, index);
             for cf in [INDEX, INDEX_HISTORY] {
@@ -492,7 +487,11 @@ impl<'a> EffectWriter<'a> {
             self.batch.delete(META, keys::walk_progress(collection.id, index));
         }
         self.put_meta(key, collection.encode_to_vec());
-        self.meta.catalog_revision = self.meta.revision;
+        if is_conversion_step(&before, &collection) {
+            self.meta.record_key_conversion();
+        } else {
+            self.meta.record_catalog_change();
+        }
         Ok(())
     }
 
@@ -520,7 +519,7 @@ impl<'a> EffectWriter<'a> {
         }
         if has_changed {
             self.put_meta(key, collection.encode_to_vec());
-            self.meta.catalog_revision = self.meta.revision;
+            self.meta.record_catalog_change();
         }
         Ok(())
     }

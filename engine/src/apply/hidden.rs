@@ -13,6 +13,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::effects::EffectWriter;
+use crate::base::shared_bytes::SharedBytes;
 use crate::storage::before_mark::FormerPair;
 use crate::storage::error::Error;
 use crate::storage::kv::{Cf, EmptyScan, KvScan, KvSnapshot};
@@ -318,15 +319,23 @@ impl EffectWriter<'_> {
 /// The keys that `effects` add to `index`, sorted.
 fn list_added_index_keys(collection: u32, effects: &[Effect]) -> Result<Vec<Bytes>, Error> {
     let mut added: Vec<Bytes> = Vec::new();
+    let mut shared = SharedBytes::default();
+    let mut key = Vec::new();
     for effect in effects {
         match &effect.kind {
             Some(Kind::PutDoc(put)) => {
                 for change in &put.indexes {
                     for entry in &change.added {
                         let (_, values) = split_entry(entry)?;
-                        added.push(
-                            keys::index_entry(collection, change.index_id, values, &put.id).into(),
+                        keys::write_index_entry(
+                            collection,
+                            change.index_id,
+                            values,
+                            &put.id,
+                            change.id_form(),
+                            &mut key,
                         );
+                        added.push(shared.copy(&key));
                     }
                 }
             }

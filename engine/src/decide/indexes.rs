@@ -21,7 +21,7 @@ use super::target::TargetCollection;
 use super::writer::CommitStamp;
 use super::{OperationDecision, index_rebuilds, recent_changes, refusal};
 use crate::base::limits::Limits;
-use crate::catalog::index_replacements;
+use crate::catalog::{index_replacements, key_encodings};
 use crate::document::index::CompiledIndex;
 use crate::storage::error::Error;
 use crate::storage::state::keys;
@@ -92,6 +92,8 @@ pub(super) fn create(
         created_revision: stamp.revision,
         ready_revision: 0,
         failure: String::new(),
+        key_encoding: None,
+        is_conversion: false,
         reference: None,
         // Entries record exact values, such as 1.0 as opposed to 1.
         tells_values: true,
@@ -172,6 +174,7 @@ pub(super) fn build(
         index_id: index.definition.id,
         documents: Vec::new(),
         run: Default::default(),
+        id_form: index.id_form().into(),
         progress: Some(progress),
     };
     let check = if let Some(range) = &step.sorted {
@@ -265,6 +268,8 @@ pub(super) fn replace_collection(
 ) -> Result<OperationDecision, DecideError> {
     let level = overlay.feature_level();
     cleared_indexes.extend(index_replacements::settle(&mut collection, level, stamp.revision)?);
+    let last_id = overlay.catalog().by_id(collection.id).map_or(u32::MAX, |it| it.next_index_id);
+    key_encodings::encode_new_indexes(&mut collection, last_id, level);
     for index in &cleared_indexes {
         overlay.forget_owners(keys::index_prefix(collection.id, *index));
     }

@@ -46,6 +46,8 @@ use crate::engine::Engine;
 use crate::query::index_usage::IndexUsage;
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
+use crate::storage::state::body::RecordBody;
+use crate::storage::state::entry_id::decode_id;
 use crate::storage::state::record::{self, DocumentRecord};
 use crate::storage::state::{INDEX, META, keys};
 use changed_keys::ChangedKeys;
@@ -92,7 +94,7 @@ pub(super) struct Overlay {
     catalog: Arc<Catalog>,
     staged_catalog: Option<Catalog>,
     /// The bodies that pending documents had before the staged column changes.
-    upgraded_bodies: Vec<(DocKey, Bytes)>,
+    upgraded_bodies: Vec<(DocKey, RecordBody)>,
     /// The next collection ID, including the current command's changes.
     next_collection_id: u32,
     /// The next collection ID after the last accepted command.
@@ -232,6 +234,15 @@ impl Overlay {
         self.feature_level
     }
 
+    /// Whether the version of the SQL row `id` that is staged next may be a packed row.
+    pub(super) fn packs_rows(&self, id: &str) -> bool {
+        let percent = self.limits().packed_rows_percent;
+        // The seed lets the versions of one row differ in their formats.
+        let draw = || crc32c::crc32c_append(self.staged.len() as u32, id.as_bytes()) % 100;
+        self.feature_level >= aerodb_proto::FEATURE_LEVEL_11
+            && (percent >= 100 || u64::from(draw()) < percent)
+    }
+
     pub(super) fn set_feature_level(&mut self, level: u32) {
         self.feature_level = level;
     }
@@ -291,11 +302,11 @@ impl Overlay {
         if let Some((_, owner)) = self.owners.get(key) {
             return Ok(owner.clone());
         }
-        // This range has exactly the entries of the value: no ID contains 0xff, and no encoded
+        // This range has exactly the entries of the value: no ID starts with 0xff, and no encoded
         // value is a prefix of another.
         let end = [key, &[u8::MAX]].concat();
-        let id = |found: &[u8]| String::from_utf8(found[key.len()..].to_vec());
-        let found = if let Some(state) = &self.detached
+        let id = |found: &[u8]| decode_id(&found[key.len()..]);
+        if let Some(state) = &self.detached
             && self.staged.len() >= BULK_DOCUMENTS_MIN
         {
             state.snapshot.find_index_key(key, &end)?.as_deref().map(id).transpose()
@@ -303,8 +314,7 @@ impl Overlay {
             let snapshot = self.snapshot();
             let mut scan = snapshot.scan(INDEX, key, &end, false);
             scan.next()?.map(|(found, _)| id(found)).transpose()
-        };
-        found.map_err(|e| Error::malformed("an index entry", e))
+        }
     }
 
     pub(super) fn stage_owner(&mut self, key: Vec<u8>, owner: Option<String>) {

@@ -5,6 +5,7 @@ use aerodb_sql::{ExternalSorter, PrefixEncoder, SortSpace, SortedRecords, SqlErr
 use crate::document::body::BodyReader;
 use crate::document::index::{CompiledIndex, IndexingError};
 use crate::storage::error::Error;
+use crate::storage::state::body::BodyView;
 use crate::storage::state::entry_run::{encode_record, split_entry};
 
 /// The memory of one build's sort.
@@ -49,9 +50,9 @@ impl EntrySorter {
         index: &CompiledIndex,
         reader: &mut BodyReader,
         id: &[u8],
-        body: &[u8],
+        body: BodyView<'_>,
     ) -> Result<Result<(), IndexingError>, SortError> {
-        let members = reader.read(body).map_err(|e| Error::malformed("a document", e))?;
+        let members = reader.read_view(body).map_err(|e| Error::malformed("a document", e))?;
         let entries = index.new_entries(members, &mut self.scratch);
         for entry in entries.as_deref().unwrap_or_default() {
             let (role, values) = split_entry(entry)?;

@@ -282,6 +282,7 @@ pub(super) fn stage_entries(overlay: &mut Overlay) -> Result<Vec<Effect>, Decide
                     index_id,
                     documents,
                     run: Bytes::new(),
+                    id_form: index.id_form().into(),
                     progress: None,
                 };
                 effects.push(Effect { kind: Some(Kind::IndexStep(step)) });
@@ -304,7 +305,7 @@ fn stage_row_entries(
     if index.definition.unique {
         for values in entries.keys().filter(|values| index.claims(values)) {
             // Record the row as the owner of this unique value. The key omits the row ID.
-            let key = keys::index_entry(table, index.definition.id, values, &[]);
+            let key = keys::index_position(table, index.definition.id, values);
             overlay.stage_owner(key, Some(id.to_owned()));
         }
     }

@@ -41,7 +41,8 @@ pub(super) fn visit_stored_rows(
     let from = keys::collection_prefix(table.id);
     let mut scan = snapshot.scan(DOC, &from, &keys::collection_end(table.id), false);
     while let Some((key, value)) = scan.next().map_err(Error::from)? {
-        let mut row = DocumentRecord::decode(value.to_vec()).map_err(Error::from)?;
+        let mut row =
+            DocumentRecord::decode(keys::doc_id(key), value.to_vec()).map_err(Error::from)?;
         upgrade_record(&table.column_changes, &mut row)?;
         visit(parse_id(keys::doc_id(key))?, &row)?;
     }
@@ -62,7 +63,7 @@ fn sort_entries(
         if overlay.is_pending(table.id, id) {
             return Ok(());
         }
-        match sorter.add_row(index, &mut reader, id.as_bytes(), &row.body) {
+        match sorter.add_row(index, &mut reader, id.as_bytes(), row.body.view()) {
             Ok(Err(error)) if !overlay.is_changed(table.id, id) => {
                 Err(refuse_unindexable(index, id, &error))
             }
@@ -108,6 +109,7 @@ pub(super) fn store_entries(
             index_id: index.definition.id,
             documents: Vec::new(),
             run: run.into(),
+            id_form: index.id_form().into(),
             progress: None,
         };
         let summary = StepSummary { collection: table.id, ..StepSummary::default() };

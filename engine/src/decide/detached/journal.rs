@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use aerodb_proto::effect::Kind;
-use aerodb_proto::{Effect, IndexChange};
+use aerodb_proto::{Effect, IndexChange, KeyForm};
 use bytes::Bytes;
 
 use super::read_set::{KeySpace, PLANNED_ROLES, ReadSet, role_key};
@@ -14,7 +14,9 @@ use crate::base::work::WorkMeter;
 use crate::decide::error::DecideError;
 use crate::document::matcher::FilterMatcher;
 use crate::storage::error::Error;
+use crate::storage::state::body::RecordBody;
 use crate::storage::state::entry_run::visit_step_keys;
+use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{DOC, INDEX, META, keys};
 
 /// The maximum size of a journal. If it overflows, the run conflicts.
@@ -44,7 +46,7 @@ pub(in crate::decide) struct WriteJournal {
     /// The ID of the target collection, if the run is an update or delete by filter.
     filtered: Option<u32>,
     /// The new document versions in `filtered`. One that matches the filter is a conflict.
-    documents: Vec<(u64, Bytes)>,
+    documents: Vec<(u64, RecordBody)>,
     bytes: usize,
     /// The revision of the latest change that is not tracked by key, such as a catalog change.
     /// Every run that has not seen it conflicts.
@@ -117,8 +119,14 @@ impl WriteJournal {
                 Kind::PutDoc(put) => {
                     self.record_document((put.collection_id, &put.id), &put.indexes, revision);
                     if self.filtered == Some(put.collection_id) {
-                        self.bytes += RECORD_BYTES + put.body.len();
-                        self.documents.push((revision, put.body.clone()));
+                        match DocumentRecord::from_put(put, revision) {
+                            Ok(DocumentRecord { body, .. }) => {
+                                self.bytes += RECORD_BYTES + body.len();
+                                self.documents.push((revision, body));
+                            }
+                            // Apply reports the damage.
+                            Err(_) => self.record_barrier(revision),
+                        }
                     }
                 }
                 Kind::DeleteDoc(it) => {
@@ -164,18 +172,26 @@ impl WriteJournal {
         let (collection, id) = document;
         self.record_key((DOC, collection), keys::doc(collection, id), revision);
         for change in changes {
-            self.record_entries((collection, change.index_id), id, &change.removed, revision);
-            self.record_entries((collection, change.index_id), id, &change.added, revision);
+            let index = (collection, change.index_id);
+            self.record_entries(index, change.id_form(), id, &change.removed, revision);
+            self.record_entries(index, change.id_form(), id, &change.added, revision);
         }
     }
 
-    fn record_entries(&mut self, index: (u32, u32), id: &[u8], entries: &[Bytes], revision: u64) {
+    fn record_entries(
+        &mut self,
+        index: (u32, u32),
+        id_form: KeyForm,
+        id: &[u8],
+        entries: &[Bytes],
+        revision: u64,
+    ) {
         let (collection, index) = index;
         // An entry's first byte is its role, such as "array element". A plan can rely on an index
         // having no entries of the `PLANNED_ROLES`, so also record a synthetic key for the role.
         // Runs that relied on its absence have that key in their read set.
         for (role, values) in entries.iter().filter_map(|entry| entry.split_first()) {
-            let key = keys::index_entry(collection, index, values, id);
+            let key = keys::index_entry(collection, index, values, id, id_form);
             self.record_key((INDEX, collection), key, revision);
             if let Some(role) = PLANNED_ROLES.into_iter().find(|it| it.byte() == *role) {
                 self.record_key((META, collection), role_key(index, role), revision);
@@ -218,7 +234,7 @@ impl WriteJournal {
             let mut matcher = FilterMatcher::new(filter);
             let meter = WorkMeter::with_limit(FILTER_STEPS_MAX);
             for (_, body) in self.documents.iter().filter(|it| it.0 >= first_revision) {
-                match matcher.matches_within(body, &meter) {
+                match matcher.matches_view(body.view(), &meter) {
                     Ok(false) => {}
                     Err(DecideError::Failed(error)) => return Err(error),
                     Ok(true) | Err(DecideError::Refused(_)) => {

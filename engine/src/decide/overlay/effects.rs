@@ -50,8 +50,9 @@ impl Overlay {
         let (mut substrings, substrings_max) = (0, limits.command_substring_entries_max);
         for ((collection, id), staged) in &self.staged {
             let (base, now) = (staged.base.as_ref(), staged.now.as_ref());
+            let logged_id = Bytes::copy_from_slice(id.as_bytes());
             if let Some(Some(indexes)) = precomputed.next() {
-                effects.extend(describe_write(*collection, id, (base, now), indexes));
+                effects.extend(describe_write(*collection, logged_id, (base, now), indexes));
                 continue;
             }
             let changes =
@@ -74,7 +75,12 @@ impl Overlay {
                     substrings += change.removed.len() + change.added.len();
                 } else {
                     bytes += index_entries::measure_bytes(change);
-                    entries += index_entries::count_weighted_entries(change);
+                    // A conversion must not push a write over the limit.
+                    if !compiled.iter().any(|it| {
+                        it.definition.is_conversion && it.definition.id == change.index_id
+                    }) {
+                        entries += index_entries::count_weighted_entries(change);
+                    }
                 }
             }
             if is_limited && (entries > entries_max || substrings > substrings_max) {
@@ -92,7 +98,7 @@ impl Overlay {
                 );
                 return Err(DecideError::from(refusal("too_large", detail)).with_document_id(id));
             }
-            effects.extend(describe_write(*collection, id, (base, now), indexes));
+            effects.extend(describe_write(*collection, logged_id, (base, now), indexes));
             if changes.is_unique() {
                 unique_changes.push((id.clone(), changes));
             }
@@ -106,27 +112,18 @@ impl Overlay {
 #[inline]
 pub(super) fn describe_write(
     collection_id: u32,
-    id: &str,
+    id: Bytes,
     (base, now): (Option<&DocumentRecord>, Option<&DocumentRecord>),
     indexes: Vec<IndexChange>,
 ) -> Option<Effect> {
     let previous_revision = base.map_or(0, |base| base.revision);
-    let id = Bytes::copy_from_slice(id.as_bytes());
     let kind = match (base, now) {
         // The document was inserted and then deleted, so no reader saw it.
         (None, None) => return None,
         (Some(_), None) => {
             Kind::DeleteDoc(proto::DeleteDoc { collection_id, id, previous_revision, indexes })
         }
-        (_, Some(now)) => Kind::PutDoc(proto::PutDoc {
-            collection_id,
-            id,
-            body: now.body.clone(),
-            previous_revision,
-            created_ms: now.created_ms,
-            reserved_xmin: now.reserved_xmin,
-            indexes,
-        }),
+        (_, Some(now)) => Kind::PutDoc(now.to_put(collection_id, id, previous_revision, indexes)),
     };
     Some(Effect { kind: Some(kind) })
 }

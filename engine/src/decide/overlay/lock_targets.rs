@@ -12,8 +12,9 @@ use aerodb_sql::LockMode;
 
 use super::Overlay;
 use crate::catalog::sql::SQL_COLLECTION;
+use crate::decide::index_entries::read_unique_value;
 use crate::decide::locks::{LockPurpose, LockTarget};
-use crate::decide::stored::parse_members;
+use crate::decide::stored::{has_same_cells, parse_members};
 use crate::document::index::CompiledIndex;
 use crate::storage::state::record::DocumentRecord;
 
@@ -24,6 +25,9 @@ const KEY_SHARE_LOCKS_MAX: usize = 200_000;
 /// Returns the encoded keys that the row `version` has in a unique index, except those that a null
 /// exempts from uniqueness. A row that cannot be indexed has none, and is refused later.
 fn list_unique_values(index: &CompiledIndex, version: Option<&DocumentRecord>) -> Vec<Vec<u8>> {
+    if let Some(value) = version.and_then(|version| read_unique_value(index, version)) {
+        return vec![value];
+    }
     let members = version.and_then(|version| parse_members(version, &index.members).ok());
     let entries = members.and_then(|members| index.entries(&members).ok()).unwrap_or_default();
     entries.into_keys().filter(|values| index.claims(values)).collect()
@@ -56,6 +60,9 @@ impl Overlay {
         let indexes = self.catalog().indexes(collection).iter();
         // Writes maintain (*keep*) every index except one whose build has failed.
         for index in indexes.filter(|index| index.definition.unique && index.is_kept()) {
+            if before.zip(after).is_some_and(|(a, b)| has_same_cells(a, b, &index.members)) {
+                continue;
+            }
             let mut keys = list_unique_values(index, after);
             keys.extend(list_unique_values(index, before));
             keys.sort_unstable();

@@ -18,9 +18,15 @@ use crate::decide::numbers::format_counter_id;
 use crate::decide::stored::parse_stored;
 use crate::decide::target::TargetCollection;
 use crate::query::sql::{self, ScanSource};
+use crate::storage::state::body::BodyView;
 
 /// SQL steps for assigning an ID.
 const ID_STEPS: usize = 16;
+
+thread_local! {
+    /// Shared, because each written row asks for its access several times.
+    static OPEN_ACCESS: Rc<DocumentAccess> = Rc::new(DocumentAccess::Open);
+}
 
 fn to_access(operation: RowOperation) -> AccessOperation {
     match operation {
@@ -65,6 +71,9 @@ impl OverlayHost<'_, '_> {
         }
         let principal = self.principal().unwrap_or(&Principal::Service);
         if let Some(access) = sql::decide_access(table, principal, operation, self.is_definer)? {
+            if matches!(access, DocumentAccess::Open) {
+                return Ok(OPEN_ACCESS.with(Rc::clone));
+            }
             // Buckets appear empty to a client, unless it cannot use their schema.
             if access.is_closed() && principal.function_owner().is_none() {
                 let catalog = self.writer.overlay.catalog();
@@ -91,11 +100,11 @@ impl OverlayHost<'_, '_> {
     fn require_access(
         &self,
         table: &MappedTable,
-        operations: &[(AccessOperation, PolicySide)],
-        body: &[u8],
+        operations: impl IntoIterator<Item = (AccessOperation, PolicySide)>,
+        body: BodyView<'_>,
     ) -> Result<(), HostError> {
         for (operation, side) in operations {
-            let access = self.find_access(table, *operation, *side)?;
+            let access = self.find_access(table, operation, side)?;
             if !self.test_access(&access, body)? {
                 return Err(violate_policy(table));
             }
@@ -103,7 +112,11 @@ impl OverlayHost<'_, '_> {
         Ok(())
     }
 
-    fn test_access(&self, access: &DocumentAccess, body: &[u8]) -> Result<bool, DecideError> {
+    fn test_access(
+        &self,
+        access: &DocumentAccess,
+        body: BodyView<'_>,
+    ) -> Result<bool, DecideError> {
         match self.guard() {
             Some(guard) => guard.test_access(self.writer.overlay, access, body),
             None => Ok(*access == DocumentAccess::Open),
@@ -111,10 +124,13 @@ impl OverlayHost<'_, '_> {
     }
 
     /// The policies that a new row must meet.
-    fn list_checks(&self, operation: RowOperation) -> Vec<(AccessOperation, PolicySide)> {
+    fn list_checks(
+        &self,
+        operation: RowOperation,
+    ) -> impl Iterator<Item = (AccessOperation, PolicySide)> {
         let read = (AccessOperation::Select, PolicySide::Before);
         let write = (to_access(operation), PolicySide::After);
-        std::iter::once(write).chain(self.statement.is_row_returned.then_some(read)).collect()
+        std::iter::once(write).chain(self.statement.is_row_returned.then_some(read))
     }
 
     pub(super) fn scan_rows(
@@ -145,7 +161,7 @@ impl OverlayHost<'_, '_> {
         if widened.is_some() {
             for row in std::mem::take(&mut page.rows) {
                 if let Some(body) = self.statement_source().read_document(table.id(), &row.key)?
-                    && self.test_access(&access, &body)?
+                    && self.test_access(&access, body.view())?
                 {
                     page.rows.push(row);
                 }
@@ -209,7 +225,9 @@ impl OverlayHost<'_, '_> {
             }
             _ => self.find_system_document(&table.collection, key)?,
         };
-        Ok(document.map(|document| table.read_row_within(&document.body, charge)).transpose()?)
+        Ok(document
+            .map(|document| table.read_body_within(document.body.view(), charge))
+            .transpose()?)
     }
 
     /// Fails unless the running code may read the row `key`, and apply `operation` to it.
@@ -231,7 +249,11 @@ impl OverlayHost<'_, '_> {
         let document = self.writer.overlay.document(table.id(), key)?;
         let document = document.ok_or_else(|| violate_policy(table))?;
         let operations = [AccessOperation::Select, to_access(operation)];
-        self.require_access(table, &operations.map(|it| (it, PolicySide::Before)), &document.body)
+        self.require_access(
+            table,
+            operations.map(|it| (it, PolicySide::Before)),
+            document.body.view(),
+        )
     }
 
     /// Checks policies before constraints and conflicts, whose errors would leak data to a caller
@@ -247,7 +269,10 @@ impl OverlayHost<'_, '_> {
         if self.statement.service_row.is_none()
             && (self.statement.requested.is_some() || self.has_conditions(table, operation)?)
         {
-            self.statement.proposed = Some(Box::new(self.propose_row(table, old, values)?));
+            let mut values = values.to_vec();
+            let mut row = self.propose_row(table, old, &mut values)?;
+            row.values = Some(values);
+            self.statement.proposed = Some(Box::new(row));
         }
         Ok(())
     }
@@ -281,12 +306,12 @@ impl OverlayHost<'_, '_> {
         table: &MappedTable,
         operation: RowOperation,
         id: &str,
-        body: &[u8],
+        body: BodyView<'_>,
     ) -> Result<(), HostError> {
         if !self.has_policies() {
             return Ok(());
         }
-        self.require_access(table, &self.list_checks(operation), body)?;
+        self.require_access(table, self.list_checks(operation), body)?;
         if let Some(guard) = self.guard() {
             guard.check_file_names(self.writer.overlay, &self.open_table(table)?, id, body)?;
         }
@@ -299,7 +324,7 @@ impl OverlayHost<'_, '_> {
         &self,
         table: &MappedTable,
         operation: RowOperation,
-        body: &[u8],
+        body: BodyView<'_>,
     ) -> Result<(), HostError> {
         if self.has_policies() && self.writer.overlay.catalog().has_postgres_rules() {
             let access = self.find_access(table, to_access(operation), PolicySide::Before)?;

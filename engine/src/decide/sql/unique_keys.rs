@@ -16,9 +16,9 @@ use super::changes::{ChangeOrigin, DocumentChange};
 use super::host::{HostError, OverlayHost};
 use super::index_lookups::{LOOKUP_STEPS, READ_BYTES_PER_STEP};
 use crate::catalog::sql::MappedTable;
-use crate::decide::index_entries::refuse_duplicate;
+use crate::decide::index_entries::{read_unique_value, refuse_duplicate};
 use crate::decide::locks::LockTarget;
-use crate::decide::stored::parse_members;
+use crate::decide::stored::{has_same_cells, parse_members};
 use crate::document::ids::parse_integer_id;
 use crate::document::index::{
     CompiledIndex, KeyFunction, apply_key_functions, split_key_functions,
@@ -51,6 +51,12 @@ fn has_json_null_key(index: &CompiledIndex, members: &Value) -> bool {
     entries.keys().any(|values| index.claims(values))
 }
 
+/// Whether `change` is an update that certainly leaves the fields of `index` as they were.
+fn keeps_key(change: &DocumentChange, index: &CompiledIndex) -> bool {
+    let (Some(old), Some(new)) = (&change.old, &change.new) else { return false };
+    old.id == new.id && has_same_cells(&old.record, &new.record, &index.members)
+}
+
 impl OverlayHost<'_, '_> {
     /// Returns the ID of a document, other than `except`, that has the same unique key. `members`
     /// are the indexed fields of the new row, and `values` is their encoded key.
@@ -72,7 +78,7 @@ impl OverlayHost<'_, '_> {
         let value = LockTarget::of_value(collection, (index.definition.id, values));
         self.writer.overlay.request_lock(value, LockMode::Exclusive);
         // An index does not tell JSON `null` from `NULL`, so the documents must be read.
-        let key = keys::index_entry(collection, index.definition.id, values, &[]);
+        let key = keys::index_position(collection, index.definition.id, values);
         for id in self.list_indexed_ids((collection, index), &key, usize::MAX, meter)? {
             let Some(other) = self.writer.overlay.document(collection, &id)? else { continue };
             meter.spend(LOOKUP_STEPS + other.body.len() / READ_BYTES_PER_STEP)?;
@@ -179,19 +185,23 @@ impl OverlayHost<'_, '_> {
         row_id: Option<String>,
         meter: &mut SqlMeter,
     ) -> Result<Option<String>, HostError> {
+        let indexes = self.writer.overlay.catalog().indexes(table.id());
+        let Some(index) = indexes.iter().find(|index| index.definition.id == index_id) else {
+            return Ok(None);
+        };
+        // The row is not stored yet, so no document is excluded from the search.
+        let except = "";
+        let mut values = Vec::new();
+        if table.encode_index_entry(index, row, &mut values).is_some() && index.claims(&values) {
+            return self.find_conflicting_id((table.id(), index), &values, except, meter);
+        }
         let mut fields = table.write_fields(&mut row.to_vec(), None)?;
         fields.expand_verbatim();
         if let (Value::Object(members), Some(id)) = (&mut fields, row_id) {
             members.push(("id".to_owned(), Value::String(id)));
         }
-        let indexes = self.writer.overlay.catalog().indexes(table.id());
-        let Some(index) = indexes.iter().find(|index| index.definition.id == index_id) else {
-            return Ok(None);
-        };
         // Values that do not fit the index are refused when they are written.
         let entries = index.entries(&fields).unwrap_or_default();
-        // The row is not stored yet, so no document is excluded from the search.
-        let except = "";
         for key in entries.keys() {
             let duplicate =
                 self.find_equal_key((table.id(), index), key, &fields, except, meter)?;
@@ -225,6 +235,12 @@ impl OverlayHost<'_, '_> {
         Ok(())
     }
 
+    /// False if `change` is known to add no value to a unique index.
+    pub(super) fn may_add_unique_key(&self, change: &DocumentChange) -> bool {
+        let mut indexes = self.writer.overlay.catalog().indexes(change.collection).iter();
+        indexes.any(|index| index.definition.unique && !keeps_key(change, index))
+    }
+
     /// Whether no other row has a unique value that `change` has added, even of a deferred key.
     pub(super) fn has_unique_keys(
         &self,
@@ -250,12 +266,21 @@ impl OverlayHost<'_, '_> {
         index: &Arc<CompiledIndex>,
         meter: &mut SqlMeter,
     ) -> Result<(), HostError> {
+        if keeps_key(change, index) {
+            return Ok(());
+        }
         let collection = change.collection;
         let Some(id) = change.new.as_ref().map(|new| new.id.as_str()) else { return Ok(()) };
         let Some(current_row) = self.writer.overlay.document(collection, id)? else {
             return Ok(());
         };
         meter.spend(current_row.body.len() / READ_BYTES_PER_STEP)?;
+        if change.old.is_none()
+            && let Some(value) = read_unique_value(index, &current_row)
+            && self.find_conflicting_id((collection, index), &value, id, meter)?.is_none()
+        {
+            return Ok(());
+        }
         let members = parse_members(&current_row, &index.members)?;
         let old = change.old.as_ref().filter(|old| old.id == id);
         let before = old.map(|old| parse_members(&old.record, &index.members)).transpose()?;

@@ -79,8 +79,9 @@ pub(crate) fn visit_step_keys(
     step: &IndexStep,
     mut visit: impl FnMut(Vec<u8>, EntryRole),
 ) -> Result<(), Error> {
-    let build_key =
-        |values: &[u8], id: &[u8]| keys::index_entry(step.collection_id, step.index_id, values, id);
+    let build_key = |values: &[u8], id: &[u8]| {
+        keys::index_entry(step.collection_id, step.index_id, values, id, step.id_form())
+    };
     for document in &step.documents {
         for entry in &document.added {
             let (role, values) = split_entry(entry)?;

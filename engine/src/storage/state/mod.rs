@@ -1,10 +1,15 @@
 //! Format of the state on disk: column families, keys and values.
 
+pub(crate) mod body;
+pub(crate) mod entry_id;
 pub(crate) mod entry_role;
 pub(crate) mod entry_run;
 pub(crate) mod keys;
 pub(crate) mod marks;
+pub(crate) mod ordinals;
+pub(crate) mod packed_row;
 pub(crate) mod record;
+pub(crate) mod row_cell;
 
 use aerodb_proto::{CollectionCounts, IndexCounts};
 use prost::Message;

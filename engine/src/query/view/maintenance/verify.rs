@@ -58,8 +58,8 @@ impl StateView {
     ) -> Result<Vec<String>, QueryError> {
         let expected = self.expected_entries(collection, index)?;
         let show = |key: &Vec<u8>| {
-            let id = index.values_length(key).map_or(&key[..], |length| &key[length..]);
-            format!("{:?}: {key:02x?}", String::from_utf8_lossy(id))
+            let id = index.read_id(key).ok();
+            format!("{:?}: {key:02x?}", String::from_utf8_lossy(id.as_deref().unwrap_or_default()))
         };
         let mut problems = Vec::new();
         for (key, role) in &expected {
@@ -143,14 +143,14 @@ impl StateView {
         let mut record = Vec::<u8>::new();
         let mut documents =
             self.documents_at(collection.id, self.revision(), &keys::ids_after(None), false);
-        while let Some(document) = documents.next()? {
+        while let Some(document) = documents.next_view()? {
             let is_indexed = !index.is_building()
                 || (!progress.after.is_empty() && document.id <= progress.after.as_bytes())
                 || document.revision >= index.definition.created_revision;
             if !is_indexed && progress.after_entry.is_empty() {
                 continue;
             }
-            let value = body::read(document.body, &index.members)
+            let value = body::read_view(document.body, &index.members)
                 .map_err(|e| Error::malformed("a document", e))?;
             let mut entries =
                 index.entries(&value).map_err(|e| Error::malformed("an indexed document", e))?;
@@ -165,7 +165,7 @@ impl StateView {
             expected.extend(
                 entries
                     .into_iter()
-                    .map(|(values, role)| ([&values[..], document.id].concat(), role)),
+                    .map(|(values, role)| (index.join_id(&values, document.id), role)),
             );
         }
         Ok(expected)

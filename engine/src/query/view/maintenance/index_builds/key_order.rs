@@ -62,7 +62,7 @@ impl TableScan {
         let mut reader = BodyReader::new(index.members.clone());
         let mut count = 0;
         let mut bytes = 0;
-        while let Some(row) = rows.next()? {
+        while let Some(row) = rows.next_view()? {
             row.id.clone_into(&mut self.next_id);
             if count >= rows_max || bytes >= SCANNED_BYTES_MAX {
                 return Ok(ScanStop::StepFull);

@@ -67,7 +67,8 @@ impl SpillFixture {
 
     async fn choose_node(&self) -> Result<u64> {
         let leader = self.cluster.wait_leader(SOON).await?.id;
-        Ok(self.cluster.ids().find(|id| *id != leader).unwrap_or(leader))
+        let is_follower = |id: &u64| *id != leader && self.cluster.node(*id).is_running();
+        Ok(self.cluster.ids().find(is_follower).unwrap_or(leader))
     }
 
     async fn connect(&self) -> Result<Client> {
@@ -79,8 +80,12 @@ impl SpillFixture {
     }
 
     async fn count_steps(&self) -> Result<f64> {
-        let leader = self.cluster.wait_leader(SOON).await?.id;
-        let response = self.cluster.client(leader).get("/metrics").await?.ok()?;
+        self.count_steps_of(self.cluster.wait_leader(SOON).await?.id).await
+    }
+
+    /// The hidden steps and reverts that `node` has proposed since it started.
+    async fn count_steps_of(&self, node: u64) -> Result<f64> {
+        let response = self.cluster.client(node).get("/metrics").await?.ok()?;
         let metrics = Exposition::parse(response.body.as_str().context("no metrics")?)?;
         Ok(metrics.all("aerodb_hidden_steps_total").iter().map(|(_, value)| *value).sum())
     }

@@ -1,11 +1,9 @@
 //! Every kind of reader sees all changes of a transaction or none.
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Cluster, Options};
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::{CHANGES, OK, SOON, SpillFixture, TOTALS, TOTALS_AFTER, TOTALS_BEFORE, expect};
-use crate::backup_target::restore;
+use super::{CHANGES, OK, SOON, SpillFixture, TOTALS, TOTALS_BEFORE, expect};
 use crate::backups::check;
 
 /// A condition in SQL and in REST, and how many rows match it before and after [`CHANGES`].
@@ -27,16 +25,22 @@ pub(super) enum VisibleChanges {
     All,
 }
 
+impl VisibleChanges {
+    pub(super) fn choose<T>(self, before: T, after: T) -> T {
+        match self {
+            Self::None => before,
+            Self::All => after,
+        }
+    }
+}
+
 /// Reads by key, by scan and through each index, on every node.
 pub(super) async fn check_readers(fixture: &SpillFixture, visible: VisibleChanges) -> Result<()> {
     for node in fixture.cluster.nodes() {
         let connection = fixture.login.connect(node).await?;
         let http = fixture.cluster.client(node.id());
         for (condition, filter, before, after) in FILTERS {
-            let count = match visible {
-                VisibleChanges::None => before,
-                VisibleChanges::All => after,
-            };
+            let count = visible.choose(before, after);
             let query = format!("select count(*) from items where {condition}");
             expect(&connection, &query, &count.to_string()).await?;
             let path = format!("/rest/v1/items?select=id{filter}");
@@ -112,26 +116,5 @@ async fn history_and_the_feed_show_net_changes_at_the_commit() -> Result<()> {
     }
     assert_eq!(read_as_of(&fixture, "meanwhile").await?, original);
     assert_eq!(read_as_of(&fixture, &commit.to_string()).await?.len(), 40);
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_backup_restores_without_the_rows_of_an_open_transaction() -> Result<()> {
-    let fixture = SpillFixture::start(1).await?;
-    let owner = fixture.begin_with(&CHANGES).await?;
-    let directory = tempfile::tempdir()?;
-    let file = directory.path().join("meanwhile.aero");
-    let file = file.to_str().context("an invalid path")?;
-    check(&fixture.cluster, &["backup", "create", file], 0, &[]).await;
-    expect(&owner, &format!("commit; {TOTALS}"), TOTALS_AFTER).await?;
-
-    let restored = Cluster::start(1, Options::unproxied()).await?;
-    restore(&fixture.cluster, &restored, &[file]).await;
-    let client = restored.client(1);
-    let totals = restored.wait_until(SOON, "a read", || client.query_rows(TOTALS)).await?;
-    assert_eq!(totals, json!([[30, 30]]));
-    // The table is writable, and the keys of the hidden rows are free.
-    client.query_rows(&CHANGES.join(";")).await?;
-    assert_eq!(client.query_rows(TOTALS).await?, json!([[40, 70]]));
     Ok(())
 }

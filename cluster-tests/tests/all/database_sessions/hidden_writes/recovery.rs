@@ -1,25 +1,70 @@
-//! After a failover or point-in-time recovery inside a transaction, all of it is visible or none.
+//! Kills the leader after each log entry of a transaction. Readers, search indexes, the feed,
+//! triggers, backups and point-in-time recovery must show all of its rows or none.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{Cluster, Options, SPILL_EARLY_FLAG};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
+use tokio_postgres::Client;
 
-use super::readers::{VisibleChanges, check_readers};
-use super::{CHANGES, OK, SCHEMA, SOON, SpillFixture, TOTALS, expect};
+use super::readers::VisibleChanges;
+use super::rollbacks::{NO_TIMEOUTS, read_digest};
+use super::{OK, SOON, SpillFixture, expect};
 use crate::backup_target::{NEW_YEAR, restore, wait_for_archive, whole_backup};
 use crate::backups::check;
 use crate::mock_http::{MockConnection, read_request, start_server};
 
-const POINTS: &str = "
+/// With the default `padding`, one row is large enough for a step of its own.
+const SCHEMA: &str = "
     create extension if not exists vector;
-    create table points (id int primary key, embedding vector(2));
-    create index on points using hnsw (embedding vector_l2_ops);
-    insert into points select n, ('[1,' || n || ']')::vector from generate_series(1, 12) n";
-const REVERSE_POINTS: &str = "update points set embedding = ('[1,' || (13 - id) || ']')::vector";
+    create table items (
+      id int primary key, code int unique, body text, embedding vector(2),
+      padding text default repeat('x', 2000));
+    create index on items using gin (to_tsvector('english', body));
+    create index on items using hnsw (embedding vector_l2_ops);
+    create table notes (id int primary key);
+    insert into items (id, code, body, embedding)
+    select n, n, 'apple', ('[1,' || n || ']')::vector from generate_series(1, 4) n";
+
+/// The transaction. Each group of statements writes exactly one log entry, so the leader is idle
+/// between any two entries. `:round` tells the rows of different attempts apart.
+const ENTRIES: [&[&str]; 5] = [
+    // The fourth row marks the table, but is too small for its statement to spill.
+    &[
+        "insert into items (id, code, body, embedding)
+         select n, n, 'pear', '[1,0]'::vector from generate_series(5, 7) n",
+        "insert into items values (8, 8, 'pear', '[1,0]', '')",
+    ],
+    // Those rows spill before the next statement. This row stays in memory until the commit.
+    &["insert into notes values (1)"],
+    &["update items set code = 20, body = 'pear', embedding = '[1,9]' where id = 1"],
+    &["truncate items"],
+    &["insert into items (id, code, body, embedding) values (9, 100 + :round, 'pear', '[1,0]')"],
+];
+
+/// Queries through each access path, with their results before and after the transaction.
+const QUERIES: [(&str, u64, u64); 8] = [
+    ("select count(*) from items", 4, 1),
+    ("select sum(id) from items", 10, 9),
+    ("select count(*) from items where id = 1 and body = 'apple'", 1, 0),
+    ("select count(*) from items where code > 4", 0, 1),
+    ("select count(*) from items where to_tsvector('english', body) @@ to_tsquery('apple')", 4, 0),
+    ("select count(*) from items where to_tsvector('english', body) @@ to_tsquery('pear')", 0, 1),
+    ("select id from items order by embedding <-> '[1,0]' limit 1", 1, 9),
+    ("select count(*) from notes", 0, 1),
+];
+/// REST filters, with the IDs that they return before and after the transaction.
+const FILTERS: [(&str, &[u64], &[u64]); 3] = [
+    ("", &[1, 2, 3, 4], &[9]),
+    ("&body=fts(english).apple", &[1, 2, 3, 4], &[]),
+    ("&body=fts(english).pear", &[], &[9]),
+];
+/// The round that commits. Each earlier one ends after that many [`ENTRIES`].
+const COMMIT_ROUND: usize = ENTRIES.len() + 1;
 
 /// The type, `code` and `body` of each change that a trigger has delivered.
 type DeliveredChanges = Arc<Mutex<BTreeSet<String>>>;
@@ -42,103 +87,188 @@ async fn create_trigger(cluster: &Cluster) -> Result<DeliveredChanges> {
     Ok(changes)
 }
 
-async fn check_nearest_points(fixture: &SpillFixture, expected: &str) -> Result<()> {
-    let query = "select id from points order by embedding <-> '[1,0]' limit 3";
-    for node in fixture.cluster.nodes() {
-        expect(&fixture.login.connect(node).await?, query, expected).await?;
-    }
-    Ok(())
+/// The state in which a leader was killed.
+struct KillPoint {
+    revision: u64,
+    backup_file: String,
+    visible: VisibleChanges,
 }
 
-/// Checks that `items` has 30 rows with this sum, and is writable.
-async fn check_restored(restored: &Cluster, sum: u64) -> Result<()> {
-    let client = restored.client(1);
-    let totals = restored.wait_until(SOON, "a read", || client.query_rows(TOTALS)).await?;
-    ensure!(totals == json!([[30, sum]]), "expected the sum {sum}, got {totals}");
-    client.query_rows("update items set amount = amount + 1").await?;
-    let totals = client.query_rows(TOTALS).await?;
-    ensure!(totals == json!([[30, sum + 30]]), "got {totals} after an update");
-    Ok(())
+/// A cluster with everything that observes `items`.
+struct ObservedCluster {
+    fixture: SpillFixture,
+    delivered: DeliveredChanges,
+    /// The revision and the digest before the first round.
+    first_revision: u64,
+    digest: String,
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn triggers_searches_and_backups_ignore_the_rows_of_a_killed_leader() -> Result<()> {
-    let flags = [SPILL_EARLY_FLAG, "--private-networks=127.0.0.0/8"];
-    let fixture = SpillFixture::start_empty(3, &flags).await?;
-    let cluster = &fixture.cluster;
-    cluster.define_sql(SCHEMA).await?;
-    cluster.define_sql(POINTS).await?;
-    let delivered = create_trigger(cluster).await?;
-    // These reads fill the search caches, which must then survive the hidden steps.
-    check_readers(&fixture, VisibleChanges::None).await?;
-    check_nearest_points(&fixture, "1 2 3").await?;
-
-    let leader = cluster.wait_leader(SOON).await?;
-    let lost = [REVERSE_POINTS, CHANGES[0], "update items set body = 'lost'", CHANGES[2]];
-    let owner = fixture.begin_with(&lost).await?;
-    check_nearest_points(&fixture, "1 2 3").await?;
-    cluster.node(leader.id).kill()?;
-    cluster.wait_leader_after(leader.term, SOON).await?;
-    expect(&owner, "commit", "40001").await?;
-    cluster.node(leader.id).start()?;
-    cluster.wait_ready(SOON).await?;
-    let directory = tempfile::tempdir()?;
-    let file = directory.path().join("failover.aero");
-    let file = file.to_str().context("an invalid path")?;
-    check(cluster, &["backup", "create", file], 0, &[]).await;
-    check_readers(&fixture, VisibleChanges::None).await?;
-    check_nearest_points(&fixture, "1 2 3").await?;
-
-    let owner = fixture.begin_with(&CHANGES).await?;
-    fixture.spill(&owner, REVERSE_POINTS).await?;
-    expect(&owner, "commit", OK).await?;
-    check_readers(&fixture, VisibleChanges::All).await?;
-    check_nearest_points(&fixture, "12 11 10").await?;
-    let mut expected = BTreeSet::new();
-    for (kind, codes, body) in
-        [("DELETE", 1..=10, "apple"), ("UPDATE", 11..=20, "pear"), ("INSERT", 31..=50, "pear")]
-    {
-        expected.extend(codes.map(|code| json!([kind, code, body]).to_string()));
+impl ObservedCluster {
+    async fn start(archive: &str) -> Result<Self> {
+        let flags = [SPILL_EARLY_FLAG, "--private-networks=127.0.0.0/8"];
+        let fixture = SpillFixture::start_empty(3, &flags).await?;
+        let cluster = &fixture.cluster;
+        cluster.define_sql(SCHEMA).await?;
+        let delivered = create_trigger(cluster).await?;
+        check(cluster, &["backup", "schedule", "--to", archive, "--cron", NEW_YEAR], 0, &[]).await;
+        whole_backup(cluster, 1, "").await;
+        let first_revision = fixture.read_revision().await?;
+        let digest = read_digest(&fixture).await?;
+        Ok(Self { fixture, delivered, first_revision, digest })
     }
-    let has_delivered = || async {
-        let changes = delivered.lock().unwrap();
-        ensure!(*changes == expected, "{changes:?}");
+
+    /// Checks the readers and search indexes of each running node, the feed and the trigger.
+    async fn check_observers(&self, visible: VisibleChanges) -> Result<()> {
+        let cluster = &self.fixture.cluster;
+        for node in cluster.nodes().iter().filter(|node| node.is_running()) {
+            let connection = self.fixture.login.connect(node).await?;
+            for (query, before, after) in QUERIES {
+                expect(&connection, query, &visible.choose(before, after).to_string()).await?;
+            }
+            for (filter, before, after) in FILTERS {
+                let path = format!("/rest/v1/items?select=id&order=id{filter}");
+                let rows = cluster.client(node.id()).get(&path).await?.ok()?.body;
+                let ids = visible.choose(before, after);
+                let expected: Value = ids.iter().map(|id| json!({ "id": id })).collect();
+                ensure!(rows == expected, "node {}, {path}: {rows}", node.id());
+            }
+        }
+
+        let events = self.fixture.read_feed(self.first_revision).await?;
+        let count = |kind: &str| events.iter().filter(|event| event["type"] == kind).count();
+        let counts = [count("insert"), count("update"), count("delete")];
+        ensure!(counts == visible.choose([0, 0, 0], [1, 0, 4]), "{events:?}");
+        ensure!(events.iter().all(|it| it["revision"] == events[0]["revision"]), "{events:?}");
+
+        // Deliveries accumulate, so a later check finds a wrong one that is still in flight.
+        let mut committed: BTreeSet<String> =
+            (1..=4).map(|code| json!(["DELETE", code, "apple"]).to_string()).collect();
+        committed.insert(json!(["INSERT", 100 + COMMIT_ROUND, "pear"]).to_string());
+        let expected = visible.choose(BTreeSet::new(), committed);
+        let has_delivered = || async {
+            let changes = self.delivered.lock().unwrap();
+            ensure!(*changes == expected, "{changes:?}");
+            Ok(())
+        };
+        cluster.wait_until(SOON, "exactly the committed changes", has_delivered).await
+    }
+
+    /// Runs the transaction until it has written `round` log entries.
+    async fn write_entries(&self, round: usize) -> Result<Client> {
+        let owner = self.fixture.connect().await?;
+        expect(&owner, NO_TIMEOUTS, OK).await?;
+        expect(&owner, "begin", OK).await?;
+        let mut step_count = self.fixture.count_steps().await? as usize;
+        for statements in ENTRIES.into_iter().take(round) {
+            for statement in statements {
+                expect(&owner, &statement.replace(":round", &round.to_string()), OK).await?;
+            }
+            step_count += 1;
+            assert_eq!(self.fixture.count_steps().await? as usize, step_count, "{statements:?}");
+        }
+        if round == COMMIT_ROUND {
+            expect(&owner, "commit", OK).await?;
+            assert_eq!(self.fixture.count_steps().await? as usize, step_count, "the commit");
+        }
+        Ok(owner)
+    }
+
+    async fn count_steps_except(&self, excluded: u64) -> Result<usize> {
+        let mut count = 0;
+        for node in self.fixture.cluster.ids().filter(|node| *node != excluded) {
+            count += self.fixture.count_steps_of(node).await? as usize;
+        }
+        Ok(count)
+    }
+
+    /// Kills the leader after `round` entries, and restarts it. The backup goes into `directory`.
+    async fn run_round(&self, round: usize, directory: &Path) -> Result<KillPoint> {
+        let cluster = &self.fixture.cluster;
+        let visible = if round < COMMIT_ROUND { VisibleChanges::None } else { VisibleChanges::All };
+        let owner = self.write_entries(round).await?;
+        let revision = cluster.wait_converged(SOON).await?.revision;
+        let backup_file = directory.join(format!("{round}.aero")).display().to_string();
+        check(cluster, &["backup", "create", &backup_file], 0, &[]).await;
+        self.check_observers(visible).await.context("before the kill")?;
+        let digest = match visible {
+            VisibleChanges::None => self.digest.clone(),
+            VisibleChanges::All => read_digest(&self.fixture).await?,
+        };
+
+        let leader = cluster.wait_leader(SOON).await?;
+        let earlier = self.count_steps_except(leader.id).await?;
+        cluster.node(leader.id).kill()?;
+        cluster.wait_leader_after(leader.term, SOON).await?;
+        self.check_observers(visible).await.context("after the failover")?;
+        if round < COMMIT_ROUND {
+            expect(&owner, "commit", "40001").await?;
+            // The digest excludes hidden writes, so it proves nothing while the mark exists.
+            let has_reverted = || async {
+                let count = self.count_steps_except(leader.id).await? - earlier;
+                ensure!(count >= round, "{count} reverts");
+                Ok(())
+            };
+            cluster.wait_until(SOON, "a revert of each entry", has_reverted).await?;
+        }
+
+        cluster.node(leader.id).start()?;
+        cluster.wait_ready(SOON).await?;
+        cluster.wait_converged(SOON).await?;
+        self.check_observers(visible).await.context("after the restart")?;
+        ensure!(read_digest(&self.fixture).await? == digest, "the digest has changed");
+        Ok(KillPoint { revision, backup_file, visible })
+    }
+
+    /// Replaces the data of `restored` with the backup that the arguments `source` select.
+    async fn check_restore(
+        &self,
+        restored: &Cluster,
+        source: &[&str],
+        visible: VisibleChanges,
+    ) -> Result<()> {
+        restore(&self.fixture.cluster, restored, source).await;
+        let client = restored.client(1);
+        for (query, before, after) in QUERIES {
+            let rows = restored.wait_until(SOON, "a read", || client.query_rows(query)).await?;
+            let expected = visible.choose(before, after);
+            ensure!(rows == json!([[expected]]), "{source:?}, {query}: {rows}");
+        }
+        // The table is writable, and the keys of hidden rows are free.
+        client.query_rows("insert into items (id, code) values (5, 5), (8, 20)").await?;
+        let rows = client.query_rows("select sum(id) from items where id not in (5, 8)").await?;
+        let expected = visible.choose(10, 9);
+        ensure!(rows == json!([[expected]]), "{source:?}, after a write: {rows}");
         Ok(())
-    };
-    cluster.wait_until(SOON, "exactly the committed changes", has_delivered).await?;
-
-    let restored = Cluster::start(1, Options::unproxied()).await?;
-    restore(cluster, &restored, &[file]).await;
-    check_restored(&restored, 30).await
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn recovery_to_each_revision_of_a_transaction_shows_all_rows_or_none() -> Result<()> {
-    let fixture = SpillFixture::start(1).await?;
-    let cluster = &fixture.cluster;
-    let directory = tempfile::tempdir()?;
-    let target = directory.path().to_str().context("an invalid path")?;
-    check(cluster, &["backup", "schedule", "--to", target, "--cron", NEW_YEAR], 0, &[]).await;
-    whole_backup(cluster, 1, "").await;
+async fn a_leader_killed_after_any_entry_leaves_all_rows_or_none() -> Result<()> {
+    let backups = tempfile::tempdir()?;
+    let archive = tempfile::tempdir()?;
+    let target = archive.path().to_str().context("an invalid path")?;
+    let observed = ObservedCluster::start(target).await?;
+    // These reads fill the search caches, which must then survive the hidden steps.
+    observed.check_observers(VisibleChanges::None).await?;
+    let mut points = Vec::new();
+    for round in 1..=COMMIT_ROUND {
+        let point = observed.run_round(round, backups.path()).await;
+        points.push(point.with_context(|| format!("entry {round}"))?);
+    }
 
-    let before = fixture.read_revision().await?;
-    // Each revision costs a restore, so the transaction is short.
-    let statements = [
-        "insert into items select n, n, 5 from generate_series(31, 37) n",
-        "delete from items where id <= 7",
-    ];
-    expect(&fixture.begin_with(&statements).await?, "commit", OK).await?;
-    let commit = fixture.read_feed(before).await?[0]["revision"].as_u64().context("no revision")?;
+    let cluster = &observed.fixture.cluster;
     let index = cluster.wait_converged(SOON).await?.applied_index;
     // A later write ensures that the archive advances, whatever the entry at `index` holds.
-    cluster.client(1).query_rows("insert into notes values (1)").await?;
-    wait_for_archive(cluster, directory.path(), index).await;
-
+    cluster.client(1).query_rows("insert into notes values (2)").await?;
     let restored = Cluster::start(1, Options::unproxied()).await?;
-    for revision in before + 1..=commit {
-        restore(cluster, &restored, &["--from", target, "--at", &revision.to_string()]).await;
-        let sum = if revision == commit { 58 } else { 30 };
-        check_restored(&restored, sum).await.with_context(|| format!("{revision} of {commit}"))?;
+    for point in &points {
+        observed.check_restore(&restored, &[point.backup_file.as_str()], point.visible).await?;
+    }
+    wait_for_archive(cluster, archive.path(), index).await;
+    for point in &points {
+        let revision = point.revision.to_string();
+        let source = ["--from", target, "--at", revision.as_str()];
+        observed.check_restore(&restored, &source, point.visible).await?;
     }
     Ok(())
 }

@@ -13,13 +13,13 @@ use super::{CHANGES, OK, SOON, SpillFixture, TOTALS, TOTALS_BEFORE, expect, wait
 use crate::backups::check;
 use crate::disk_full::TmpfsDisk;
 
-const NO_TIMEOUTS: &str =
+pub(super) const NO_TIMEOUTS: &str =
     "set idle_in_transaction_session_timeout = 0; set transaction_timeout = 0";
 /// Waits for the revert, and needs the keys of a hidden row.
 const WRITE_HIDDEN_KEY: &str = "begin; insert into items values (31, 31); rollback";
 
 /// The digest of all stored rows, old versions, index entries and events of the tables.
-async fn read_digest(fixture: &SpillFixture) -> Result<String> {
+pub(super) async fn read_digest(fixture: &SpillFixture) -> Result<String> {
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("digest.aero");
     let file = file.to_str().context("an invalid path")?;
@@ -79,26 +79,6 @@ async fn a_cancel_reverts_spilled_rows() -> Result<()> {
         };
         tokio::try_join!(expect(&owner, &block, "57014"), cancel)?;
         expect(&owner, "commit", OK).await?;
-        check_reverted(&fixture, since).await?;
-    }
-    check_freed(&fixture, &digest).await
-}
-
-#[tokio::test]
-async fn a_new_leader_reverts_spilled_rows() -> Result<()> {
-    let fixture = SpillFixture::start(3).await?;
-    let cluster = &fixture.cluster;
-    let digest = read_digest(&fixture).await?;
-    let since = fixture.read_revision().await?;
-    for count in 1..=CHANGES.len() {
-        let leader = cluster.wait_leader(SOON).await?;
-        let owner = fixture.begin_with(&CHANGES[..count]).await?;
-        cluster.node(leader.id).kill()?;
-        cluster.wait_leader_after(leader.term, SOON).await?;
-        expect(&owner, "commit", "40001").await?;
-        expect(&owner, TOTALS, TOTALS_BEFORE).await?;
-        cluster.node(leader.id).start()?;
-        cluster.wait_ready(SOON).await?;
         check_reverted(&fixture, since).await?;
     }
     check_freed(&fixture, &digest).await

@@ -30,6 +30,8 @@ use crate::document::body;
 use crate::prepare::fields_of;
 use crate::storage::error::Error;
 use crate::storage::hidden_events::visit_written_documents;
+use crate::storage::kv::KvSnapshot;
+use crate::storage::state::{DOC, keys};
 
 const AUDIT: &str = "_audit";
 /// The maximum number of document IDs in one entry.
@@ -196,24 +198,38 @@ pub(super) fn count_hidden_writes(
     Ok(writes)
 }
 
-/// Counts the staged writes to those of `collections` that are audited.
+/// Counts the writes of a detached run to those of `collections` that are audited. If it has
+/// cleared tables, `before_clears` has their rows.
 pub(super) fn count_staged_writes(
     overlay: &Overlay,
     collections: &[u32],
-) -> BTreeMap<u32, DocumentWrites> {
+    before_clears: Option<&dyn KvSnapshot>,
+) -> Result<BTreeMap<u32, DocumentWrites>, Error> {
     let mut writes = BTreeMap::new();
-    for table in collections.iter().filter_map(|id| overlay.catalog().by_id(*id)) {
-        if table.audit() != AuditScope::None {
-            let found = DocumentWrites { collection: table.name.clone(), ..Default::default() };
-            writes.insert(table.id, found);
-        }
-    }
-    for (collection, id, existed, exists) in overlay.staged_documents() {
-        if let Some(found) = writes.get_mut(&collection) {
+    let tables = collections.iter().filter_map(|id| overlay.catalog().by_id(*id));
+    for table in tables.filter(|table| table.audit() != AuditScope::None) {
+        let mut found = DocumentWrites { collection: table.name.clone(), ..Default::default() };
+        let cleared = if overlay.hidden.has_marked(table.id) { before_clears } else { None };
+        for (_, id, has_base, exists) in overlay.staged_documents().filter(|it| it.0 == table.id) {
+            let existed = match cleared {
+                Some(stored) => stored.get(DOC, &keys::doc(table.id, id.as_bytes()))?.is_some(),
+                None => has_base,
+            };
             found.add(id, existed, exists);
         }
+        if let Some(stored) = cleared {
+            let from = keys::collection_prefix(table.id);
+            let mut rows = stored.scan(DOC, &from, &keys::collection_end(table.id), false);
+            while let Some((key, _)) = rows.next()? {
+                let id = String::from_utf8_lossy(keys::doc_id(key));
+                if !overlay.is_staged(table.id, &id) {
+                    found.add(&id, true, false);
+                }
+            }
+        }
+        writes.insert(table.id, found);
     }
-    writes
+    Ok(writes)
 }
 
 /// The documents of one collection that a command's SQL has read.

@@ -154,6 +154,10 @@ impl Decider {
                 self.locks().refuse_hidden_step(refuse_with_sqlstate(sqlstate::DISK_FULL, message));
                 return Ok(());
             }
+            StepAction::Clear(..) if self.is_clear_outdated(step.collection) => {
+                self.locks().refuse_hidden_step(refuse_concurrent("update"));
+                return Ok(());
+            }
             StepAction::Clear(clear, _) => Action::Clear(clear),
             StepAction::Write { mut effects, provisional_ms, indexes, .. } => {
                 let stamp = CommitStamp { revision, time_ms };

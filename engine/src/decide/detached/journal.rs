@@ -97,6 +97,13 @@ impl WriteJournal {
         }
     }
 
+    /// Whether a row or index entry of `collection` may have changed since the journal began.
+    pub(super) fn may_have_changed(&self, collection: u32) -> bool {
+        self.barrier > 0
+            || self.hidden_commits.contains_key(&collection)
+            || self.keys.keys().any(|(_, written)| *written == collection)
+    }
+
     /// Whether a command with these effects would conflict with `reads`.
     pub(super) fn would_conflict(&self, effects: &[Effect], reads: &ReadSet) -> bool {
         let revision = 1;

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use aerodb_proto::command::Op;
 use aerodb_proto::sql_transaction_step::Action;
 use aerodb_proto::{
     ChangeCatalog, Command, Outcome, Refusal, SqlStatementStep, SqlTransaction, SqlTransactionStep,
@@ -197,6 +198,10 @@ impl OpenRun {
     ) -> Result<outcome::Result, DecideError> {
         let StepContext { decider, stamp, now_ms, principal, .. } = &mut self.context;
         let principal = principal.as_ref();
+        // A scheduled job has no principal.
+        decider.overlay.spill.can_plan_clears = matches!(command.op, Some(Op::RunSql(_)))
+            && decider.feature_level() >= aerodb_proto::FEATURE_LEVEL_11
+            && principal.is_none_or(Principal::is_developer);
         let meter = WorkMeter::with_limit(decider.limits.command_steps_max);
         let evaluated = decider.evaluate(command, principal, &meter, (stamp.time_ms, *now_ms));
         decider.report_sql(command, principal, &meter);
@@ -330,7 +335,12 @@ impl OpenRun {
             && may_write_many_rows
             && overlay.feature_level() >= aerodb_proto::FEATURE_LEVEL_11
             && !overlay.locks.is_transaction();
-        let stepped = if needs_steps { overlay.choose_stepped_collections() } else { Vec::new() };
+        let mut stepped =
+            if needs_steps { overlay.choose_stepped_collections() } else { Vec::new() };
+        if overlay.spill.can_plan_clears {
+            stepped.retain(|id| !overlay.hidden.has_marked(*id));
+            stepped.extend(overlay.hidden.list_marked());
+        }
         if !stepped.is_empty() {
             overlay.request_locks_for_steps();
         }
@@ -346,7 +356,8 @@ impl OpenRun {
 
         let reads = collect_reads(&state.snapshot, overlay, catalog.as_ref());
         let plan = (!stepped.is_empty())
-            .then(|| StepPlan::split_off(overlay, &stepped, &mut result, effect_bytes));
+            .then(|| StepPlan::split_off(overlay, &stepped, &mut result, effect_bytes))
+            .transpose()?;
         Ok(RunResult::Staged(Box::new(StagedRun {
             reads,
             stamp,
@@ -388,6 +399,9 @@ fn collect_reads(
     let mut reads = snapshot.take_reads();
     for table in catalog.into_iter().flat_map(StagedCatalog::list_tables) {
         reads.add_collection(table);
+    }
+    if overlay.spill.can_plan_clears {
+        overlay.hidden.list_marked().for_each(|table| reads.add_cleared_table(table));
     }
     // Written documents count as read, because apply stops the node if an effect names the wrong
     // previous version.

@@ -102,6 +102,12 @@ impl ReadSet {
         self.add_whole((DOC, collection));
     }
 
+    /// Makes every change of the rows or index entries of `table` a conflict.
+    pub(super) fn add_cleared_table(&mut self, table: u32) {
+        self.add_whole((DOC, table));
+        self.add_whole((INDEX, table));
+    }
+
     /// Forgets the reads of the documents of `collection`.
     pub(super) fn remove_collection(&mut self, collection: u32) {
         self.bytes -= self.spaces.remove(&(DOC, collection)).map_or(0, |it| it.size_bytes());

@@ -1,6 +1,7 @@
 //! Commits a large detached run through [hidden steps](crate::decide::hidden).
 //!
-//! 1. The worker turns the rows of the run's large collections into steps.
+//! 1. The worker turns the rows of the run's large collections into steps. They follow those
+//!    that its `TRUNCATE` statements have planned.
 //! 2. The decide task validates the run, takes its locks and sequence values, and queues the steps.
 //! 3. Until they are applied, the writes that would invalidate the run are held. The run itself
 //!    waits for no lock, so it cannot deadlock.
@@ -44,12 +45,12 @@ impl StepPlan {
         collections: &[u32],
         result: &mut outcome::Result,
         effect_bytes: usize,
-    ) -> Self {
-        overlay.move_to_steps(collections);
+    ) -> Result<Self, Error> {
+        overlay.move_to_steps(collections)?;
         let returned = documents_of(result)
             .map(|(collection, document)| ((collection, document.id.clone()), None))
             .collect();
-        Self { steps: overlay.locks.take_queued_steps(), effect_bytes, returned }
+        Ok(Self { steps: overlay.locks.take_queued_steps(), effect_bytes, returned })
     }
 }
 
@@ -143,6 +144,13 @@ impl Decider {
         Err(CommandDeferral::Stepping { effect_bytes: plan.effect_bytes })
     }
 
+    /// Whether a write that could not be held may have changed `table` since the validation of the
+    /// run that clears it. The run's steps could then name rows that are not stored.
+    pub(in crate::decide) fn is_clear_outdated(&self, table: u32) -> bool {
+        self.stepped.as_ref().is_some_and(|stepped| stepped.run.hidden.has_marked(table))
+            && self.journal.as_ref().is_none_or(|journal| journal.may_have_changed(table))
+    }
+
     /// Stages the commit of the run whose steps are applied, and releases its locks. The decision
     /// must be accepted. Returns a hold instead if a write that could not be held has conflicted.
     pub(in crate::decide) fn stage_stepped_run(
@@ -154,11 +162,11 @@ impl Decider {
         let (Some(journal), Some(mut stepped)) = (self.journal.take(), self.stepped.take()) else {
             return Err(refuse_lost_transaction().into());
         };
-        self.locks().check_run_steps()?;
         let hold = journal.find_conflicts(&stepped.run.reads, stepped.run.stamp.revision)?;
         if hold != WriteHold::Nothing {
             return Ok(Err(hold));
         }
+        self.locks().check_run_steps()?;
         // The reads no longer cover the documents of sequences.
         if !self.overlay.has_bases_of(&stepped.run.writes)? {
             return Ok(Err(WriteHold::All));

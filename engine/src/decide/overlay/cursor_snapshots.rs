@@ -13,7 +13,7 @@ use crate::storage::kv::KvSnapshot;
 
 /// What the statement that has opened a cursor could see.
 pub(in crate::decide) struct CursorSnapshot {
-    /// The committed state. Only an interactive transaction moves on to later ones.
+    /// The committed state. It changes only in an interactive transaction, or by `TRUNCATE`.
     view: Option<Arc<StateView>>,
     /// No spill changes the undo log before this position, for as long as the cursor exists.
     position: Arc<LogPosition>,
@@ -37,7 +37,7 @@ impl Overlay {
     /// The snapshot of the current statement.
     pub(in crate::decide) fn retain_snapshot(&self) -> CursorSnapshot {
         let mut view = self.log.earlier_view.clone();
-        if view.is_none() && self.locks.is_transaction() {
+        if view.is_none() && (self.locks.is_transaction() || self.spill.can_plan_clears) {
             view = self.detached.as_ref().map(|state| state.view.clone());
         }
         let position = Arc::new(LogPosition {

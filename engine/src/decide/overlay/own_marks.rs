@@ -115,6 +115,16 @@ impl Overlay {
     /// Whether hidden steps can store the rows of `collection`. They cannot if the decide task must
     /// examine them for an index or foreign key that is being built online.
     fn can_hide_rows(&self, collection: u32) -> bool {
+        self.can_hide_from_constraints(collection)
+            && !self
+                .catalog
+                .indexes(collection)
+                .iter()
+                .any(|index| index.is_incomplete() && !index.definition.is_conversion)
+    }
+
+    /// Like [`Self::can_hide_rows`], but ignores unfinished indexes that enforce nothing.
+    pub(super) fn can_hide_from_constraints(&self, collection: u32) -> bool {
         let catalog = self.catalog();
         let Some(table) = catalog.by_id(collection) else { return false };
         let is_settled = |(child, index): &(u32, Arc<CompiledIndex>)| {
@@ -125,7 +135,7 @@ impl Overlay {
             let is_unique = index.definition.unique && index.is_kept();
             // The original of a conversion does the checking.
             !index.definition.is_conversion
-                && (index.is_incomplete()
+                && ((index.is_incomplete() && index.reference().is_some())
                     || (is_unique && !index.serves(self.spill.first_revision)))
         };
         self.spill.is_allowed
@@ -286,6 +296,10 @@ impl Overlay {
     /// now, and all others in the same snapshot as before.
     pub(in crate::decide) fn read_own_steps(&mut self) -> Result<(), DecideError> {
         if !self.spill.is_view_outdated {
+            return Ok(());
+        }
+        if self.spill.can_plan_clears {
+            self.read_planned_clears();
             return Ok(());
         }
         self.wait_for_steps()?;

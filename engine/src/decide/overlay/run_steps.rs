@@ -13,6 +13,7 @@ use super::transfer::needs_reindexing_at_commit;
 use crate::decide::audit;
 use crate::decide::hidden::ENTRY_BYTES_MAX;
 use crate::decide::locks::LockTarget;
+use crate::storage::error::Error;
 
 /// An upper bound of the size of an effect without its ID, body and index changes.
 const EFFECT_OVERHEAD_BYTES: usize = 48;
@@ -24,6 +25,13 @@ struct WrittenSize {
 }
 
 impl Overlay {
+    /// Whether steps can store the rows that a detached run has written to `collection`.
+    pub(super) fn can_move_to_steps(&self, collection: u32) -> bool {
+        self.catalog.by_id(collection) == self.catalog().by_id(collection)
+            && (!needs_reindexing_at_commit(&self.catalog, collection)
+                || self.can_reindex_steps(collection))
+    }
+
     /// The collections that need steps, so that the others fit a small entry.
     pub(in crate::decide) fn choose_stepped_collections(&self) -> Vec<u32> {
         if self.index_changes.len() != self.staged.len() {
@@ -42,8 +50,7 @@ impl Overlay {
         let rows_max = self.engine.limits().bulk_documents_max;
         sizes.retain(|id, size| {
             (size.rows * count > rows_max || size.bytes * count > ENTRY_BYTES_MAX)
-                && self.catalog.by_id(*id) == self.catalog().by_id(*id)
-                && (!needs_reindexing_at_commit(&self.catalog, *id) || self.can_reindex_steps(*id))
+                && self.can_move_to_steps(*id)
         });
         sizes.into_keys().collect()
     }
@@ -54,17 +61,26 @@ impl Overlay {
         for collection in &self.staged_collections {
             self.request_lock(LockTarget::Mark(*collection), LockMode::RowShare);
         }
+        for cleared in self.hidden.list_marked() {
+            self.request_clear_locks(cleared);
+            self.request_lock(LockTarget::AllRows(cleared), LockMode::Exclusive);
+            self.request_lock(LockTarget::Mark(cleared), LockMode::RowShare);
+        }
         self.request_definition_locks();
         self.request_staged_locks();
     }
 
     /// Marks `collections`, and queues their rows with the index changes of
     /// [`Self::prepare_commit`].
-    pub(in crate::decide) fn move_to_steps(&mut self, collections: &[u32]) {
-        self.hidden.audited = audit::count_staged_writes(self, collections);
+    pub(in crate::decide) fn move_to_steps(&mut self, collections: &[u32]) -> Result<(), Error> {
+        let before_clears = self.spill.committed_view.as_ref().map(|view| view.share_state().2);
+        self.hidden.audited =
+            audit::count_staged_writes(self, collections, before_clears.as_deref())?;
         let mut steps = BTreeMap::new();
         for &collection in collections {
-            self.plan_mark(collection);
+            if !self.hidden.has_marked(collection) {
+                self.plan_mark(collection);
+            }
             steps.insert(collection, StepBuilder::default());
         }
         let mut index_changes = std::mem::take(&mut self.index_changes).into_iter();
@@ -92,5 +108,6 @@ impl Overlay {
         let mut referrers = self.referrers.take_staged();
         referrers.retain(|(key, _)| stays(key));
         self.referrers.stage(referrers);
+        Ok(())
     }
 }

@@ -41,6 +41,8 @@ pub(in crate::decide) const LOCKED_MEMORY_DIVISOR: usize = 10;
 pub(in crate::decide) struct SpillState {
     /// Whether the caller's rights and the feature level allow hidden writes.
     pub(in crate::decide) is_allowed: bool,
+    /// Whether this is a detached run that may clear tables. Its steps wait until it is validated.
+    pub(in crate::decide) can_plan_clears: bool,
     /// Provides the files for queued triggers and checks.
     pub(in crate::decide) disk: Option<Arc<dyn SpoolDisk>>,
     /// The term, revision and time at which the transaction began.

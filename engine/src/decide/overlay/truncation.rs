@@ -1,14 +1,21 @@
 //! *Clears* a table for `TRUNCATE`: deletes its stored rows by
 //! [hidden steps](crate::decide::hidden) that name only a first key and a count.
+//!
+//! An interactive transaction waits for these steps. A detached run only plans them, and reads the
+//! table as empty. They are written once the run is validated (`detached/stepped.rs`).
+
+use std::sync::Arc;
 
 use aerodb_proto::{HiddenClear, IndexCounts};
 use aerodb_sql::LockMode;
 use bytes::Bytes;
 use prost::Message;
 
+use super::transfer::needs_reindexing_at_commit;
 use super::{Overlay, StepSummary};
 use crate::base::hash_maps::DocKey;
-use crate::decide::error::DecideError;
+use crate::catalog::Catalog;
+use crate::decide::error::{DecideError, refuse_concurrent};
 use crate::decide::hidden::{STEP_BYTES, STEP_ROWS_MAX, StepAction};
 use crate::decide::locks::LockTarget;
 use crate::decide::quota::measure_growth;
@@ -28,6 +35,12 @@ pub(super) struct ClearedBase {
     step: usize,
     key: DocKey,
     base: DocumentRecord,
+}
+
+/// The IDs of the indexes that writes to `table` maintain.
+fn list_kept_indexes(catalog: &Catalog, table: u32) -> Vec<u32> {
+    let kept = catalog.indexes(table).iter().filter(|index| index.is_kept());
+    kept.map(|index| index.definition.id).collect()
 }
 
 fn count_entries(stored: &dyn KvSnapshot, table: u32) -> Result<u64, Error> {
@@ -100,11 +113,22 @@ fn plan_steps(
 }
 
 impl Overlay {
+    fn can_clear(&self, table: u32) -> bool {
+        let Some(record) = self.catalog().by_id(table) else { return false };
+        let can_use_steps = if self.spill.can_plan_clears {
+            record.restore().is_none() && self.can_move_to_steps(table)
+        } else {
+            self.can_hide_from_constraints(table)
+                && !needs_reindexing_at_commit(self.catalog(), table)
+        };
+        record.sql_table.is_some() && can_use_steps
+    }
+
     /// Whether `table` can be cleared, and is large enough to be worth a mark. Rows that DDL has
     /// loaded into memory would stay visible.
     pub(in crate::decide) fn should_clear(&self, table: u32) -> Result<bool, Error> {
         let Some(run) = &self.detached else { return Ok(false) };
-        if !self.can_mark(table) || self.pending_since(table, 0).next().is_some() {
+        if !self.can_clear(table) || self.pending_since(table, 0).next().is_some() {
             return Ok(false);
         }
         let (_, _, stored) = run.view.share_state();
@@ -115,13 +139,16 @@ impl Overlay {
             || counts.bytes > STEP_BYTES as u64)
     }
 
-    /// Marks `table`, and queues the deletion of its stored rows. Its rows in memory remain, as if
-    /// they were new. No row may be read until [`Self::read_own_steps`].
-    pub(in crate::decide) fn clear_stored_rows(&mut self, table: u32) -> Result<(), DecideError> {
-        // These are the locks of any deletion from a marked table.
+    /// Requests the locks of any deletion from a marked table.
+    pub(super) fn request_clear_locks(&self, table: u32) {
         self.request_lock(LockTarget::Table(table), LockMode::RowExclusive);
         self.request_lock(LockTarget::AllKeys(table), LockMode::RowExclusive);
         self.request_lock(LockTarget::Table(table), LockMode::Exclusive);
+    }
+
+    /// Locks and marks `table` for an interactive transaction.
+    fn lock_for_clear(&mut self, table: u32) -> Result<(), DecideError> {
+        self.request_clear_locks(table);
         if !self.hidden.has_marked(table) {
             self.lock_and_mark(table)?;
         }
@@ -129,8 +156,36 @@ impl Overlay {
         if self.locks.conflict.is_some() {
             return Err(self.locks.stop().into());
         }
+        // The mark pauses builds, but one may have failed or replaced an index since the snapshot.
+        if list_kept_indexes(&self.catalog, table)
+            != list_kept_indexes(&self.engine.catalog(), table)
+        {
+            return Err(refuse_concurrent("change of definitions").into());
+        }
         // Apply stops if a step names rows that are not stored.
-        self.read_own_steps()?;
+        self.read_own_steps()
+    }
+
+    /// Makes a detached run read exactly the tables as empty that it has cleared.
+    pub(super) fn read_planned_clears(&mut self) {
+        let Some(state) = &mut self.detached else { return };
+        // Caches tell the views of a run apart by this revision.
+        let revision = self.spill.last_revision.unwrap_or(self.spill.first_revision) + 1;
+        let committed = self.spill.committed_view.get_or_insert_with(|| state.view.clone());
+        let cleared = self.hidden.list_marked().collect();
+        state.view = Arc::new(committed.with_cleared(revision, &cleared));
+        state.snapshot = Arc::new(state.snapshot.with_inner(state.view.share_state().2));
+        self.spill.last_revision = Some(revision);
+        self.spill.is_view_outdated = false;
+    }
+
+    /// Marks `table`, and deletes its stored rows. Its rows in memory remain, as if they were new.
+    pub(in crate::decide) fn clear_stored_rows(&mut self, table: u32) -> Result<(), DecideError> {
+        if !self.spill.can_plan_clears {
+            self.lock_for_clear(table)?;
+        } else if !self.hidden.has_marked(table) {
+            self.plan_mark(table);
+        }
         let Some(stored) = self.detached.as_ref().map(|run| run.snapshot.clone()) else {
             return Err(refusal("internal", "only a transaction can clear a table").into());
         };
@@ -151,14 +206,14 @@ impl Overlay {
             let size = self.count_step_bytes(STEP_BYTES);
             self.queue_step(StepAction::Clear(clear, size), summary);
         };
-        // The table is locked, so the reads need no validation.
+        // The table is locked or validated as a whole.
         stored.read_unrecorded(|| plan_steps(&*stored, table, entry_count, queue))?;
         for (key, staged) in self.staged.iter_mut().filter(|(key, _)| key.0 == table) {
             if let Some(base) = staged.base.take() {
                 self.hidden.cleared_bases.push(ClearedBase { step, key: key.clone(), base });
             }
         }
-        Ok(())
+        self.read_own_steps()
     }
 
     /// Gives the rows in memory the stored versions that return when all steps except the first

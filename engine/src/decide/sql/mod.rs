@@ -392,8 +392,9 @@ pub(super) fn run(
     }
     writer.stage_used_sequences()?;
     // A detached run stages its sequences only when it commits.
-    let has_writes =
-        writer.overlay.staged_count() > 0 || !writer.overlay.locks.sequences.used.is_empty();
+    let has_writes = writer.overlay.staged_count() > 0
+        || !writer.overlay.hidden.is_empty()
+        || !writer.overlay.locks.sequences.used.is_empty();
     // Refuse any write by a read-only caller here. Table privileges are not enough, because they do
     // not cover sequences and HTTP requests.
     if has_writes && is_reader {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::StateView;
 use crate::catalog::marks::RevisionMarks;
-use crate::storage::kv::KvSnapshot;
+use crate::storage::kv::{EmptySnapshot, KvSnapshot};
 use crate::storage::routed_snapshot::RoutedSnapshot;
 use crate::storage::state::keys;
 
@@ -48,9 +48,24 @@ impl StateView {
 
     /// This view, except that `collections` are read from `latest`, including their hidden writes.
     pub(crate) fn with_own_writes(&self, latest: &Self, collections: &BTreeSet<u32>) -> Self {
-        let routes = collections.iter().map(|&id| (id, latest.raw_snapshot().clone())).collect();
+        self.with_routes(latest.raw_snapshot(), latest.revision(), collections)
+    }
+
+    /// This view, except that `collections` are empty, as if a step at `revision` had cleared them.
+    pub(crate) fn with_cleared(&self, revision: u64, collections: &BTreeSet<u32>) -> Self {
+        let empty: Arc<dyn KvSnapshot> = Arc::new(EmptySnapshot);
+        self.with_routes(&empty, revision, collections)
+    }
+
+    fn with_routes(
+        &self,
+        source: &Arc<dyn KvSnapshot>,
+        revision: u64,
+        collections: &BTreeSet<u32>,
+    ) -> Self {
+        let routes = collections.iter().map(|&id| (id, source.clone())).collect();
         let mut reads = self.marked.as_ref().map(|it| it.reads.clone()).unwrap_or_default();
-        reads.extend(collections.iter().map(|&id| (id, MarkedRead::OwnWrites(latest.revision()))));
+        reads.extend(collections.iter().map(|&id| (id, MarkedRead::OwnWrites(revision))));
         Self {
             marked: Some(Arc::new(MarkedCollections { raw: self.raw_snapshot().clone(), reads })),
             statistics: Arc::default(),

@@ -294,6 +294,23 @@ impl KvScan for EmptyScan {
     }
 }
 
+/// A snapshot without any keys.
+pub(crate) struct EmptySnapshot;
+
+impl KvSnapshot for EmptySnapshot {
+    fn get(&self, _cf: Cf, _key: &[u8]) -> Result<Option<Vec<u8>>> {
+        Ok(None)
+    }
+
+    fn scan<'a>(&'a self, _: Cf, _: &[u8], _: &[u8], _: bool) -> Box<dyn KvScan + 'a> {
+        Box::new(EmptyScan)
+    }
+
+    fn in_memory(&self) -> Arc<dyn KvSnapshot> {
+        Arc::new(Self)
+    }
+}
+
 pub(crate) struct FailedScan(pub(crate) Error);
 
 impl KvScan for FailedScan {

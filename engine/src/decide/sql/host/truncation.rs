@@ -47,8 +47,8 @@ impl OverlayHost<'_, '_> {
         if self.can_queue_steps() && self.writer.overlay.should_clear(collection)? {
             meter.count_write(0)?;
             self.pin_statement_views();
-            let queued = self.writer.overlay.clear_stored_rows(collection);
-            let cleared = queued.and_then(|()| self.read_own_steps());
+            self.applied.take();
+            let cleared = self.writer.overlay.clear_stored_rows(collection);
             cleared.map_err(|failure| self.abort(failure))?;
         } else {
             let stored = self.writer.overlay.snapshot();

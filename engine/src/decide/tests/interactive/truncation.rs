@@ -3,6 +3,7 @@
 use super::hidden::{apply_hidden_steps, take_over};
 use super::*;
 use crate::decide::tests::audit::checked_entries;
+use crate::decide::tests::detached::race;
 use crate::decide::tests::quota::set_quota;
 use crate::query::view::ChangeKind;
 use crate::storage::state::record::ChangeRecord;
@@ -176,4 +177,95 @@ fn an_audit_entry_counts_truncated_rows() {
         assert_eq!(entries[0]["detail"]["deleted"].as_u64(), Some(2));
         clients.finish();
     }
+}
+
+/// A command that truncates `c`, between two fragments of PL/pgSQL.
+fn truncate_between(before: &str, after: &str) -> Command {
+    script(&[&format!("do $$ begin {before} execute 'truncate c cascade'; {after} end $$")])
+}
+
+impl TestClients {
+    /// Commits `command` as a detached run.
+    fn commit_detached(&mut self, command: &Command) -> String {
+        let verdict = race(&mut self.leader, command, &[]).unwrap();
+        self.apply();
+        summarize(&outcome(verdict))
+    }
+}
+
+#[test]
+fn a_detached_truncation_logs_no_rows() {
+    let mut clients = start_with_rows();
+    let start = clients.leader.log.len();
+    assert_eq!(clients.commit_detached(&truncate_between("", "")), "ok");
+    for entry in &clients.leader.log[start..] {
+        let crate::apply::ApplyPayload::Batch(bytes) = &entry.payload else { panic!() };
+        assert!(bytes.len() < 1_000, "{}", bytes.len());
+    }
+    clients.play("b select count(*) from c => [[0]]");
+    clients.finish();
+}
+
+#[test]
+fn a_detached_run_reads_reloads_and_undoes_its_truncation() {
+    let writes = "update c set code = 5 where id = '1'; insert into c values ('3', 0, 3);";
+    let reload = "insert into c select '1', 0, 2 + count(*) from c;";
+    let undo = "raise 'undone'; exception when raise_exception then null; end;";
+    for (before, after, expected) in [
+        (writes.to_owned(), String::new(), "[[0,null]]"),
+        (writes.to_owned(), reload.to_owned(), "[[1,2]]"),
+        (format!("execute 'truncate c cascade'; {reload}"), reload.to_owned(), "[[1,2]]"),
+        (
+            format!("{writes} begin"),
+            format!("{reload} {undo} update c set code = 20 where code = 2;"),
+            "[[3,28]]",
+        ),
+    ] {
+        let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+        assert_eq!(clients.commit_detached(&truncate_between(&before, &after)), "ok", "{after}");
+        clients.play(&format!("b select count(*), sum(code) from c => {expected}"));
+        clients.finish();
+    }
+}
+
+#[test]
+fn a_detached_truncation_yields_to_concurrent_writers() {
+    let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+    let truncate = truncate_between("", "");
+    let insert = script(&["insert into c values ('3', 3, 3)"]);
+    let raced = race(&mut clients.leader, &truncate, &[insert]);
+    assert!(matches!(raced, Err(CommandDeferral::Conflict(_))), "{raced:?}");
+    clients.apply();
+    clients.play("a insert into c values ('4', 4, 4)");
+    let raced = race(&mut clients.leader, &truncate, &[]);
+    assert!(matches!(raced, Err(CommandDeferral::Locked(_))), "{raced:?}");
+}
+
+#[test]
+fn an_audit_entry_has_the_net_changes_of_a_detached_truncation() {
+    let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+    clients.leader.submit(&command(Op::ChangeSettings(proto::ChangeSettings {
+        collection: "c".into(),
+        audit: Some(proto::AuditScope::Writes.into()),
+        ..Default::default()
+    })));
+    let reload = truncate_between("", "insert into c values ('1', 0, 2), ('3', 0, 3);");
+    assert_eq!(clients.commit_detached(&reload), "ok");
+    let entries = checked_entries(&clients.leader);
+    for kind in ["inserted", "changed", "deleted"] {
+        assert_eq!(entries[0]["detail"][kind].as_u64(), Some(1), "{kind}");
+    }
+}
+
+#[test]
+fn an_unfinished_index_is_cleared_and_completes_afterwards() {
+    let mut clients = TestClients::with_early_spills(IsolationLevel::ReadCommitted);
+    let index = crate::testing::create_index("c", r#"{"name":"by_n","fields":["n"]}"#);
+    assert!(clients.leader.submit(&index).changed);
+    clients.play(TRUNCATE);
+    assert!(clients.leader.node.engine().has_hidden_writes());
+    clients.play("a insert into c values ('1', 7, 7) \n a commit");
+    clients.leader.build(usize::MAX);
+    clients.play("b select code from c where n > 0 => [[7]]");
+    clients.finish();
 }

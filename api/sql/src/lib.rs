@@ -422,11 +422,9 @@ impl ScriptRunner<'_> {
     ) -> Result<(), Problem> {
         let range = transaction.statements.clone();
         let statements = &self.script.statements[range.clone()];
-        // The steps of a transaction ignore the header that skips triggers.
         let can_use_transaction = self.state.feature_level() >= proto::FEATURE_LEVEL_11
             && self.mode == SqlMode::Inferred
-            && !self.inspection.is_active()
-            && !self.caller.skips_triggers();
+            && !self.inspection.is_active();
         let sql = proto::RunSql {
             statements: statements.iter().map(|statement| statement.text.clone()).collect(),
             parameters: self.parameters.clone(),
@@ -511,6 +509,7 @@ impl ScriptRunner<'_> {
                 statements: statements.iter().map(|statement| statement.text.clone()).collect(),
                 parameters: self.parameters.clone(),
                 is_query: true,
+                skips_triggers: self.caller.skips_triggers(),
                 ..Default::default()
             };
             return Ok((PlannedTransaction::of_data(&view, step, &block.list_lines()), Vec::new()));

@@ -459,6 +459,22 @@ async fn a_script_writes_more_rows_than_one_command_can() {
         let response = api.send(Method::POST, "/admin/sql", &headers, delete.to_string()).await;
         assert_eq!(response.json()["results"][0]["row_count"], 400, "{response:?}");
     }
+
+    let definitions = "
+        create function refuse() returns trigger language plpgsql as $$ begin raise 'no'; end $$;
+        create trigger refuse before insert on numbers for each row execute function refuse();
+        create function clear_numbers() returns bigint language plpgsql security definer
+        as $$ begin truncate numbers; return (select count(*) from numbers); end $$";
+    api.run_sql(definitions).await;
+    let load = json!({ "sql": "insert into numbers select g from generate_series(101, 500) g" });
+    let headers = [JSON, ("aerodb-skip-triggers", "true")];
+    let response = api.send(Method::POST, "/admin/sql", &headers, load.to_string()).await;
+    assert_eq!(response.json()["results"][0]["row_count"], 400, "{response:?}");
+
+    let path = "/rest/v1/rpc/clear_numbers";
+    let response = api.send(Method::POST, path, &[JSON], json!({}).to_string()).await;
+    assert_eq!(response.json(), json!(0), "{response:?}");
+    assert_eq!(api.run_sql("select count(*) from numbers").await, json!([[0]]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

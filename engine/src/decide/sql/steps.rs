@@ -71,8 +71,8 @@ impl StatementSteps {
         }
         if step.is_replica {
             request.settings = TriggerMode::Replica.list_settings();
-        } else if step.skips_triggers && !step.is_internal {
-            // The caller's own statements otherwise skip triggers only under `DISABLE TRIGGER ALL`.
+        } else if step.skips_triggers && !step.is_internal && !step.is_query {
+            // This stands for `DISABLE TRIGGER ALL`. A query skips them by its request's header.
             request.settings = TriggerMode::Disabled.list_settings();
         }
         let bytes_max = writer.overlay.result_bytes_max().saturating_sub(self.result_bytes);

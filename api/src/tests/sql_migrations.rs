@@ -136,3 +136,31 @@ async fn an_oversized_value_fails_a_file_without_starting_steps() {
     assert_eq!(api.get(PATH).await.json()["current"], Value::Null);
     assert_eq!(api.get("/admin/collections/notes").await.status, 404);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_online_file_truncates_a_large_table_at_one_revision() {
+    let limits = Limits {
+        bulk_documents_max: 20,
+        large_documents_max: 100,
+        transaction_memory_rows_max: 100,
+        ..Limits::default()
+    };
+    let api = TestApi::with(ApiOptions::default(), limits, Router::new()).await;
+    // No batches can empty a table that references itself.
+    let schema = "create table nodes (id int primary key, parent int references nodes);
+        create table labels (id int primary key, node int references nodes);
+        insert into nodes select g, 1 from generate_series(1, 300) g;
+        insert into labels values (1, 1)";
+    api.run_sql(schema).await;
+    let sql = "-- aerodb:no-transaction\ntruncate nodes cascade";
+    let file = json!({ "version": "1", "name": "clear", "sql": sql });
+    let start = json!({ "action": "start", "file": file, "snapshot": "before" });
+    // Each of these requests runs at least one of the two steps.
+    let advance = json!({ "action": "advance", "version": "1" });
+    for request in [&start, &advance, &advance] {
+        let response = api.send(Method::POST, PATH, &[], request.to_string()).await;
+        assert_eq!(response.status, 200, "{request}: {response:?}");
+    }
+    let counts = "select (select count(*) from nodes), (select count(*) from labels)";
+    assert_eq!(api.run_sql(counts).await, json!([[0, 0]]));
+}

@@ -22,6 +22,7 @@ mod records;
 mod runner;
 mod samples;
 mod statements;
+mod truncation;
 mod vault_use;
 mod waiting_writers;
 

@@ -217,6 +217,11 @@ impl MigrationRunner<'_> {
             ready.progress.phase = MigrationPhase::Ready;
             return self.submit(ready.save()?).await;
         };
+        for table in step.truncated_collections.iter().filter_map(|name| view.collection(name)) {
+            if !run.is_batched && view.stats(&table)?.documents > WRITE_BATCH_ROWS_MAX {
+                return Box::pin(self.truncate(current, step)).await;
+            }
+        }
         let result = match step.action.clone() {
             StepAction::Define { statements, is_rewrite, temporary } => {
                 let plan_step = move |current: &CurrentMigration| {

@@ -85,6 +85,10 @@ pub struct MigrationStep {
     /// What a transaction runs instead of this deletion, if it is part of a `TRUNCATE`.
     #[serde(skip)]
     pub truncation: Option<SqlTruncation>,
+    /// What an online migration truncates instead. It includes the referencing tables, because
+    /// clients can have written to those since an earlier step emptied them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub truncated_collections: Vec<String>,
 }
 
 impl MigrationStep {
@@ -97,6 +101,7 @@ impl MigrationStep {
             has_disabled_triggers: false,
             copy_positions: Vec::new(),
             truncation: None,
+            truncated_collections: Vec::new(),
         }
     }
 

@@ -3,8 +3,8 @@
 //! If `books` references `authors`, then `TRUNCATE authors RESTART IDENTITY CASCADE` empties
 //! `books`, then `authors`, and calls `setval` on the sequences that these tables own.
 //!
-//! Each step also has the form of a `DELETE` without triggers. A migration that runs online needs
-//! it for its batches, and so do leaders below feature level 11.
+//! Each step also has the form of a `DELETE` without triggers. Leaders below feature level 11 need
+//! it, and so does an online migration that cannot lock the tables.
 
 use std::collections::BTreeSet;
 
@@ -32,6 +32,21 @@ fn list_referencing<'m>(model: &'m DefinitionModel, key: &ObjectKey) -> Vec<&'m 
     let others = model.tables.iter().filter(|(other, _)| *other != key);
     let found = others.filter(|(_, table)| table.foreign_keys.iter().any(|it| it.table == *key));
     found.map(|(other, _)| other).collect()
+}
+
+/// `tables`, and the tables that reference them directly or indirectly.
+fn list_with_referencing<'m>(
+    model: &'m DefinitionModel,
+    tables: &'m [ObjectKey],
+) -> BTreeSet<&'m ObjectKey> {
+    let mut found = BTreeSet::new();
+    let mut pending: Vec<&ObjectKey> = tables.iter().collect();
+    while let Some(key) = pending.pop() {
+        if found.insert(key) {
+            pending.extend(list_referencing(model, key));
+        }
+    }
+    found
 }
 
 /// Whether one of `tables` has a foreign key that forbids deleting referenced rows of `key`.
@@ -220,6 +235,8 @@ impl MigrationPlanner<'_, '_> {
                 collections: tables.iter().map(|key| model.name_collection(key)).collect(),
                 emptied_referrers: referrers.map(|key| model.name_collection(key)).collect(),
             });
+            let all = list_with_referencing(model, tables).into_iter();
+            step.truncated_collections = all.map(|key| model.name_collection(key)).collect();
         }
     }
 

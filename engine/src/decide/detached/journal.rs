@@ -140,11 +140,10 @@ impl WriteJournal {
                     self.record_document((it.collection_id, &it.id), &it.indexes, revision);
                 }
                 Kind::IndexStep(step) => {
-                    let index = (step.collection_id, step.index_id);
                     let recorded = visit_step_keys(step, |key, role| {
                         self.record_key((INDEX, step.collection_id), key, revision);
                         if PLANNED_ROLES.contains(&role) {
-                            let key = role_key(index, role);
+                            let key = role_key(step.index_id, role);
                             self.record_key((META, step.collection_id), key, revision);
                         }
                     });

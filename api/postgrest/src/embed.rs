@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use aerodb_engine::RecordBody;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json::Value;
 use aerodb_engine::order::{DISTANCE, RELEVANCE, SortOrder};
 use aerodb_engine::view::ListQuery;
 use aerodb_engine::work::WorkMeter;
-use bytes::Bytes;
 
 use super::embedded_lists::{EmbeddedLists, ListForm, add};
 use super::embedding_budget::EmbeddingBudget;
@@ -183,11 +183,11 @@ impl<'a> Embedder<'a> {
                         self.children(&target, &column, keys(rows, "id"), wanted, &place).await?;
                     let form = if is_unique { ListForm::Object } else { form(wanted) };
                     let mut lists = EmbeddedLists::new(rows, self.limits(&place), form);
-                    let writer = RowWriter::new(&wanted.items, &types);
+                    let mut writer = RowWriter::new(&wanted.items, &types);
                     for child in children {
                         let list = child.key(&column).and_then(|id| lists.of(&id));
                         if let Some(out) = list.and_then(|list| list.begin_row()) {
-                            self.write_row(&writer, &child, out).await?;
+                            self.write_row(&mut writer, &child, out).await?;
                         }
                     }
                     self.reserve_with(lists.scratch_bytes()).await?;
@@ -216,11 +216,11 @@ impl<'a> Embedder<'a> {
                         self.children(&target, "id", targets, wanted, &place).await?;
                     let limits = self.limits(&place);
                     let mut lists = EmbeddedLists::new(rows, limits, form(wanted));
-                    let writer = RowWriter::new(&wanted.items, &types);
+                    let mut writer = RowWriter::new(&wanted.items, &types);
                     for child in children {
                         let Some(id) = child.key("id") else { continue };
                         let mut out = TextBuilder::default();
-                        self.write_row(&writer, &child, &mut out).await?;
+                        self.write_row(&mut writer, &child, &mut out).await?;
                         let text = out.finish();
                         let first = links.partition_point(|(far, _)| *far < id);
                         let copies = links[first..].partition_point(|(far, _)| *far == id);
@@ -249,11 +249,11 @@ impl<'a> Embedder<'a> {
     ) -> Result<(), RestFailure> {
         let EmbeddedRows { rows: children, types } =
             self.children(target, "id", keys(rows, column), wanted, place).await?;
-        let writer = RowWriter::new(&wanted.items, &types);
+        let mut writer = RowWriter::new(&wanted.items, &types);
         let (mut texts, mut distinct_bytes) = (HashMap::with_capacity(children.len()), 0);
         for child in children {
             let mut out = TextBuilder::default();
-            self.write_row(&writer, &child, &mut out).await?;
+            self.write_row(&mut writer, &child, &mut out).await?;
             distinct_bytes += out.size();
             texts.insert(child.id(), out.finish());
         }
@@ -322,7 +322,7 @@ impl<'a> Embedder<'a> {
         items: &[SelectItem],
         types: &TableSchema,
     ) -> Result<JsonText, RestFailure> {
-        let writer = RowWriter::new(items, types);
+        let mut writer = RowWriter::new(items, types);
         let mut out =
             TextBuilder::with_capacity(rows.iter().map(DocumentRow::bytes).sum::<usize>() + 2);
         out.push(b'[');
@@ -330,7 +330,7 @@ impl<'a> Embedder<'a> {
             if at > 0 {
                 out.push(b',');
             }
-            self.write_row(&writer, &row, &mut out).await?;
+            self.write_row(&mut writer, &row, &mut out).await?;
         }
         out.push(b']');
         Ok(out.finish())
@@ -340,7 +340,7 @@ impl<'a> Embedder<'a> {
     /// columns add to it.
     async fn write_row(
         &mut self,
-        writer: &RowWriter<'_>,
+        writer: &mut RowWriter<'_>,
         row: &DocumentRow,
         out: &mut TextBuilder,
     ) -> Result<(), RestFailure> {
@@ -375,7 +375,7 @@ impl<'a> Embedder<'a> {
     }
 
     /// Counts documents that were read to be embedded.
-    async fn admit_embedded(&mut self, documents: &[Bytes]) -> Result<(), RestFailure> {
+    async fn admit_embedded(&mut self, documents: &[RecordBody]) -> Result<(), RestFailure> {
         self.left.read(documents)?;
         self.reserve_with(0).await
     }
@@ -450,9 +450,9 @@ impl<'a> Embedder<'a> {
             DocumentReader::open_table(self.state, self.caller, freshness, target).await?;
         let mut found = Vec::with_capacity(ids.len());
         for ids in ids.chunks(FETCHED_MAX) {
-            let some = documents.get_many(ids).await?;
+            let some = documents.get_many_as::<RecordBody>(ids).await?;
             self.admit_embedded(&some).await?;
-            found.extend(some.into_iter().map(DocumentRow::new));
+            found.extend(some.into_iter().map(DocumentRow::from_body));
         }
         Ok(found)
     }
@@ -481,17 +481,17 @@ impl<'a> Embedder<'a> {
         }
         let (mut found, left) = (Vec::new(), self.left);
         loop {
-            let page = match documents.page(&query, query_time(self.state)).await {
+            let page = match documents.page_as::<RecordBody>(&query, query_time(self.state)).await {
                 // A column that leads through several objects has no order.
                 Err(problem) if column.is_some() && problem.code() == Code::InvalidOrder => {
                     (query.order, query.cursor, self.left) = (SortOrder::default(), None, left);
                     found.clear();
-                    documents.page(&query, query_time(self.state)).await?
+                    documents.page_as::<RecordBody>(&query, query_time(self.state)).await?
                 }
                 page => page?,
             };
             self.admit_embedded(&page.items).await?;
-            found.extend(page.items.into_iter().map(DocumentRow::new));
+            found.extend(page.items.into_iter().map(DocumentRow::from_body));
             match page.next_cursor {
                 Some(cursor) => query.cursor = Some(cursor),
                 None => return Ok(found),

@@ -1,7 +1,7 @@
 //! Limits of what one answer embeds.
 
+use aerodb_engine::RecordBody;
 use aerodb_engine::sql::interpreter::sqlstate;
-use bytes::Bytes;
 
 use super::error::RestError;
 
@@ -37,8 +37,8 @@ impl EmbeddingBudget {
     }
 
     /// Counts documents that were read.
-    pub(super) fn read(&mut self, documents: &[Bytes]) -> Result<(), RestError> {
-        self.take(documents.len(), documents.iter().map(Bytes::len).sum())
+    pub(super) fn read(&mut self, documents: &[RecordBody]) -> Result<(), RestError> {
+        self.take(documents.len(), documents.iter().map(RecordBody::len).sum())
     }
 
     /// Counts rows and bytes, and refuses what is too much.

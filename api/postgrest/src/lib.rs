@@ -5,6 +5,7 @@
 #![allow(clippy::disallowed_methods)]
 
 mod aggregates;
+mod cell_writer;
 mod client;
 mod column_privileges;
 mod csv_bodies;

@@ -1,5 +1,6 @@
 //! `GET /rest/v1/{collection}`: rows of a collection, with those of others embedded.
 
+use aerodb_engine::RecordBody;
 use aerodb_engine::prepare::EXCERPTS;
 use aerodb_engine::sql::interpreter::{SqlState, sqlstate};
 use aerodb_engine::view::CountMode;
@@ -239,12 +240,12 @@ impl<'a> RowReader<'a> {
         }
         let (mut rows, mut count, mut bytes) = (Vec::new(), None, 0);
         let ends_early = loop {
-            let page = documents.page(&query, query_time(state)).await?;
+            let page = documents.page_as::<RecordBody>(&query, query_time(state)).await?;
             count = count.or(page.count);
-            let page_bytes = page.items.iter().map(bytes::Bytes::len).sum::<usize>();
+            let page_bytes = page.items.iter().map(RecordBody::len).sum::<usize>();
             embedder.admit_rows(page_bytes).await?;
             bytes += page_bytes;
-            rows.extend(page.items.into_iter().map(DocumentRow::new));
+            rows.extend(page.items.into_iter().map(DocumentRow::from_body));
             if page.next_cursor.is_none() || rows.len() >= found_max {
                 break false;
             }

@@ -1,9 +1,11 @@
 //! Rows of the usual selections, `*` or columns by name, beside embedded rows: the text of each
-//! value is copied from the document in one pass. All other rows are left to
-//! [`DocumentRow::write`].
+//! value is copied from the document in one pass. Packed rows go to [`CellWriter`]. All other rows
+//! are left to [`DocumentRow::write`].
 
+use aerodb_engine::BodyView;
 use aerodb_engine::json::each_member;
 
+use super::cell_writer::CellWriter;
 use super::json_text::TextBuilder;
 use super::rows::{DocumentRow, NULL_TEXT, write_name};
 use aerodb_api_core::postgrest_query::{SelectItem, TableSchema};
@@ -18,6 +20,8 @@ pub(super) struct RowWriter<'a> {
     types: &'a TableSchema,
     /// How values are copied, if they can be.
     copied: Option<CopiedSelection<'a>>,
+    /// The writer of the previous packed row.
+    cells: Option<CellWriter<'a>>,
 }
 
 /// A selection whose values are copied.
@@ -48,14 +52,27 @@ impl<'a> RowWriter<'a> {
             Some((SelectItem::Everything, others)) => all(others, types),
             _ => columns(items),
         };
-        Self { items, types, copied }
+        Self { items, types, copied, cells: None }
     }
 
     /// Writes a row as an object.
-    pub(super) fn write(&self, row: &DocumentRow, out: &mut TextBuilder) -> Result<(), Problem> {
+    pub(super) fn write(
+        &mut self,
+        row: &DocumentRow,
+        out: &mut TextBuilder,
+    ) -> Result<(), Problem> {
         out.close_if_full();
         let begin = out.buffer.len();
         out.buffer.reserve(row.document.len());
+        if let BodyView::Packed(packed) = row.document.view() {
+            if self.cells.as_ref().is_none_or(|cells| !cells.fits(&packed)) {
+                self.cells = CellWriter::resolve(self.items, self.types, &packed);
+            }
+            if let Some(cells) = &mut self.cells {
+                cells.write(row, &packed, out);
+                return Ok(());
+            }
+        }
         let written = match &self.copied {
             Some(CopiedSelection::All { columns, embedded }) => {
                 self.copy_all(row, columns, embedded, out)
@@ -262,7 +279,7 @@ mod tests {
         for types in &all_types {
             for selection in selections {
                 let items = postgrest_query::items(selection).unwrap();
-                let writer = RowWriter::new(&items, types);
+                let mut writer = RowWriter::new(&items, types);
                 for (id, fields) in ["0000000000000042", "a", "a\\\"b"]
                     .iter()
                     .flat_map(|id| fields.map(|fields| (id, fields)))

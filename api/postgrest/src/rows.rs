@@ -8,9 +8,9 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::sync::Arc;
 
-use aerodb_engine::BodyHeader;
 use aerodb_engine::json::{self, FieldPath, PathMatch, Value};
 use aerodb_engine::sql::interpreter::{JsonValue, SqlType};
+use aerodb_engine::{BodyHeader, BodyView, RecordBody, RowCell};
 use bytes::Bytes;
 
 use super::error::RestFailure;
@@ -21,8 +21,8 @@ use aerodb_api_http::error::Problem;
 /// A document on its way to a row.
 #[derive(Clone)]
 pub(super) struct DocumentRow {
-    pub(super) document: Bytes,
-    /// Where the document's id ends, and its head.
+    pub(super) document: RecordBody,
+    /// Where the document's id ends, and its head. A packed row has none.
     head: Option<(usize, usize)>,
     /// Embedded rows as JSON, by their name in the answer.
     pub(super) embedded: Vec<(Arc<str>, JsonText)>,
@@ -30,6 +30,7 @@ pub(super) struct DocumentRow {
 
 /// Where the id begins in a document with a head: behind `{"id":`.
 const ID_BEGIN: usize = 6;
+const QUOTED_UUID_BYTES: usize = 38;
 
 /// The columns of a row: their names, and their values as JSON.
 type RowCells<'r> = Vec<(Cow<'r, str>, CellValue<'r>)>;
@@ -71,7 +72,14 @@ pub(super) fn check_columns(items: &[SelectItem], types: &TableSchema) -> Result
 impl DocumentRow {
     pub(super) fn new(document: Bytes) -> Self {
         let head = BodyHeader::of(&document).map(|head| (ID_BEGIN + head.id.len(), head.end));
-        Self { document, head, embedded: Vec::new() }
+        Self { document: RecordBody::Json(document), head, embedded: Vec::new() }
+    }
+
+    pub(super) fn from_body(body: RecordBody) -> Self {
+        match body {
+            RecordBody::Json(json) => Self::new(json),
+            document => Self { document, head: None, embedded: Vec::new() },
+        }
     }
 
     /// The document's head, as [`BodyHeader::of`] finds it.
@@ -89,7 +97,15 @@ impl DocumentRow {
         let begin = match self.head() {
             Some(head) if column == "id" => return text_of(head.id),
             Some(head) if !column.starts_with('_') => head.end,
-            _ => 0,
+            _ => match self.document.view() {
+                BodyView::Packed(packed) if column == "id" => {
+                    return read_string(RowCell::Text(packed.id));
+                }
+                BodyView::Packed(packed) if !column.starts_with('_') && !column.contains('.') => {
+                    return read_string(packed.row.find(column)?);
+                }
+                _ => 0,
+            },
         };
         match json::member_as_text(&self.document, begin, column) {
             // A group has a path as one name.
@@ -296,6 +312,20 @@ fn text_of(json: &[u8]) -> Option<Cow<'_, str>> {
             std::str::from_utf8(text).ok().map(Cow::Borrowed)
         }
         _ => serde_json::from_slice(json).ok().map(Cow::Owned),
+    }
+}
+
+/// Like [`text_of`], for a cell.
+fn read_string(cell: RowCell<'_>) -> Option<Cow<'_, str>> {
+    match cell {
+        RowCell::Null | RowCell::Bool(_) | RowCell::Int(_) => None,
+        RowCell::Text(text) => std::str::from_utf8(text).ok().map(Cow::Borrowed),
+        RowCell::Json(json) => text_of(json),
+        formatted => {
+            let mut json = Vec::with_capacity(QUOTED_UUID_BYTES);
+            formatted.write_json(&mut json);
+            Some(Cow::Owned(text_of(&json)?.into_owned()))
+        }
     }
 }
 

@@ -34,6 +34,7 @@ mod manual;
 mod neighbours;
 mod node_settings;
 mod offline;
+mod packed_rows;
 mod pages;
 mod panics;
 mod passkeys;

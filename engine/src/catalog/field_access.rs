@@ -22,6 +22,9 @@ use crate::document::date_time::InCollection;
 use crate::document::filter::Filter;
 use crate::document::input::SYSTEM_FIELDS;
 use crate::document::json::{self, FieldPath, Value};
+use crate::storage::state::body::{BodyView, PackedView};
+use crate::storage::state::returned_body::ReturnedBody;
+use crate::storage::state::row_cell::RowCell;
 
 /// The wildcard in a policy's field list.
 pub const ALL_FIELDS: &str = "*";
@@ -292,12 +295,39 @@ impl FieldAccess {
 
     /// Removes the hidden fields from a stored document. Input that is not a JSON object is
     /// cleared.
-    pub fn mask(&self, document: &mut Bytes) {
-        if self.is_all() || document.is_empty() {
+    pub fn mask<Body: ReturnedBody>(&self, document: &mut Body) {
+        if self.is_all() || document.measure_json() == 0 {
             return;
         }
-        let masked = self.copy_members(document).or_else(|| self.parse_members(document));
-        *document = masked.unwrap_or_default().into();
+        let masked = match document.as_view() {
+            BodyView::Packed(packed) if !STAMP_FIELDS.iter().any(|name| self.allows(name)) => {
+                self.render_cells(&packed)
+            }
+            body => {
+                let json = body.to_json();
+                self.copy_members(&json).or_else(|| self.parse_members(&json))
+            }
+        };
+        *document = Body::from(Bytes::from(masked.unwrap_or_default()));
+    }
+
+    /// Renders the readable cells, without the revision and the timestamps.
+    fn render_cells(&self, packed: &PackedView<'_>) -> Option<Vec<u8>> {
+        let mut masked = vec![b'{'];
+        let id = (b"id".as_slice(), RowCell::Text(packed.id));
+        for (name, cell) in std::iter::once(id).chain(packed.row.fields()) {
+            let name = std::str::from_utf8(name).ok()?;
+            if self.allows(name) {
+                if masked.len() > 1 {
+                    masked.push(b',');
+                }
+                json::write_string(name, &mut masked);
+                masked.push(b':');
+                cell.write_json(&mut masked);
+            }
+        }
+        masked.push(b'}');
+        Some(masked)
     }
 
     /// Copies the readable members without parsing them. `None` if a name contains an escape.

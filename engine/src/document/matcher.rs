@@ -29,7 +29,17 @@ impl<'f> FilterMatcher<'f> {
     /// # Errors
     /// When the document is damaged.
     pub fn matches(&mut self, body: &[u8]) -> Result<bool, Error> {
-        let document = self.reader.read(body).map_err(|e| Error::malformed("a document", e))?;
+        self.matches_body(BodyView::Json(body))
+    }
+
+    /// As [`FilterMatcher::matches`], for a body of either format.
+    ///
+    /// # Errors
+    /// When the document is damaged.
+    #[inline]
+    pub fn matches_body(&mut self, body: BodyView<'_>) -> Result<bool, Error> {
+        let document =
+            self.reader.read_view(body).map_err(|e| Error::malformed("a document", e))?;
         Ok(self.filter.matches(document))
     }
 

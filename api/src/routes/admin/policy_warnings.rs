@@ -256,7 +256,8 @@ fn may_have_users(role: &str, view: &StateView) -> Result<bool, Problem> {
     let Some(users) = view.system_collection(USERS.name) else { return Ok(false) };
     let filter = Value::Object(vec![("role".to_owned(), Value::from(role))]);
     let filter = Some(Filter::parse(&filter).map_err(Problem::internal)?);
-    let found = view.list_from_memory(&users, &ListQuery { filter, ..ListQuery::of(1) })?;
+    let found =
+        view.list_from_memory::<bytes::Bytes>(&users, &ListQuery { filter, ..ListQuery::of(1) })?;
     Ok(found.is_none_or(|page| !page.items.is_empty()))
 }
 

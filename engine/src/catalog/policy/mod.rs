@@ -50,6 +50,7 @@ use crate::document::json::{self, FieldPath, Value};
 use crate::document::matcher::FilterMatcher;
 use crate::document::query_error::QueryError;
 use crate::storage::error::Error;
+use crate::storage::state::body::BodyView;
 pub(crate) use checks::check_document;
 pub(crate) use dependencies::PredicateInputs;
 pub use function_owners::FunctionOwner;
@@ -188,11 +189,20 @@ impl DocumentAccess {
     /// # Errors
     /// When the document is damaged, or a predicate fails.
     pub fn admits(&self, body: &[u8]) -> Result<bool, QueryError> {
+        self.admits_body(BodyView::Json(body))
+    }
+
+    /// Like [`Self::admits`], for a body of either format.
+    ///
+    /// # Errors
+    /// As [`Self::admits`].
+    #[inline]
+    pub fn admits_body(&self, body: BodyView<'_>) -> Result<bool, QueryError> {
         match self {
             Self::Closed => Ok(false),
             Self::Open => Ok(true),
             Self::Where(filter) => {
-                let is_match = FilterMatcher::new(filter).matches(body)?;
+                let is_match = FilterMatcher::new(filter).matches_body(body)?;
                 filter.find_failure().map_or(Ok(is_match), Err)
             }
         }

@@ -22,6 +22,7 @@ use crate::document::order::{DISTANCE, RELEVANCE, SortOrder};
 use crate::document::projection::{ALWAYS_SHOWN, Projection};
 use crate::planted;
 use crate::storage::error::Error;
+use crate::storage::state::returned_body::ReturnedBody;
 
 /// Whether a list also counts all matches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -240,9 +241,9 @@ fn defines_field(collection: &Collection, field: &str) -> bool {
 
 /// A page of a list.
 #[derive(Clone, Debug, PartialEq)]
-pub struct DocumentPage {
-    /// The documents, as JSON.
-    pub items: Vec<bytes::Bytes>,
+pub struct DocumentPage<Body = bytes::Bytes> {
+    /// The documents, by default as JSON.
+    pub items: Vec<Body>,
     /// Where the next page begins; `None` when there is none.
     pub next_cursor: Option<String>,
     /// The number of matches, if requested.
@@ -443,7 +444,7 @@ impl StateView {
                 let document = self
                     .document_at(collection.id, id.as_bytes(), revision)?
                     .ok_or_else(cursor::invalid)?;
-                let key = run::sort_key(&document.body, &query.members(), &query.order)?;
+                let key = run::sort_key(document.body.view(), &query.members(), &query.order)?;
                 Some(PagePosition { revision, key, id })
             }
             Some(CursorPosition::Groups(_)) => return Err(cursor::invalid()),
@@ -458,18 +459,33 @@ impl StateView {
         query: &ListQuery,
         expired: &(dyn Fn() -> bool + Sync),
     ) -> Result<(DocumentPage, QueryCost), QueryError> {
+        self.run_as(collection, query, expired)
+    }
+
+    /// Like [`Self::run`], with bodies of the given type.
+    pub(super) fn run_as<Body: ReturnedBody>(
+        &self,
+        collection: &Collection,
+        query: &ListQuery,
+        expired: &(dyn Fn() -> bool + Sync),
+    ) -> Result<(DocumentPage<Body>, QueryCost), QueryError> {
+        let from_json = |(page, cost): (DocumentPage, QueryCost)| {
+            let DocumentPage { items, next_cursor, count, revision } = page;
+            let items: Vec<Body> = items.into_iter().map(Body::from).collect();
+            (DocumentPage { items, next_cursor, count, revision }, cost)
+        };
         let query = &*query.bind_to_collection(collection);
         let corrected = self.correct_typos(collection, query, expired)?;
         let query = corrected.as_ref().unwrap_or(query);
         if let Some(grouping) = &query.grouping {
-            return self.list_groups(collection, query, grouping, expired);
+            return self.list_groups(collection, query, grouping, expired).map(from_json);
         }
         query.check_rank_names(collection)?;
         if !query.excerpts.is_empty() {
-            return self.list_with_excerpts(collection, query, expired);
+            return self.list_with_excerpts(collection, query, expired).map(from_json);
         }
         if query.order.is_ranked() {
-            return self.list_ranked(collection, query, expired);
+            return self.list_ranked(collection, query, expired).map(from_json);
         }
         let page_start = self.find_page_start(collection, query)?;
         let plan = self.plan_to_run(collection, &query.without_estimate(), page_start.1)?;
@@ -478,12 +494,12 @@ impl StateView {
 
     /// Runs `query` only if it reads the current revision and needs no sort, so that the scan can
     /// stop after one page. Otherwise returns `None`.
-    pub(super) fn list_in_order(
+    pub(super) fn list_in_order<Body: ReturnedBody>(
         &self,
         collection: &Collection,
         query: &ListQuery,
         expired: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Option<DocumentPage>, QueryError> {
+    ) -> Result<Option<DocumentPage<Body>>, QueryError> {
         let query = &*query.bind_to_collection(collection);
         let page_start = self.find_page_start(collection, query)?;
         // At earlier revisions, many former entries may have to be skipped.
@@ -500,14 +516,14 @@ impl StateView {
     }
 
     /// Executes `plan` from `start` on, and builds the page with its cursor.
-    fn execute_plan(
+    fn execute_plan<Body: ReturnedBody>(
         &self,
         collection: &Collection,
         query: &ListQuery,
         (start, revision): (Option<PagePosition>, u64),
         plan: &AccessPlan,
         expired: &(dyn Fn() -> bool + Sync),
-    ) -> Result<(DocumentPage, QueryCost), QueryError> {
+    ) -> Result<(DocumentPage<Body>, QueryCost), QueryError> {
         // `planted!` is false unless a test enables this deliberate bug.
         let revision = if planted!("cursor-at-the-latest") { self.revision() } else { revision };
         let actual = Mutex::default();

@@ -14,6 +14,7 @@ use crate::document::filter::{FieldTest, Filter, FilterCondition};
 use crate::document::json::{FieldPath, JsonType, Value};
 use crate::storage::error::Error;
 use crate::storage::kv::StoreErrorKind;
+use crate::storage::state::returned_body::ReturnedBody;
 
 /// The maximum page size and the maximum offset. The number of documents read is bounded by the
 /// deadline checks, as in [`StateView::list`].
@@ -57,21 +58,17 @@ impl StateView {
     }
 
     /// The document at `revision`, by default the latest version; `None` if it has to be read from
-    /// disk, by [`StateView::get_at`] or [`StateView::get`].
+    /// disk, by [`StateView::get_as`].
     ///
     /// # Errors
-    /// The same as for those functions.
-    pub fn get_from_memory(
+    /// As [`StateView::get_as`].
+    pub fn get_from_memory<Body: ReturnedBody>(
         &self,
         collection: &Collection,
         id: &str,
         revision: Option<u64>,
-    ) -> Result<Option<Option<StoredDocument>>, QueryError> {
-        let view = self.in_memory();
-        defer_slow_read(match revision {
-            Some(revision) => view.get_at(collection, id, revision),
-            None => view.get(collection, id),
-        })
+    ) -> Result<Option<Option<StoredDocument<Body>>>, QueryError> {
+        defer_slow_read(self.in_memory().get_as(collection, id, revision))
     }
 
     /// Several documents at `revision`; `None` if one of them has to be read from disk, by
@@ -79,12 +76,12 @@ impl StateView {
     ///
     /// # Errors
     /// As [`StateView::get_many_at`].
-    pub fn get_many_from_memory(
+    pub fn get_many_from_memory<Body: ReturnedBody>(
         &self,
         collection: &Collection,
         ids: &[impl AsRef<str>],
         revision: u64,
-    ) -> Result<Option<Vec<StoredDocument>>, QueryError> {
+    ) -> Result<Option<Vec<StoredDocument<Body>>>, QueryError> {
         defer_slow_read(self.in_memory().get_many_at(collection, ids, revision))
     }
 
@@ -109,11 +106,11 @@ impl StateView {
     ///
     /// # Errors
     /// As [`StateView::list`].
-    pub fn list_from_memory(
+    pub fn list_from_memory<Body: ReturnedBody>(
         &self,
         collection: &Collection,
         query: &ListQuery,
-    ) -> Result<Option<DocumentPage>, QueryError> {
+    ) -> Result<Option<DocumentPage<Body>>, QueryError> {
         let is_page_short =
             query.limit <= DOCUMENTS_MAX || query.filter.as_ref().is_some_and(lists_ids);
         let is_short = is_page_short && query.offset <= DOCUMENTS_MAX;
@@ -127,7 +124,8 @@ impl StateView {
         }
         // Pass an expired deadline: the scan gives up at its first check, after a few hundred
         // documents.
-        Ok(defer_slow_read(self.in_memory().list_in_order(collection, query, &|| true))?.flatten())
+        Ok(defer_slow_read(self.in_memory().list_in_order::<Body>(collection, query, &|| true))?
+            .flatten())
     }
 }
 

@@ -86,6 +86,7 @@ use crate::storage::kv::KvSnapshot;
 use crate::storage::retained_versions::RetainedVersions;
 use crate::storage::shared_dir::SharedDir;
 use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::returned_body::ReturnedBody;
 use crate::storage::state::{DOC, META, keys};
 
 /// A consistent snapshot of the state. Its functions may block on the disk.
@@ -124,11 +125,11 @@ pub struct StateView {
 
 /// A document as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StoredDocument {
+pub struct StoredDocument<Body = Bytes> {
     /// The revision that wrote it.
     pub revision: u64,
-    /// The final JSON, ready to send.
-    pub body: Bytes,
+    /// By default the final JSON, ready to send.
+    pub body: Body,
 }
 
 /// Statistics of a collection.
@@ -277,11 +278,27 @@ impl StateView {
         collection: &Collection,
         id: &str,
     ) -> Result<Option<StoredDocument>, QueryError> {
-        let revision = self.settled_revision(collection);
-        if revision < self.revision() {
-            return self.get_at(collection, id, revision);
-        }
-        Ok(self.document(collection.id, id.as_bytes())?.map(StoredDocument::from))
+        self.get_as(collection, id, None)
+    }
+
+    /// The document at `revision`, by default its latest version, with a body of the given type.
+    ///
+    /// # Errors
+    /// As [`StateView::get_at`].
+    pub fn get_as<Body: ReturnedBody>(
+        &self,
+        collection: &Collection,
+        id: &str,
+        revision: Option<u64>,
+    ) -> Result<Option<StoredDocument<Body>>, QueryError> {
+        let requested = revision.unwrap_or_else(|| self.settled_revision(collection));
+        let found = if revision.is_some() || requested < self.revision() {
+            let revision = self.readable_revision(collection, requested)?;
+            self.document_at(collection.id, id.as_bytes(), revision)?
+        } else {
+            self.document(collection.id, id.as_bytes())?
+        };
+        Ok(found.map(StoredDocument::from))
     }
 
     /// Returns the revision at which readers see `collection`. This is the view's revision, unless
@@ -450,9 +467,9 @@ impl StateView {
     }
 }
 
-impl From<DocumentRecord> for StoredDocument {
+impl<Body: ReturnedBody> From<DocumentRecord> for StoredDocument<Body> {
     fn from(document: DocumentRecord) -> Self {
-        Self { revision: document.revision, body: document.body.into_json() }
+        Self { revision: document.revision, body: Body::from_stored(document.body) }
     }
 }
 

@@ -14,6 +14,7 @@ use crate::document::filter::{ElemMatch, FieldTest, Filter, FilterCondition};
 use crate::document::json::Value;
 use crate::document::order::{SortDirection, SortOrder};
 use crate::document::query_error::QueryError;
+use crate::storage::state::returned_body::ReturnedBody;
 
 /// Replaces each value in a query shape.
 const PLACEHOLDER: &str = "?";
@@ -56,13 +57,13 @@ impl StateView {
     ///
     /// # Errors
     /// As [`StateView::list`].
-    pub fn list_measured(
+    pub fn list_measured<Body: ReturnedBody>(
         &self,
         collection: &Collection,
         query: &ListQuery,
         expired: &(dyn Fn() -> bool + Sync),
-    ) -> Result<(DocumentPage, QueryCost), QueryError> {
-        self.run(collection, query, expired)
+    ) -> Result<(DocumentPage<Body>, QueryCost), QueryError> {
+        self.run_as(collection, query, expired)
     }
 
     /// How many queries on this node have used the index with the ID `index`.

@@ -57,7 +57,7 @@ pub(super) fn list(
     let view = leader.node.view();
     let collection = view.collection(name).expect("the collection exists");
     let page = view.list(&collection, query, &|| false);
-    if let Ok(Some(at_once)) = view.list_from_memory(&collection, query) {
+    if let Ok(Some(at_once)) = view.list_from_memory::<bytes::Bytes>(&collection, query) {
         assert_eq!(Some(&at_once), page.as_ref().ok(), "{query:?}");
     }
     page
@@ -104,7 +104,7 @@ pub(super) fn ids_by_page(
     loop {
         let query = ListQuery { cursor, ..query.clone() };
         let page = view.list(collection, &query, &|| false).unwrap();
-        if let Some(at_once) = view.list_from_memory(collection, &query).unwrap() {
+        if let Some(at_once) = view.list_from_memory::<bytes::Bytes>(collection, &query).unwrap() {
             assert_eq!(at_once, page, "{query:?}");
         }
         let id = |body: &bytes::Bytes| {

@@ -47,14 +47,16 @@ pub(super) fn measure_empty_document(id: &[u8]) -> usize {
 /// An owned body. It dereferences to its JSON, which a packed row renders on first use. Code that
 /// runs for each row should use [`Self::view`] instead.
 #[derive(Clone, Debug)]
-pub(crate) enum RecordBody {
+pub enum RecordBody {
+    /// A JSON object.
     Json(Bytes),
+    /// A packed row.
     Packed(Arc<PackedBody>),
 }
 
 /// A packed row with the ID from its key and the system fields from its record.
 #[derive(Clone, Debug)]
-pub(crate) struct PackedBody {
+pub struct PackedBody {
     /// A UUID needs no allocation.
     id: SmallVec<[u8; 36]>,
     pub(super) stamp: RowStamp,
@@ -85,8 +87,9 @@ impl RecordBody {
         Self::Packed(Arc::new(PackedBody { id, stamp, row, json: OnceLock::new() }))
     }
 
+    /// Borrows the body in its stored format.
     #[inline]
-    pub(crate) fn view(&self) -> BodyView<'_> {
+    pub fn view(&self) -> BodyView<'_> {
         match self {
             Self::Json(json) => BodyView::Json(json),
             Self::Packed(packed) => BodyView::Packed(packed.view()),
@@ -95,11 +98,16 @@ impl RecordBody {
 
     /// The size of the JSON. It renders nothing.
     #[inline]
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         match self {
             Self::Json(json) => json.len(),
             Self::Packed(packed) => packed.row.view().measure_json(packed.stamp.revision),
         }
+    }
+
+    /// Whether the body has no bytes. It renders nothing.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
     }
 
     #[inline]
@@ -161,8 +169,10 @@ impl From<Vec<u8>> for RecordBody {
 
 /// A borrowed body.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum BodyView<'a> {
+pub enum BodyView<'a> {
+    /// A JSON object.
     Json(&'a [u8]),
+    /// A packed row.
     Packed(PackedView<'a>),
 }
 
@@ -176,8 +186,9 @@ impl<'a> BodyView<'a> {
         }
     }
 
+    /// The JSON, which a packed row renders on each call.
     #[inline]
-    pub(crate) fn to_json(self) -> Cow<'a, [u8]> {
+    pub fn to_json(self) -> Cow<'a, [u8]> {
         match self {
             Self::Json(json) => Cow::Borrowed(json),
             Self::Packed(packed) => Cow::Owned(packed.render()),
@@ -185,12 +196,14 @@ impl<'a> BodyView<'a> {
     }
 }
 
-/// A borrowed [`PackedBody`].
+/// A borrowed packed row with its ID and system fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PackedView<'a> {
-    pub(crate) id: &'a [u8],
+pub struct PackedView<'a> {
+    /// The ID as UTF-8.
+    pub id: &'a [u8],
     pub(crate) stamp: RowStamp,
-    pub(crate) row: RowView<'a>,
+    /// The fields.
+    pub row: RowView<'a>,
 }
 
 impl PackedView<'_> {

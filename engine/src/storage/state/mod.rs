@@ -9,6 +9,7 @@ pub(crate) mod marks;
 pub(crate) mod ordinals;
 pub(crate) mod packed_row;
 pub(crate) mod record;
+pub(crate) mod returned_body;
 pub(crate) mod row_cell;
 
 use aerodb_proto::{CollectionCounts, IndexCounts};

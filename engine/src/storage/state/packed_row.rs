@@ -43,9 +43,9 @@ impl PackedRow {
     }
 }
 
-/// A borrowed [`PackedRow`]. A *slot* is the position of a field in it.
+/// A borrowed packed row. A *slot* is the position of a field in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RowView<'a>(pub(super) &'a [u8]);
+pub struct RowView<'a>(pub(super) &'a [u8]);
 
 impl<'a> RowView<'a> {
     /// Checks the structure once, so that reading a field cannot fail.
@@ -92,8 +92,9 @@ impl<'a> RowView<'a> {
         bytes as usize + count_digits(revision)
     }
 
+    /// The number of slots.
     #[inline]
-    pub(crate) fn field_count(self) -> usize {
+    pub fn field_count(self) -> usize {
         usize::from(u16::from_le_bytes([self.0[4], self.0[5]]))
     }
 
@@ -122,12 +123,12 @@ impl<'a> RowView<'a> {
 
     /// The encoded names. Rows for which they are equal have each field in the same slot.
     #[inline]
-    pub(crate) fn name_block(self) -> &'a [u8] {
+    pub fn name_block(self) -> &'a [u8] {
         &self.0[self.find_start(self.field_count())..self.0.len() - self.directory_bytes()]
     }
 
     /// The name in each slot. None of them needs JSON escapes.
-    pub(crate) fn names(self) -> impl Iterator<Item = &'a [u8]> {
+    pub fn names(self) -> impl Iterator<Item = &'a [u8]> {
         let mut unread = self.name_block();
         std::iter::from_fn(move || {
             let (length, rest) = unread.split_first()?;
@@ -139,7 +140,7 @@ impl<'a> RowView<'a> {
 
     /// The value in `slot`, which must be below [`Self::field_count`].
     #[inline]
-    pub(crate) fn read_cell(self, slot: usize) -> RowCell<'a> {
+    pub fn read_cell(self, slot: usize) -> RowCell<'a> {
         let entry = self.read_entry(slot);
         let bytes = &self.0[self.find_start(slot)..read_end(entry)];
         match entry[0] {
@@ -162,7 +163,7 @@ impl<'a> RowView<'a> {
     }
 
     /// The value of `field`, unless it is absent. The ID is not a field.
-    pub(crate) fn find(self, field: &str) -> Option<RowCell<'a>> {
+    pub fn find(self, field: &str) -> Option<RowCell<'a>> {
         self.names().position(|name| name == field.as_bytes()).map(|slot| self.read_cell(slot))
     }
 }

@@ -19,14 +19,18 @@ const QUOTES_BYTES: usize = 2;
 
 /// The value of a field. Equal cells have equal JSON, but any value can also be a `Json` cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RowCell<'a> {
+pub enum RowCell<'a> {
+    /// JSON's `null`.
     Null,
+    /// A boolean.
     Bool(bool),
+    /// An integer.
     Int(i64),
+    /// A UUID, whose string is lowercase and hyphenated.
     Uuid([u8; 16]),
-    /// Days since 1970, within [`CELL_DAYS`].
+    /// Days since 1970, within the years 1 to 9999.
     Date(i64),
-    /// Microseconds since 1970, within [`CELL_MICROS`].
+    /// Microseconds since 1970, within the same years.
     Timestamp(i64),
     /// Like `Timestamp`, but its string ends with `Z`.
     TimestampTz(i64),
@@ -44,7 +48,7 @@ pub(crate) struct FormattedCell {
 
 impl RowCell<'_> {
     /// Appends the value as JSON.
-    pub(crate) fn write_json(self, out: &mut Vec<u8>) {
+    pub fn write_json(self, out: &mut Vec<u8>) {
         match self {
             Self::Null => out.extend_from_slice(b"null"),
             Self::Bool(true) => out.extend_from_slice(b"true"),

@@ -7,10 +7,10 @@
 
 use std::sync::Arc;
 
-use aerodb_engine::StateView;
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::field_access::{FieldAccess, FieldDenied, has_field_policies};
 use aerodb_engine::view::{DocumentPage, FeedEvent, ListQuery};
+use aerodb_engine::{ReturnedBody, StateView};
 use aerodb_proto::{Collection, Outcome};
 use aerodb_raft::ReadConsistency;
 
@@ -63,7 +63,11 @@ pub fn refuse_field(denied: FieldDenied) -> Problem {
 }
 
 /// Removes hidden fields from the page of `query`. Groups have only fields that were checked.
-pub(super) fn mask_page(fields: &FieldAccess, query: &ListQuery, page: &mut DocumentPage) {
+pub(super) fn mask_page<Body: ReturnedBody>(
+    fields: &FieldAccess,
+    query: &ListQuery,
+    page: &mut DocumentPage<Body>,
+) {
     if !fields.is_all() && query.grouping.is_none() {
         page.items.iter_mut().for_each(|item| fields.mask(item));
     }

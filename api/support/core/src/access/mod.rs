@@ -43,7 +43,7 @@ use aerodb_engine::policy::DocumentAccess;
 use aerodb_engine::view::{
     CountMode, DocumentPage, ListQuery, QueryCost, QueryError, QueryPlan, StoredDocument,
 };
-use aerodb_engine::{FilterMatcher, StateView};
+use aerodb_engine::{FilterMatcher, ReturnedBody, StateView};
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
 use bytes::Bytes;
@@ -154,10 +154,13 @@ async fn is_visible_now(
 }
 
 /// Returns the stored documents that match the policy `filter`.
-fn keep_matching(filter: &Filter, documents: Vec<Bytes>) -> Result<Vec<Bytes>, QueryError> {
+fn keep_matching<Body: ReturnedBody>(
+    filter: &Filter,
+    documents: Vec<Body>,
+) -> Result<Vec<Body>, QueryError> {
     let (mut matcher, mut kept) = (FilterMatcher::new(filter), Vec::with_capacity(documents.len()));
     for document in documents {
-        if matcher.matches(&document)? {
+        if matcher.matches_body(document.as_view())? {
             kept.push(document);
         }
     }
@@ -290,7 +293,7 @@ impl<'a> DocumentReader<'a> {
     /// Returns the document `id`, if it exists.
     pub async fn get(&self, id: &str) -> Result<Option<StoredDocument>, Problem> {
         let fields = self.authorize_revision(self.as_of)?;
-        let mut found = self.find_visible(id).await?;
+        let mut found = self.find_visible::<Bytes>(id).await?;
         found.iter_mut().for_each(|document| fields.mask(&mut document.body));
         if let Some(audited) = &self.audited {
             audited.note(self.state, found.iter().map(|document| &document.body));
@@ -298,8 +301,11 @@ impl<'a> DocumentReader<'a> {
         Ok(found)
     }
 
-    async fn find_visible(&self, id: &str) -> Result<Option<StoredDocument>, Problem> {
-        let found = self.find(id).await?;
+    async fn find_visible<Body: ReturnedBody>(
+        &self,
+        id: &str,
+    ) -> Result<Option<StoredDocument<Body>>, Problem> {
+        let found = self.find::<Body>(id).await?;
         match (&self.reading.access, &found) {
             (DocumentAccess::Open, _) | (_, None) => Ok(found),
             (access, Some(document)) => {
@@ -324,7 +330,15 @@ impl<'a> DocumentReader<'a> {
     }
 
     /// Returns the readable documents among `ids`, in the same order.
-    pub async fn get_many(&self, ids: &[String]) -> Result<Vec<Bytes>, Problem> {
+    pub fn get_many(&self, ids: &[String]) -> impl Future<Output = Result<Vec<Bytes>, Problem>> {
+        self.get_many_as::<Bytes>(ids)
+    }
+
+    /// Like [`Self::get_many`], with bodies of the given type.
+    pub async fn get_many_as<Body: ReturnedBody>(
+        &self,
+        ids: &[String],
+    ) -> Result<Vec<Body>, Problem> {
         let CollectionView { view, access, .. } = &self.reading;
         let fields = self.authorize_revision(self.as_of)?;
         let revision = self.as_of.unwrap_or(view.revision());
@@ -341,11 +355,11 @@ impl<'a> DocumentReader<'a> {
         };
         let budgets = self.state.front().budgets();
         let mut found = loop {
-            let Some(found) = self.fetch_many(ids, revision).await? else {
+            let Some(found) = self.fetch_many::<Body>(ids, revision).await? else {
                 budgets.acquire_build_slot().await?;
                 continue;
             };
-            let bytes = found.iter().map(Bytes::len).sum();
+            let bytes = found.iter().map(Body::measure_json).sum();
             if let Some(found) = budgets.admit_read(found, bytes).await? {
                 break found;
             }
@@ -368,13 +382,13 @@ impl<'a> DocumentReader<'a> {
     }
 
     /// Reads documents by ID, ignoring policies; `None` if that needs a build slot.
-    async fn fetch_many(
+    async fn fetch_many<Body: ReturnedBody>(
         &self,
         ids: &[String],
         revision: u64,
-    ) -> Result<Option<Vec<Bytes>>, Problem> {
+    ) -> Result<Option<Vec<Body>>, Problem> {
         let CollectionView { view, collection, .. } = &self.reading;
-        if let Some(found) = view.get_many_from_memory(collection, ids, revision)? {
+        if let Some(found) = view.get_many_from_memory::<Body>(collection, ids, revision)? {
             return Ok(Some(found.into_iter().map(|document| document.body).collect()));
         }
         let (view, collection, ids) = (view.clone(), collection.clone(), ids.to_owned());
@@ -386,8 +400,8 @@ impl<'a> DocumentReader<'a> {
         let fetch = move || {
             let (mut found, mut bytes) = (Vec::new(), 0);
             for ids in ids.chunks(ids_max) {
-                for document in view.get_many_at(&collection, ids, revision)? {
-                    bytes += document.body.len();
+                for document in view.get_many_at::<Body>(&collection, ids, revision)? {
+                    bytes += document.body.measure_json();
                     found.push(document.body);
                 }
                 if bytes > bytes_max {
@@ -399,28 +413,41 @@ impl<'a> DocumentReader<'a> {
         self.state.fetching(fetch).await
     }
 
-    async fn find(&self, id: &str) -> Result<Option<StoredDocument>, Problem> {
+    async fn find<Body: ReturnedBody>(
+        &self,
+        id: &str,
+    ) -> Result<Option<StoredDocument<Body>>, Problem> {
         let CollectionView { view, collection, .. } = &self.reading;
         if let Some(found) = view.get_from_memory(collection, id, self.as_of)? {
             return Ok(found);
         }
         let (view, collection, id, as_of) =
             (view.clone(), collection.clone(), id.to_owned(), self.as_of);
-        let find = move || match as_of {
-            Some(revision) => view.get_at(&collection, &id, revision),
-            None => view.get(&collection, &id),
-        };
+        let find = move || view.get_as::<Body>(&collection, &id, as_of);
         self.state.fetching(find).await
     }
 
     /// Reads a page of matching documents. `time` is the timeout, excluding time spent queued.
-    pub async fn page(&self, query: &ListQuery, time: Duration) -> Result<DocumentPage, Problem> {
+    pub fn page(
+        &self,
+        query: &ListQuery,
+        time: Duration,
+    ) -> impl Future<Output = Result<DocumentPage, Problem>> {
+        self.page_as::<Bytes>(query, time)
+    }
+
+    /// Like [`Self::page`], with bodies of the given type.
+    pub async fn page_as<Body: ReturnedBody>(
+        &self,
+        query: &ListQuery,
+        time: Duration,
+    ) -> Result<DocumentPage<Body>, Problem> {
         let fields = self.authorize_revision(query.find_revision().or(self.as_of))?;
         fields.check_query(self.collection(), query).map_err(refuse_field)?;
         let mut page = match self.only_id(query) {
             Some(id) => DocumentPage {
                 items: self
-                    .find_visible(id)
+                    .find_visible::<Body>(id)
                     .await?
                     .into_iter()
                     .map(|document| document.body)
@@ -434,7 +461,7 @@ impl<'a> DocumentReader<'a> {
         if let Some(audited) = &self.audited {
             audited.note(self.state, &page.items);
         }
-        if page.items.iter().map(|item| item.len()).sum::<usize>() > ISOLATED_PAGE_BYTES_MIN {
+        if page.items.iter().map(Body::measure_json).sum::<usize>() > ISOLATED_PAGE_BYTES_MIN {
             isolate_handler().await;
         }
         if !self.keeps_stamps || !fields.has_all_content() {
@@ -460,24 +487,24 @@ impl<'a> DocumentReader<'a> {
     }
 
     /// Reads a page. If it turns out to be large, it may be read again with a build slot.
-    async fn admitted_page(
+    async fn admitted_page<Body: ReturnedBody>(
         &self,
         query: &ListQuery,
         time: Duration,
-    ) -> Result<DocumentPage, Problem> {
+    ) -> Result<DocumentPage<Body>, Problem> {
         let budgets = self.state.front().budgets();
         // While slots are free, avoid sorting or counting twice for a service key.
         let is_cheap_to_repeat = query.order.is_by_id() && query.count == CountMode::None;
         loop {
             let is_probe = !has_build_slot() && (self.caller.is_some() || is_cheap_to_repeat);
             let bytes_max = if is_probe { PROBE_BYTES_MAX } else { usize::MAX };
-            let page = self.measured_page(query, bytes_max, time).await?;
+            let page = self.measured_page::<Body>(query, bytes_max, time).await?;
             if is_probe && page.next_cursor.is_some() && page.items.len() < query.limit {
                 drop(page);
                 budgets.acquire_build_slot().await?;
                 continue;
             }
-            let bytes = page.items.iter().map(Bytes::len).sum();
+            let bytes = page.items.iter().map(Body::measure_json).sum();
             if let Some(page) = budgets.admit_read(page, bytes).await? {
                 return Ok(page);
             }
@@ -485,12 +512,12 @@ impl<'a> DocumentReader<'a> {
     }
 
     /// Reads a page and records it in the slow query statistics.
-    async fn measured_page(
+    async fn measured_page<Body: ReturnedBody>(
         &self,
         query: &ListQuery,
         bytes_max: usize,
         time: Duration,
-    ) -> Result<DocumentPage, Problem> {
+    ) -> Result<DocumentPage<Body>, Problem> {
         let CollectionView { view, collection, .. } = &self.reading;
         let (query, began) = (self.restrict_query(query), Instant::now());
         let slow_queries = self.state.slow_queries();
@@ -513,7 +540,7 @@ impl<'a> DocumentReader<'a> {
         let timeout = timeout.min(of_role.unwrap_or(timeout));
         let read = move |expired: &(dyn Fn() -> bool + Sync)| {
             let began = Instant::now();
-            let result = view.list_measured(&collection, &query, expired);
+            let result = view.list_measured::<Body>(&collection, &query, expired);
             let cost = match &result {
                 Ok((_, cost)) => *cost,
                 // The query did not finish, so its row counts are unknown and suggest no index.

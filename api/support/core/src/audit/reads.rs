@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_engine::BodyHeader;
+use aerodb_engine::ReturnedBody;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_proto::{AuditScope, Collection};
 use parking_lot::Mutex;
@@ -59,18 +60,19 @@ impl AuditedReader {
     }
 
     /// Records returned documents, whether complete or projected.
-    pub(crate) fn note<'a>(
+    pub(crate) fn note<'a, Body: ReturnedBody>(
         &self,
         state: &ApiState,
-        documents: impl IntoIterator<Item = &'a bytes::Bytes>,
+        documents: impl IntoIterator<Item = &'a Body>,
     ) {
         self.add(state, |reads| {
             for document in documents {
                 reads.documents += 1;
-                let id = BodyHeader::of(document).map(|header| header.id);
+                let document = document.as_view().to_json();
+                let id = BodyHeader::of(&document).map(|header| header.id);
                 // A document whose system fields are hidden has no header.
-                let id =
-                    id.or_else(|| aerodb_engine::json::member_as_text(document, 0, "id").flatten());
+                let id = id
+                    .or_else(|| aerodb_engine::json::member_as_text(&document, 0, "id").flatten());
                 let id = id.and_then(|id| serde_json::from_slice::<String>(id).ok());
                 if let Some(id) = id.filter(|id| !reads.ids.contains(id))
                     && reads.ids.len() < DOCUMENT_IDS_MAX

@@ -265,6 +265,12 @@ impl TableSchema {
         shown
     }
 
+    /// Whether [`Self::member_to_row`] may change the values of the field `name`.
+    pub fn converts_member(&self, name: &str) -> bool {
+        self.integer_ids.iter().any(|path| path.starts_with(name))
+            || self.timestamps.iter().any(|field| field == name)
+    }
+
     /// Appends what [`Self::member_to_row`] returns, without allocating for a timestamp.
     pub fn append_member(&self, name: &[u8], text: &[u8], out: &mut Vec<u8>) {
         if self.integer_ids.iter().any(|path| path.as_bytes().starts_with(name)) {

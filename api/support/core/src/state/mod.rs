@@ -22,6 +22,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use aerodb_engine::ReturnedBody;
 use aerodb_engine::credential::{AccessOperation, Principal};
 use aerodb_engine::policy::{DocumentAccess, PolicySide};
 use aerodb_engine::prepare::SystemWrite;
@@ -643,17 +644,17 @@ impl ApiState {
     }
 
     /// Whether `access` allows a stored document.
-    pub async fn test_access(
+    pub async fn test_access<Body: ReturnedBody>(
         &self,
         caller: Option<&Caller>,
         access: &DocumentAccess,
-        body: &bytes::Bytes,
+        body: &Body,
     ) -> Result<bool, Problem> {
         if !access.runs_sql() {
-            return Ok(access.admits(body)?);
+            return Ok(access.admits_body(body.as_view())?);
         }
         let (access, body) = (access.clone(), body.clone());
-        self.run_policies(caller, true, move || access.admits(&body)).await
+        self.run_policies(caller, true, move || access.admits_body(body.as_view())).await
     }
 
     /// Submits `op` for `caller`. A rejected write is returned as an error.

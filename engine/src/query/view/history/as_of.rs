@@ -20,6 +20,7 @@ use crate::query::view::{StateView, StoredDocument};
 use crate::storage::error::Error;
 use crate::storage::state::body::{BodyView, RecordBody};
 use crate::storage::state::record::{DocumentRecord, HistoryRecord, RecordView};
+use crate::storage::state::returned_body::ReturnedBody;
 use crate::storage::state::{DOC, HISTORY, keys};
 
 /// The maximum number of a document's versions that are skipped one by one. Beyond that, a seek is
@@ -37,8 +38,7 @@ impl StateView {
         id: &str,
         revision: u64,
     ) -> Result<Option<StoredDocument>, QueryError> {
-        let revision = self.readable_revision(collection, revision)?;
-        Ok(self.document_at(collection.id, id.as_bytes(), revision)?.map(StoredDocument::from))
+        self.get_as(collection, id, Some(revision))
     }
 
     /// The version of a document whose `_revision` is `revision`. A large transaction may have
@@ -60,12 +60,12 @@ impl StateView {
     ///
     /// # Errors
     /// As [`StateView::get_at`].
-    pub fn get_many_at(
+    pub fn get_many_at<Body: ReturnedBody>(
         &self,
         collection: &Collection,
         ids: &[impl AsRef<str>],
         revision: u64,
-    ) -> Result<Vec<StoredDocument>, QueryError> {
+    ) -> Result<Vec<StoredDocument<Body>>, QueryError> {
         let revision = self.readable_revision(collection, revision)?;
         let (number, mut keys) =
             (collection.id.to_be_bytes(), PackedKeys::with_capacity(ids.len()));

@@ -25,6 +25,8 @@ use crate::query::view::cursor::PagePosition;
 use crate::query::view::list::{CountMode, ListQuery, QueryCost};
 use crate::query::view::plan::{PlannedAccess, remove_implied};
 use crate::storage::error::Error;
+use crate::storage::state::body::{BodyView, RecordBody};
+use crate::storage::state::returned_body::ReturnedBody;
 
 /// The deadline is checked after this many documents or bytes, whichever comes first.
 const STEPS_PER_CHECK: u64 = 256;
@@ -95,9 +97,9 @@ impl MemberReads {
 }
 
 /// The result of a list.
-pub(in crate::query::view) struct ListResult {
+pub(in crate::query::view) struct ListResult<Body> {
     /// The returned documents.
-    pub(in crate::query::view) items: Vec<Bytes>,
+    pub(in crate::query::view) items: Vec<Body>,
     /// The sort key and id of the last one, if more documents follow.
     pub(in crate::query::view) next: Option<(Vec<Value>, String)>,
     pub(in crate::query::view) count: Option<u64>,
@@ -105,10 +107,10 @@ pub(in crate::query::view) struct ListResult {
 
 impl QueryRun<'_> {
     /// Reads a page from an access path that is in the requested order, starting after the cursor.
-    pub(in crate::query::view) fn read_ordered_page(
+    pub(in crate::query::view) fn read_ordered_page<Body: ReturnedBody>(
         &self,
         access: &PlannedAccess,
-    ) -> Result<ListResult, QueryError> {
+    ) -> Result<ListResult<Body>, QueryError> {
         let items = Vec::with_capacity(self.query.limit.min(ITEMS_EXPECTED_MAX));
         let (mut items, mut last, mut more) = (items, None, false);
         let mut skip = self.skip();
@@ -134,12 +136,12 @@ impl QueryRun<'_> {
                 more = true;
                 return Ok(counting);
             }
-            let item = self.project(scanned, value, copies_body);
-            bytes += item.len();
+            let item: Body = self.project(scanned, value, copies_body);
+            bytes += item.measure_json();
             items.push(item);
             // Only the last document's sort key is needed, for the cursor.
             if items.len() >= self.query.limit || bytes > self.page_bytes_max() {
-                last = Some((self.key(&scanned.body.view().to_json())?, scanned.id.to_owned()));
+                last = Some((self.key(scanned.body.view())?, scanned.id.to_owned()));
             }
             Ok(true)
         });
@@ -190,7 +192,7 @@ impl QueryRun<'_> {
     }
 
     /// The sort key of a document.
-    fn key(&self, body: &[u8]) -> Result<Vec<Value>, QueryError> {
+    fn key(&self, body: BodyView<'_>) -> Result<Vec<Value>, QueryError> {
         sort_key(body, &self.members, &self.query.order)
     }
 
@@ -204,10 +206,10 @@ impl QueryRun<'_> {
     /// `offset + limit` rows after the cursor, which bounds memory. With an offset, only sort keys
     /// are kept, and the page's documents are fetched again. If an index provides the leading sort
     /// keys, the scan stops once those exceed the keys of the page's last row.
-    pub(in crate::query::view) fn read_sorted_page(
+    pub(in crate::query::view) fn read_sorted_page<Body: ReturnedBody>(
         &self,
         access: &PlannedAccess,
-    ) -> Result<ListResult, QueryError> {
+    ) -> Result<ListResult<Body>, QueryError> {
         let (skip, order, limits) = (self.skip(), &self.query.order, &self.view.limits);
         // Without an offset, the page ends once its rows reach this size. Gathered IDs take at most
         // half of the query's memory, so the rows always fit.
@@ -251,7 +253,7 @@ impl QueryRun<'_> {
             let key = order.key(value).map_err(invalid_order_error)?;
             // Copy the body, because documents fetched together share a buffer that it would keep
             // alive.
-            let body = (skip == 0).then(|| scanned.body.copy_json());
+            let body = (skip == 0).then(|| RecordBody::copy_from(scanned.body.view()));
             best.add(CandidateRow { key, id: scanned.id.to_owned(), body });
             Ok(true)
         })?;
@@ -271,14 +273,14 @@ impl QueryRun<'_> {
                 Some(body) => body,
                 None => self.refetch_document(&row.id)?,
             };
-            let item: Bytes = match &self.query.select {
-                Some(select) => select
-                    .apply(reader.read(&body).map_err(corrupt_document_error)?)
-                    .to_bytes()
-                    .into(),
-                None => body,
+            let item = match &self.query.select {
+                Some(select) => {
+                    let value = reader.read_view(body.view()).map_err(corrupt_document_error)?;
+                    Body::from(Bytes::from(select.apply(value).to_bytes()))
+                }
+                None => Body::from_stored(body),
             };
-            bytes += item.len();
+            bytes += item.measure_json();
             items.push(item);
             last = Some((row.key, row.id));
         }
@@ -286,7 +288,7 @@ impl QueryRun<'_> {
     }
 
     /// Reads a document again.
-    fn refetch_document(&self, id: &str) -> Result<Bytes, QueryError> {
+    fn refetch_document(&self, id: &str) -> Result<RecordBody, QueryError> {
         let found = self.view.document_at(self.collection.id, id.as_bytes(), self.revision)?;
         let lost = || {
             Error::malformed(
@@ -294,7 +296,7 @@ impl QueryRun<'_> {
                 format!("{id:?} was found by the scan but could not be read again"),
             )
         };
-        Ok(found.ok_or_else(lost)?.body.into_json())
+        Ok(found.ok_or_else(lost)?.body)
     }
 
     /// Calls `visit` with each matching document of `access` after `start`, until it returns false.
@@ -356,7 +358,7 @@ impl QueryRun<'_> {
             if !matches && actual.examined - actual.matched >= misses_max {
                 last = Some(PagePosition {
                     revision: self.revision,
-                    key: self.key(&scanned.body.view().to_json())?,
+                    key: self.key(scanned.body.view())?,
                     id: scanned.id.to_owned(),
                 });
                 break;
@@ -378,11 +380,16 @@ impl QueryRun<'_> {
 
     /// The document as it is returned. Documents fetched together share a buffer. `copies_body`
     /// copies this one, so that it does not keep the memory of filtered-out documents alive.
-    fn project(&self, scanned: &SourceDocument<'_>, value: &Value, copies_body: bool) -> Bytes {
+    fn project<Body: ReturnedBody>(
+        &self,
+        scanned: &SourceDocument<'_>,
+        value: &Value,
+        copies_body: bool,
+    ) -> Body {
         match &self.query.select {
-            Some(select) => select.apply(value).to_bytes().into(),
-            None if copies_body => scanned.body.copy_json(),
-            None => scanned.body.to_bytes(),
+            Some(select) => Body::from(Bytes::from(select.apply(value).to_bytes())),
+            None if copies_body => Body::copy_from(scanned.body.view()),
+            None => scanned.body.to_returned(),
         }
     }
 }
@@ -408,14 +415,14 @@ fn simplify_filter(filter: &Filter, access: &PlannedAccess) -> Option<Filter> {
 
 /// The sort key of a document, from its `members`.
 pub(in crate::query::view) fn sort_key(
-    body: &[u8],
+    body: BodyView<'_>,
     members: &MemberNames,
     order: &SortOrder,
 ) -> Result<Vec<Value>, QueryError> {
     if order.is_by_id() {
         return Ok(Vec::new());
     }
-    let document = body::read(body, members).map_err(corrupt_document_error)?;
+    let document = body::read_view(body, members).map_err(corrupt_document_error)?;
     order.key(&document).map_err(invalid_order_error)
 }
 

@@ -5,8 +5,6 @@
 //! - [`DocumentFetch`] takes IDs from an [`IdSource`], and fetches their documents in batches.
 //! - [`IndexOnlyScan`] decodes fields from index entries, and reads no documents.
 
-use bytes::Bytes;
-
 use super::deadline::DeadlineCheck;
 use super::entries::IndexWalk;
 use super::gather::GatheredIds;
@@ -23,6 +21,7 @@ use crate::storage::error::Error;
 use crate::storage::state::body::{BodyView, RecordBody};
 use crate::storage::state::keys;
 use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::returned_body::ReturnedBody;
 
 /// The documents of an access path.
 pub(super) enum DocumentSource<'a> {
@@ -64,17 +63,12 @@ impl<'a> DocumentBody<'a> {
         }
     }
 
-    /// The JSON, in a buffer that outlives the source.
-    pub(super) fn to_bytes(self) -> Bytes {
+    /// The body, in a buffer that outlives the source.
+    pub(super) fn to_returned<Body: ReturnedBody>(self) -> Body {
         match self {
-            DocumentBody::Shared(body) => body.to_json(),
-            _ => self.copy_json(),
+            DocumentBody::Shared(body) => Body::from_stored(body.clone()),
+            _ => Body::copy_from(self.view()),
         }
-    }
-
-    /// The JSON, in a buffer of its own.
-    pub(super) fn copy_json(&self) -> Bytes {
-        self.view().to_json().into_owned().into()
     }
 }
 

@@ -3,10 +3,9 @@
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-use bytes::Bytes;
-
 use crate::document::json::Value;
 use crate::document::order::SortOrder;
+use crate::storage::state::body::RecordBody;
 
 /// The approximate memory of a row without its sort key, ID and document.
 const ROW_BYTES: usize = 128;
@@ -17,14 +16,14 @@ pub(super) struct CandidateRow {
     pub(super) key: Vec<Value>,
     pub(super) id: String,
     /// `None` if the document is fetched again when it is returned.
-    pub(super) body: Option<Bytes>,
+    pub(super) body: Option<RecordBody>,
 }
 
 impl CandidateRow {
     /// Approximate size in memory.
     fn bytes(&self) -> usize {
         let key: usize = self.key.iter().map(Value::memory_bytes).sum();
-        ROW_BYTES + key + self.id.len() + self.body.as_ref().map_or(0, Bytes::len)
+        ROW_BYTES + key + self.id.len() + self.body.as_ref().map_or(0, RecordBody::len)
     }
 }
 

@@ -25,11 +25,15 @@ fn leader_on_disk() -> (TestLeader, Arc<Collection>) {
 fn memory_reads_leave_data_on_disk_to_blocking_reads() {
     let (leader, collection) = leader_on_disk();
     let view = leader.node.view();
-    assert_eq!(view.get_from_memory(&collection, "007", None).unwrap(), None, "it is on disk");
+    assert_eq!(
+        view.get_from_memory::<bytes::Bytes>(&collection, "007", None).unwrap(),
+        None,
+        "it is on disk"
+    );
     let found = view.get(&collection, "007").unwrap();
     assert!(found.is_some());
     assert_eq!(
-        view.get_from_memory(&collection, "007", None).unwrap(),
+        view.get_from_memory::<bytes::Bytes>(&collection, "007", None).unwrap(),
         Some(found),
         "it was just read"
     );
@@ -39,24 +43,24 @@ fn memory_reads_leave_data_on_disk_to_blocking_reads() {
         filter: filter(r#"{"n":{"$gte":20}}"#),
         ..query(50)
     };
-    assert_eq!(view.list_from_memory(&collection, &query).unwrap(), None);
+    assert_eq!(view.list_from_memory::<bytes::Bytes>(&collection, &query).unwrap(), None);
     // Load only the index into the cache, with another query.
     let counting = ListQuery { count: CountMode::Exact, limit: 1, ..query.clone() };
     assert_eq!(view.list(&collection, &counting, &|| false).unwrap().count, Some(280));
     assert_eq!(
-        view.list_from_memory(&collection, &query).unwrap(),
+        view.list_from_memory::<bytes::Bytes>(&collection, &query).unwrap(),
         None,
         "its documents are still on disk"
     );
     let page = view.list(&collection, &query, &|| false).unwrap();
-    assert_eq!(view.list_from_memory(&collection, &query).unwrap(), Some(page));
+    assert_eq!(view.list_from_memory::<bytes::Bytes>(&collection, &query).unwrap(), Some(page));
 
     // A filter that lists IDs matches few documents, regardless of the page size.
     let named = r#"{"id":{"$in":["007","008"]},"m":{"$exists":false}}"#;
     let query = ListQuery { filter: filter(named), ..self::query(1_000) };
     let page = view.list(&collection, &query, &|| false).unwrap();
     assert_eq!(page.items.len(), 2);
-    assert_eq!(view.list_from_memory(&collection, &query).unwrap(), Some(page));
+    assert_eq!(view.list_from_memory::<bytes::Bytes>(&collection, &query).unwrap(), Some(page));
 }
 
 /// Tests existing keys, and missing ones between two blocks or two keys. A read from memory may
@@ -114,7 +118,11 @@ fn memory_reads_refuse_expensive_queries() {
     ];
     for (what, query) in long {
         view.list(&collection, &query, &|| false).unwrap();
-        assert_eq!(view.list_from_memory(&collection, &query).unwrap(), None, "{what}");
+        assert_eq!(
+            view.list_from_memory::<bytes::Bytes>(&collection, &query).unwrap(),
+            None,
+            "{what}"
+        );
     }
     let used = |view: &StateView| view.uses.use_count(collection.id, 1);
     let before = used(&view);
@@ -124,7 +132,7 @@ fn memory_reads_refuse_expensive_queries() {
         ..query(10)
     };
     view.list(&collection, &short, &|| false).unwrap();
-    assert!(view.list_from_memory(&collection, &short).unwrap().is_some());
+    assert!(view.list_from_memory::<bytes::Bytes>(&collection, &short).unwrap().is_some());
     assert_eq!(used(&view), before + 2, "each is one use of the index");
 }
 
@@ -132,13 +140,14 @@ fn memory_reads_refuse_expensive_queries() {
 fn memory_reads_report_errors_at_once() {
     let (leader, collection) = leader_on_disk();
     let ahead = ListQuery { as_of: Some(leader.node.view().revision() + 1), ..query(1) };
-    let error = leader.node.view().list_from_memory(&collection, &ahead).unwrap_err();
+    let error =
+        leader.node.view().list_from_memory::<bytes::Bytes>(&collection, &ahead).unwrap_err();
     assert!(matches!(error, QueryError::RevisionAhead { .. }), "{error}");
     assert!(
         leader
             .node
             .view()
-            .get_from_memory(&collection, "none", None)
+            .get_from_memory::<bytes::Bytes>(&collection, "none", None)
             .unwrap()
             .is_none_or(|found| found.is_none())
     );

@@ -171,6 +171,6 @@ fn snapshot_within_a_transaction_keeps_the_rows_before_it() {
     let view = leader.node.view();
     assert_eq!(view.watermark(COLLECTION).unwrap(), commit);
     let collection = view.collection("c").unwrap();
-    let found = view.get_many_at(&collection, &["a", "b", "new"], pinned).unwrap();
+    let found = view.get_many_at::<bytes::Bytes>(&collection, &["a", "b", "new"], pinned).unwrap();
     assert_eq!(found.iter().map(|it| it.revision).collect::<Vec<_>>(), [before - 1, before]);
 }

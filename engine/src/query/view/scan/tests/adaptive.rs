@@ -72,7 +72,7 @@ fn adaptive_page_costs_at_most_twice_the_better_path() {
     // A read from memory that gives up does not count as a use of the index.
     let uses = || view.indexes(&collection).unwrap()[0].uses;
     let (before, late) = (uses(), ListQuery { filter: filter(r#"{"late":1}"#), ..query(10) });
-    assert_eq!(view.list_from_memory(&collection, &late).unwrap(), None);
+    assert_eq!(view.list_from_memory::<bytes::Bytes>(&collection, &late).unwrap(), None);
     assert_eq!(uses(), before);
     view.list(&collection, &late, &|| false).unwrap();
     assert_eq!(uses(), before + 1);

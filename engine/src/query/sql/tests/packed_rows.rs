@@ -1,12 +1,15 @@
 //! Packed rows must be indistinguishable from the JSON rows that they replace.
 
-use aerodb_proto::{ColumnChange, NewDocument};
+use aerodb_proto::{
+    Collection, ColumnChange, NewDocument, SqlCompositeType, SqlDefinitions, SqlDomain, SqlEnum,
+};
 use aerodb_sql::SqlValue;
 
-use super::rows::map;
+use super::rows::{map, map_with};
 use super::table;
 use crate::base::limits::Limits;
 use crate::catalog::column_changes::{DroppedValues, upgrade_body};
+use crate::catalog::field_access::FieldAccess;
 use crate::catalog::sql::MappedTable;
 use crate::document::body;
 use crate::document::json::MemberNames;
@@ -55,7 +58,40 @@ const SAMPLES: &[(&str, &[&str])] = &[
     ("tsvector", &["'cat':1"]),
     ("text[]", &["{}", "{a,NULL}", "[0:1]={a,b}"]),
     ("integer[]", &["{{1,2},{3,4}}"]),
+    ("mood", &["calm", r#"a"b\c"#]),
+    ("mood[]", &["{calm,NULL}"]),
+    ("visit", &["(,,,)", r#"(1.50,"a b",calm,"2026-01-02 03:04:05+00")"#]),
+    ("visit[]", &[r#"{"(1,a,calm,)",NULL}"#]),
+    ("amount", &["12.55", "10"]),
+    ("amount[]", &["{1.5,NULL}"]),
+    ("deadline", TIMES),
 ];
+
+/// The enum, the composite type and the domains of [`SAMPLES`].
+fn define_types() -> SqlDefinitions {
+    let labels = vec!["calm".into(), r#"a"b\c"#.into()];
+    let fields = [("cost", "numeric"), ("note", "text"), ("mood", "mood"), ("at", "timestamptz")];
+    let fields = table(&fields, &[]).columns;
+    let define_domain = |name: &str, base_type: &str| SqlDomain {
+        schema: "public".into(),
+        name: name.into(),
+        base_type: base_type.into(),
+        ..SqlDomain::default()
+    };
+    SqlDefinitions {
+        enums: vec![SqlEnum { schema: "public".into(), name: "mood".into(), labels }],
+        composite_types: vec![SqlCompositeType {
+            schema: "public".into(),
+            name: "visit".into(),
+            fields,
+        }],
+        domains: vec![
+            define_domain("amount", "numeric(8,2)"),
+            define_domain("deadline", "timestamptz"),
+        ],
+        ..SqlDefinitions::default()
+    }
+}
 
 fn render(document: &NewDocument) -> bytes::Bytes {
     body::render(document, STAMP.created_ms, STAMP.updated_ms, STAMP.revision)
@@ -79,6 +115,11 @@ fn assert_reads_as(table: &MappedTable, packed: &RecordBody, json: &[u8]) {
         names.iter().for_each(|name| wanted.add_name(name));
         assert_eq!(body::read_view(packed.view(), &wanted), body::read(json, &wanted));
     }
+
+    let readable = FieldAccess::default().hide_stamps(&Collection::default());
+    let mut masked = [packed.clone(), RecordBody::from(json.to_vec())];
+    masked.iter_mut().for_each(|body| readable.mask(body));
+    assert_eq!(masked[0], masked[1]);
 }
 
 /// Writes `values` as JSON, packs that, packs them directly, and compares all three.
@@ -108,8 +149,10 @@ fn map_integers() -> std::sync::Arc<MappedTable> {
 
 #[test]
 fn every_type_renders_the_same_json() {
+    let definitions = define_types();
     for &(sql_type, texts) in SAMPLES {
-        let mut mapped = MappedTable::clone(&map(Some(table(&[("a", sql_type)], &[]))));
+        let mut mapped =
+            MappedTable::clone(&map_with(Some(table(&[("a", sql_type)], &[])), &definitions));
         for is_exact in [false, true] {
             mapped.layout.keeps_json_verbatim = is_exact;
             mapped.layout.columns[0].is_exact = is_exact;

@@ -9,9 +9,16 @@ use super::*;
 use crate::catalog::sql::{MappedTable, SqlSchema, TableKind};
 
 pub(super) fn map(table: Option<SqlTableSchema>) -> Arc<MappedTable> {
+    map_with(table, &SqlDefinitions::default())
+}
+
+pub(super) fn map_with(
+    table: Option<SqlTableSchema>,
+    definitions: &SqlDefinitions,
+) -> Arc<MappedTable> {
     let sql_table = table.map(Box::new);
     let collection = Collection { id: 9, name: "t".to_owned(), sql_table, ..Collection::default() };
-    let schema = SqlSchema::compile(&[collection.into()], &SqlDefinitions::default(), None);
+    let schema = SqlSchema::compile(&[collection.into()], definitions, None);
     assert!(schema.problems().is_empty(), "{:?}", schema.problems());
     schema.table(9).unwrap().clone()
 }

@@ -36,6 +36,9 @@ use crate::time::sleep_until_deadline;
 
 /// A cancellation is repeated at this interval, because it can be lost or overtake its request.
 const CANCEL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long after the leader's last response a follower uses its offered ticket. Later, it first
+/// asks for a preparation, whose loss aborts the transaction and leaves no unknown outcome.
+const OFFER_AGE_MAX: Duration = Duration::from_millis(100);
 
 /// What can interrupt a statement.
 #[derive(Clone, Debug, Default)]
@@ -122,6 +125,8 @@ pub struct LeaderConnection {
     /// The fields with these names in the leader's last response.
     offered_ticket: Option<u64>,
     catalog_revision: Option<u64>,
+    /// When that response arrived.
+    responded_at: Instant,
     stage: TransactionStage,
     /// The limits of the next transaction.
     time_limits: TimeLimits,
@@ -144,6 +149,7 @@ impl Handle {
             idle_lease: None,
             offered_ticket: None,
             catalog_revision: None,
+            responded_at: Instant::now(),
             stage: TransactionStage::Idle,
             time_limits: TimeLimits::DEFAULT,
             lock_scope: None,
@@ -340,8 +346,8 @@ impl LeaderConnection {
             CommitRoute::Prepared
         } else if lease.link.is_local() {
             CommitRoute::Local
-        } else if control.lock_timeout.is_some() {
-            // A command cannot carry this limit.
+        } else if control.lock_timeout.is_some() || self.responded_at.elapsed() > OFFER_AGE_MAX {
+            // A command cannot carry `lock_timeout`.
             CommitRoute::Prepared
         } else {
             CommitRoute::Offered(ticket)
@@ -484,6 +490,7 @@ impl LeaderConnection {
         let response = &reply.response;
         self.offered_ticket = response.offered_ticket;
         self.catalog_revision = response.catalog_revision;
+        self.responded_at = Instant::now();
         let failure = TransactionError::from_wire(response.failure);
         if failure == Some(TransactionError::Lost) {
             return Err(self.abandon_lease(TransactionError::Lost));

@@ -319,3 +319,23 @@ async fn a_point_statement_that_needs_a_thread_takes_effect_once() {
     assert_eq!(run(&mut connection, &slow).await.unwrap(), "[[2,100000]]");
     assert_eq!(run(&mut connection, INCREMENT).await.unwrap(), "[[3]]");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_after_a_partition_has_a_known_outcome() {
+    let group = start_group(3, |_| {}).await;
+    let leader = group.leader().await.leader.unwrap();
+    let follower = group.node(leader % 3 + 1);
+    // This opens the node's session, without which a commit would never be sent.
+    follower.write(insert("b")).await;
+    let mut connection = follower.handle.open_connection(1);
+    run(&mut connection, INCREMENT).await.unwrap();
+
+    group.isolate(leader);
+    let is_silent = |age: &Duration| *age > Duration::from_millis(500);
+    until("the silence", || group.node(leader).node.majority_response_age().filter(is_silent))
+        .await;
+    group.isolate(leader % 3 + 1);
+    let command = proto::Command { caller: build_caller(), ..Default::default() };
+    let committed = connection.commit(command, &StatementControl::default()).await;
+    assert_eq!(committed, Err(TransactionError::Lost));
+}
